@@ -1,6 +1,6 @@
 //! The operator's configuration, as far as the cluster core needs it.
 
-use crate::ClientAddress;
+use crate::{ClientAddress, SettingsKey};
 
 /// The address of a node that is shown to clients (`cluster-preferred-endpoint-type`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -12,6 +12,18 @@ pub enum PreferredEndpoint {
     Hostname,
     /// No address: clients keep the one that they are connected to.
     Unknown,
+}
+
+/// The voters that a node asks for (`cluster-voters`).
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum WantedVoters {
+    /// Named voters if its writes are durable.
+    #[default]
+    Auto,
+    /// Named voters.
+    Named,
+    /// The primaries, as in Redis. This outranks what other nodes ask for.
+    Primaries,
 }
 
 /// The cluster directives of redis.conf. Times are in milliseconds.
@@ -43,6 +55,14 @@ pub struct ClusterConfig {
     pub announce_human_nodename: String,
     /// `availability-zone`; empty: unknown.
     pub availability_zone: String,
+    /// `cluster-host-id`, without blanks; empty: the IP address tells the host.
+    pub host_id: String,
+    /// `cluster-voters`.
+    pub voters: WantedVoters,
+    /// `cluster-arbiter`: the node takes neither slots nor replicas.
+    pub is_arbiter: bool,
+    /// The key for shared settings, if `cluster-shared-settings` is on.
+    pub settings_key: Option<SettingsKey>,
     /// `cluster-announce-client-ipv4`, `-ipv6`, `-port` and `-tls-port`.
     pub announce_client: ClientAddress,
     /// `cluster-seeds`: host and bus port of each.
@@ -79,7 +99,8 @@ pub struct ClusterConfig {
     /// Whether the node offers compact packets. Without them it speaks as Redis does, so that the
     /// simulator can mix both kinds.
     pub compact_bus: bool,
-    /// Whether the node knows slot versions. The simulator turns them off to test mixed clusters.
+    /// Whether the node knows slot versions and named voters. The simulator turns them off to test
+    /// mixed clusters.
     pub slot_versions: bool,
     /// Tells this start of the machine from any other; 0 if it is unknown.
     pub boot_id: u64,
@@ -101,6 +122,10 @@ impl Default for ClusterConfig {
             announce_hostname: String::new(),
             announce_human_nodename: String::new(),
             availability_zone: String::new(),
+            host_id: String::new(),
+            voters: WantedVoters::Auto,
+            is_arbiter: false,
+            settings_key: None,
             announce_client: ClientAddress::default(),
             seeds: Vec::new(),
             preferred_endpoint: PreferredEndpoint::Ip,

@@ -18,6 +18,10 @@ pub(crate) enum Step {
     Election,
     /// The in-sync set of this node's shard is looked at.
     InSync,
+    /// The rule and the voters are looked at.
+    Voters,
+    /// The shared settings are looked at.
+    Settings,
     /// The driver is informed what has changed for commands.
     View,
     /// Others hear of a change by command. May stay for the next tick.
@@ -40,7 +44,7 @@ pub(crate) struct Context {
     rng: Rng,
     out: Outbox,
     /// One for each [`Step`].
-    wanted: [bool; 9],
+    wanted: [bool; 11],
     /// A change of nodes.conf that may be written at leisure waits for the next tick: the file
     /// names all nodes, and must not be made anew for each packet.
     unsaved: bool,
@@ -50,7 +54,7 @@ pub(crate) struct Context {
 
 impl Context {
     pub(crate) fn new(config: ClusterConfig, now: Now, rng: Rng) -> Context {
-        let (out, wanted) = (Outbox::default(), [false; 9]);
+        let (out, wanted) = (Outbox::default(), [false; 11]);
         Context { config, now, rng, out, wanted, unsaved: false, unverified_saves: (now.mono, 0) }
     }
 

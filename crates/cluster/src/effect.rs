@@ -1,6 +1,6 @@
 //! Effects: the core's requests to its driver.
 
-use crate::{LinkId, RoutingView, SlotCheck};
+use crate::{ChangeError, LinkId, Revision, RoutingView, SettingsSave, SlotCheck};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use tessera_slot::{Millis, NodeId, Slot, SlotRange, SlotSet, SlotState, SyncDuty};
@@ -150,6 +150,24 @@ pub enum Effect {
     CloseSlots(Vec<Slot>),
     /// Check a slot that is no longer served, before its release. Answered by `SlotChecked`.
     CheckSlot(SlotCheck),
+    /// Write the file of the shared settings. It must be on disk before any later effect.
+    SaveSettings(SettingsSave),
+    /// Put committed shared settings into effect. Answered by `SettingsApplied`.
+    ApplySettings {
+        /// The revision that results.
+        revision: Revision,
+        /// The keys that have changed, and their values. `None`: the key is no longer shared.
+        changes: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+    },
+    /// The reply to `ChangeSettings`.
+    SettingsChanged {
+        /// The number of the request.
+        ticket: u64,
+        /// `Ok`: a majority has the change on disk, and the nodes in reach have applied it.
+        outcome: Result<(), ChangeError>,
+    },
+    /// Whether logins must wait, because this node may lack shared settings.
+    HoldLogins(bool),
     /// The view by which commands are routed has changed.
     Routing(Arc<RoutingView>),
     /// Stop accepting writes (clients wait) and then send `WritesPaused` with the final offset.

@@ -1,6 +1,6 @@
 //! Events: the driver's news for the core.
 
-use crate::{ClusterConfig, SlotCheck};
+use crate::{ClusterConfig, Edit, Revision, SlotCheck};
 use std::net::SocketAddr;
 use tessera_slot::{Millis, NodeId, Offset, SyncRequest};
 
@@ -147,6 +147,16 @@ pub enum Event {
     },
     /// The reply to [`Effect::CheckSlot`](crate::Effect::CheckSlot).
     SlotChecked(SlotCheck),
+    /// A client wants to change shared settings, all or none. Answered by
+    /// [`Effect::SettingsChanged`](crate::Effect::SettingsChanged).
+    ChangeSettings {
+        /// The driver's number for the request.
+        ticket: u64,
+        /// The changes.
+        edits: Vec<Edit>,
+    },
+    /// The reply to [`Effect::ApplySettings`](crate::Effect::ApplySettings).
+    SettingsApplied(Revision),
     /// Directives were changed at run time.
     ConfigChanged(Box<ClusterConfig>),
     /// A test wants links with a node to end (DEBUG CLUSTERLINK KILL).

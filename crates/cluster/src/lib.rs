@@ -7,7 +7,8 @@
 //! - [`Cluster::next_timeout`] says when to call `handle` with [`Event::Tick`] at the latest.
 //!
 //! Here are membership and gossip, failure detection, elections, the ownership of slots,
-//! manual failover, in-sync sets, the CLUSTER commands, the bus codec ([`bus`]) and nodes.conf.
+//! manual failover, in-sync sets, voters, shared settings, the CLUSTER commands, the bus codec
+//! ([`bus`]) and nodes.conf.
 //!
 //! Each of these concerns is a module that keeps its own state, and whose handlers borrow what they
 //! change. They neither send packets nor call each other. Only `core/` has the whole node: it takes
@@ -41,10 +42,12 @@ mod nodes_conf;
 mod outbox;
 mod ownership;
 mod progress;
+mod register;
 mod replica_migration;
 mod rng;
 mod routing;
 mod search;
+mod settings;
 mod slot_sets;
 mod state;
 mod table;
@@ -53,15 +56,18 @@ mod testing;
 mod unverified;
 mod view;
 mod vote;
+mod voters;
 
 pub use crate::core::{
     CannotTake, Claims, Cluster, ClusterFigures, CommandContext, CommandError, Keyspace, Member,
     Release, ReleaseProgress, SlotCheck, SlotContent, Snapshot,
 };
 pub use client_address::{ClientAddress, ClientWay};
-pub use config::{ClusterConfig, PreferredEndpoint};
+pub use config::{ClusterConfig, PreferredEndpoint, WantedVoters};
 pub use effect::{Batch, Effect, LogLevel, LogTopic, NodesConf, SaveWay};
 pub use event::{Event, LinkDownReason, LinkId, Now, PrimaryLink};
 pub use in_sync::{SyncFlaw, SyncState, SyncStatus};
 pub use nodes_conf::NodesConfError;
+pub use settings::{ChangeError, Edit, Revision, SettingsFileError, SettingsKey, SettingsSave};
 pub use view::{ClusterState, FailReason, NodeView, RoutingView, ViewRole};
+pub use voters::{Electorate, VoterRule};

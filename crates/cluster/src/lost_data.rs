@@ -9,7 +9,7 @@
 //!
 //! Silent replicas and elections are awaited for a limited time: a cluster whose nodes have all
 //! lost their data must serve. Two kinds of replica are awaited for as long as they answer
-//! ([`Awaited`]). The time does not run before a majority of the primaries has spoken: all nodes
+//! ([`Awaited`]). The time does not run before a majority of the voters has spoken: all nodes
 //! may have new addresses, and this node could not serve before that anyway.
 //!
 //! In a shard with durable writes, a primary that is not in sync gives way without a time limit.
@@ -114,7 +114,7 @@ impl LostData {
     /// Whether this node must not let others synchronise with it: a replica may still have the data
     /// that it has lost.
     pub(crate) fn withholds_data(self, nodes: &Nodes) -> bool {
-        self != LostData::No && nodes.me().is_voter()
+        self != LostData::No && nodes.me().serves_slots()
     }
 
     /// Whether this primary waits for a replica that may have more data.
@@ -147,7 +147,7 @@ impl LostData {
     /// The data is loaded, up to this place in the replication log.
     pub(crate) fn loaded(&mut self, have: Offset, nodes: &Nodes, context: &Context) {
         *self = LostData::No;
-        if nodes.me().is_voter() {
+        if nodes.me().serves_slots() {
             let wait = if has_replicas(nodes) { time_for_replicas(context) } else { MIN_ASKING };
             *self = LostData::Asking { until: context.now().plus(wait), have, awaited: None };
         }
@@ -158,7 +158,7 @@ impl LostData {
         if self.is_loading() {
             return OwnFailure::Unannounced;
         }
-        if !nodes.me().is_voter() {
+        if !nodes.me().serves_slots() {
             // Replaced, perhaps.
             *self = LostData::No;
         }
@@ -253,9 +253,7 @@ fn time_for_replicas(context: &Context) -> u64 {
 
 /// Whether a majority of the voters, this one included, has spoken since this node started.
 fn has_heard_majority(nodes: &Nodes) -> bool {
-    let heard =
-        nodes.others().filter(|node| node.is_voter() && node.heartbeat.data_received.is_some());
-    heard.count() + 1 >= nodes.quorum()
+    nodes.is_quorum(|node| node.id == nodes.my_id() || node.heartbeat.data_received.is_some())
 }
 
 /// Whether a replica is silent, and so is the majority.

@@ -1,7 +1,7 @@
 //! How nodes get known: handshakes, and the names and addresses by which nodes answer.
 
 use crate::bus::{Header, MessageFlags, PingKind};
-use crate::context::Context;
+use crate::context::{Context, Step};
 use crate::forgotten::Forgotten;
 use crate::links::Links;
 use crate::node::{Address, Node, Role, ShardId, Source, Stage};
@@ -22,6 +22,8 @@ pub(crate) enum Responder {
     /// A node that is not known, where one was looked for that is. The record of its handshake is
     /// to be removed, too.
     Stranger { handshake: NodeId },
+    /// A new node that knows only Redis' rule. Its handshake goes on until that is in force.
+    Postponed,
     /// Another node. The link is closed.
     Other,
 }
@@ -110,6 +112,7 @@ impl Membership<'_> {
         header: &Header,
     ) -> Responder {
         let Some(id) = self.links.node_of(link) else { return Responder::Other };
+        let follows_redis_rule = self.nodes.follows_redis_rule();
         let Some(node) = self.nodes.get_mut(id) else { return Responder::Other };
         if node.in_handshake() {
             if let Some(known) = sender {
@@ -121,9 +124,18 @@ impl Membership<'_> {
             if node.handshake.source == Some(Source::Search) {
                 return Responder::Stranger { handshake: id };
             }
+            node.note_header(header);
+            if node.lacks_named_voters() {
+                self.context.want(Step::Voters);
+                if !follows_redis_rule {
+                    node.handshake.created = self.context.now();
+                    node.heartbeat.ping_sent = None;
+                    return Responder::Postponed;
+                }
+            }
+            self.context.want(Step::Settings);
             let is_unverified = node.handshake.source.is_some();
             node.role = Role::from_flags(header.flags);
-            node.note_header(header);
             self.forgotten.lift(header.sender);
             self.rename(id, header.sender);
             self.nodes.prove(header.sender);

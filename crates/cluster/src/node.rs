@@ -3,6 +3,7 @@
 use crate::bus::{Header, MessageFlags, NodeFlags};
 use crate::progress::OffsetSamples;
 use crate::slot_sets::OwnedSlots;
+use crate::voters::Announcement;
 use crate::{ClientAddress, ClientWay, ClusterConfig, LinkId};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -182,6 +183,9 @@ pub(crate) struct Announced {
     pub(crate) human_name: String,
     /// Its `availability-zone`. Each ping tells it, so nodes.conf does not keep it.
     pub(crate) zone: String,
+    pub(crate) is_arbiter: bool,
+    /// Its part in the choice of voters, while its pings tell that.
+    pub(crate) voting: Option<Announcement>,
 }
 
 /// The member's own state, as it last reported it.
@@ -237,6 +241,10 @@ pub(crate) struct Dialect {
     pub(crate) durable_writes: Support,
     /// Whether the node knows slot versions.
     pub(crate) slot_versions: Support,
+    /// Whether the node knows named voters.
+    pub(crate) named_voters: Support,
+    /// Whether the node has shared settings turned on.
+    pub(crate) shared_settings: Support,
 }
 
 /// The member's part in failovers and in replica migration.
@@ -250,6 +258,9 @@ pub(crate) struct Failover {
     pub(crate) is_latest_primary: bool,
     /// In this node's own record: a node of an older term has claimed its slots.
     pub(crate) is_challenged: bool,
+    /// In this node's own record: its data is whole, so as a voter it prefers itself to a replica
+    /// with less.
+    pub(crate) is_candidate: bool,
     pub(crate) no_failover: bool,
     /// When the node last announced its own failure, because it had lost data.
     pub(crate) gave_way_at: Option<Millis>,
@@ -355,6 +366,9 @@ impl Node {
         self.dialect.durable_writes = flags.contains(MessageFlags::DURABLE_WRITES).into();
         self.reported.is_out_of_sync = flags.contains(MessageFlags::OUT_OF_SYNC);
         self.dialect.slot_versions = flags.contains(MessageFlags::SLOT_VERSIONS).into();
+        self.dialect.named_voters = flags.contains(MessageFlags::NAMED_VOTERS).into();
+        self.dialect.shared_settings = flags.contains(MessageFlags::SHARED_SETTINGS).into();
+        self.announced.is_arbiter = flags.contains(MessageFlags::ARBITER);
         self.reported.offset = header.offset;
     }
 
@@ -403,13 +417,18 @@ impl Node {
         self.dialect.slot_versions == Support::Yes
     }
 
+    /// Whether the node has shown that it knows only Redis' rule.
+    pub(crate) fn lacks_named_voters(&self) -> bool {
+        self.dialect.named_voters == Support::No
+    }
+
     /// Whether the node stands for election when its primary fails.
     pub(crate) fn may_stand(&self) -> bool {
         !self.failover.no_failover && !self.reported.is_out_of_sync
     }
 
-    /// A primary that serves slots: one of those whose majority decides.
-    pub(crate) fn is_voter(&self) -> bool {
+    /// Whether the node is a primary with slots. Under Redis' rule these are the voters.
+    pub(crate) fn serves_slots(&self) -> bool {
         self.is_primary() && !self.slots.is_empty()
     }
 

@@ -3,6 +3,7 @@
 use crate::node::{Health, Node, ShardId, Stage, Support};
 use crate::slot_sets::{minus, union};
 use crate::table::Table;
+use crate::voters::Electorate;
 use std::collections::BTreeSet;
 use tessera_slot::{Epoch, Millis, NodeId, SlotSet};
 
@@ -16,6 +17,7 @@ pub(crate) struct Nodes {
     unproven: BTreeSet<NodeId>,
     /// The nodes that this one suspects: all others hear of them with each ping.
     suspected: BTreeSet<NodeId>,
+    electorate: Electorate,
 }
 
 impl Nodes {
@@ -24,7 +26,7 @@ impl Nodes {
         let (unproven, suspected) = (BTreeSet::new(), BTreeSet::new());
         let mut table = Table::default();
         table.insert(me);
-        Nodes { table, my_id, unproven, suspected }
+        Nodes { table, my_id, unproven, suspected, electorate: Electorate::default() }
     }
 
     pub(crate) fn my_id(&self) -> NodeId {
@@ -74,6 +76,25 @@ impl Nodes {
     /// All nodes but this one.
     pub(crate) fn others(&self) -> impl Iterator<Item = &Node> {
         self.table.values().filter(|node| node.id != self.my_id)
+    }
+
+    /// All nodes whose handshake is complete, this one included.
+    pub(crate) fn members(&self) -> impl Iterator<Item = &Node> {
+        self.iter().filter(|node| !node.in_handshake())
+    }
+
+    pub(crate) fn electorate(&self) -> &Electorate {
+        &self.electorate
+    }
+
+    /// Changes the voters. The failure reports of former ones no longer count.
+    pub(crate) fn set_electorate(&mut self, electorate: Electorate) {
+        self.electorate = electorate;
+        let voters: BTreeSet<NodeId> =
+            self.iter().filter(|it| self.votes(it)).map(|it| it.id).collect();
+        for node in self.table.values_mut() {
+            node.reports.retain(|reporter, _| voters.contains(reporter));
+        }
     }
 
     pub(crate) fn other_ids(&self) -> Vec<NodeId> {
@@ -183,13 +204,13 @@ impl Nodes {
     }
 
     /// `cluster_size`: the primaries with slots.
-    pub(crate) fn voters(&self) -> usize {
-        self.table.values().filter(|node| node.is_voter()).count()
+    pub(crate) fn size(&self) -> usize {
+        self.table.values().filter(|node| node.serves_slots()).count()
     }
 
     /// How many of the primaries with slots are a majority.
-    pub(crate) fn quorum(&self) -> usize {
-        self.voters() / 2 + 1
+    pub(crate) fn majority_of_primaries(&self) -> usize {
+        self.size() / 2 + 1
     }
 
     pub(crate) fn max_epoch(&self) -> Epoch {

@@ -16,6 +16,7 @@ use crate::ownership::versions::Versions;
 use crate::rng::Rng;
 use crate::slot_sets::{common, union};
 use crate::vote::Voting;
+use crate::voters::Voters;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, Ipv6Addr};
 use tessera_slot::{Epoch, Millis, NodeId, Slot, SlotRange, SlotSet};
@@ -38,6 +39,7 @@ pub(crate) struct Loaded {
     pub(crate) voting: Voting,
     pub(crate) orphans: OrphanedKeys,
     pub(crate) in_sync: in_sync::Saved,
+    pub(crate) voters: Voters,
     pub(crate) fresh: bool,
 }
 
@@ -49,7 +51,16 @@ impl Loaded {
         me.dialect.extensions = true;
         let epochs = Epochs::new(now, Epoch(0), Epoch(0));
         let (open, voting, orphans, in_sync) = Default::default();
-        Loaded { nodes: Nodes::new(me), epochs, open, voting, orphans, in_sync, fresh: true }
+        Loaded {
+            nodes: Nodes::new(me),
+            epochs,
+            open,
+            voting,
+            orphans,
+            in_sync,
+            voters: Voters::default(),
+            fresh: true,
+        }
     }
 }
 
@@ -61,6 +72,7 @@ pub(crate) fn write(
     votes: &str,
     orphans: &OrphanedKeys,
     in_sync: &InSync,
+    voters: &Voters,
 ) -> String {
     let mut text = String::new();
     for node in register.nodes.iter().filter(|node| !node.in_handshake()) {
@@ -91,7 +103,7 @@ pub(crate) fn write(
     if !entries.is_empty() {
         text.push_str(&format!(" slotVersions {}", entries.to_text()));
     }
-    text + &in_sync.to_vars() + "\n"
+    text + &in_sync.to_vars() + &voters.to_var() + "\n"
 }
 
 type Problem = String;
@@ -107,6 +119,7 @@ struct Parser<'a> {
     current_epoch: Epoch,
     last_vote: Epoch,
     has_vars: bool,
+    voters: Voters,
     voting: Voting,
     open: OpenSlots,
     orphans: OrphanedKeys,
@@ -130,6 +143,7 @@ pub(crate) fn parse(
         current_epoch: Epoch(0),
         last_vote: Epoch(0),
         has_vars: false,
+        voters: Voters::default(),
         voting: Voting::default(),
         open: OpenSlots::default(),
         orphans: OrphanedKeys::default(),
@@ -192,6 +206,7 @@ impl Parser<'_> {
                 "slotrecords" => {
                     self.in_sync.read_slot_records(value).ok_or("slotRecords is malformed")?;
                 }
+                "voters" => self.voters = Voters::parse(value).ok_or("voters is malformed")?,
                 "proposalterm" => self.in_sync.proposed_in = Some(number(value, "term")?),
                 "slotversions" => {
                     let table = SlotTable::parse(value).ok_or("slotVersions is malformed")?;
@@ -404,13 +419,23 @@ impl Parser<'_> {
         me.dialect.extensions = true;
         me.heartbeat.ping_sent = None;
         let mut nodes = Nodes::new(me);
+        nodes.set_electorate(self.voters.electorate());
         for node in self.nodes.into_values() {
             nodes.insert(node);
         }
         let current = self.current_epoch.max(nodes.max_epoch()).max(self.last_vote);
         let epochs = Epochs::new(self.now.mono, current, self.last_vote);
         let (open, voting, orphans) = (self.open, self.voting, self.orphans);
-        Ok(Loaded { nodes, epochs, open, voting, orphans, in_sync: self.in_sync, fresh: false })
+        Ok(Loaded {
+            nodes,
+            epochs,
+            open,
+            voting,
+            orphans,
+            in_sync: self.in_sync,
+            voters: self.voters,
+            fresh: false,
+        })
     }
 
     /// A replica whose line names no shard is in its primary's.

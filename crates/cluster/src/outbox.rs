@@ -33,6 +33,7 @@ impl Outbox {
     pub(crate) fn push(&mut self, effect: Effect) {
         let list = match effect {
             Effect::Log { .. }
+            | Effect::SaveSettings(_)
             | Effect::Promote
             | Effect::PauseWrites { .. }
             | Effect::Published { .. } => &mut self.before,
@@ -45,7 +46,10 @@ impl Outbox {
             Effect::InSync(_)
             | Effect::RepeatMigrations(_)
             | Effect::CloseSlots(_)
-            | Effect::CheckSlot(_) => &mut self.last,
+            | Effect::CheckSlot(_)
+            | Effect::ApplySettings { .. }
+            | Effect::SettingsChanged { .. }
+            | Effect::HoldLogins(_) => &mut self.last,
             Effect::SetSlots(_) | Effect::Routing(_) => &mut self.rights,
             Effect::DropKeys(_) | Effect::DropAllKeys | Effect::Follow { .. } => &mut self.after,
             // A former primary must be a replica before the writes that waited are looked at again.

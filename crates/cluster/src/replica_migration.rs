@@ -77,7 +77,7 @@ fn working_replicas(nodes: &Nodes) -> BTreeMap<NodeId, Vec<NodeId>> {
 
 fn track_orphans(nodes: &mut Nodes, replicas: &BTreeMap<NodeId, Vec<NodeId>>, now: Millis) {
     for node in nodes.iter_mut() {
-        let orphaned = node.is_voter()
+        let orphaned = node.serves_slots()
             && node.failover.had_replicas
             && !node.has_failed()
             && !replicas.contains_key(&node.id);

@@ -173,6 +173,7 @@ fn build_view(
             Role::Primary | Role::Unknown => ViewRole::Primary,
         },
         failed: node.has_failed(),
+        is_arbiter: node.announced.is_arbiter,
         is_stock: node.dialect.durable_writes == crate::node::Support::No,
         config_epoch: if node.slots.is_empty() { Epoch(0) } else { node.config_epoch },
     });

@@ -74,7 +74,7 @@ impl StateTracker {
         }
         let new_state = judge(nodes, links, context);
         // Where no node serves slots yet, there is no majority that could have replaced this node.
-        if new_state == ClusterState::Fail(FailReason::Minority) && nodes.voters() > 0 {
+        if new_state == ClusterState::Fail(FailReason::Minority) && nodes.size() > 0 {
             self.in_minority = Some(now);
         }
         // Before it has served, it waits no longer than it would have if it had heard the others at
@@ -87,7 +87,7 @@ impl StateTracker {
         }
         let is_new = new_state != self.state;
         self.enter(new_state, context);
-        if let Some(why) = explain(new_state).filter(|_| is_new && nodes.voters() > 0) {
+        if let Some(why) = explain(new_state).filter(|_| is_new && nodes.size() > 0) {
             context.log(LogLevel::Warning, format!("Cluster is currently down: {why}"));
         }
     }
@@ -124,7 +124,7 @@ fn explain(state: ClusterState) -> Option<&'static str> {
              'cluster-require-full-coverage no' the other slots would be served.",
         ),
         ClusterState::Fail(FailReason::Minority) => {
-            Some("This node is in a minority partition: it does not hear most of the primaries.")
+            Some("This node is in a minority partition: it does not hear most of the voters.")
         }
         ClusterState::Ok | ClusterState::Fail(FailReason::Settling) => None,
     }
@@ -132,18 +132,12 @@ fn explain(state: ClusterState) -> Option<&'static str> {
 
 fn judge(nodes: &Nodes, links: &Links, context: &Context) -> ClusterState {
     let is_isolated = is_isolated(nodes, links);
-    let (mut voters, mut reachable, mut served) = (0, 0, 0);
-    for node in nodes.iter().filter(|node| node.is_voter()) {
-        voters += 1;
-        reachable += usize::from(is_with_us(node, nodes, context, is_isolated));
-        if !node.has_failed() {
-            // No slot has two owners, so their numbers add up.
-            served += node.slots.len();
-        }
-    }
-    if reachable < voters / 2 + 1 {
+    if nodes.size() == 0 || !nodes.is_quorum(|node| is_with_us(node, nodes, context, is_isolated)) {
         return ClusterState::Fail(FailReason::Minority);
     }
+    // No slot has two owners, so their numbers add up.
+    let serving = nodes.iter().filter(|node| node.serves_slots() && !node.has_failed());
+    let served: usize = serving.map(|node| node.slots.len()).sum();
     if context.config().require_full_coverage && served != SLOT_COUNT {
         return ClusterState::Fail(FailReason::Coverage);
     }

@@ -68,6 +68,8 @@ pub enum Refused {
     NotIpv6,
     #[error("Hostnames may only contain alphanumeric characters, hyphens or dots")]
     HostNameCharacter,
+    #[error("A host id may have at most 255 bytes, and no blanks or control characters")]
+    HostId,
     #[error("Announced human node name contained invalid character")]
     NodeNameCharacter,
     #[error("template format is invalid or contains unknown variables")]

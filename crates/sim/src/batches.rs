@@ -24,6 +24,10 @@ fn is_visible(effect: &Effect) -> bool {
             | Effect::LinkKnown { .. }
             | Effect::Send { .. }
             | Effect::Log { .. }
+            | Effect::SaveSettings(_)
+            | Effect::ApplySettings { .. }
+            | Effect::SettingsChanged { .. }
+            | Effect::HoldLogins(_)
     )
 }
 

@@ -3,7 +3,7 @@
 use crate::net::{self, HostId};
 use crate::process::SaveFault;
 use crate::simulation::{Happening, Simulation};
-use tessera_cluster::{Batch, ClusterState, Effect, Event, LogLevel, PrimaryLink};
+use tessera_cluster::{Batch, ClusterState, Effect, Event, LogLevel, PrimaryLink, RoutingView};
 use tessera_slot::{Offset, SlotSet};
 
 impl Simulation {
@@ -19,8 +19,9 @@ impl Simulation {
                 break;
             };
             process.link_at_decision = process.primary_link;
-            let waits = disk_delay > 0 && batch.save.as_ref().is_some_and(|save| save.durable);
-            if waits {
+            let saves_settings = batch.then.iter().any(|it| matches!(it, Effect::SaveSettings(_)));
+            let is_durable = saves_settings || batch.save.as_ref().is_some_and(|save| save.durable);
+            if disk_delay > 0 && is_durable {
                 process.saving = Some(batch);
                 let generation = self.hosts[host].generation;
                 let at = self.now + disk_delay;
@@ -108,13 +109,7 @@ impl Simulation {
             }
             Effect::Routing(ref view) => {
                 self.data_effect(host, &effect);
-                let Some(process) = &mut self.hosts[host].process else { return };
-                let is_primary = view.my_primary().is_none();
-                process.serves = if view.state == ClusterState::Ok && is_primary {
-                    process.cluster.claims().slots.clone()
-                } else {
-                    SlotSet::EMPTY
-                };
+                self.route(host, view);
             }
             Effect::SetSlots(ref changes) => {
                 if let Some(process) = &mut self.hosts[host].process {
@@ -123,6 +118,14 @@ impl Simulation {
                 self.data_effect(host, &effect);
             }
             Effect::Promote => self.promote(host),
+            Effect::SaveSettings(save) => self.save_settings(host, save),
+            Effect::ApplySettings { revision, changes } => {
+                self.apply_settings(host, revision, changes)
+            }
+            Effect::SettingsChanged { ticket, outcome } => {
+                self.answer_change(host, ticket, outcome)
+            }
+            Effect::HoldLogins(is_held) => self.hold_logins(host, is_held),
             Effect::PauseWrites { .. } if !has_data => {
                 let Some(process) = &mut self.hosts[host].process else { return };
                 process.writes_paused = true;
@@ -154,6 +157,16 @@ impl Simulation {
             | Effect::ResumeWrites => self.data_effect(host, &effect),
             _ => {}
         }
+    }
+
+    fn route(&mut self, host: HostId, view: &RoutingView) {
+        let Some(process) = &mut self.hosts[host].process else { return };
+        let is_primary = view.my_primary().is_none();
+        process.serves = if view.state == ClusterState::Ok && is_primary {
+            process.cluster.claims().slots.clone()
+        } else {
+            SlotSet::EMPTY
+        };
     }
 
     fn promote(&mut self, host: HostId) {

@@ -18,6 +18,7 @@
 mod batches;
 mod connections;
 mod data;
+mod domains;
 mod effects;
 pub mod faults;
 pub mod invariants;
@@ -26,12 +27,14 @@ mod net;
 mod process;
 mod replication;
 mod rng;
+mod settings;
 mod setup;
 mod simulation;
 mod steps;
 
 pub use data::oracle::{Counts, Cutover, Rule, Violation};
 pub use data::{Bug, DataOptions, Workload};
+pub use domains::Outage;
 pub use marks::{Mark, Marks};
 pub use net::{HostId, Plane};
 pub use process::SaveFault;

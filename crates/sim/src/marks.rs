@@ -28,6 +28,14 @@ pub enum Mark {
     ConcurrentOpenSlots,
     /// A replica has left its shard for an orphaned primary.
     ReplicaMigration,
+    /// A machine or a zone has failed as a whole.
+    Outage,
+    /// A node has heard that the named voters change.
+    VotersChange,
+    /// A change of shared settings was confirmed.
+    SettingChanged,
+    /// Another change of the same setting has come first.
+    SettingsConflict,
 }
 
 /// How often each path was reached.
@@ -47,6 +55,10 @@ impl Mark {
             Mark::ConcurrentMigrations,
             Mark::ConcurrentOpenSlots,
             Mark::ReplicaMigration,
+            Mark::Outage,
+            Mark::VotersChange,
+            Mark::SettingChanged,
+            Mark::SettingsConflict,
         ])
     }
 }

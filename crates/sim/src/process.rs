@@ -2,8 +2,9 @@
 
 use crate::data::{DataFile, Node};
 use crate::net::HostId;
+use crate::settings::Applied;
 use std::ops::{Deref, DerefMut};
-use tessera_cluster::{Batch, Cluster, Event, PrimaryLink};
+use tessera_cluster::{Batch, Cluster, ClusterConfig, Event, PrimaryLink};
 use tessera_slot::{Millis, Slot, SlotRange, SlotSet, SlotState};
 
 /// The first value of the monotonic clocks.
@@ -20,6 +21,8 @@ pub(crate) struct Disk {
     pub(crate) synced: Option<String>,
     /// The append-only file.
     pub(crate) data: Option<DataFile>,
+    /// The file of the shared settings; empty if there is none.
+    pub(crate) settings: Vec<u8>,
 }
 
 /// The point at which the next durable save is interrupted.
@@ -38,6 +41,8 @@ pub(crate) struct Host {
     /// Counts the processes that have run here.
     pub(crate) generation: u64,
     pub(crate) disk: Disk,
+    /// The node's directives, if they differ from those of the run.
+    pub(crate) config: Option<ClusterConfig>,
     /// SIGSTOP: events pile up.
     pub(crate) paused: bool,
     pub(crate) inbox: Vec<Event>,
@@ -152,6 +157,7 @@ pub(crate) struct Process {
     pub(crate) serves: SlotSet,
     /// The slots whose state lets commands run here without ASKING.
     pub(crate) owned: SlotSet,
+    pub(crate) settings: Applied,
     /// The data, if the run has any. Otherwise `offset` stands for it.
     pub(crate) data: Option<Box<Node>>,
 }

@@ -6,6 +6,7 @@ use crate::marks::Marks;
 use crate::net::{self, CLIENTS, End, HostId, Network};
 use crate::process::{Core, Host, MONO_START, Process};
 use crate::rng::Rng;
+use crate::settings::{Applied, SettingsOracle};
 use crate::steps::{Fault, Parties, Trigger};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -92,6 +93,7 @@ pub struct Simulation {
     /// Clients and the timers of the data are slow until this moment, which saves processor time.
     pub(crate) slow_until: u64,
     pub(crate) invariants: Invariants,
+    pub(crate) settings: SettingsOracle,
     /// The data, if the run has any.
     pub(crate) data: Option<Data>,
     pub(crate) traffic: Traffic,
@@ -143,6 +145,7 @@ impl Simulation {
             slow_until: 0,
             last_strike: 0,
             invariants: Invariants::default(),
+            settings: SettingsOracle::default(),
             data: None,
             traffic: Traffic::default(),
             queue: BinaryHeap::new(),
@@ -334,8 +337,11 @@ impl Simulation {
         machine.generation += 1;
         machine.paused = false;
         machine.inbox.clear();
-        let cluster = Cluster::new(config, machine.disk.file.as_deref(), now, seed)
+        let mut cluster = Cluster::new(config, machine.disk.file.as_deref(), now, seed)
             .expect("the file was written by the core");
+        if !machine.disk.settings.is_empty() {
+            cluster.load_settings(&machine.disk.settings).expect("so was this one");
+        }
         let generation = machine.generation;
         machine.process = Some(Process {
             cluster: Core(Some(Box::new(cluster))),
@@ -352,6 +358,7 @@ impl Simulation {
             has_acted: false,
             serves: SlotSet::EMPTY,
             owned: SlotSet::EMPTY,
+            settings: Applied::default(),
             data,
         });
         self.invariants.process_started(host, &self.hosts[host], self.seed);

@@ -139,6 +139,12 @@ impl Simulation {
         if line.starts_with("Migrating to orphaned primary") {
             self.marks.hit(Mark::ReplicaMigration);
         }
+        if line.starts_with("Changing the voters") {
+            self.marks.hit(Mark::VotersChange);
+        }
+        if line.starts_with("No majority has confirmed the shared settings") {
+            self.note_saved_copy(host);
+        }
         if let Some(slots) = EXEMPTIONS.iter().find_map(|prefix| slots_after(prefix, line)) {
             self.invariants.exempt(&slots);
         }

@@ -17,6 +17,8 @@ const AVAILABILITY_ZONE: u16 = 8;
 /// Tessera's own types begin here, far from those of Redis and Valkey.
 const IN_SYNC: u16 = 0x5400;
 const HANDOVER: u16 = 0x5401;
+const VOTERS: u16 = 0x5402;
+const SETTINGS: u16 = 0x5403;
 
 /// Length (4), type (2), padding (2).
 const EXTENSION_HEADER: usize = 8;
@@ -60,6 +62,11 @@ pub enum Extension {
     /// Type 0x5401: a message about the handover of slots, as text. Only nodes that have announced
     /// [`MessageFlags::SLOT_VERSIONS`](super::MessageFlags::SLOT_VERSIONS) get it.
     Handover(String),
+    /// Type 0x5402: the sender's wishes and its register of the voters, as text. Only nodes that
+    /// have announced [`MessageFlags::NAMED_VOTERS`](super::MessageFlags::NAMED_VOTERS) get it.
+    Voters(String),
+    /// Type 0x5403: an encrypted message about shared settings, after its length of four bytes.
+    Settings(Vec<u8>),
     /// Any other type.
     Other(u16),
 }
@@ -97,6 +104,11 @@ impl Extension {
             }
             IN_SYNC => Extension::InSync(padded_text(data)?),
             HANDOVER => Extension::Handover(padded_text(data)?),
+            VOTERS => Extension::Voters(padded_text(data)?),
+            SETTINGS => {
+                let length = data_reader.u32()? as usize;
+                Extension::Settings(data_reader.bytes(length)?.to_vec())
+            }
             other => Extension::Other(other),
         })
     }
@@ -147,6 +159,15 @@ impl Extension {
             Extension::Handover(text) => {
                 data.extend_from_slice(text.as_bytes());
                 HANDOVER
+            }
+            Extension::Voters(text) => {
+                data.extend_from_slice(text.as_bytes());
+                VOTERS
+            }
+            Extension::Settings(bytes) => {
+                data.extend_from_slice(&(bytes.len() as u32).to_be_bytes());
+                data.extend_from_slice(bytes);
+                SETTINGS
             }
             Extension::Other(kind) => *kind,
         };

@@ -76,6 +76,12 @@ bitflags::bitflags! {
         const PROVISIONAL = 1 << 6;
         /// The sender is loading its files, so its offset does not count yet.
         const LOADING = 1 << 7;
+        /// The sender shares settings, and takes [`Extension::Settings`].
+        const SHARED_SETTINGS = 1 << 9;
+        /// The sender takes neither slots nor replicas.
+        const ARBITER = 1 << 10;
+        /// The sender knows named voters, and takes [`Extension::Voters`].
+        const NAMED_VOTERS = 1 << 11;
         /// The sender knows slot versions, and takes [`Extension::Handover`].
         const SLOT_VERSIONS = 1 << 12;
         /// The sender takes [`compact`] packets on this link.

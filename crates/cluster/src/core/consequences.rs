@@ -73,6 +73,9 @@ impl Cluster {
         }
         self.open.forget(id);
         self.in_sync.forget(id, &mut self.context);
+        self.settings.forget(id, &self.nodes);
+        self.voters.register.forget(id, &self.nodes);
+        self.follow_register();
         if self.manual.replica() == Some(id) {
             self.manual.reset(&mut self.context);
         }
@@ -103,8 +106,9 @@ impl Cluster {
     pub(super) fn tell_findings(&mut self) {
         let (now, pace) = (self.context.now(), self.nodes.pace());
         if let Some(shards) = self.suspicions.take_due(now, pace) {
+            let votes = self.voter_filter();
             self.broadcast_pong(|node| {
-                node.is_healthy() && (node.is_voter() || shards.contains(&node.shard))
+                node.is_healthy() && (votes(node) || shards.contains(&node.shard))
             });
         }
         if let Some(mut failed) = self.failures.take_due(now, pace) {
@@ -116,10 +120,10 @@ impl Cluster {
     /// A voter must know which replicas of a failed primary are alive, and how far each is. A
     /// replica must know that too, and whether it still reaches that primary.
     fn ask_shard_of(&mut self, primary: NodeId) {
-        if self.nodes.me().is_voter() {
-            self.ping_all(|node| node.is_replica_of(primary));
-        } else if self.nodes.me().is_replica_of(primary) {
+        if self.nodes.me().is_replica_of(primary) {
             self.ping_all(|node| node.id == primary || node.is_replica_of(primary));
+        } else if self.nodes.has_own_vote() {
+            self.ping_all(|node| node.is_replica_of(primary));
         }
     }
 
@@ -206,7 +210,8 @@ impl Cluster {
             Move::Stand => {
                 self.lead().stand();
                 // The voters that are no witnesses must know the record that admits this node.
-                self.broadcast_pong(|node| node.is_voter() && node.has_durable_writes());
+                let votes = self.voter_filter();
+                self.broadcast_pong(|node| votes(node) && node.has_durable_writes());
             }
             Move::AskForVotes => {
                 let mut flags = MessageFlags::default();
@@ -217,6 +222,9 @@ impl Cluster {
                 self.failures.hurry();
                 self.tell_findings();
                 self.broadcast_auth_request(flags);
+                if self.nodes.has_own_vote() {
+                    self.take_auth_request(self.id(), &self.header_with(flags));
+                }
             }
             Move::Won(epoch) => {
                 self.state.was_elected();
@@ -231,7 +239,7 @@ impl Cluster {
             let timeout = self.context.config().manual_failover_timeout;
             self.contested_until = self.context.now().plus(timeout);
         }
-        if self.nodes.me().is_voter() && self.is_out_of_sync(candidate) {
+        if self.nodes.has_own_vote() && self.is_out_of_sync(candidate) {
             return;
         }
         // An in-sync replica has every acknowledged write, whatever its offset.
@@ -241,17 +249,32 @@ impl Cluster {
         }
         let reply = self.voter().take_request(candidate, header);
         // A refused candidate is corrected too, since the new owner may be unable to tell it.
-        if reply != Verdict::Deferred && self.nodes.me().is_voter() {
+        if reply != Verdict::Deferred && self.nodes.has_own_vote() {
             let corrections = self.ownership().correct_candidate(candidate, header);
             self.act_on_claims(corrections);
         }
         if reply == Verdict::Granted {
-            let node = self.nodes.get(candidate);
-            if node.is_some_and(|node| self.in_sync.promise_by_vote(node, &mut self.context)) {
-                self.broadcast_pong(|node| node.id == candidate);
-            }
-            self.send_to(candidate, Body::AuthAck);
+            self.send_vote(candidate);
         }
+    }
+
+    fn send_vote(&mut self, candidate: NodeId) {
+        let node = self.nodes.get(candidate);
+        let has_promised =
+            node.is_some_and(|node| self.in_sync.promise_by_vote(node, &mut self.context));
+        if candidate == self.id() {
+            let epoch = self.epochs.current();
+            self.candidacy().take_vote(candidate, epoch);
+            return;
+        }
+        if self.nodes.same_shard(candidate, self.id()) {
+            self.election.withdraw();
+        }
+        // The candidate must have this node's registers before it counts the vote.
+        if has_promised || self.voters.register.record().is_some() {
+            self.broadcast_pong(|node| node.id == candidate);
+        }
+        self.send_to(candidate, Body::AuthAck);
     }
 
     /// Whether a candidate may lack durable writes of its shard. It is told so by a pong.

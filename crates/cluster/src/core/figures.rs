@@ -57,7 +57,7 @@ impl Cluster {
             slots_suspected: suspected,
             slots_failed: failed,
             known_nodes: self.nodes.len(),
-            size: self.nodes.voters(),
+            size: self.nodes.size(),
             current_epoch: self.epochs.current(),
             my_epoch: self.nodes.epoch_of(self.id()),
             sent: stats.sent.iter().sum(),

@@ -6,12 +6,13 @@ use crate::bus::{Extension, Gossip, Header, NodeFlags};
 use crate::context::Step;
 use crate::gossip::address_in;
 use crate::node::{Health, Node, Role, ShardId, Source};
+use crate::voters::accepts_named;
 use tessera_slot::NodeId;
 
 impl Cluster {
     /// Takes the gossip section of a known node.
     pub(super) fn take_gossip(&mut self, sender: NodeId, section: &[Gossip]) {
-        let sender_votes = self.nodes.get(sender).is_some_and(Node::is_voter);
+        let sender_votes = self.nodes.is_voter(sender);
         let mut quorum = None;
         for entry in section {
             if entry.node == self.id() || entry.flags.contains(NodeFlags::HANDSHAKE) {
@@ -30,7 +31,7 @@ impl Cluster {
                 self.detection().take_report(sender, entry.node, is_unreachable);
             }
             if sender_votes && is_unreachable {
-                let quorum = *quorum.get_or_insert_with(|| self.nodes.quorum());
+                let quorum = *quorum.get_or_insert_with(|| self.nodes.least_votes());
                 let finding = self.detection().fail_if_agreed(entry.node, quorum);
                 self.act_on_finding(entry.node, finding);
             }
@@ -61,7 +62,12 @@ impl Cluster {
     fn add_gossiped(&mut self, sender: NodeId, entry: &Gossip) {
         let now = self.context.now();
         let source = Source::Gossip(sender);
-        if entry.ip.is_none()
+        // The sender may know nodes that must not become members before Redis' rule is in force.
+        let may_join = self.nodes.follows_redis_rule()
+            || self.nodes.electorate().names(entry.node)
+            || self.nodes.get(sender).is_some_and(accepts_named);
+        if !may_join
+            || entry.ip.is_none()
             || entry.flags.contains(NodeFlags::NOADDR)
             || self.forgotten.is_banned(entry.node, now)
             || !self.make_place(source)
@@ -96,7 +102,11 @@ impl Cluster {
                 Extension::ClientPort(port) => for_clients.port = port,
                 Extension::ClientTlsPort(port) => for_clients.tls_port = port,
                 Extension::AvailabilityZone(text) => zone = text,
-                Extension::InSync(_) | Extension::Handover(_) | Extension::Other(_) => {}
+                Extension::InSync(_)
+                | Extension::Handover(_)
+                | Extension::Voters(_)
+                | Extension::Settings(_)
+                | Extension::Other(_) => {}
             }
         }
         let Some(node) = self.nodes.get_mut(sender) else { return };

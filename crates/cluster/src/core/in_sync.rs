@@ -102,8 +102,9 @@ impl Cluster {
             self.broadcast_pong(|_| true);
         } else if next.announces {
             let shard = self.nodes.me().shard;
+            let votes = self.voter_filter();
             self.broadcast_pong(|node| {
-                node.has_durable_writes() && (node.is_voter() || node.shard == shard)
+                node.has_durable_writes() && (votes(node) || node.shard == shard)
             });
         }
         self.note_awaited_copies();
@@ -176,7 +177,7 @@ impl Cluster {
         self.lead().take_over();
     }
 
-    fn names_of(&self, ids: &[NodeId]) -> String {
+    pub(super) fn names_of(&self, ids: &[NodeId]) -> String {
         let name = |id: &NodeId| match self.nodes.get(*id) {
             Some(node) => format!("{id} at {}:{}", node.ip_text(), node.address.client_port(false)),
             None => id.to_string(),

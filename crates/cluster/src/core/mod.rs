@@ -16,7 +16,9 @@ mod in_sync;
 mod inspect;
 mod receive;
 mod send;
+mod settings;
 mod tick;
+mod voters;
 
 use crate::attention::Attention;
 use crate::context::{Context, Step};
@@ -42,8 +44,10 @@ use crate::progress::Progress;
 use crate::rng::Rng;
 use crate::routing::Published;
 use crate::search::{self, Search};
+use crate::settings::Settings;
 use crate::state::StateTracker;
 use crate::vote::{Voter, Voting};
+use crate::voters::Voters;
 use crate::{Batch, ClusterConfig, Event, LogLevel, NodesConf, Now, PrimaryLink, SaveWay};
 pub use command::{CommandContext, CommandError, Keyspace};
 pub use figures::ClusterFigures;
@@ -76,6 +80,8 @@ pub struct Cluster {
     voting: Voting,
     lost_data: LostData,
     in_sync: InSync,
+    voters: Voters,
+    settings: Settings,
     /// The nodes that this shard was last logged to wait for.
     awaited_copies: Option<Vec<NodeId>>,
     orphans: OrphanedKeys,
@@ -111,6 +117,8 @@ impl Cluster {
             context: Context::new(config, now, rng),
             in_sync: InSync::new(loaded.in_sync, loaded.nodes.me().shard, now.mono, seed),
             awaited_copies: None,
+            voters: loaded.voters,
+            settings: Settings::default(),
             nodes: loaded.nodes,
             links: Links::default(),
             digest: Digest::default(),
@@ -145,6 +153,7 @@ impl Cluster {
         let text = format!("{found}, I'm {}", cluster.id());
         cluster.context.log(LogLevel::Notice, text);
         cluster.context.changed_durably();
+        cluster.settings.hold_logins(&cluster.nodes, &mut cluster.context);
         cluster.settle();
         Ok(cluster)
     }
@@ -187,17 +196,14 @@ impl Cluster {
             }
             Event::WritesPaused { offset } => self.writes_paused(offset),
             Event::SlotChecked(check) => self.take_check(check),
-            Event::ConfigChanged(config) => {
-                if *config != *self.context.config() {
-                    // Clients of other nodes are to get a new name or address soon.
-                    self.context.want(Step::Announce);
-                    // Directives change rarely, so the limit of announcements does not apply.
-                    self.last_announcement = None;
-                }
-                self.context.set_config(*config);
-                self.apply_own_config();
-                self.context.changed();
+            Event::ChangeSettings { ticket, edits } => {
+                self.settings.request(ticket, edits, &mut self.context)
             }
+            Event::SettingsApplied(revision) => {
+                self.settings.note_applied(revision);
+                self.context.want(Step::Settings);
+            }
+            Event::ConfigChanged(config) => self.reconfigure(*config),
             Event::Resolved { addresses } => self.try_addresses(&addresses),
             Event::RandomPings(on) => self.last_random_ping = on.then_some(now.mono),
             Event::CloseLinks { node, to, from } => self.close_links(node, to, from),
@@ -206,6 +212,18 @@ impl Cluster {
             }
         }
         self.settle();
+    }
+
+    fn reconfigure(&mut self, config: ClusterConfig) {
+        if config != *self.context.config() {
+            // Clients of other nodes are to get a new name or address soon.
+            self.context.want(Step::Announce);
+            // Directives change rarely, so the limit of announcements does not apply.
+            self.last_announcement = None;
+        }
+        self.context.set_config(config);
+        self.apply_own_config();
+        self.context.changed();
     }
 
     /// Stops sparing the slots that have no keys left from a move key by key. The driver calls this
@@ -239,6 +257,13 @@ impl Cluster {
     /// [`Cluster::command_unsettled`] ends so by itself.
     pub fn settle(&mut self) {
         self.tell_findings();
+        if self.context.take_wanted(Step::Voters) {
+            self.run_voters();
+        }
+        if self.context.take_wanted(Step::Settings) {
+            self.run_settings();
+        }
+        self.settings.publish(&mut self.context);
         // A ballot and an election each take a step when the other has.
         loop {
             if self.context.take_wanted(Step::InSync) {
@@ -274,6 +299,7 @@ impl Cluster {
         if cfg!(debug_assertions) {
             self.in_sync.validate(self.nodes.me());
             self.validate_ownership();
+            self.settings.validate();
         }
         if cfg!(debug_assertions) && changed {
             self.validate();
@@ -293,8 +319,14 @@ impl Cluster {
 
     fn nodes_conf(&self, durable: bool) -> NodesConf {
         let votes = self.voting.to_text(&self.nodes, self.context.now());
-        let text =
-            nodes_conf::write(self.register(), &self.epochs, &votes, &self.orphans, &self.in_sync);
+        let text = nodes_conf::write(
+            self.register(),
+            &self.epochs,
+            &votes,
+            &self.orphans,
+            &self.in_sync,
+            &self.voters,
+        );
         NodesConf { text, durable, way: SaveWay::Either }
     }
 
@@ -317,9 +349,12 @@ impl Cluster {
         }
         me.announced.human_name = config.announce_human_nodename;
         me.announced.zone = config.availability_zone;
+        me.announced.is_arbiter = config.is_arbiter;
+        me.dialect.named_voters = config.slot_versions.into();
         me.dialect.slot_versions = config.slot_versions.into();
         // Nobody is to wait for a replica of which it is not known yet what it has.
         me.failover.no_failover = config.replica_no_failover || self.lost_data.is_loading();
+        self.context.want(Step::Voters);
     }
 
     /// A name stands for these addresses of the bus: nodes that are lost may be there.
@@ -365,6 +400,7 @@ impl Cluster {
     fn candidacy(&mut self) -> Candidacy<'_> {
         Candidacy {
             eligibility: self.in_sync.eligibility(self.nodes.my_id()),
+            backs_sibling: self.voting.backs_sibling(&self.nodes, &self.context),
             election: &mut self.election,
             epochs: &mut self.epochs,
             context: &mut self.context,
@@ -375,6 +411,9 @@ impl Cluster {
     }
 
     fn voter(&mut self) -> Voter<'_> {
+        let me = self.nodes.me_mut();
+        me.reported.offset = self.progress.offset();
+        me.failover.is_candidate = !self.progress.is_incomplete();
         Voter {
             voting: &mut self.voting,
             epochs: &mut self.epochs,

@@ -4,6 +4,7 @@ use super::Cluster;
 use crate::bus::{
     self, Body, DecodeError, Header, MessageFlags, NodeFlags, Packet, PingKind, compact,
 };
+use crate::context::Step;
 use crate::membership::Responder;
 use crate::node::Node;
 use crate::{Effect, LinkId, LogLevel, LogTopic};
@@ -158,6 +159,8 @@ impl Cluster {
         match (body, sender) {
             (Body::Ping { kind, gossip, extensions }, _) => {
                 if let Some(sender) = sender {
+                    self.take_announcement(sender, &extensions);
+                    self.take_settings(sender, &extensions);
                     self.take_registers(sender, &extensions);
                     self.take_messages(sender, kind, &extensions);
                 }
@@ -238,7 +241,11 @@ impl Cluster {
         let heard = self.attention.hearing_time(self.context.now());
         let Some(node) = self.nodes.get_mut(sender) else { return };
         node.heard(heard);
+        let was_old = node.lacks_named_voters();
         node.note_header(header);
+        if node.lacks_named_voters() && !was_old {
+            self.context.want(Step::Voters);
+        }
         if node.in_handshake() {
             return;
         }
@@ -283,7 +290,7 @@ impl Cluster {
                     self.remove_node(handshake);
                     return Go::Stop;
                 }
-                Responder::Other => return Go::Stop,
+                Responder::Postponed | Responder::Other => return Go::Stop,
             }
         }
         if let Some(id) = sender {

@@ -20,10 +20,11 @@ impl Cluster {
     }
 
     pub(super) fn send_ping_with(&mut self, link: LinkId, kind: PingKind, flags: MessageFlags) {
-        self.send_ping_of(link, kind, flags, self.extensions_for(link));
+        let extensions = self.extensions_for(link);
+        self.send_ping_of(link, kind, flags, extensions);
     }
 
-    pub(super) fn extensions_for(&self, link: LinkId) -> Vec<Extension> {
+    pub(super) fn extensions_for(&mut self, link: LinkId) -> Vec<Extension> {
         let now = self.context.now();
         let node = self.links.node_of(link);
         match node.and_then(|id| self.nodes.get(id)) {
@@ -35,6 +36,8 @@ impl Cluster {
                     extensions.extend(self.in_sync.texts_for(node).map(Extension::InSync));
                 }
                 extensions.extend(self.entries_for(node));
+                extensions.extend(self.announcement_for(node));
+                extensions.extend(self.settings_for(node.id));
                 extensions
             }
             _ => Vec::new(),
@@ -201,7 +204,7 @@ impl Cluster {
         Packet::Full(Box::new(self.header_with(flags)), body)
     }
 
-    fn header_with(&self, flags: MessageFlags) -> Header {
+    pub(super) fn header_with(&self, flags: MessageFlags) -> Header {
         let mut header = self.header();
         header.message_flags |= flags;
         header
@@ -215,6 +218,9 @@ impl Cluster {
         let (port, secondary_port) = me.address.wire_ports(config.base_port_is_tls());
         let mut message_flags = MessageFlags::EXT_DATA | MessageFlags::DURABLE_WRITES;
         message_flags.set(MessageFlags::SLOT_VERSIONS, config.slot_versions);
+        message_flags.set(MessageFlags::NAMED_VOTERS, config.slot_versions);
+        message_flags.set(MessageFlags::ARBITER, config.is_arbiter);
+        message_flags.set(MessageFlags::SHARED_SETTINGS, config.settings_key.is_some());
         message_flags.set(MessageFlags::COMPACT, config.compact_bus);
         message_flags.set(MessageFlags::OUT_OF_SYNC, me.reported.is_out_of_sync);
         if me.is_primary() && self.manual.has_paused_writes() {

@@ -15,6 +15,10 @@ const RANDOM_PING_EVERY: u64 = 1000;
 const RANDOM_PING_CHOICE: usize = 5;
 /// A failed node that has restarted is pinged this often, in milliseconds. A pong clears FAIL.
 const RESTARTED_PING_EVERY: u64 = 200;
+/// A named voter pings each primary this often, in milliseconds...
+const VOTER_PING_EVERY: u64 = 250;
+/// ...or after this many for each node of a large cluster.
+const PER_NODE: u64 = 25;
 
 impl Cluster {
     pub(super) fn tick(&mut self) {
@@ -43,6 +47,8 @@ impl Cluster {
         self.retry_deferred_votes();
         self.migrate_to_orphan();
         self.in_sync.sweep(&self.nodes, &mut self.context);
+        self.context.want(Step::Voters);
+        self.context.want(Step::Settings);
         self.context.want(Step::InSync);
         self.context.want(Step::Election);
         self.context.want(Step::Write);
@@ -63,7 +69,7 @@ impl Cluster {
     /// are not looked at more closely.
     fn to_watch(&self) -> Vec<NodeId> {
         let now = self.context.now();
-        let shortest = self.context.config().node_timeout / 4;
+        let shortest = self.shortest_ping_interval();
         let is_due = |node: &&Node| {
             let is_old = node.heartbeat.pong_received.is_none_or(|pong| now.since(pong) > shortest);
             is_old
@@ -109,6 +115,12 @@ impl Cluster {
             self.remove_node(id);
         } else if node.links.outbound.is_none() && now >= node.links.retry_at {
             self.open_link(id);
+        } else if node.in_handshake()
+            && node.lacks_named_voters()
+            && node.heartbeat.ping_sent.is_none()
+        {
+            // Its handshake was postponed.
+            self.ping(id);
         }
     }
 
@@ -143,10 +155,22 @@ impl Cluster {
         if may_be_restarting(node, self.context.now()) {
             return RESTARTED_PING_EVERY;
         }
-        let near = node.is_voter() || node.shard == self.nodes.me().shard;
+        if node.serves_slots() && self.context.config().fast_failover {
+            return self.shortest_ping_interval();
+        }
+        let near = self.nodes.votes(node) || node.shard == self.nodes.me().shard;
         let config = self.context.config();
         let share = if config.fast_failover && near { 4 } else { 2 };
         config.node_timeout / share
+    }
+
+    /// Named voters are few, so they can watch the primaries closely.
+    fn shortest_ping_interval(&self) -> u64 {
+        let usual = self.context.config().node_timeout / 4;
+        match self.nodes.electorate().names(self.id()) {
+            true => usual.min(VOTER_PING_EVERY.max(PER_NODE * self.nodes.len() as u64)),
+            false => usual,
+        }
     }
 
     /// Pings a node that has not replied for a while, and judges its silence.

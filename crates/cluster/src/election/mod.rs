@@ -74,6 +74,13 @@ pub(crate) struct Election {
 }
 
 impl Election {
+    /// Gives up the votes of the present attempt. The next one takes a new epoch.
+    pub(crate) fn withdraw(&mut self) {
+        if let Phase::Asking { .. } = self.phase {
+            self.phase = Phase::Idle;
+        }
+    }
+
     /// When something is to be done.
     pub(crate) fn due(&self) -> Option<Millis> {
         match self.phase {
@@ -111,6 +118,8 @@ pub(crate) struct Candidacy<'a> {
     pub(crate) progress: &'a Progress,
     pub(crate) manual: &'a ManualFailover,
     pub(crate) eligibility: Eligibility,
+    /// This node has voted for another replica of its shard, which may still win.
+    pub(crate) backs_sibling: bool,
 }
 
 impl Candidacy<'_> {
@@ -138,12 +147,12 @@ impl Candidacy<'_> {
             Phase::Asking { .. } if self.eligibility == Eligibility::InSync => {
                 self.schedule(primary)
             }
-            Phase::Asking { epoch, votes, .. } if votes.len() >= self.nodes.quorum() => {
+            Phase::Asking { epoch, votes, .. } if self.is_elected_by(&votes) => {
                 self.context.log(LogLevel::Notice, "Failover election won: I'm the new primary.");
                 Move::Won(epoch)
             }
             Phase::Asking { until, votes, .. } if self.context.now() >= until => {
-                let (needed, got) = (self.nodes.quorum(), votes.len());
+                let (needed, got) = (self.nodes.least_votes(), votes.len());
                 let text = format!(
                     "Currently unable to failover: Failover attempt expired. Needed quorum: \
                      {needed}. Number of votes received so far: {got}"
@@ -152,6 +161,13 @@ impl Candidacy<'_> {
                 self.schedule(primary)
             }
             Phase::Asking { .. } => Move::Wait,
+        }
+    }
+
+    fn is_elected_by(&self, votes: &BTreeSet<NodeId>) -> bool {
+        match self.nodes.follows_redis_rule() {
+            true => votes.len() >= self.nodes.least_votes(),
+            false => self.nodes.is_quorum(|node| votes.contains(&node.id)),
         }
     }
 
@@ -179,7 +195,7 @@ impl Candidacy<'_> {
         if self.manual.can_start() {
             return Some(primary);
         }
-        let stands = !self.context.config().replica_no_failover;
+        let stands = !self.context.config().replica_no_failover && !self.backs_sibling;
         if !node.has_failed() || node.slots.is_empty() || !stands {
             return None;
         }
@@ -368,9 +384,9 @@ impl Candidacy<'_> {
         }
     }
 
-    /// A primary has voted for this node.
+    /// A voter has voted for this node.
     pub(crate) fn take_vote(&mut self, voter: NodeId, in_epoch: Epoch) {
-        let votes_count = self.nodes.get(voter).is_some_and(Node::is_voter);
+        let votes_count = self.nodes.is_voter(voter);
         if let Phase::Asking { epoch, votes, .. } = &mut self.election.phase
             && votes_count
             && in_epoch == *epoch
@@ -403,12 +419,15 @@ fn live_better_replica(
     since: Millis,
 ) -> Option<NodeId> {
     let better = |node: &&Node| {
+        let is_live = match node.id == nodes.my_id() {
+            true => node.failover.is_candidate,
+            false => node.heartbeat.data_received.is_some_and(|heard| heard >= since),
+        };
         node.id != candidate
-            && node.id != nodes.my_id()
             && node.reported.offset > offset
             && node.is_healthy()
             && node.may_stand()
-            && node.heartbeat.data_received.is_some_and(|heard| heard >= since)
+            && is_live
     };
     nodes.replicas_of(primary).find(better).map(|node| node.id)
 }

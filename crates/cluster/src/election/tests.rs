@@ -44,6 +44,7 @@ impl Replica {
     fn borrow(&mut self) -> Candidacy<'_> {
         Candidacy {
             eligibility: Eligibility::Anyone,
+            backs_sibling: false,
             election: &mut self.election,
             epochs: &mut self.epochs,
             context: &mut self.context,

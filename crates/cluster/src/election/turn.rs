@@ -26,7 +26,7 @@ pub(super) fn wait_for_turn(nodes: &Nodes, primary: NodeId, last: Option<Request
     let passed = asking.filter(|passed| *passed < primary);
     let is_ahead = |id: &NodeId| {
         (Some(*id) == asking || *id < primary && passed.is_none_or(|passed| *id > passed))
-            && nodes.get(*id).is_some_and(|node| node.has_failed() && node.is_voter())
+            && nodes.get(*id).is_some_and(|node| node.has_failed() && node.serves_slots())
     };
     let candidates = nodes.others().filter(|node| node.is_healthy() && node.may_stand());
     let ahead: BTreeSet<NodeId> = candidates.filter_map(Node::primary).filter(is_ahead).collect();

@@ -78,9 +78,9 @@ impl FailureDetection<'_> {
         let name = self.nodes.name_of(id);
         self.context.log(LogLevel::Notice, format!("NODE {name} possibly failing."));
         self.context.changed();
-        match self.fail_if_agreed(id, self.nodes.quorum()) {
+        match self.fail_if_agreed(id, self.nodes.least_votes()) {
             Finding::Nothing
-                if self.context.config().fast_failover && self.nodes.me().is_voter() =>
+                if self.context.config().fast_failover && self.nodes.has_own_vote() =>
             {
                 Finding::Suspected { shard }
             }
@@ -129,9 +129,16 @@ impl FailureDetection<'_> {
     pub(crate) fn fail_if_agreed(&mut self, id: NodeId, quorum: usize) -> Finding {
         let Some(node) = self.nodes.get(id) else { return Finding::Nothing };
         let Health::Suspected { gone } = node.health else { return Finding::Nothing };
-        let needed = quorum - usize::from(self.nodes.me().is_voter());
+        let needed = quorum - usize::from(self.nodes.has_own_vote());
         // The age of the reports is looked at only when they could be enough.
         if node.reports.len() < needed || self.reports_about(id) < needed {
+            return Finding::Nothing;
+        }
+        let agrees = |voter: &Node| {
+            voter.id == self.nodes.my_id()
+                || self.nodes.get(id).is_some_and(|node| node.reports.contains_key(&voter.id))
+        };
+        if !self.nodes.follows_redis_rule() && !self.nodes.is_quorum(agrees) {
             return Finding::Nothing;
         }
         let name = self.nodes.name_of(id);
@@ -155,7 +162,7 @@ impl FailureDetection<'_> {
             node.failover.gave_way_at = Some(self.context.now());
         }
         // No gossip will bring the sender's report: both nodes have the same digest from now on.
-        let sender_votes = self.nodes.get(sender).is_some_and(Node::is_voter);
+        let sender_votes = self.nodes.is_voter(sender);
         if sender_votes && !is_self_reported && failing != self.nodes.my_id() {
             self.take_report(sender, failing, true);
         }
@@ -204,7 +211,7 @@ impl FailureDetection<'_> {
             false => self.context.config().node_timeout.saturating_mul(UNDO_AFTER),
         };
         let waited = self.context.now().since(since) > undo_after;
-        let reason = match (node.is_voter(), node.is_replica()) {
+        let reason = match (node.serves_slots(), node.is_replica()) {
             (true, _) if !waited => return,
             (true, _) => "is reachable again and nobody is serving its slots after some time.",
             (false, true) => "replica is reachable again.",

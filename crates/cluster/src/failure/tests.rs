@@ -22,7 +22,7 @@ impl Detector {
 
     fn reports(&mut self, from: u8, about: u8) -> Finding {
         self.borrow().take_report(id(from), id(about), true);
-        let quorum = self.nodes.quorum();
+        let quorum = self.nodes.least_votes();
         self.borrow().fail_if_agreed(id(about), quorum)
     }
 

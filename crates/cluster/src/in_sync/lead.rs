@@ -1,12 +1,13 @@
 //! This node's own ballots and records: when it stands, and what it writes as a primary.
 
-use super::register::{Ballot, Record, is_majority};
+use super::register::{Record, Shard};
 use super::{InSync, Stance, witnesses};
 use crate::LogLevel;
 use crate::context::{Context, Step};
 use crate::node::Node;
 use crate::nodes::Nodes;
-use crate::ownership::placement::primary_of;
+use crate::register::{Ballot, is_majority};
+
 use crate::ownership::table::SlotTable;
 use tessera_slot::{DataCopy, InSyncSet, NodeId, SyncRole};
 
@@ -96,7 +97,7 @@ impl Lead<'_> {
             return;
         };
         let is_over = now.since(self.in_sync.changed_at) >= GRACE;
-        let other = self.nodes.others().find(|node| node.is_voter() && node.shard == me.shard);
+        let other = self.nodes.others().find(|node| node.serves_slots() && node.shard == me.shard);
         if let Some(successor) = other.filter(|node| node.id == record.ballot.node) {
             next.follows = is_over.then_some(successor.id);
         } else if !self.in_sync.is_member(me.id) {
@@ -141,7 +142,7 @@ impl Lead<'_> {
         let others = witnesses::for_first_record(self.nodes);
         match self.context.config().is_durable {
             true => others,
-            false => witnesses::wanted(self.nodes, &others),
+            false => witnesses::wanted(self.nodes, self.context, &others),
         }
     }
 
@@ -155,14 +156,13 @@ impl Lead<'_> {
         }
         for id in in_sync.awaited_witnesses(false) {
             let witness = self.nodes.get(id);
-            if witness.is_some_and(|node| node.is_voter() || node.is_healthy()) {
+            if witness.is_some_and(|node| self.nodes.votes(node) || node.is_healthy()) {
                 continue;
             }
-            let successor = witness.and_then(|node| primary_of(self.nodes, node.shard));
-            let successor = successor.filter(|node| node.is_voter()).unwrap_or(self.nodes.me());
+
             let register = in_sync.registers.get_mut(&in_sync.shard);
             if let Some(record) = register.and_then(|register| register.record.as_mut()) {
-                record.replace_witness(id, successor.id);
+                record.replace_witness(id, witnesses::successor(self.nodes, record, id));
             }
         }
     }
@@ -202,7 +202,8 @@ impl Lead<'_> {
         joining: Vec<NodeId>,
     ) {
         let slots = self.in_sync.slots_of(self.in_sync.shard).cloned().unwrap_or_default();
-        let record = Record { ballot, version: 1, members, witnesses, joining, slots };
+        let record =
+            Record { ballot, version: 1, content: Shard { members, slots }, witnesses, joining };
         self.in_sync.write(record, self.context);
     }
 
@@ -237,7 +238,7 @@ impl Lead<'_> {
             None => {
                 let last = in_sync.register().and_then(|it| it.record.as_ref());
                 let may_lead =
-                    last.filter(|it| in_sync.committed.is_some() || !it.slots.is_empty());
+                    last.filter(|it| in_sync.committed.is_some() || !it.content.slots.is_empty());
                 may_lead.map_or_else(
                     || is_majority(first, &in_sync.agreed),
                     |it| it.is_quorum(&in_sync.agreed),
@@ -257,9 +258,12 @@ impl Lead<'_> {
         let Some(register) = self.in_sync.register() else { return };
         let ballot = register.promised;
         let is_continued = self.in_sync.committed.is_some() || register.slots().is_some();
-        let basis = register.record.clone().filter(|it| is_continued || !it.members.is_empty());
+        let basis =
+            register.record.clone().filter(|it| is_continued || !it.content.members.is_empty());
         let (members, witnesses, joining) = match basis {
-            Some(Record { members, witnesses, joining, .. }) => (members, witnesses, joining),
+            Some(Record { content, witnesses, joining, .. }) => {
+                (content.members, witnesses, joining)
+            }
             None => (Vec::new(), first, Vec::new()),
         };
         if self.in_sync.is_out_of_sync(me) {
@@ -301,19 +305,19 @@ impl Lead<'_> {
         let record = in_sync.register().and_then(|it| it.record.clone());
         let Some(record) = record.filter(|it| it.is_quorum(&in_sync.agreed)) else { return false };
         next.announces = true;
-        next.committed = record.slots;
+        next.committed = record.content.slots;
         if in_sync.wanted.is_none() {
             in_sync.stance = Stance::Leading { is_committed: true, request };
             return true;
         }
-        if record.members.is_empty() {
+        if record.content.members.is_empty() {
             self.context.log(LogLevel::Notice, "Durable writes are off in my shard.");
             in_sync.stance = Stance::None;
             in_sync.end_reign();
             in_sync.publish_role(SyncRole::Off, self.context);
             return true;
         }
-        let mut replicas = record.members;
+        let mut replicas = record.content.members;
         replicas.retain(|copy| copy.node != self.nodes.my_id());
         if in_sync.committed.as_ref().is_none_or(|set| set.replicas != replicas) {
             let names: Vec<_> = replicas.iter().map(|it| self.nodes.name_of(it.node)).collect();
@@ -339,15 +343,10 @@ impl Lead<'_> {
             return false;
         }
         let (members, request) = self.wanted_members();
-        let mut record = Record { members, ..present.clone() };
-        // The witnesses change in two steps. Each follows a commit, so successive quorums overlap.
-        if is_committed && !record.joining.is_empty() {
-            record.witnesses = std::mem::take(&mut record.joining);
-        } else if is_committed {
-            let wanted = witnesses::wanted(self.nodes, &record.witnesses);
-            if wanted != record.witnesses {
-                record.joining = wanted;
-            }
+        let mut record = present.clone();
+        record.content.members = members;
+        if is_committed {
+            record.approach(witnesses::wanted(self.nodes, self.context, &present.witnesses));
         }
         let needs_proof = is_challenged && !next.outbids && self.in_sync.proof.is_none();
         let is_same = record == *present && request == written && !needs_proof;

@@ -25,10 +25,11 @@ mod witnesses;
 use crate::context::{Context, Step};
 use crate::node::{Node, ShardId};
 use crate::nodes::Nodes;
+use crate::register::Ballot;
 use crate::{Effect, LogLevel};
 pub(crate) use lead::Lead;
 pub(crate) use own_copy::{Kept, OwnCopy};
-use register::{Ballot, Record, Register};
+use register::{Record, Register};
 pub use status::{SyncFlaw, SyncState, SyncStatus};
 use std::collections::{BTreeMap, BTreeSet};
 use tessera_slot::{DataCopy, InSyncSet, Millis, NodeId, SyncDuty, SyncRole};
@@ -119,7 +120,7 @@ impl InSync {
 
     /// The variables for nodes.conf, each behind a blank.
     pub(crate) fn to_vars(&self) -> String {
-        let registers: Vec<_> = self.registers.iter().map(|(of, it)| it.to_text(*of)).collect();
+        let registers: Vec<_> = self.registers.iter().map(|(of, it)| it.to_text(of.0)).collect();
         let registers = (!registers.is_empty()).then(|| format!(" inSync {}", registers.join(",")));
         let kept = self.copy.kept().map(|kept| format!(" keptCopy {}", kept.to_text()));
         let proposed_in = self.proposed_in.map(|term| format!(" proposalTerm {term}"));
@@ -131,7 +132,7 @@ impl InSync {
         let shards = [Some(self.shard), (receiver.shard != self.shard).then_some(receiver.shard)];
         shards.into_iter().flatten().filter_map(|shard| {
             let register = self.registers.get(&shard)?;
-            let text = register.to_text(shard);
+            let text = register.to_text(shard.0);
             Some(match register.slots() {
                 Some(slots) if receiver.has_slot_versions() => {
                     format!("{text}/{}", slots.to_text())
@@ -150,7 +151,7 @@ impl InSync {
         nodes: &Nodes,
         context: &mut Context,
     ) -> bool {
-        let Some((shard, theirs)) = Register::parse(text) else { return false };
+        let Some((shard, theirs)) = Register::parse_with_slots(text) else { return false };
         if self.registers.len() > 2 * nodes.len() && !self.registers.contains_key(&shard) {
             return false;
         }
@@ -160,10 +161,12 @@ impl InSync {
         if is_newer && mine.slots() != theirs.slots() {
             context.want(Step::Hurry);
         }
-        let has_changed = mine.merge(&theirs);
+        let has_changed = mine.merge_with_slots(&theirs);
         let agrees = mine.agrees_with(&theirs);
         let leads = |record: &Record| {
-            agrees && record.ballot.node == sender && (is_newer || record.members.len() == 1)
+            agrees
+                && record.ballot.node == sender
+                && (is_newer || record.content.members.len() == 1)
         };
         let leads = mine.active().is_some_and(leads);
         // The reply of a witness is a promise. A shard without a record may ask any voter.
@@ -225,7 +228,7 @@ impl InSync {
     /// Whether this node's data is in the newest record.
     pub(crate) fn is_member(&self, me: NodeId) -> bool {
         let found = self.active().zip(self.own_copy(me));
-        found.is_some_and(|(record, copy)| record.members.contains(&copy))
+        found.is_some_and(|(record, copy)| record.content.members.contains(&copy))
     }
 
     /// Whether the shard's writes are durable, and this node may lack some of them.
@@ -270,6 +273,15 @@ impl InSync {
         self.is_member(me)
             && self.register().is_some_and(|it| it.promised.node == me)
             && self.active().is_some_and(|record| record.ballot.node == me)
+    }
+
+    /// Whether this node leads its shard, and has yet to commit the witnesses that it wants.
+    pub(crate) fn is_changing_witnesses(&self, nodes: &Nodes, context: &Context) -> bool {
+        let Stance::Leading { is_committed, .. } = self.stance else { return false };
+        let record = self.register().and_then(|register| register.record.as_ref());
+        let is_wanted =
+            |it: &Record| witnesses::wanted(nodes, context, &it.witnesses) == it.witnesses;
+        !is_committed || !record.is_some_and(is_wanted)
     }
 
     /// The driver wants another in-sync set.
@@ -417,7 +429,7 @@ pub(crate) struct Saved {
 impl Saved {
     /// Reads the value of `inSync`; `None` if it is malformed.
     pub(crate) fn read_registers(&mut self, text: &str) -> Option<()> {
-        self.registers = text.split(',').map(Register::parse).collect::<Option<_>>()?;
+        self.registers = text.split(',').map(Register::parse_with_slots).collect::<Option<_>>()?;
         Some(())
     }
 }

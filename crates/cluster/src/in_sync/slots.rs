@@ -6,12 +6,13 @@
 //! An asynchronous shard gets a record without members when it first hands a slot over. Its
 //! replicas need no ballot to be elected, so a vote counts as a promise.
 
-use super::register::{Ballot, Register};
+use super::register::Register;
 use super::{InSync, Saved, Stance};
 use crate::context::{Context, Step};
 use crate::node::{Node, ShardId};
 use crate::ownership::entry::Owner;
 use crate::ownership::table::SlotTable;
+use crate::register::Ballot;
 
 impl InSync {
     /// The entries in the record of a shard, committed or not.
@@ -44,8 +45,8 @@ impl InSync {
         };
         let record = self.register().and_then(|register| register.record.clone());
         let mut record = record.expect("a leader has a record");
-        let updated = record.slots.zip(committed, |own, known| own.and(own.max(known)));
-        record.slots = updated.merged(entries);
+        let updated = record.content.slots.zip(committed, |own, known| own.and(own.max(known)));
+        record.content.slots = updated.merged(entries);
         record.version += 1;
         self.proposed_in = Some(record.ballot.term);
         self.write(record, context);
@@ -61,7 +62,7 @@ impl InSync {
         let ballot = self.proposed_in.map(|term| Ballot { term, node: me.id });
         let record = self.registers.get_mut(&me.shard).and_then(|it| it.record.as_mut());
         let Some(record) = record.filter(|record| Some(record.ballot) == ballot) else { return };
-        record.slots = record.slots.zip(committed, |own, known| {
+        record.content.slots = record.content.slots.zip(committed, |own, known| {
             let is_acquire =
                 own?.owner == Owner::Shard(me.shard) && own == known.and_then(|it| it.acquired());
             if is_acquire { known } else { own }
@@ -99,7 +100,7 @@ impl Saved {
         for text in text.split(',') {
             let (shard, slots) = text.split_once('/')?;
             let register = self.registers.get_mut(&ShardId(shard.parse().ok()?))?;
-            register.record.as_mut()?.slots = SlotTable::parse(slots)?;
+            register.record.as_mut()?.content.slots = SlotTable::parse(slots)?;
         }
         Some(())
     }

@@ -87,7 +87,7 @@ impl InSync {
         };
         let mut set: Vec<NodeId> = match (&self.committed, self.active()) {
             (Some(set), _) => set.replicas.iter().map(|copy| copy.node).chain([me.id]).collect(),
-            (None, Some(record)) => record.members.iter().map(|copy| copy.node).collect(),
+            (None, Some(record)) => record.content.members.iter().map(|copy| copy.node).collect(),
             (None, None) => Vec::new(),
         };
         set.sort_unstable();
@@ -106,9 +106,9 @@ impl InSync {
     pub(crate) fn awaited_copies(&self, nodes: &Nodes) -> Option<Vec<NodeId>> {
         let me = nodes.me();
         let primary = me.primary().and_then(|id| nodes.get(id));
-        let is_down = me.is_voter() || primary.is_some_and(Node::has_failed);
+        let is_down = me.serves_slots() || primary.is_some_and(Node::has_failed);
         let record = self.active().filter(|_| is_down && self.is_out_of_sync(me.id))?;
-        Some(record.members.iter().map(|copy| copy.node).collect())
+        Some(record.content.members.iter().map(|copy| copy.node).collect())
     }
 
     fn flaw(&self, nodes: &Nodes, context: &Context) -> Option<SyncFlaw> {
@@ -124,7 +124,7 @@ impl InSync {
         nodes.others().filter(|node| node.lacks_durable_writes()).find_map(|node| {
             let is_sibling = node.primary() == Some(me.primary().unwrap_or(me.id));
             let replica = is_sibling.then_some(SyncFlaw::Replica(node.id));
-            replica.or(node.is_voter().then_some(SyncFlaw::Voter(node.id)))
+            replica.or(node.serves_slots().then_some(SyncFlaw::Voter(node.id)))
         })
     }
 }

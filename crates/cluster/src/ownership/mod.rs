@@ -234,7 +234,7 @@ impl Ownership<'_> {
     fn take_reminder(&mut self, epoch: Epoch, slots: &SlotSet) -> Option<Outcome> {
         let me = self.nodes.me();
         // Its replica may be winning an election without these slots. They are offered to it then.
-        let is_replaced = me.is_voter() && me.reported.is_out_of_sync;
+        let is_replaced = me.serves_slots() && me.reported.is_out_of_sync;
         if me.config_epoch >= epoch || is_replaced {
             return None;
         }
@@ -368,7 +368,7 @@ impl Ownership<'_> {
             return;
         }
         let me = self.nodes.me();
-        let may_be_replaced = self.is_behind && me.is_voter() && me.failover.had_replicas;
+        let may_be_replaced = self.is_behind && me.serves_slots() && me.failover.had_replicas;
         if sender <= me.id || may_be_replaced || self.open.by_epoch.provisional.is_open() {
             return;
         }

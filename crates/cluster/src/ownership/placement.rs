@@ -16,7 +16,7 @@ pub(crate) fn primary_of(nodes: &Nodes, shard: ShardId) -> Option<&Node> {
     let me = nodes.me();
     let own = me.primary().unwrap_or(me.id);
     let primaries = nodes.iter().filter(|node| node.shard == shard && node.is_primary());
-    primaries.max_by_key(|node| (node.id == own, node.config_epoch, node.is_voter()))
+    primaries.max_by_key(|node| (node.id == own, node.config_epoch, node.serves_slots()))
 }
 
 impl Ownership<'_> {

@@ -1,4 +1,4 @@
-//! How a primary votes: once in an epoch, for the replica of a failed primary, if its claim is not
+//! How a voter votes: once in an epoch, for the replica of a failed primary, if its claim is not
 //! stale. The vote is sent by the caller.
 
 #[cfg(test)]
@@ -61,6 +61,15 @@ impl Voting {
     /// This node has replaced a primary.
     pub(crate) fn succeed(&mut self, predecessor: NodeId, now: Millis) {
         self.predecessor = Some((predecessor, now));
+    }
+
+    /// Whether this replica has lately voted for a sibling that is still alive. If it stood too,
+    /// each could end up with the other's vote and without its own.
+    pub(crate) fn backs_sibling(&self, nodes: &Nodes, context: &Context) -> bool {
+        let Some(primary) = nodes.me().primary().and_then(|id| nodes.get(id)) else { return false };
+        let is_sibling = |node: &Node| node.is_replica_of(primary.id) && node.is_healthy();
+        pause_left(primary, context).is_some()
+            && self.cast.iter().any(|vote| nodes.get(vote.candidate).is_some_and(is_sibling))
     }
 
     /// The candidates that may still take slots of this claim by this node's vote.
@@ -138,7 +147,7 @@ pub(crate) struct Voter<'a> {
 impl Voter<'_> {
     /// A replica asks for this node's vote.
     pub(crate) fn take_request(&mut self, candidate: NodeId, header: &Header) -> Verdict {
-        if !self.nodes.me().is_voter() {
+        if !self.nodes.has_own_vote() {
             return Verdict::Denied;
         }
         let primary = match self.check_candidate(candidate, header) {
@@ -155,8 +164,11 @@ impl Voter<'_> {
             return Verdict::Deferred;
         }
         self.epochs.vote();
-        self.begin_pause(primary, candidate);
-        self.note_vote(candidate, header);
+        // A vote for this node itself needs no pause: it withdraws when it votes for a sibling.
+        if candidate != self.nodes.my_id() {
+            self.begin_pause(primary, candidate);
+            self.note_vote(candidate, header);
+        }
         self.context.changed_durably();
         let (name, epoch) = (self.nodes.name_of(candidate), self.epochs.current());
         let text = format!("Failover auth granted to {name} for epoch {epoch}");
@@ -166,7 +178,7 @@ impl Voter<'_> {
 
     /// Defers the request of a replica that may not take the fast path. True if so.
     pub(crate) fn defer_if_stale(&mut self, candidate: NodeId, header: &Header) -> bool {
-        if !self.nodes.me().is_voter()
+        if !self.nodes.has_own_vote()
             || self.check_candidate(candidate, header).is_err()
             || !fast_path::voter_must_wait(self.nodes, header, self.context)
         {
@@ -232,7 +244,7 @@ impl Voter<'_> {
     /// A better replica is alive: the vote is for that one as soon as it asks. An operator who
     /// insists on this one has it.
     fn why_too_early(&self, primary: NodeId, candidate: NodeId, header: &Header) -> Option<String> {
-        if self.predecessor_may_vote() {
+        if self.nodes.electorate().named().is_none() && self.predecessor_may_vote() {
             return Some("my predecessor may not know yet that I have its vote".to_owned());
         }
         if header.message_flags.contains(MessageFlags::FORCE_ACK) {
@@ -259,6 +271,9 @@ impl Voter<'_> {
         if node.is_primary() {
             return Err("it is a primary node".to_owned());
         }
+        if node.lacks_named_voters() && !self.nodes.follows_redis_rule() {
+            return Err("it counts the votes of primaries, which do not decide yet".to_owned());
+        }
         let primary = node.primary().and_then(|id| self.nodes.get(id));
         let Some(primary) = primary else { return Err("I don't know its primary".to_owned()) };
         let gives_way = primary.id == self.nodes.my_id() && self.gives_way_since.is_some();
@@ -268,15 +283,10 @@ impl Voter<'_> {
         {
             return Err("its primary is up".to_owned());
         }
-        let pause = self.context.config().node_timeout.saturating_mul(VOTE_PAUSE);
-        // The pause gives the winner time to tell everybody. A primary whose epoch has grown since
-        // has been replaced and was elected again, so the vote before is over.
-        let voted = primary.failover.voted.filter(|(_, epoch)| primary.config_epoch <= *epoch);
-        let age = voted.map(|(at, _)| self.context.now().since(at));
+
         // A candidate that asks again has not won. Voters that took turns would never elect it.
         let asks_again = self.last_vote_for(candidate).is_some();
-        if let Some(age) = age.filter(|age| *age < pause && !asks_again) {
-            let left = pause - age;
+        if !asks_again && let Some(left) = pause_left(primary, self.context) {
             return Err(format!("can't vote about this primary before {left} milliseconds"));
         }
         let mut contenders = self.voting.contenders(self.nodes, header, self.context.now());
@@ -293,4 +303,13 @@ impl Voter<'_> {
         }
         Ok(primary.id)
     }
+}
+
+/// The milliseconds until another replica of this primary can get a vote, if there are any.
+fn pause_left(primary: &Node, context: &Context) -> Option<u64> {
+    // The pause gives the winner time to tell everybody. A primary whose epoch has grown since
+    // has been replaced and was elected again, so the vote before is over.
+    let (at, _) = primary.failover.voted.filter(|(_, epoch)| primary.config_epoch <= *epoch)?;
+    let pause = context.config().node_timeout.saturating_mul(VOTE_PAUSE);
+    pause.checked_sub(context.now().since(at)).filter(|left| *left > 0)
 }

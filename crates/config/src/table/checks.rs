@@ -50,6 +50,11 @@ pub(super) fn ip_address(text: &str) -> Result<(), Refused> {
     if is_valid { Ok(()) } else { Err(Refused::NotIpAddress) }
 }
 
+pub(super) fn host_id(text: &str) -> Result<(), Refused> {
+    let is_word = !text.chars().any(|char| char.is_whitespace() || char.is_control());
+    if is_word && text.len() <= HOST_NAME_MAX { Ok(()) } else { Err(Refused::HostId) }
+}
+
 pub(super) fn host_name(text: &str) -> Result<(), Refused> {
     if text.len() > HOST_NAME_MAX {
         return Err(Refused::HostNameTooLong(HOST_NAME_MAX + 1));

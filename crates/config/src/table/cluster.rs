@@ -41,6 +41,18 @@ choices! {
     }
 }
 
+choices! {
+    /// The nodes that decide failures and elections.
+    ClusterVoters {
+        /// Named voters with durable writes, and otherwise the primaries.
+        Auto = "auto",
+        /// Nodes that the cluster chooses by zone and host.
+        Named = "named",
+        /// The primaries with slots, as in Redis.
+        Primaries = "primaries",
+    }
+}
+
 family! {
     /// Cluster mode.
     Cluster in cluster {
@@ -60,11 +72,22 @@ family! {
         /// Fail over without waiting for `cluster-node-timeout` when a primary's host reports that
         /// the process is gone.
         fast_failover: bool = true, "cluster-fast-failover", FLAG.takes(Effect::Cluster);
+        /// Nodes that decide failures and elections. `auto` means `named` with durable writes.
+        /// `primaries` on any node brings Redis' rule back.
+        voters: ClusterVoters = ClusterVoters::Auto,
+            "cluster-voters", choice(ClusterVoters::WORDS).takes(Effect::Cluster);
+        /// Only vote, and refuse slots and replicas.
+        arbiter: bool = false, "cluster-arbiter", FLAG.immutable().effective();
+        /// Name of the machine, where several IP addresses share one; empty: the IP address.
+        host_id: String = String::new(),
+            "cluster-host-id", checked(checks::host_id).takes(Effect::Cluster);
+        /// Share users and directives with the other nodes. Needs `cluster-bus-secret`.
+        shared_settings: bool = false, "cluster-shared-settings", FLAG.takes(Effect::Cluster);
         /// Port of the cluster bus; 0: the port plus 10,000.
         port: u16 = 0, "cluster-port", PORT.immutable().effective();
         /// Shared secret that authenticates cluster nodes. Empty: anyone who can reach the bus is
         /// trusted, as in Redis.
-        bus_secret: Secret = Secret::default(), "cluster-bus-secret", SECRET.effective();
+        bus_secret: Secret = Secret::default(), "cluster-bus-secret", SECRET.takes(Effect::Cluster);
         /// Addresses and networks of Redis or Valkey nodes that are trusted without the secret.
         bus_trusted: Networks = Networks::default(), "cluster-bus-trusted", LIST.effective();
         /// Address that the node gives as its own; empty: the one others see. A host name here is

@@ -46,6 +46,8 @@ pub enum SyncPermission {
     FailingOver,
     /// The replica is a node of a cluster, and may mean another node that had this address.
     Mistaken,
+    /// This node holds no data.
+    Arbiter,
     /// The replica may lack the types of some values.
     LacksTypes,
 }
@@ -593,6 +595,7 @@ fn permit(permission: SyncPermission, effects: &mut Vec<SessionEffect>) -> bool 
             send(effects, wrong(why));
             return false;
         }
+        SyncPermission::Arbiter => "Can't SYNC: I am an arbiter, and hold no data",
         SyncPermission::Mistaken => {
             "Can't SYNC: I have no slots, and do not know you as my replica"
         }

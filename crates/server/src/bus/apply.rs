@@ -325,6 +325,10 @@ impl Applier {
             | Effect::LinkKnown { .. }
             | Effect::Send { .. }
             | Effect::Resolve { .. }
+            | Effect::SaveSettings(_)
+            | Effect::ApplySettings { .. }
+            | Effect::SettingsChanged { .. }
+            | Effect::HoldLogins(_)
             | Effect::Published { .. }
             | Effect::Log { .. } => unreachable!("the control thread keeps it"),
         }

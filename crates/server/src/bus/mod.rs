@@ -537,7 +537,8 @@ impl tessera_cluster::Keyspace for KeyspaceView<'_> {
 
 /// The cluster directives as the core wants them.
 pub(crate) fn cluster_config(config: &Config) -> ClusterConfig {
-    use tessera_config::table::cluster::{ClusterEndpointType, NoFailover};
+    use tessera_cluster::{SettingsKey, WantedVoters};
+    use tessera_config::table::cluster::{ClusterEndpointType, ClusterVoters, NoFailover};
     let cluster = &config.cluster;
     ClusterConfig {
         node_timeout: cluster.node_timeout,
@@ -553,6 +554,17 @@ pub(crate) fn cluster_config(config: &Config) -> ClusterConfig {
         announce_hostname: cluster.announce_hostname.clone(),
         announce_human_nodename: cluster.announce_human_nodename.clone(),
         availability_zone: config.general.availability_zone.clone(),
+        host_id: cluster.host_id.clone(),
+        voters: match cluster.voters {
+            ClusterVoters::Auto => WantedVoters::Auto,
+            ClusterVoters::Named => WantedVoters::Named,
+            ClusterVoters::Primaries => WantedVoters::Primaries,
+        },
+        is_arbiter: cluster.arbiter,
+        settings_key: match cluster.shared_settings {
+            true => cluster.bus_secret.reveal().map(SettingsKey::derive),
+            false => None,
+        },
         announce_client: ClientAddress {
             ipv4: cluster.announce_client_ipv4.clone(),
             ipv6: cluster.announce_client_ipv6.clone(),

@@ -383,6 +383,12 @@ fn open_cluster(config: &Config, warnings: &mut Vec<String>) -> Result<ClusterPa
         Cluster::new(settings, text.as_deref(), time::now(), seed).with_context(|| {
             format!("Unrecoverable error: corrupted cluster config file {}", path.display())
         })?;
+    anyhow::ensure!(
+        !core.is_arbiter_with_data(),
+        "cluster-arbiter is set, but by {} this node has slots or is a replica. Start it without \
+         cluster-arbiter, and move its slots away or send CLUSTER REPLICATE NO ONE.",
+        path.display()
+    );
     // Before anything else: what this node has is known when its files are loaded.
     core.handle(time::now(), Event::Loading);
     let listeners = bind_at_start(config, port)?;

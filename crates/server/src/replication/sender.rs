@@ -145,6 +145,9 @@ fn permission(server: &Server, sender: &mut ReplicaSender) -> SyncPermission {
     if server.failover.is_in_progress() {
         return SyncPermission::FailingOver;
     }
+    if server.cluster.is_some() && server.engine.config().cluster.arbiter {
+        return SyncPermission::Arbiter;
+    }
     let named = server.cluster.as_ref().zip(replica);
     if named.is_some_and(|(cluster, replica)| cluster.may_be_mistaken_by(replica)) {
         return SyncPermission::Mistaken;

@@ -110,7 +110,8 @@ impl Simulation {
         let machine = &self.hosts[host];
         let (is_durable, boot_id) = (machine.is_durable, 1 + machine.power_cuts);
         let compact_bus = self.config.compact_bus && !machine.has_full_packets;
-        ClusterConfig { is_durable, boot_id, compact_bus, ..self.config.clone() }
+        let config = machine.config.as_ref().unwrap_or(&self.config).clone();
+        ClusterConfig { is_durable, boot_id, compact_bus, ..config }
     }
 
     /// Whether the run has begun with durable writes.

@@ -20,4 +20,5 @@ mod refused;
 mod replacement;
 mod seeds;
 mod sentinel;
+mod voters;
 mod whole_slots;

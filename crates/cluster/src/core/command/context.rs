@@ -70,3 +70,11 @@ pub(super) fn ok() -> CommandResult {
 pub(super) fn unknown_node(name: &[u8]) -> CommandError {
     CommandError::UnknownNode(printable(name))
 }
+
+/// Fails if a node that is to get or give data is an arbiter.
+pub(super) fn refuse_arbiter(cluster: &Cluster, id: NodeId) -> Result<(), CommandError> {
+    match cluster.nodes.get(id) {
+        Some(node) if node.announced.is_arbiter => Err(CommandError::Arbiter),
+        _ => Ok(()),
+    }
+}

@@ -71,6 +71,10 @@ pub enum CommandError {
     OutOfSync,
     #[error("ERR A replica can't own slots")]
     SlotsOnReplica,
+    #[error("ERR An arbiter holds no data: it takes no slots, has no replicas and is no replica")]
+    Arbiter,
+    #[error("ERR There is nothing to recover: no named voters have lost their majority")]
+    HasMajority,
     #[error("ERR DB must be empty to perform CLUSTER FLUSHSLOTS.")]
     FlushWithKeys,
     #[error("ERR Please use SETSLOT only with masters.")]

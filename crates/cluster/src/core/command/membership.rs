@@ -53,6 +53,11 @@ pub(super) fn forget(
     ok()
 }
 
+pub(super) fn recover(cluster: &mut Cluster, _: &CommandContext<'_>, _: &[&[u8]]) -> CommandResult {
+    cluster.recover()?;
+    ok()
+}
+
 pub(super) fn count_failure_reports(
     cluster: &mut Cluster,
     _: &CommandContext<'_>,
@@ -133,6 +138,9 @@ pub(super) fn reset(
     let had_entries = cluster.has_entries();
     cluster.handovers = Default::default();
     cluster.ownership().reset();
+    cluster.settings.leave();
+    cluster.voters.register.clear();
+    cluster.follow_register();
     for id in cluster.nodes.other_ids() {
         cluster.remove_node(id);
     }

@@ -52,6 +52,7 @@ static SUBCOMMANDS: &[Subcommand] = &[
     subcommand("myid", 0, 0, report::my_id),
     subcommand("myshardid", 0, 0, report::my_shard_id),
     subcommand("nodes", 0, 0, report::nodes),
+    subcommand("recover", 0, 0, membership::recover),
     subcommand("replicas", 1, 1, replication::replicas),
     subcommand("replicate", 1, 2, replication::replicate),
     subcommand("reset", 0, 1, membership::reset),

@@ -1,6 +1,6 @@
 //! REPLICATE, REPLICAS, FAILOVER.
 
-use super::context::{CommandContext, CommandResult, node_named, ok, unknown_node};
+use super::context::{CommandContext, CommandResult, node_named, ok, refuse_arbiter, unknown_node};
 use super::error::CommandError;
 use crate::LogLevel;
 use crate::bus::Body;
@@ -33,6 +33,8 @@ pub(super) fn replicate(
     if cluster.nodes.get(id).is_some_and(|node| node.is_replica()) {
         return Err(CommandError::ReplicatesReplica);
     }
+    refuse_arbiter(cluster, id)?;
+    refuse_arbiter(cluster, cluster.id())?;
     let me = cluster.nodes.me();
     let may_have_slots = !me.slots.is_empty() || !cluster.open.undecided.all().is_empty();
     if me.is_primary() && (may_have_slots || !context.keyspace.is_empty()) {
@@ -114,6 +116,7 @@ pub(super) fn failover(
     if cluster.nodes.me().is_primary() {
         if mode == FailoverMode::Takeover && cluster.in_sync.is_unsure() {
             cluster.take_shard_over();
+            cluster.note_takeover();
             return ok();
         }
         return Err(CommandError::FailoverOnPrimary);
@@ -161,6 +164,7 @@ fn begin_failover(
             cluster.take_shard_over();
             cluster.ownership().bump_epoch();
             cluster.replace_primary(None);
+            cluster.note_takeover();
         }
     }
 }

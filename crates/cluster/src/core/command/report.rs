@@ -5,7 +5,7 @@ use crate::bus::MessageType;
 use crate::core::Cluster;
 use crate::describe::Reader;
 use crate::links::Link;
-use crate::{ClusterState, LinkId, slot_sets};
+use crate::{ClusterState, LinkId, slot_sets, voters};
 use std::fmt::Write;
 use tessera_resp::Value;
 use tessera_slot::NodeId;
@@ -50,7 +50,8 @@ pub(super) fn info(
     line("cluster_slots_pfail", &figures.slots_suspected);
     line("cluster_slots_fail", &figures.slots_failed);
     for (name, voters_only) in [("nodes", false), ("voting_nodes", true)] {
-        let nodes = || cluster.nodes.iter().filter(|node| !voters_only || node.is_voter());
+        let nodes =
+            || cluster.nodes.iter().filter(|node| !voters_only || cluster.nodes.votes(node));
         let suspected = nodes().filter(|node| node.is_suspected() && !node.has_failed());
         line(&format!("cluster_{name}_pfail"), &suspected.count());
         line(&format!("cluster_{name}_fail"), &nodes().filter(|node| node.has_failed()).count());
@@ -88,8 +89,48 @@ pub(super) fn info(
             line(&format!("cluster_slots_{name}"), &slot_sets::to_text(slots));
         }
     }
+    for (name, value) in voter_fields(cluster).into_iter().chain(settings_fields(cluster)) {
+        line(name, &value);
+    }
     line("total_cluster_links_buffer_limit_exceeded", &stats.overfull);
     Ok(Value::Verbatim("txt", text))
+}
+
+fn voter_fields(cluster: &Cluster) -> Vec<(&'static str, String)> {
+    let list = |ids: &[NodeId]| ids.iter().map(NodeId::to_string).collect::<Vec<_>>().join(",");
+    let nodes = &cluster.nodes;
+    let arbiters = nodes.members().filter(|node| node.announced.is_arbiter);
+    let host = match cluster.context.config().host_id.as_str() {
+        "" => nodes.me().ip_text(),
+        id => id.to_owned(),
+    };
+    let mut fields = vec![
+        ("cluster_voter_rule", nodes.electorate().rule.word().to_owned()),
+        ("cluster_voters", list(&nodes.electorate().voters)),
+        ("cluster_voters_joining", list(&nodes.electorate().joining)),
+        ("cluster_voters_settled", u8::from(cluster.are_voters_settled()).to_string()),
+        ("cluster_voters_waiting_for", list(&voters::obstacles(nodes, &cluster.context))),
+        ("cluster_arbiters", list(&arbiters.map(|node| node.id).collect::<Vec<_>>())),
+        ("cluster_my_host", host),
+    ];
+    fields.retain(|(_, value)| !value.is_empty());
+    fields
+}
+
+fn settings_fields(cluster: &Cluster) -> Vec<(&'static str, String)> {
+    let is_on = cluster.context.config().settings_key.is_some();
+    let mut fields = if is_on { cluster.settings.info() } else { Vec::new() };
+    let state = if !is_on {
+        "no"
+    } else if !cluster.shares_settings() {
+        "mixed"
+    } else if fields.is_empty() {
+        "forming"
+    } else {
+        "yes"
+    };
+    fields.insert(0, ("cluster_shared_settings", state.to_owned()));
+    fields
 }
 
 pub(super) fn links(

@@ -1,7 +1,8 @@
 //! SETSLOT.
 
 use super::context::{
-    CommandContext, CommandResult, integer, node_named, ok, printable, slot, unknown_node,
+    CommandContext, CommandResult, integer, node_named, ok, printable, refuse_arbiter, slot,
+    unknown_node,
 };
 use super::error::CommandError;
 use crate::context::Step;
@@ -135,6 +136,11 @@ fn parse(
             return Err(CommandError::InvalidAction);
         }
     };
+    match order {
+        Order::Migrate(to) | Order::Give(to) if !context.by_primary => refuse_arbiter(cluster, to)?,
+        Order::Import(_) => refuse_arbiter(cluster, cluster.id())?,
+        _ => {}
+    }
     Ok(SetSlot { slot, order, timeout: timeout(options)? })
 }
 

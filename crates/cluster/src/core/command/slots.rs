@@ -1,6 +1,6 @@
 //! ADDSLOTS, DELSLOTS and their ranges, FLUSHSLOTS.
 
-use super::context::{CommandContext, CommandResult, ok, slot};
+use super::context::{CommandContext, CommandResult, ok, refuse_arbiter, slot};
 use super::error::CommandError;
 use crate::context::Step;
 use crate::core::Cluster;
@@ -82,6 +82,9 @@ fn edit(cluster: &mut Cluster, edit: Edit, ranges: Vec<(Slot, Slot)>) -> Command
     }
     if edit == Edit::Add && !cluster.nodes.me().is_primary() {
         return Err(CommandError::SlotsOnReplica);
+    }
+    if edit == Edit::Add {
+        refuse_arbiter(cluster, cluster.id())?;
     }
     match edit {
         Edit::Add => {

@@ -43,7 +43,7 @@ impl Cluster {
             let current = Some(Epoch(epoch.0 + HEADROOM)).filter(|next| *next < Epoch::HIGHEST)?;
             self.epochs.see(current, &mut self.context);
             self.open.by_epoch.provisional.reserved = Some(epoch);
-            self.ping_all(Node::is_voter);
+            self.ping_all(Node::serves_slots);
         }
         self.open.by_epoch.provisional.reserved
     }
@@ -80,8 +80,8 @@ impl Cluster {
             self.move_by_epoch(slots);
             self.ownership().take_over(slots, from, epoch);
             self.open.by_epoch.provisional.add(&self.nodes, &self.links, from, slots);
-            self.broadcast_pong(|node| !node.is_voter() && node.id != from);
-            self.ping_all(|node| node.is_voter() || node.id == from);
+            self.broadcast_pong(|node| !node.serves_slots() && node.id != from);
+            self.ping_all(|node| node.serves_slots() || node.id == from);
             self.ask_former_owners();
             self.context.want(Step::Hurry);
         }
@@ -120,7 +120,7 @@ impl Cluster {
             return;
         }
         let sources = self.open.by_epoch.provisional.sources.ids();
-        let is_asked = |node: &Node| node.is_voter() || sources.contains(&node.id);
+        let is_asked = |node: &Node| node.serves_slots() || sources.contains(&node.id);
         self.ping_all(|node| is_asked(node) && node.heartbeat.ping_sent.is_none());
         self.open.by_epoch.provisional.is_withdrawn |= self.ownership().is_beaten_by_claimant();
         let (claim, mine) = (&self.open.by_epoch.provisional, self.nodes.me().config_epoch);
@@ -145,11 +145,12 @@ impl Cluster {
     fn knows_successor(&self) -> bool {
         let (me, now) = (self.nodes.me(), self.context.now());
         let is_recent = |at: Millis| now.since(at) <= self.context.config().node_timeout;
-        let voters = || self.nodes.others().filter(|node| node.is_voter());
+        let voters = || self.nodes.others().filter(|node| node.serves_slots());
         let heard = || voters().filter(|node| node.heartbeat.pong_received.is_some_and(is_recent));
         self.in_sync.is_out_of_sync(me.id)
             && heard().any(|node| node.shard == me.shard && node.config_epoch > me.config_epoch)
-            && heard().count() + usize::from(me.is_voter()) >= self.nodes.quorum()
+            && heard().count() + usize::from(me.serves_slots())
+                >= self.nodes.majority_of_primaries()
     }
 
     /// Serves the slots of the provisional claim if a majority has accepted it.
@@ -160,11 +161,11 @@ impl Cluster {
         }
         self.open.match_owned(&self.nodes);
         let claim = &self.open.by_epoch.provisional;
-        let others = self.nodes.others().filter(|node| node.is_voter());
+        let others = self.nodes.others().filter(|node| node.serves_slots());
         let accepting = others.filter(|node| claim.is_accepted_by(node.id)).count()
             + usize::from(self.accepts(&self.header()));
         let stays = claim.is_open() && claim.to_give_back(&self.nodes).is_empty();
-        if !stays || accepting < self.nodes.quorum() {
+        if !stays || accepting < self.nodes.majority_of_primaries() {
             return;
         }
         self.confirm(&claim.sources.slots(), "A majority");
@@ -242,7 +243,7 @@ impl Cluster {
     /// Pings the voters. [`Cluster::majority_replied_at`] shows their replies.
     pub fn ask_voters(&mut self, now: Now) {
         self.context.set_now(now);
-        self.ping_all(Node::is_voter);
+        self.ping_all(Node::serves_slots);
         self.settle();
     }
 
@@ -253,12 +254,12 @@ impl Cluster {
         if self.is_behind() {
             return None;
         }
-        let own = self.nodes.me().is_voter().then_some(now.mono);
-        let voters = self.nodes.others().filter(|node| node.is_voter());
+        let own = self.nodes.me().serves_slots().then_some(now.mono);
+        let voters = self.nodes.others().filter(|node| node.serves_slots());
         let mut replies: Vec<_> =
             voters.filter_map(|node| node.heartbeat.pong_received).chain(own).collect();
         replies.sort_unstable();
-        replies.into_iter().nth_back(self.nodes.quorum() - 1)
+        replies.into_iter().nth_back(self.nodes.majority_of_primaries() - 1)
     }
 
     /// When a node last answered a ping, by the monotonic clock; `None`: never.

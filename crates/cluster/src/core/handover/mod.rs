@@ -68,7 +68,7 @@ impl Cluster {
         let me = self.nodes.me();
         // Older releases could leave two asynchronous shards with one id.
         let shares_id = |node: &Node| {
-            let mut voters = self.nodes.iter().filter(|it| it.is_voter() && it.is_healthy());
+            let mut voters = self.nodes.iter().filter(|it| it.serves_slots() && it.is_healthy());
             voters.any(|other| other.shard == node.shard && other.id != node.id)
         };
         let is_ambiguous = peer.shard == me.shard || shares_id(me) || shares_id(peer);
@@ -259,7 +259,7 @@ impl Cluster {
             self.in_sync.prepare_proposals(&mut self.context);
             if now.since(since.max(self.handovers.asked_at)) >= ASK_EVERY {
                 self.handovers.asked_at = now;
-                self.ping_all(|node| node.is_voter() && node.heartbeat.ping_sent.is_none());
+                self.ping_all(|node| node.serves_slots() && node.heartbeat.ping_sent.is_none());
             }
             if !self.may_propose() {
                 continue;

@@ -96,7 +96,7 @@ impl Ownership<'_> {
     /// their import just before it failed. They are this node's, like all its other slots.
     pub(crate) fn inherit_imports(&mut self, former: NodeId, won: &SlotSet) -> bool {
         let me = self.nodes.me();
-        if !me.is_voter()
+        if !me.serves_slots()
             || self.open.by_epoch.has_successor
             || !self.nodes.same_shard(former, me.id)
         {

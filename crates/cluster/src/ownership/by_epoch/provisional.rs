@@ -47,8 +47,8 @@ pub(crate) fn epoch_to_reserve(nodes: &Nodes, current: Epoch) -> Epoch {
 /// Whether a majority of the voters has seen a higher epoch than this one.
 pub(crate) fn is_passed(nodes: &Nodes, epoch: Epoch) -> bool {
     let others =
-        nodes.others().filter(|node| node.is_voter() && node.reported.current_epoch > epoch);
-    others.count() + usize::from(nodes.me().is_voter()) >= nodes.quorum()
+        nodes.others().filter(|node| node.serves_slots() && node.reported.current_epoch > epoch);
+    others.count() + usize::from(nodes.me().serves_slots()) >= nodes.majority_of_primaries()
 }
 
 /// A voter's last reply to the claim.
@@ -144,7 +144,7 @@ impl ProvisionalClaim {
         let is_replaced = |node: &Node| {
             let shard = nodes.iter().filter(|other| other.shard == node.shard);
             shard
-                .filter(|other| other.is_voter())
+                .filter(|other| other.serves_slots())
                 .any(|other| other.config_epoch > node.config_epoch)
         };
         if !self.is_open() || !(self.is_withdrawn || is_replaced(nodes.me())) {

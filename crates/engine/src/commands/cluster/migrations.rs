@@ -16,6 +16,7 @@ const REPLICAS_TIMEOUT: u64 = 50;
 /// How long the source's connection waits for the replicas to have the snapshot, in milliseconds.
 /// After that its writes go on, and the replicas are looked at with each ACK.
 const SNAPSHOT_TIMEOUT: u64 = 500;
+const ARBITER: &str = "ERR An arbiter holds no data, and takes no slots";
 
 /// Reads the ranges behind SLOTSRANGE, from the argument `at` on. Gives where they end.
 fn ranges(args: Args<'_>, mut at: usize) -> Result<(SlotSet, usize), Fail> {
@@ -78,6 +79,9 @@ pub(super) fn migrateslots(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) 
     let view = routing(cx)?;
     if view.myself().role != ViewRole::Primary {
         return Err(Fail::text("ERR Slot migration can only be used on primary nodes."));
+    }
+    if view.myself().is_arbiter {
+        return Err(Fail::text(ARBITER));
     }
     check_open_slots(cx)?;
     let named = args.len().checked_sub(2).filter(|&at| args.is(at, "name"));
@@ -169,6 +173,9 @@ fn target(view: &RoutingView, name: &[u8]) -> Result<NodeId, Fail> {
     let node = view.node(id).ok_or(Fail::text("ERR Unknown node name"))?;
     if id == view.myself().id {
         return Err(Fail::text("ERR Target node can not be this node"));
+    }
+    if node.is_arbiter {
+        return Err(Fail::text(ARBITER));
     }
     if node.role != ViewRole::Primary {
         return Err(Fail::text("ERR Target node is not a primary"));
@@ -409,6 +416,9 @@ fn establish(cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let view = routing(cx)?;
     if view.myself().role != ViewRole::Primary {
         return Err(Fail::text("ERR Slot migration can only be used on primary nodes"));
+    }
+    if view.myself().is_arbiter {
+        return Err(Fail::text(ARBITER));
     }
     if view.node(source).is_none() {
         return Err(Fail::text("ERR Target node does not know the source node"));

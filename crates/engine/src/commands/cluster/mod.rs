@@ -233,6 +233,7 @@ const SUBCOMMANDS: &[Command] = &[
     sub("nodes", 2, SHOW, "3.0.0", "Lists the nodes in nodes.conf format.", "")
         .costs(N_NODES)
         .tips(CHANGING),
+    sub("recover", 2, CHANGE, "7.2.0", "Replaces voters whose majority is gone for good.", ""),
     sub("replicas", 3, ADMIN, "5.0.0", "Describes the replicas of a primary.", "node-id")
         .costs(N_NODES)
         .tips(CHANGING),

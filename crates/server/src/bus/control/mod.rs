@@ -593,6 +593,10 @@ impl Control {
             | Effect::InSync(_)
             | Effect::RepeatMigrations(_)
             | Effect::CloseSlots(_)
+            | Effect::SaveSettings(_)
+            | Effect::ApplySettings { .. }
+            | Effect::SettingsChanged { .. }
+            | Effect::HoldLogins(_)
             | Effect::CheckSlot(_)
             | Effect::PauseWrites { .. } => unreachable!("the applier has it"),
         }

@@ -36,7 +36,13 @@ thread_local! {
 #[test]
 #[ignore = "full tier: long"]
 fn sweep() {
-    sweep::run(&crate::night::seeds(2));
+    sweep::run(&crate::night::seeds(2), sweep::with_moves);
+}
+
+#[test]
+#[ignore = "full tier: long"]
+fn asynchronous_sweep() {
+    sweep::run(&crate::night::seeds(60), |seed| (crate::voters::random::suffer(seed), true));
 }
 
 fn config() -> ClusterConfig {
@@ -54,11 +60,11 @@ fn options(append_fsync: Option<AppendFsync>) -> DataOptions {
     }
 }
 
-fn pick<T: Copy>(rng: &mut Rng, among: &[T]) -> T {
+pub(crate) fn pick<T: Copy>(rng: &mut Rng, among: &[T]) -> T {
     among[rng.below(among.len() as u64) as usize]
 }
 
-fn hosts(sim: &Simulation) -> std::ops::Range<HostId> {
+pub(crate) fn hosts(sim: &Simulation) -> std::ops::Range<HostId> {
     0..sim.host_count()
 }
 
@@ -86,7 +92,7 @@ fn is_whole(sim: &Simulation) -> bool {
 
 /// Fails with the run's story.
 #[track_caller]
-fn fail(sim: &Simulation, why: &str) -> ! {
+pub(crate) fn fail(sim: &Simulation, why: &str) -> ! {
     if PRINTS_STORY.get() && !sim.prints_log {
         for (at, host, text) in &sim.log {
             eprintln!("{at:>8} host {host}: {text}");
@@ -101,7 +107,7 @@ fn fail(sim: &Simulation, why: &str) -> ! {
 
 /// Runs until a condition holds.
 #[track_caller]
-fn await_that(sim: &mut Simulation, what: &str, holds: impl Fn(&Simulation) -> bool) {
+pub(crate) fn await_that(sim: &mut Simulation, what: &str, holds: impl Fn(&Simulation) -> bool) {
     if sim.run_while(WHOLE_WITHIN, |sim| !holds(sim)).is_none() {
         fail(sim, &format!("it does not come about that {what}; {:?}", disagreement(sim)));
     }

@@ -4,7 +4,7 @@ use super::{hosts, pick};
 use std::cell::Cell;
 use std::rc::Rc;
 use tessera_sim::faults::{LONG, LONGEST};
-use tessera_sim::{HostId, Parties, Plane, Rng, Simulation, Step};
+use tessera_sim::{HostId, Outage, Parties, Plane, Rng, Simulation, Step};
 
 /// Chooses the faults of a run.
 pub(super) struct Nemesis {
@@ -96,7 +96,7 @@ impl Nemesis {
         siblings.retain(|&it| it != host);
         let sibling =
             if siblings.is_empty() { any_host(sim) } else { pick(&mut sim.rng, &siblings) };
-        match sim.rng.below(45) {
+        match sim.rng.below(47) {
             0 => sim.lose_disk(host),
             1 | 2 => {
                 sim.shut_down(host);
@@ -119,6 +119,10 @@ impl Nemesis {
             }
             20 => cut_one_way(sim, host, &Vec::from_iter(hosts(sim))),
             21 => sim.block_bus_port(host),
+            22 | 23 => {
+                let outage = pick(&mut sim.rng, &Outage::ALL);
+                sim.lose_domain(host, outage);
+            }
             _ => sim.one_fault(),
         }
     }

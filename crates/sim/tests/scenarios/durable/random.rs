@@ -7,8 +7,9 @@ use super::tally::Tally;
 use super::{WHOLE_WITHIN, await_that, config, fail, hosts, is_promised, is_whole};
 use super::{must_be_safe, must_end_well, options, pick};
 use crate::night::{FEW, number, seeds};
+use crate::voters::{are_settled, change_settings, must_share_settings, settings_key, spread};
 use crate::whole_slots::move_some;
-use tessera_cluster::{ClusterConfig, SyncState};
+use tessera_cluster::{ClusterConfig, SyncState, WantedVoters};
 use tessera_config::table::persistence::AppendFsync::{self, Always, Everysec, No};
 use tessera_sim::{DataOptions, HostId, Rng, Rule, Setup, Simulation, Workload};
 
@@ -47,6 +48,27 @@ pub(super) struct Run {
     /// The mode is wanted, and the oracle expects the promise.
     is_on: bool,
     is_promised: bool,
+    shares_settings: bool,
+}
+
+fn random_config(rng: &mut Rng, allow_replica_migration: bool) -> ClusterConfig {
+    ClusterConfig {
+        fast_failover: rng.below(4) > 0,
+        require_full_coverage: rng.below(4) == 0,
+        allow_replica_migration,
+        voters: if rng.below(6) == 0 { WantedVoters::Primaries } else { WantedVoters::Auto },
+        settings_key: (rng.below(2) == 0).then(settings_key),
+        ..config()
+    }
+}
+
+/// A seed that is replayed alone prints its log.
+fn print_if_alone(sim: &mut Simulation, setup: Setup, work: Work, options: DataOptions) {
+    if number("TESSERA_SIM_SEED").is_some() {
+        println!("{setup:?}, {work:?}, {options:?}");
+        hosts(sim).for_each(|host| println!("host {host} is {:?}", sim.id(host)));
+        sim.prints_log = true;
+    }
 }
 
 impl Run {
@@ -57,7 +79,8 @@ impl Run {
         is_durable: bool,
     ) -> (Run, Simulation) {
         let rng = &mut Rng::new(!seed);
-        let (shards, replicas) = pick(rng, &[(3, 1), (3, 1), (3, 1), (3, 2), (3, 2), (4, 1)]);
+        let (shards, replicas) =
+            pick(rng, &[(3, 1), (3, 1), (3, 1), (3, 2), (3, 2), (4, 1), (2, 1)]);
         let setup = Setup { shards, replicas };
         let append_fsync = pick(rng, &[Some(Always), Some(Always), Some(Everysec), Some(No), None]);
         let work = pick(rng, works);
@@ -75,18 +98,11 @@ impl Run {
             ..options(append_fsync)
         };
         let allow_replica_migration = rng.below(4) < if replicas > 1 { 3 } else { 1 };
-        let config = ClusterConfig {
-            fast_failover: rng.below(4) > 0,
-            require_full_coverage: rng.below(4) == 0,
-            allow_replica_migration,
-            ..config()
-        };
+        let config = random_config(rng, allow_replica_migration);
+        let shares_settings = config.settings_key.is_some();
         let mut sim = setup.resumed_with_data(seed, config, options);
-        if number("TESSERA_SIM_SEED").is_some() {
-            println!("{setup:?}, {work:?}, {options:?}");
-            hosts(&sim).for_each(|host| println!("host {host} is {:?}", sim.id(host)));
-            sim.prints_log = true;
-        }
+        spread(&mut sim, setup, rng.below(2) == 0);
+        print_if_alone(&mut sim, setup, work, options);
         hosts(&sim).for_each(|host| sim.set_drift(host, rng.below(50)));
         match is_durable {
             true if rng.below(4) == 0 => await_that(&mut sim, "the promise holds", is_promised),
@@ -111,8 +127,17 @@ impl Run {
             append_fsync == Some(Always),
             allow_replica_migration && replicas > 1,
         );
-        let moving = Vec::new();
-        (Run { setup, append_fsync, work, nemesis, moving, is_on: true, is_promised: true }, sim)
+        let run = Run {
+            setup,
+            append_fsync,
+            work,
+            nemesis,
+            moving: Vec::new(),
+            is_on: true,
+            is_promised: true,
+            shares_settings,
+        };
+        (run, sim)
     }
 
     /// Runs with faults, while the operator works.
@@ -121,6 +146,9 @@ impl Run {
             (0..sim.rng.below(400)).for_each(|_| self.nemesis.pass(sim));
             if sim.rng.below(2) == 0 {
                 self.nemesis.arm(sim);
+            }
+            if self.shares_settings {
+                change_settings(sim);
             }
             self.operate(sim);
         }
@@ -229,6 +257,10 @@ impl Run {
             moving.must_finish(sim, self.setup);
         }
         must_end_well(sim);
+        await_that(sim, "the voters are settled", are_settled);
+        if self.shares_settings {
+            must_share_settings(sim, hosts(sim));
+        }
         is_kept
     }
 }

@@ -1,4 +1,4 @@
-//! Many random runs with moves, on all cores. A failure does not end the sweep.
+//! Many random runs, on all cores. A failure does not end the sweep.
 
 use super::random::{self, Work};
 use super::tally::Tally;
@@ -13,7 +13,7 @@ use tessera_sim::Simulation;
 /// The number of seeds between two lines of progress.
 const PROGRESS_EVERY: usize = 500;
 
-pub(super) fn run(seeds: &[u64]) {
+pub(super) fn run(seeds: &[u64], run_seed: fn(u64) -> (Simulation, bool)) {
     let next = AtomicUsize::new(0);
     let tally = Mutex::new(Tally::default());
     let work = || {
@@ -41,7 +41,7 @@ pub(super) fn run(seeds: &[u64]) {
     assert!(failed == 0, "{failed} of {} seeds have failed", seeds.len());
 }
 
-fn run_seed(seed: u64) -> (Simulation, bool) {
+pub(super) fn with_moves(seed: u64) -> (Simulation, bool) {
     if seed.is_multiple_of(2) {
         random::suffer(seed, Work::MOVES)
     } else {

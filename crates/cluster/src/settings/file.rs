@@ -1,0 +1,109 @@
+//! The file of the shared settings: a signature, then frames with a [`State`] each. The first has a
+//! snapshot, and later ones have changes. The file is replaced when those outgrow the snapshot.
+//!
+//! ```text
+//! frame: length (4, big-endian) | its complement (4) | start of the state's SHA-256 (8) | state
+//! ```
+
+use super::document::{Change, Document, Revision, Update};
+use super::message::{State, encode};
+use sha2::{Digest, Sha256};
+
+const SIGNATURE: &[u8] = b"TESSERA-SETTINGS 1\n";
+const HEADER_LEN: usize = 16;
+/// So many bytes may be appended even to a small snapshot.
+const MIN_APPENDED: usize = 64 << 10;
+
+/// A write to the file of the shared settings, which holds secrets.
+#[derive(Clone, PartialEq, Eq)]
+pub enum SettingsSave {
+    /// These bytes are added at the end.
+    Append(Vec<u8>),
+    /// These bytes replace the file atomically.
+    Replace(Vec<u8>),
+}
+
+impl std::fmt::Debug for SettingsSave {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("SettingsSave")
+    }
+}
+
+/// The file of the shared settings cannot be read.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("the shared settings are damaged at byte {0}")]
+pub struct SettingsFileError(pub(super) usize);
+
+/// The state of the file.
+#[derive(Clone, Debug, Default)]
+pub(super) struct SettingsFile {
+    pub(super) revision: Revision,
+    /// The bytes that may still be appended. None at first, since the tail may be torn.
+    room: usize,
+}
+
+impl SettingsFile {
+    /// The write that brings the file up to date.
+    pub(super) fn save(
+        &mut self,
+        register: &str,
+        pending: Option<Change>,
+        document: &Document,
+    ) -> SettingsSave {
+        let update = document.changes_since(self.revision, usize::MAX);
+        let mut state = State { register: register.to_owned(), pending, update };
+        self.revision = document.revision;
+        if state.update.is_some() && self.room > 0 {
+            let bytes = frame(&state);
+            self.room = self.room.saturating_sub(bytes.len());
+            return SettingsSave::Append(bytes);
+        }
+        state.update = Some(document.snapshot());
+        self.room = document.bytes.max(MIN_APPENDED);
+        SettingsSave::Replace([SIGNATURE, &frame(&state)].concat())
+    }
+}
+
+fn frame(state: &State) -> Vec<u8> {
+    let body = encode(state);
+    let length = body.len() as u32;
+    [&length.to_be_bytes()[..], &(!length).to_be_bytes(), &Sha256::digest(&body)[..8], &body]
+        .concat()
+}
+
+/// The body of the frame at the start of these bytes, if it is whole.
+fn body_of(bytes: &[u8]) -> Option<&[u8]> {
+    let (length, rest) = bytes.split_first_chunk::<4>()?;
+    let (complement, rest) = rest.split_first_chunk::<4>()?;
+    let (checksum, rest) = rest.split_first_chunk::<8>()?;
+    let length = u32::from_be_bytes(*length);
+    if length != !u32::from_be_bytes(*complement) {
+        return None;
+    }
+    rest.get(..length as usize).filter(|body| Sha256::digest(body).starts_with(checksum))
+}
+
+/// The settings in a file, and its last state. A damaged last frame is an append that a crash has
+/// interrupted, and on which nobody has relied.
+pub(super) fn read(file: &[u8]) -> Result<(Document, State), SettingsFileError> {
+    let mut rest = file.strip_prefix(SIGNATURE).ok_or(SettingsFileError(0))?;
+    let mut document = Document::default();
+    let mut last = None;
+    loop {
+        let error = SettingsFileError(file.len() - rest.len());
+        let Some(body) = body_of(rest) else {
+            let has_later_frame = (1..rest.len()).any(|at| body_of(&rest[at..]).is_some());
+            return match last {
+                Some(state) if !has_later_frame => Ok((document, state)),
+                _ => Err(error),
+            };
+        };
+        let mut state: State = postcard::from_bytes(body).map_err(|_| error)?;
+        match state.update.take().ok_or(error)? {
+            Update::Snapshot(revision, entries) => document.replace(revision, entries),
+            changes @ Update::Changes(_) => document.update(changes),
+        }
+        last = Some(state);
+        rest = &rest[HEADER_LEN + body.len()..];
+    }
+}

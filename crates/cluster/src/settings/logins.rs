@@ -1,0 +1,82 @@
+//! A node that starts or joins accepts no logins until it has the cluster's settings.
+
+use super::{Settings, is_on};
+use crate::context::Context;
+use crate::node::Node;
+use crate::nodes::Nodes;
+use crate::{Effect, LogLevel};
+use tessera_slot::{Millis, NodeId};
+
+/// A node that finds no majority uses its saved copy after so many milliseconds...
+const MAJORITY_TIMEOUT: u64 = 3000;
+/// ...or after so many, if a node in reach has newer settings.
+const UPDATE_TIMEOUT: u64 = 60_000;
+/// The other nodes are asked this often meanwhile, in milliseconds.
+const ASK_EVERY: u64 = 90;
+
+/// Whether this node accepts logins.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) enum Logins {
+    /// It does, since it shares settings with no other node.
+    #[default]
+    Alone,
+    Held {
+        since: Millis,
+        ask_at: Millis,
+    },
+    Accepted,
+}
+
+impl Settings {
+    pub(crate) fn hold_logins(&mut self, nodes: &Nodes, context: &mut Context) {
+        let now = context.now();
+        let was_held = matches!(self.logins, Logins::Held { .. });
+        self.logins = match self.logins {
+            _ if !is_on(context) || nodes.members().nth(1).is_none() => Logins::Alone,
+            Logins::Alone => Logins::Held { since: now, ask_at: now },
+            Logins::Held { since, .. } if self.ends_wait(since, nodes, context) => Logins::Accepted,
+            Logins::Held { since, ask_at } if now >= ask_at => {
+                let awaited = nodes.members().filter(|node| self.is_awaited(node, nodes));
+                let due = awaited.filter(|node| node.heartbeat.ping_sent.is_none());
+                let ids: Vec<NodeId> = due.map(|node| node.id).collect();
+                self.to_ping.extend(ids);
+                Logins::Held { since, ask_at: now.plus(ASK_EVERY) }
+            }
+            logins => logins,
+        };
+        let is_held = matches!(self.logins, Logins::Held { .. });
+        if is_held != was_held {
+            context.push(Effect::HoldLogins(is_held));
+        }
+    }
+
+    fn has_matched(&self, id: NodeId, nodes: &Nodes) -> bool {
+        id == nodes.my_id() || self.peers.get(&id).is_some_and(|peer| peer.was_matched)
+    }
+
+    fn is_awaited(&self, node: &Node, nodes: &Nodes) -> bool {
+        self.may_share(node) && !self.has_matched(node.id, nodes)
+    }
+
+    fn ends_wait(&self, since: Millis, nodes: &Nodes, context: &mut Context) -> bool {
+        let is_ahead = |id: &NodeId| !self.has_matched(*id, nodes) && nodes.reaches(*id, context);
+        let is_updating = self.applied != self.document.revision || self.peers.keys().any(is_ahead);
+        let has_asked_enough = match self.register.record() {
+            Some(record) => {
+                let matched = record.all_witnesses().filter(|id| self.has_matched(*id, nodes));
+                record.is_quorum(&matched.collect())
+            }
+            None => !nodes.members().any(|node| self.is_awaited(node, nodes)),
+        };
+        if has_asked_enough && !is_updating {
+            return true;
+        }
+        let timeout = if is_updating { UPDATE_TIMEOUT } else { MAJORITY_TIMEOUT };
+        if context.now().since(since) < timeout {
+            return false;
+        }
+        let text = "No majority has confirmed the shared settings. Using the saved copy.";
+        context.log(LogLevel::Warning, text);
+        true
+    }
+}

@@ -1,0 +1,69 @@
+//! The ping extension about settings: a [`Message`] in postcard's format, encrypted with AES-SIV
+//! (RFC 5297) under a key that is derived from the bus secret.
+//!
+//! The names of sender and receiver are authenticated too, so a valid message proves that its
+//! sender knows the secret, even on a link without seals. The cipher is deterministic, so compact
+//! packets leave an unchanged message out. A replayed message is as harmless as a late one.
+
+use super::document::{Change, Revision, Update};
+use aes_siv::KeyInit;
+use aes_siv::siv::Aes128Siv;
+use hmac::{Hmac, Mac};
+use serde::{Deserialize, Serialize};
+use sha2::Sha256;
+use tessera_slot::NodeId;
+
+/// A node's copy of the register, and the content that goes with it. The file has these too.
+#[derive(Serialize, Deserialize)]
+pub(super) struct State {
+    pub(super) register: String,
+    /// The change that the record names, unless it is known to be committed.
+    pub(super) pending: Option<Change>,
+    pub(super) update: Option<Update>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Message {
+    /// The sender's committed settings, which are on its disk.
+    pub(super) revision: Revision,
+    /// The settings that are in effect there.
+    pub(super) applied: Revision,
+    pub(super) is_empty: bool,
+    pub(super) wants_update: bool,
+    pub(super) state: State,
+}
+
+/// The key that encrypts shared settings on the bus.
+#[derive(Clone, PartialEq, Eq)]
+pub struct SettingsKey([u8; 32]);
+
+impl std::fmt::Debug for SettingsKey {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("SettingsKey")
+    }
+}
+
+impl SettingsKey {
+    /// The key for a `cluster-bus-secret`.
+    pub fn derive(secret: &[u8]) -> SettingsKey {
+        let code =
+            <Hmac<Sha256> as Mac>::new_from_slice(secret).expect("a key may have any length");
+        SettingsKey(code.chain_update(b"key of shared settings").finalize().into_bytes().into())
+    }
+
+    /// Encrypts a message from one node to another.
+    pub fn encrypt(&self, from: NodeId, to: NodeId, plain: &[u8]) -> Vec<u8> {
+        let mut cipher = Aes128Siv::new(&self.0.into());
+        cipher.encrypt([from.0, to.0], plain).expect("two headers are allowed")
+    }
+
+    /// `None`: the sender has another secret, or the message is malformed.
+    pub(super) fn open(&self, from: NodeId, to: NodeId, bytes: &[u8]) -> Option<Message> {
+        let plain = Aes128Siv::new(&self.0.into()).decrypt([from.0, to.0], bytes).ok()?;
+        postcard::from_bytes(&plain).ok()
+    }
+}
+
+pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
+    postcard::to_allocvec(value).expect("a vector has room")
+}
