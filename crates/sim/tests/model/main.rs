@@ -13,7 +13,8 @@
 //! - A lease has no duration. It ends at any time, for its holder no later than for its giver.
 //!
 //! Deliberately not here: the operator's overrides, turning the mode on or off, and whether a
-//! shard makes progress. Slots that move have a model of their own, in `handover/`.
+//! shard makes progress. Slots that move and the voters have models of their own, in `handover/`
+//! and `voters/`.
 
 mod effects;
 mod handover;
@@ -21,6 +22,7 @@ mod protocol;
 mod rules;
 mod search;
 mod state;
+mod voters;
 
 use effects::Violation::{LostWrite, StaleRead};
 use rules::{Model, Rule};

@@ -126,10 +126,11 @@ fn nodes_that_return_after_a_recovery_take_the_settings_of_the_survivor() {
         assert_eq!(change(&mut sim, 1, "lost"), Ok(()));
     }
     (1..6).for_each(|host| sim.kill(host));
-    sim.forget_confirmed_settings();
     sim.run_for(TIMEOUT);
     sim.command(0, "RECOVER");
     assert_eq!(change(&mut sim, 0, "later"), Ok(()));
+    // The nodes that return are a majority of their own until they hear the survivor.
+    sim.forget_confirmed_settings();
     sim.heal();
     await_that(&mut sim, "all agree", |sim| {
         hosts(sim).all(|it| keys(sim, it) == ["kept", "later"])
