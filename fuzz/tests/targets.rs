@@ -32,6 +32,7 @@ fuzz!(
     compact_bus_packets,
     sealed_links,
     nodes_conf_text,
+    voters_and_settings,
     commit_messages,
     peer_messages,
     peer_replies,

@@ -34,6 +34,8 @@ static VALID: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
         Extension::InSync(format!("{}/3/{}", id(9), id(1))),
         Extension::Handover(format!("entries 7 3.shard.{}:0-5:9", id(9))),
         Extension::Handover("request 7 3".to_owned()),
+        Extension::Voters("named 7 host ".to_owned()),
+        Extension::Settings(vec![7; 21]),
     ];
     let slots: SlotSet = (0..5461).map(Slot::from_low_bits).collect();
     let publish = |sharded| Publish { sharded, channel: b"ch".to_vec(), message: b"msg".to_vec() };

@@ -19,6 +19,7 @@ mod samples;
 mod scripts;
 mod sealed;
 mod sentinel;
+mod settings;
 mod tls;
 mod users;
 
@@ -40,5 +41,6 @@ pub use resp::requests;
 pub use scripts::{function_payloads, lua_sources, script_inputs};
 pub use sealed::sealed_links;
 pub use sentinel::sentinel_messages;
+pub use settings::voters_and_settings;
 pub use tls::tls_records;
 pub use users::acl_files;

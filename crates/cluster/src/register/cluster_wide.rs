@@ -4,7 +4,7 @@
 //! The first record gives the register a random name, which tells two clusters apart. It needs the
 //! promise of every founder, since there are no witnesses yet.
 
-use super::{Ballot, Content, Record, Register};
+use super::{Ballot, Content, HIGHEST, Record, Register};
 use crate::context::Context;
 use crate::nodes::Nodes;
 use std::collections::BTreeSet;
@@ -112,6 +112,10 @@ impl<C: Content> ClusterRegister<C> {
         context: &mut Context,
     ) -> bool {
         assert!(!self.is_foreign_to(theirs), "the registers of two clusters are merged");
+        if theirs.register.promised.term > HIGHEST / 2 {
+            // No sound node gets this far, and later ballots must stay readable.
+            return false;
+        }
         let is_beaten = theirs.register.promised > self.register.promised;
         let has_changed = self.register.merge(&theirs.register);
         if has_changed {
@@ -130,6 +134,11 @@ impl<C: Content> ClusterRegister<C> {
     /// A node has shown exactly this register. True if this node was waiting for that.
     pub(crate) fn confirm(&mut self, sender: NodeId) -> bool {
         self.is_busy() && self.agreed.insert(sender)
+    }
+
+    /// A node's confirmation no longer counts.
+    pub(crate) fn doubt(&mut self, node: NodeId) {
+        self.agreed.remove(&node);
     }
 
     pub(crate) fn is_confirmed_by(&self, node: NodeId) -> bool {

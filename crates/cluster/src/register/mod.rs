@@ -176,7 +176,7 @@ pub(crate) fn join<T>(items: &[T], text: impl Fn(&T) -> String) -> String {
     items.iter().map(text).collect::<Vec<_>>().join("+")
 }
 
-pub(crate) fn number(text: &str) -> Option<u64> {
+fn number(text: &str) -> Option<u64> {
     text.parse().ok().filter(|number| *number <= HIGHEST)
 }
 

@@ -1,6 +1,6 @@
 //! The committed settings: a map of keys to values, and its last changes.
 
-use crate::register::{Content, number};
+use crate::register::Content;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -37,8 +37,8 @@ impl Content for Revision {
         let (recoveries, rest) = text.split_once('.')?;
         let (count, tag) = rest.split_once('.')?;
         Some(Revision {
-            recoveries: number(recoveries)?,
-            number: number(count)?,
+            recoveries: recoveries.parse().ok()?,
+            number: count.parse().ok()?,
             tag: tag.parse().ok()?,
         })
     }

@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 
 const SIGNATURE: &[u8] = b"TESSERA-SETTINGS 1\n";
 const HEADER_LEN: usize = 16;
-/// So many bytes may be appended even to a small snapshot.
+/// The bytes that may be appended even to a small snapshot.
 const MIN_APPENDED: usize = 64 << 10;
 
 /// A write to the file of the shared settings, which holds secrets.
@@ -105,5 +105,51 @@ pub(super) fn read(file: &[u8]) -> Result<(Document, State), SettingsFileError> 
         }
         last = Some(state);
         rest = &rest[HEADER_LEN + body.len()..];
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A file with three changes, and where each of its frames ends.
+    fn file() -> (Vec<u8>, Vec<usize>) {
+        let mut writer = SettingsFile::default();
+        let mut document = Document::default();
+        let mut file = Vec::new();
+        let mut ends = Vec::new();
+        for number in 1..=3 {
+            let revision = Revision { recoveries: 0, number, tag: 7 };
+            let writes = [(vec![number as u8], Some(b"value".to_vec()))].into();
+            document.apply(Change { previous: document.revision, revision, writes });
+            let (SettingsSave::Append(bytes) | SettingsSave::Replace(bytes)) =
+                writer.save("", None, &document);
+            file.extend(bytes);
+            ends.push(file.len());
+        }
+        (file, ends)
+    }
+
+    fn entries(file: &[u8]) -> Option<usize> {
+        read(file).ok().map(|(document, _)| document.entries.len())
+    }
+
+    #[test]
+    fn an_interrupted_append_is_ignored() {
+        let (file, ends) = file();
+        for length in 0..=file.len() {
+            let whole = ends.iter().filter(|end| **end <= length).count();
+            assert_eq!(entries(&file[..length]), (whole > 0).then_some(whole), "{length}");
+        }
+    }
+
+    #[test]
+    fn damage_before_the_last_frame_is_an_error() {
+        let (file, ends) = file();
+        for at in 0..ends[1] {
+            let mut damaged = file.clone();
+            damaged[at] ^= 1;
+            assert_eq!(entries(&damaged), None, "{at}");
+        }
     }
 }

@@ -72,6 +72,8 @@ impl Voters {
             }
             return;
         }
+        // A late packet has replaced the announcement that came with a confirmation.
+        self.register.doubt(sender);
         let Some(theirs) = ClusterRegister::parse(text) else { return };
         if self.register.is_foreign_to(&theirs) {
             // Two clusters have met. The one with more voters keeps them.
