@@ -56,4 +56,5 @@ mod up;
 mod up_machine;
 mod users;
 mod verify;
+mod voters;
 mod waiting;

@@ -90,13 +90,23 @@ impl Network {
     /// Forms a cluster whose primaries have so many replicas, with more lines for each node's
     /// configuration.
     pub(crate) fn start(mut server: Vec<OsString>, replicas: u8, config: &[&str]) -> Network {
-        let dir = tempfile::tempdir().expect("a directory");
-        let file = dir.path().join("node.conf");
+        let mut network = Network::without_nodes(SHARDS * (1 + replicas));
+        let file = network.dir().join("node.conf");
         let own = "bind 0.0.0.0\nprotected-mode no\nsave \"\"\ncluster-enabled yes";
         let text = format!("port {PORT}\n{own}\n{}\n", config.join("\n"));
         std::fs::write(&file, text).expect("writable");
         server.push(file.into());
+        network.server = server;
+        for node in network.nodes() {
+            network.processes.push(Mutex::new(network.spawn(node)));
+        }
+        network.form();
+        network
+    }
 
+    /// Makes so many namespaces, in which the test starts its own processes.
+    pub(crate) fn without_nodes(count: u8) -> Network {
+        let dir = tempfile::tempdir().expect("a directory");
         // A bridge's name reserves its subnet against all tests that run at the same time.
         let pid = std::process::id();
         let mut subnets = (pid..pid + 32).map(|number| (number % 250) as u8);
@@ -105,16 +115,10 @@ impl Network {
             static MADE: Mutex<u32> = Mutex::new(0);
             let mut made = MADE.lock().expect("nothing panics under it");
             *made += 1;
-            let (name, count) = (format!("tf{pid:x}x{made}"), SHARDS * (1 + replicas));
-            Network { name, subnet, count, server, processes: Vec::new(), dir }
+            let name = format!("tf{pid:x}x{made}");
+            Network { name, subnet, count, server: Vec::new(), processes: Vec::new(), dir }
         });
-        let mut network =
-            network.filter(Network::make).expect("network namespaces need root, ip and iptables");
-        for node in network.nodes() {
-            network.processes.push(Mutex::new(network.spawn(node)));
-        }
-        network.form();
-        network
+        network.filter(Network::make).expect("network namespaces need root, ip and iptables")
     }
 
     fn make(&self) -> bool {
@@ -138,13 +142,20 @@ impl Network {
         bridge.into_iter().chain(self.nodes().flat_map(node)).all(|line| run(&line))
     }
 
+    /// A command that runs its arguments in a node's namespace.
+    pub(crate) fn command_in(&self, node: u8) -> Command {
+        let mut command = Command::new("ip");
+        command.args(["netns", "exec", &format!("{}n{node}", self.name)]);
+        command
+    }
+
     fn spawn(&self, node: u8) -> Child {
         let dir = self.dir().join(node.to_string());
         std::fs::create_dir_all(&dir).expect("writable");
         let log =
             || File::options().create(true).append(true).open(self.log(node)).expect("writable");
-        let mut command = Command::new("ip");
-        command.args(["netns", "exec", &format!("{}n{node}", self.name)]).args(&self.server);
+        let mut command = self.command_in(node);
+        command.args(&self.server);
         command.current_dir(dir).stdin(Stdio::null()).stdout(log()).stderr(log());
         command.spawn().expect("it can be started")
     }

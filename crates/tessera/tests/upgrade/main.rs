@@ -55,6 +55,20 @@ fn await_load(nodes: &Nodes, count: &mut i64) {
     }
 }
 
+/// Leaves named voters as docs/voters.md describes it, and lets the previous release lead a shard.
+fn downgrade_and_return(nodes: &mut Nodes, previous: &Path, count: &mut i64) {
+    nodes.switch_to("named");
+    nodes.fail_over(2);
+    await_load(nodes, count);
+    nodes.switch_to("primaries");
+    nodes.restart_replica(2, previous);
+    nodes.fail_over(2);
+    await_load(nodes, count);
+    nodes.fail_over(2);
+    nodes.upgrade_replica(2);
+    nodes.switch_to("named");
+}
+
 fn upgrade_under_load(mode: Mode) {
     // Given a cluster of the previous release, with data and clients.
     let program = release::program();
@@ -91,12 +105,15 @@ fn upgrade_under_load(mode: Mode) {
         // in the last round.
         moves::exchange_slots(&nodes, shard, (shard + 1) % 3);
         nodes.await_promise(&[shard, (shard + 1) % 3], false);
+        nodes.await_rule("primaries");
         nodes.upgrade_replica(shard);
         await_load(&nodes, &mut count);
     }
     nodes.await_promise(&[0, 1, 2], true);
     moves::exchange_slots(&nodes, 0, 1);
     nodes.await_promise(&[0, 1, 2], true);
+    nodes.await_rule(if mode == Mode::Durable { "named" } else { "primaries" });
+    downgrade_and_return(&mut nodes, &program, &mut count);
 
     // Then no client has seen a lost write or a part of a transaction, and all data is there.
     for verifier in verifiers {

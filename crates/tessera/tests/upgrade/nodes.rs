@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use rustix::process::Signal;
+use tessera_admin::voting::Voting;
 
 use crate::common::cluster::seen_by;
 use crate::common::primaries::{await_well, id, join};
@@ -112,12 +113,16 @@ impl Nodes {
 
     /// Restarts a shard's replica with the program under test.
     pub(crate) fn upgrade_replica(&mut self, shard: usize) {
+        assert!(!self.all[shard + 3].is_upgraded());
+        self.restart_replica(shard, Path::new(TESSERA));
+    }
+
+    pub(crate) fn restart_replica(&mut self, shard: usize, program: &Path) {
         let node = &mut self.all[shard + 3];
-        println!("upgrading {}", node.address());
-        assert!(!node.is_upgraded());
+        println!("restarting {} as {}", node.address(), program.display());
         node.server.signal(Signal::TERM);
         assert!(node.server.await_end().success());
-        node.server = run(Path::new(TESSERA), node.server.port, node.server.dir.clone());
+        node.server = run(program, node.server.port, node.server.dir.clone());
         self.await_ready();
     }
 
@@ -154,6 +159,24 @@ impl Nodes {
             if shards.contains(&(index % 3)) && node.is_upgraded() {
                 node.server.await_info("durable_writes", word);
             }
+        }
+    }
+
+    /// Sets `cluster-voters` on all nodes, and waits until they have switched.
+    pub(crate) fn switch_to(&self, rule: &str) {
+        let first = &self.all[0];
+        first.tool(&["cluster", "call", &first.address(), "CONFIG", "SET", "cluster-voters", rule]);
+        self.await_rule(rule);
+    }
+
+    /// Waits until the upgraded nodes report this voter rule, and no change that is due.
+    pub(crate) fn await_rule(&self, rule: &str) {
+        for node in self.all.iter().filter(|node| node.is_upgraded()) {
+            eventually(rule, || {
+                let voting = Voting::read(&node.server.say("CLUSTER INFO").text());
+                let is_settled = voting.rule.word() == rule && !voting.is_changing;
+                if is_settled { Ok(()) } else { Err(format!("{voting:?}")) }
+            });
         }
     }
 

@@ -224,7 +224,7 @@ pub(crate) static CLUSTER: &[Choice] = &[
     ),
     flag(
         &["--cluster-simulate"],
-        "rebalance, apply, restore: only say what would be done",
+        "rebalance, apply, restore, recover: only say what would be done",
         set!(options =>
         options.cluster_options.simulates = true),
     ),

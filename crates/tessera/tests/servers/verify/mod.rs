@@ -1,6 +1,7 @@
 //! `tessera cluster verify`, against single servers and against clusters under faults.
 
 mod durable;
+mod hosts;
 mod long_cuts;
 mod moves;
 mod rounds;
