@@ -222,6 +222,7 @@ impl Cluster {
             self.last_announcement = None;
         }
         self.context.set_config(config);
+        self.context.want(Step::Voters);
         self.apply_own_config();
         self.context.changed();
     }
@@ -354,7 +355,7 @@ impl Cluster {
         me.dialect.slot_versions = config.slot_versions.into();
         // Nobody is to wait for a replica of which it is not known yet what it has.
         me.failover.no_failover = config.replica_no_failover || self.lost_data.is_loading();
-        self.context.want(Step::Voters);
+        self.update_announcement();
     }
 
     /// A name stands for these addresses of the bus: nodes that are lost may be there.

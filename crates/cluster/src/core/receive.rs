@@ -190,7 +190,7 @@ impl Cluster {
             (Body::Publish(publish), Some(_)) => self.publish_locally(publish),
             (Body::AuthRequest, Some(sender)) => {
                 self.hear_new_role(sender, header);
-                self.candidacy().hear_request(header.primary);
+                self.candidacy().hear_request(header.primary, header.current_epoch);
                 let claim = self.corrected(header, None);
                 self.take_auth_request(sender, &claim);
             }

@@ -54,8 +54,7 @@ impl Cluster {
         }
     }
 
-    /// Takes the steps of the voters' register that are due.
-    pub(super) fn run_voters(&mut self) {
+    pub(super) fn update_announcement(&mut self) {
         if self.nodes.me().lacks_named_voters() {
             return;
         }
@@ -65,6 +64,11 @@ impl Cluster {
         if before.is_some_and(|it| it.wants != wants) && self.voters.register.record().is_some() {
             self.context.want(Step::Announce);
         }
+    }
+
+    /// Takes the steps of the voters' register that are due.
+    pub(super) fn run_voters(&mut self) {
+        self.update_announcement();
         self.complete_takeover();
         let asked = self.voters.proceed(&self.nodes, &mut self.context);
         self.follow_register();

@@ -71,6 +71,9 @@ pub(crate) struct Election {
     attempts: u32,
     complained_at: Option<Millis>,
     last_request: Option<turn::Request>,
+    /// The request of another shard that may have taken the votes of the present attempt: the
+    /// primary that it is about, and its epoch.
+    rival: Option<(NodeId, Epoch)>,
 }
 
 impl Election {
@@ -160,7 +163,19 @@ impl Candidacy<'_> {
                 self.context.log(LogLevel::Notice, text);
                 self.schedule(primary)
             }
-            Phase::Asking { .. } => Move::Wait,
+            Phase::Asking { epoch, .. } => self.resolve_rivalry(primary, epoch),
+        }
+    }
+
+    /// Named voters may be candidates themselves, and need each other's vote. After a tie one of
+    /// them asks again at once, and the other when that one has won.
+    fn resolve_rivalry(&mut self, primary: NodeId, epoch: Epoch) -> Move {
+        match self.election.rival {
+            Some((other, theirs)) if theirs == epoch && primary < other => self.ask_for_votes(),
+            Some((other, _)) if !self.nodes.get(other).is_some_and(Node::serves_slots) => {
+                self.stand_in_turn(primary, None)
+            }
+            _ => Move::Wait,
         }
     }
 
@@ -314,11 +329,18 @@ impl Candidacy<'_> {
     }
 
     /// Another node asks for votes, to replace this primary.
-    pub(crate) fn hear_request(&mut self, primary: Option<NodeId>) {
+    pub(crate) fn hear_request(&mut self, primary: Option<NodeId>, in_epoch: Epoch) {
         if let Some(primary) = primary
             && self.election.phase != Phase::Idle
         {
             self.election.last_request = Some(turn::Request { primary, at: self.context.now() });
+            let competes =
+                matches!(self.election.phase, Phase::Asking { epoch, .. } if in_epoch >= epoch);
+            let is_of_other_shard = !self.nodes.same_shard(primary, self.nodes.my_id())
+                && self.nodes.get(primary).is_some_and(Node::serves_slots);
+            if competes && is_of_other_shard && !self.nodes.follows_redis_rule() {
+                self.election.rival = Some((primary, in_epoch));
+            }
             self.context.want(Step::Election);
         }
     }
@@ -357,6 +379,7 @@ impl Candidacy<'_> {
 
     fn ask_for_votes(&mut self) -> Move {
         let epoch = self.epochs.advance();
+        self.election.rival = None;
         let until = self.context.now().plus(self.attempt_length());
         self.election.attempts = self.election.attempts.saturating_add(1);
         self.election.phase = Phase::Asking { epoch, until, votes: BTreeSet::new() };

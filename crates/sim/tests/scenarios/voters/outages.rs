@@ -51,6 +51,21 @@ fn writes_resume_within_a_second_after_the_loss_is_certain() {
 }
 
 #[test]
+fn candidates_that_need_the_votes_of_each_other_do_not_wait_after_a_tie() {
+    for seed in seeds(10) {
+        let mut sim = SIX.resumed(seed, config());
+        hosts(&sim).for_each(|host| sim.place(host, [0, 0, 1, 1, 2, 2][host], None));
+        settle(&mut sim, VoterRule::Named);
+        sim.isolate(0);
+        sim.isolate(1);
+        for replica in [3, 4] {
+            sim.command(replica, "FAILOVER FORCE");
+        }
+        assert!(sim.run_while(200, |sim| !serves_without(sim, &[0, 1])).is_some(), "seed {seed}");
+    }
+}
+
+#[test]
 fn two_machines_and_an_arbiter_survive_the_loss_of_any_one() {
     let mut sim = SIX.resumed(1, config());
     hosts(&sim).for_each(|host| sim.place(host, host / 3, None));
