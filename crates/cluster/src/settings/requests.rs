@@ -22,6 +22,8 @@ const COMMIT_TIMEOUT: u64 = 4000;
 const APPLY_TIMEOUT: u64 = 6000;
 /// They are asked this often meanwhile, in milliseconds.
 const ASK_EVERY: u64 = 50;
+/// How long a node without a link is awaited after a sign of life, in milliseconds.
+const JUST_SEEN: u64 = 1000;
 
 /// The change of one shared setting. `None` stands for a key without a value.
 #[derive(Clone, PartialEq, Eq)]
@@ -217,8 +219,12 @@ impl Settings {
         };
         let sharing =
             nodes.members().filter(|node| self.takes_part(node.id, nodes) || is_joining(node));
-        let mut awaited: Vec<NodeId> = sharing.map(|node| node.id).collect();
-        awaited.retain(|id| nodes.reaches(*id, context));
+        // A node that has just joined or restarted serves clients before the link to it is up.
+        let is_alive = |node: &&Node| {
+            let seen = node.heartbeat.data_received.unwrap_or(node.handshake.created);
+            nodes.reaches(node.id, context) || context.now().since(seen) < JUST_SEEN
+        };
+        let mut awaited: Vec<NodeId> = sharing.filter(is_alive).map(|node| node.id).collect();
         if let Some(record) = self.register.record()
             && !record.is_quorum(&record.all_witnesses().filter(has_applied).collect())
         {
