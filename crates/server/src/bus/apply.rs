@@ -290,26 +290,7 @@ impl Applier {
                 self.end_inherited_imports(thread, &SlotSet::EMPTY);
                 self.server.wake_waiting();
             }
-            Effect::PauseWrites { until } => {
-                engine.announce_departure(Departure::Failover, &SlotSet::FULL);
-                engine
-                    .waits
-                    .pause
-                    .note_failover_end(time::unix().plus(until.since(time::monotonic())));
-                engine.set_mode(Mode::WRITES_PAUSED, true);
-                self.server.log_closed.store(true, Release);
-                // Taking the global lock exclusively waits for every write that is under way.
-                drop(engine.keyspace.enter_exclusive());
-                let unreported = Some((engine.log.offset(), time::monotonic().plus(LAST_COMMIT)));
-                let mut pause = self.pause.lock();
-                let failed = pause.take().unwrap_or_default().failed;
-                *pause = Some(Pause { until, unreported, failed });
-                drop(pause);
-                // Mostly it takes one round trip. Later tasks must not wait for more.
-                for _ in (0..PROMPT_COMMIT).take_while(|_| !self.report_pause()) {
-                    std::thread::sleep(std::time::Duration::from_millis(1));
-                }
-            }
+            Effect::PauseWrites { until } => self.pause_writes(until),
             Effect::ResumeWrites => self.resume_writes(),
             Effect::InSync(duty) => self.take_duty(duty),
             Effect::RepeatMigrations(slots) => {
@@ -331,6 +312,25 @@ impl Applier {
             | Effect::HoldLogins(_)
             | Effect::Published { .. }
             | Effect::Log { .. } => unreachable!("the control thread keeps it"),
+        }
+    }
+
+    fn pause_writes(&self, until: Millis) {
+        let engine = &self.server.engine;
+        engine.announce_departure(Departure::Failover, &SlotSet::FULL);
+        engine.waits.pause.note_failover_end(time::unix().plus(until.since(time::monotonic())));
+        engine.set_mode(Mode::WRITES_PAUSED, true);
+        self.server.log_closed.store(true, Release);
+        // Taking the global lock exclusively waits for every write that is under way.
+        drop(engine.keyspace.enter_exclusive());
+        let unreported = Some((engine.log.offset(), time::monotonic().plus(LAST_COMMIT)));
+        let mut pause = self.pause.lock();
+        let failed = pause.take().unwrap_or_default().failed;
+        *pause = Some(Pause { until, unreported, failed });
+        drop(pause);
+        // Mostly it takes one round trip. Later tasks must not wait for more.
+        for _ in (0..PROMPT_COMMIT).take_while(|_| !self.report_pause()) {
+            std::thread::sleep(std::time::Duration::from_millis(1));
         }
     }
 
