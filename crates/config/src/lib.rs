@@ -17,6 +17,7 @@ mod redact;
 mod reference;
 mod refused;
 mod rewrite;
+mod scope;
 mod set;
 pub mod special;
 pub mod table;

@@ -510,6 +510,9 @@ impl Loader {
                 crate::table::replication::Replication::NEEDS_CLUSTER,
             );
         }
+        if config.shares_without_secret() {
+            return refused("cluster-shared-settings", crate::scope::NEEDS_BUS_SECRET);
+        }
         if !config.general.aclfile.is_empty() && !config.users.is_empty() {
             let reason = "users are defined in the ACL file or in 'user' lines, but not in both";
             return refused("aclfile", reason);

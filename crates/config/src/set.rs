@@ -57,6 +57,13 @@ impl Config {
                 })
                 .map_err(|reason| SetError::Refused { name: spelled(name.as_ref()), reason })?;
         }
+        if changed_config.shares_without_secret() {
+            let name = "cluster-shared-settings".to_owned();
+            return Err(SetError::Refused {
+                name,
+                reason: crate::scope::NEEDS_BUS_SECRET.to_owned(),
+            });
+        }
         let is_new = |directive: &&Directive| {
             let names_files = directive.spec.effect == Some(Effect::Encryption);
             names_files || !directive.same(self, &changed_config)
