@@ -74,6 +74,8 @@ pub struct Engine {
     pub scripting: Scripting,
     /// The users and their rights.
     pub acl: crate::client::acl::Acl,
+    /// The users and directives that the cluster shares.
+    pub shared: crate::client::shared::SharedSettings,
     /// Slow calls, delays, hot keys and the clients in MONITOR.
     pub observed: crate::observe::Observed,
     /// The names of commands here; `None`: as in the table.
@@ -156,6 +158,7 @@ impl Engine {
             keys: KeyRemoval::new(options.threads),
             scripting: Scripting::default(),
             acl: crate::client::acl::Acl::new(&options.config),
+            shared: Default::default(),
             observed: Default::default(),
             renamed,
             config: ArcSwap::from_pointee(options.config),
@@ -210,11 +213,16 @@ impl Engine {
     /// Replaces the configuration. One thread does so ([`crate::carry_out`]), or whoever is alone:
     /// a change that another one made meanwhile would be lost.
     pub fn set_config(&self, config: Config) {
-        self.keyspace.set_lfu(crate::keys::evict::lfu(&config));
         let password = &config.general.requirepass;
         if *password != self.config().general.requirepass {
             self.acl.set_default_password(password);
         }
+        self.set_directives(config);
+    }
+
+    /// As [`Engine::set_config`], but the default user stays as it is.
+    pub(crate) fn set_directives(&self, config: Config) {
+        self.keyspace.set_lfu(crate::keys::evict::lfu(&config));
         self.set_mode(Mode::IMPORTS, config.general.import_mode);
         self.config.store(Arc::new(config));
         self.config_version.fetch_add(1, Relaxed);

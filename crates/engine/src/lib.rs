@@ -37,6 +37,9 @@ pub use client::registry::{
 };
 pub use client::remote::{Job, Work};
 pub use client::session::{ReplyMode, Session, SharedReply};
+pub use client::shared::SharedSettings;
+pub use client::shared::apply::{apply_shared, retry_shared};
+pub use client::shared::saved::SavedSettings;
 pub use commands::{WITHOUT_AOF, reply_to_wait};
 pub use engine::{Engine, EngineOptions};
 pub use exec::apply::{Applied, Applier, ApplyHooks, Halt, StreamCommand};
@@ -98,5 +101,5 @@ pub use wait::blocking::{
     Blocked, Blocking, DelayedReply, Served, Waiter, deadline_in_ms, deadline_in_seconds,
 };
 pub use wait::cleanup::CleanupQueue;
-pub use wait::deferred::{Deferred, carry_out};
+pub use wait::deferred::{Deferred, Progress, advance, carry_out};
 pub use wait::pause::{Pause, PauseKind};

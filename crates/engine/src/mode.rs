@@ -60,6 +60,8 @@ bitflags::bitflags! {
         /// The node's role is changing, and with it its slots and its routing. Commands that use
         /// data wait, so that none sees a part of the change.
         const CHANGING_ROLE = 1 << 24;
+        /// The node is catching up on the shared settings, so logins wait.
+        const HOLDS_LOGINS = 1 << 25;
     }
 }
 

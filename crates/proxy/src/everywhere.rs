@@ -93,7 +93,8 @@ pub(crate) async fn run(task: &Task, call: &Call, route: Route) -> Result<Vec<u8
         let arrived = task.arrival(ticket, Some(deadline).filter(|_| !is_needed)).await;
         match arrived.map_or(Err(Lost), Arrived::into_reply).map(|reply| reply::error_text(&reply))
         {
-            Ok(Some(why)) if is_needed => {
+            // A replica that has not saved would lose the settings at its next start.
+            Ok(Some(why)) if is_needed || matches!(name(call), "rewrite" | "save") => {
                 let text = format!("ERR Node {node} has refused what other nodes have done: {why}");
                 return Ok(reply::error(&text));
             }

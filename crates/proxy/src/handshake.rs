@@ -103,14 +103,19 @@ impl Handshake {
                 }
                 self.offer_version(config, out);
             }
-            (_, Some(error)) => return Err(self.failure(step, error)),
+            (_, Some(error)) => return Err(self.failure(step, error, config)),
         }
         self.awaited.pop_front();
         Ok(())
     }
 
-    fn failure(&mut self, step: Step, error: String) -> Unreachable {
+    fn failure(&mut self, step: Step, error: String, config: &Config) -> Unreachable {
         match (step, error.split(' ').next()) {
+            // A new password does not reach both nodes at the same moment, so commands wait.
+            (_, Some("NOAUTH")) if config.cluster.shared_settings => {
+                let why = self.login_error.take().unwrap_or(error);
+                Unreachable::Unusable(format!("see primaryuser and primaryauth: {why}"))
+            }
             (_, Some("NOAUTH")) => Unreachable::Refused(self.login_error.take().unwrap_or(error)),
             (_, Some("NOPERM" | "DENIED")) => Unreachable::Refused(error),
             (Step::Identity, _) if error.ends_with("cluster support disabled") => stranger(),

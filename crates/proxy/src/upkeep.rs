@@ -81,6 +81,9 @@ async fn welcome(task: &Task, me: NodeId, node: NodeId) -> Option<()> {
         let dump = ask(me, &[b"FUNCTION", b"DUMP"]).await?;
         ask(node, &[b"FUNCTION", b"RESTORE", reply::string(&dump)?]).await?;
     }
+    if task.shared.engine.shared.has_directive(EVENTS) {
+        return Some(());
+    }
     let (own, other) = (
         ask(me, &[b"CONFIG", b"GET", EVENTS]).await?,
         ask(node, &[b"CONFIG", b"GET", EVENTS]).await?,

@@ -5,3 +5,4 @@ pub(crate) mod memory;
 pub(crate) mod registry;
 pub(crate) mod remote;
 pub(crate) mod session;
+pub(crate) mod shared;

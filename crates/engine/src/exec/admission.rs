@@ -53,6 +53,9 @@ pub(crate) fn check(
     if mode.is_plain() || session.is_primary {
         return Ok(());
     }
+    if mode.intersects(Mode::HOLDS_LOGINS) && may_log_in(session, command) {
+        return Err(Refusal::Wait(Park::WritesPaused));
+    }
     // The state of the shards counts for these, and not this node's. Only its pause does.
     let mode = match session.is_proxied()
         && (command.role == Role::Exec || Route::of(entry, args).is_forwarded())
@@ -69,6 +72,16 @@ pub(crate) fn check(
             check_mode(engine, command.keys, flags, false, mode, iteration, session)
         }
     }
+}
+
+/// Whether a command may act on a password, or on the default user's lack of one.
+#[cold]
+fn may_log_in(session: &Session, command: &Command) -> bool {
+    let flags = match &session.transaction {
+        Some(transaction) if command.role == Role::Exec => transaction.flags(),
+        _ => command.flags,
+    };
+    flags.contains(Flags::NO_AUTH) || !session.authenticated
 }
 
 /// Whether [`check`] would pass. A refusal is neither counted nor logged.

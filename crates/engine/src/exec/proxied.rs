@@ -32,7 +32,7 @@ pub(super) fn dispatch<'k>(
     args: Args<'_>,
     reply: &mut Reply,
 ) -> Outcome {
-    let route = Route::of((command, prepared.index), args);
+    let route = Route::for_client(engine, (command, prepared.index), args);
     if let Some(fail) = refusal(session, iteration.config, route, command) {
         return engine.refuse(session, reply, iteration, Some(prepared.index), fail);
     }

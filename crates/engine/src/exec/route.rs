@@ -1,8 +1,8 @@
 //! Where a command of the proxy port runs.
 
-use crate::Args;
 use crate::commands::index;
 use crate::table::command::{Command, Flags, Keys};
+use crate::{Args, Engine};
 use std::sync::LazyLock;
 
 /// Where a command of the proxy port runs.
@@ -49,7 +49,7 @@ const NAMED: &[(Route, &str)] = &[
     (Route::Publish, "publish"),
     (Route::Wait, "wait waitaof"),
     (Route::Nodes, "script|load script|flush script|exists script|kill function|kill"),
-    (Route::Nodes, "config|set acl|setuser acl|deluser"),
+    (Route::Nodes, "config|set acl|setuser acl|deluser config|rewrite acl|save"),
     (Route::Nodes, "pubsub|channels pubsub|numsub pubsub|shardchannels pubsub|shardnumsub"),
     (Route::Nodes, "pubsub|numpat"),
     (Route::Nodes, "debug|set-active-expire debug|quicklist-packed-threshold"),
@@ -60,7 +60,7 @@ const NAMED: &[(Route, &str)] = &[
 
 /// The directives that say how data behaves, or their beginnings. CONFIG SET of these alone
 /// reaches every node.
-const SHARED_DIRECTIVES: &[&str] = &[
+const DATA_DIRECTIVES: &[&str] = &[
     "notify-keyspace-events",
     "maxmemory",
     "min-replicas-",
@@ -103,7 +103,17 @@ impl Route {
         match ROUTES[index as usize] {
             // The handler says what is wrong with the arguments.
             Route::Keys | Route::Blocking if has_no_keys(command, args) => Route::Here,
-            Route::Nodes if command.name == "set" && !sets_shared_directives(args) => Route::Here,
+            Route::Nodes if command.name == "set" && !sets_data_directives(args) => Route::Here,
+            route => route,
+        }
+    }
+
+    /// The route at the node that the client speaks to, which changes shared settings itself.
+    #[inline]
+    pub(crate) fn for_client(engine: &Engine, entry: (&Command, u32), args: Args<'_>) -> Route {
+        let is_setting = || matches!(entry.0.name, "set" | "setuser" | "deluser");
+        match Route::of(entry, args) {
+            Route::Nodes if is_setting() && engine.shared.is_on() => Route::Here,
             route => route,
         }
     }
@@ -118,10 +128,11 @@ fn has_no_keys(command: &Command, args: Args<'_>) -> bool {
     command.keys.first().is_none() && command.keys.positions(args).unwrap_or_default().is_empty()
 }
 
-fn sets_shared_directives(args: Args<'_>) -> bool {
+/// Whether a CONFIG SET reaches every node even without shared settings.
+pub(crate) fn sets_data_directives(args: Args<'_>) -> bool {
     args.from(2).step_by(2).all(|name| {
         let name = name.to_ascii_lowercase();
-        SHARED_DIRECTIVES.iter().any(|shared| name.starts_with(shared.as_bytes()))
+        DATA_DIRECTIVES.iter().any(|shared| name.starts_with(shared.as_bytes()))
     })
 }
 
@@ -134,7 +145,7 @@ mod tests {
         for name in NAMED.iter().flat_map(|(_, names)| names.split(' ')) {
             assert!(index::entry_named(name).is_some(), "there is no {name}");
         }
-        for shared in SHARED_DIRECTIVES.iter().filter(|name| !name.ends_with('-')) {
+        for shared in DATA_DIRECTIVES.iter().filter(|name| !name.ends_with('-')) {
             assert!(tessera_config::find(shared.as_bytes()).is_some(), "there is no {shared}");
         }
     }

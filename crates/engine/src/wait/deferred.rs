@@ -4,16 +4,22 @@
 //! A handler leaves such a command as a [`Task`] with [`Cx::defer`]. [`Host::defer`] takes it away,
 //! and the client waits. Another thread calls [`carry_out`], which gives the client's whole
 //! reply. A transaction waits as a whole: its reply has a gap for each task, and the tasks are
-//! carried out in their order, after all of its other commands.
+//! carried out in their order, after all of its other commands. A change of the shared settings
+//! interrupts them until the cluster has decided ([`advance`]).
 //!
 //! [`Host::defer`]: crate::Host::defer
 
+use crate::client::acl::lines::file_lines;
+use crate::client::shared::change::{Change, not_shared};
+use crate::client::shared::report::Report;
 use crate::commands::UserQuery;
 use crate::commands::{key_sizes, server_config as config};
 use crate::migration::by_key::Migration;
 use crate::table::args::OwnedArgs;
 use crate::{Cx, DebugRequest, DelayedReply, Done, Engine, Fail, FailoverRequest, Outcome, Park};
+use std::collections::VecDeque;
 use std::sync::atomic::Ordering::Relaxed;
+use tessera_cluster::{ChangeError, Edit};
 use tessera_config::SetContext;
 use tessera_resp::{Protocol, Reply};
 
@@ -48,6 +54,10 @@ pub(crate) enum Task {
     QueryUsers(UserQuery, OwnedArgs, crate::client::acl::Selected),
     /// ACL SAVE.
     SaveUsers,
+    /// A change of the cluster's shared settings.
+    ChangeShared(Change),
+    /// A question about them.
+    ReportShared(Report),
     /// SENTINEL, or PUBLISH to a Sentinel.
     Sentinel(Vec<Vec<u8>>),
 }
@@ -66,16 +76,69 @@ pub(crate) struct Gap {
 #[derive(Debug)]
 pub struct Deferred {
     delayed: DelayedReply,
-    protocol: Protocol,
-    /// In ascending order of their places.
-    gaps: Vec<Gap>,
+    /// The reply up to the last gap that is filled.
+    reply: Reply,
+    /// The place of that gap.
+    copied: usize,
+    /// The other gaps, in ascending order of their places.
+    gaps: VecDeque<Gap>,
+    /// The count with which the change of the first gap replies; `None`: OK.
+    count: Option<usize>,
+    /// The outcome of that change, once it is known.
+    outcome: Option<Done>,
     /// The client is not to be answered before the cluster is as its transaction wants it.
     pub(crate) concerns_cluster: bool,
 }
 
 impl Deferred {
     pub(crate) fn new(delayed: DelayedReply, protocol: Protocol, gaps: Vec<Gap>) -> Deferred {
-        Deferred { delayed, protocol, gaps, concerns_cluster: false }
+        Deferred {
+            delayed,
+            reply: Reply::new(protocol),
+            copied: 0,
+            gaps: gaps.into(),
+            count: None,
+            outcome: None,
+            concerns_cluster: false,
+        }
+    }
+
+    /// Takes the outcome of [`Progress::Proposes`]. Without it, [`advance`] proposes again.
+    pub fn finish_change(&mut self, outcome: Result<(), ChangeError>) {
+        self.outcome = Some(outcome.map_err(|error| Fail::text(format!("ERR {error}"))));
+    }
+
+    /// Has the client disconnected after its reply.
+    pub fn close_after_reply(&mut self) {
+        self.delayed.close = true;
+    }
+
+    /// Writes the reply of a task, and what precedes it.
+    fn fill(&mut self, engine: &Engine, thread: usize, Gap { at, index, task }: Gap) {
+        let Deferred { delayed, reply, .. } = self;
+        reply.buf.extend_from_slice(&delayed.bytes[self.copied..at]);
+        self.copied = at;
+        let start = reply.buf.len();
+        match (self.outcome.take(), self.count.take()) {
+            (None, _) => delayed.close |= task.send_reply(engine, thread, reply) == Outcome::Close,
+            (Some(Ok(())), None) => reply.ok(),
+            (Some(Ok(())), Some(count)) => reply.integer(count as i64),
+            (Some(Err(fail)), _) => reply.error(fail.to_string()),
+        }
+        if matches!(task, Task::Migrate(_)) {
+            // The keys were deleted since the client's command ran.
+            (delayed.offset, delayed.depends) = (engine.log.offset(), engine.whole_dependence());
+        }
+        if reply.buf.get(start) == Some(&b'-') {
+            let stats = engine.stats.thread(thread);
+            engine.stats.note_error(stats, &reply.buf[start + 1..]);
+            crate::observe::stats::bump(&stats.by_command[index].failed, 1);
+        }
+    }
+
+    fn into_reply(mut self) -> DelayedReply {
+        self.reply.buf.extend_from_slice(&self.delayed.bytes[self.copied..]);
+        DelayedReply { bytes: self.reply.buf, ..self.delayed }
     }
 
     /// Whether the client is answered only after the cluster is as its transaction wants it: the
@@ -137,9 +200,7 @@ impl Task {
                 reply.verbatim("txt", text.as_bytes());
             }
             Task::SetUser { name, rules } => {
-                let set = engine.set_user(thread, name, rules);
-                let set = set.map_err(|fault| fault.in_words("Error in ACL SETUSER modifier"));
-                set.map_err(|reason| Fail::text(format!("ERR {reason}")))?;
+                engine.set_user(thread, name, rules).map_err(|fault| fault.in_setuser())?;
                 reply.ok();
             }
             Task::DeleteUsers { names, client } => {
@@ -156,9 +217,11 @@ impl Task {
             Task::QueryUsers(query, call, db) => {
                 query.send_reply(engine, call.args(), *db, reply)?
             }
+            Task::ChangeShared(_) => return Err(not_shared()),
+            Task::ReportShared(report) => report.send_reply(engine, reply),
             Task::Sentinel(words) => reply.value(&engine.host().sentinel(words.clone())),
             Task::SaveUsers => {
-                let saved = engine.host().save_users(&engine.acl.user_lines());
+                let saved = engine.host().save_users(&file_lines(engine));
                 saved.map_err(|reason| Fail::text(format!("ERR {reason}")))?;
                 reply.ok();
             }
@@ -228,26 +291,35 @@ impl Cx<'_> {
 ///
 /// Tasks are carried out one at a time: a host has one thread do it. Another one may have those
 /// that [are lengthy](Deferred::is_lengthy).
-pub fn carry_out(engine: &Engine, thread: usize, deferred: Deferred) -> DelayedReply {
-    let Deferred { mut delayed, protocol, gaps, .. } = deferred;
-    let mut reply = Reply::new(protocol);
-    let mut copied = 0;
-    for Gap { at, index, task } in gaps {
-        reply.buf.extend_from_slice(&delayed.bytes[copied..at]);
-        copied = at;
-        let start = reply.buf.len();
-        delayed.close |= task.send_reply(engine, thread, &mut reply) == Outcome::Close;
-        if matches!(task, Task::Migrate(_)) {
-            // The keys were deleted since the client's command ran.
-            (delayed.offset, delayed.depends) = (engine.log.offset(), engine.whole_dependence());
-        }
-        if reply.buf.get(start) == Some(&b'-') {
-            let stats = engine.stats.thread(thread);
-            engine.stats.note_error(stats, &reply.buf[start + 1..]);
-            crate::observe::stats::bump(&stats.by_command[index].failed, 1);
-        }
+pub fn carry_out(engine: &Engine, thread: usize, mut deferred: Deferred) -> DelayedReply {
+    while let Some(gap) = deferred.gaps.pop_front() {
+        deferred.fill(engine, thread, gap);
     }
-    reply.buf.extend_from_slice(&delayed.bytes[copied..]);
-    delayed.bytes = reply.buf;
-    delayed
+    deferred.into_reply()
+}
+
+/// How far [`advance`] has come.
+pub enum Progress {
+    /// The client's whole reply.
+    Done(DelayedReply),
+    /// The rest waits for the outcome of these edits of the shared settings.
+    Proposes(Deferred, Vec<Edit>),
+}
+
+/// As [`carry_out`], for a host that can change the shared settings.
+pub fn advance(engine: &Engine, thread: usize, mut deferred: Deferred) -> Progress {
+    while let Some(gap) = deferred.gaps.pop_front() {
+        if let (Task::ChangeShared(change), None) = (&gap.task, &deferred.outcome) {
+            match change.propose(engine) {
+                Ok(proposal) => {
+                    deferred.count = proposal.count;
+                    deferred.gaps.push_front(gap);
+                    return Progress::Proposes(deferred, proposal.edits);
+                }
+                Err(fail) => deferred.outcome = Some(Err(fail)),
+            }
+        }
+        deferred.fill(engine, thread, gap);
+    }
+    Progress::Done(deferred.into_reply())
 }

@@ -213,6 +213,8 @@ pub(crate) const CALLS: &[(&str, &str)] = &[
     ("config get port", "*2"),
     ("config help", "*"),
     ("config resetstat", "+OK"),
+    ("config shared set hz", "-ERR syntax error"),
+    ("acl shared setuser", "-ERR syntax error"),
     ("config rewrite", "-ERR The server is running without a config file"),
     ("config set timeout 5", "+OK"),
     ("copy k k2", ":"),

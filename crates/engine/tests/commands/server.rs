@@ -389,7 +389,7 @@ fn documentation_of_commands() {
     }
     assert_eq!(client.run("command docs nosuch"), "%0");
     let config = client.run("command docs config");
-    assert!(config.contains("|$11|subcommands|%5|$10|config|get|"), "{config}");
+    assert!(config.contains("|$11|subcommands|%6|$10|config|get|"), "{config}");
     let all = client.run("command docs");
     let count = all.split('|').next().and_then(|count| count.strip_prefix('%')?.parse().ok());
     assert!(count.is_some_and(|count: usize| count > 70), "{count:?}");

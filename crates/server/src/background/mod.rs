@@ -4,3 +4,4 @@ pub(crate) mod deferred;
 pub(crate) mod expire;
 pub(crate) mod purge;
 pub(crate) mod share;
+mod shared_changes;

@@ -2,6 +2,7 @@
 //!
 //! For a moment a newer content may be in the journal only (`journal.rs`).
 
+use super::SettingsFile;
 use super::journal::Journal;
 use anyhow::{Context, Result, bail};
 use rustix::fs::{FlockOperation, flock};
@@ -21,6 +22,8 @@ pub(crate) struct NodesFile {
     journal: Option<Journal>,
     /// The file's content, as it was read or written last; `None`: there is no file.
     content: Option<String>,
+    /// The shared settings, which the same lock covers.
+    pub(crate) settings: SettingsFile,
 }
 
 impl NodesFile {
@@ -70,8 +73,14 @@ impl NodesFile {
             .unzip();
         // The node's first save is durable, and syncs the directory for the journal too.
         let journal = journal.or_else(|| Journal::create(&journal_path).ok());
-        let file =
-            NodesFile { path: path.to_owned(), _lock: lock, journal, content: content.clone() };
+        let settings = SettingsFile::beside(path)?;
+        let file = NodesFile {
+            path: path.to_owned(),
+            _lock: lock,
+            journal,
+            content: content.clone(),
+            settings,
+        };
         let content = content.map(|content| match newer.flatten() {
             Some(newer) if supersedes(&newer, &content) => {
                 warnings.push(format!(
@@ -172,7 +181,7 @@ fn own_name(text: &str) -> Option<&str> {
 
 /// A file beside this one: its whole name with one more ending, so that no two nodes' files share
 /// it.
-fn sibling_path(path: &Path, ending: &str) -> PathBuf {
+pub(super) fn sibling_path(path: &Path, ending: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(".");
     name.push(ending);

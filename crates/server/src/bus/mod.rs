@@ -18,6 +18,7 @@ mod moves;
 mod published;
 mod pulse;
 mod secret;
+mod settings_file;
 mod strangers;
 
 use crate::server::commit::SharedGate;
@@ -30,7 +31,7 @@ use std::sync::atomic::Ordering::{Acquire, Release};
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use tessera_cluster::{
     Batch, ClientAddress, Cluster, ClusterConfig, ClusterFigures, ClusterState, CommandContext,
-    Event, FailReason, LinkId, PreferredEndpoint, PrimaryLink, RoutingView, SyncStatus,
+    Effect, Event, FailReason, LinkId, PreferredEndpoint, PrimaryLink, RoutingView, SyncStatus,
 };
 use tessera_config::Config;
 use tessera_engine::{
@@ -44,6 +45,7 @@ pub(crate) use control::Control;
 use core_lock::CoreLock;
 pub(crate) use file::NodesFile;
 use pulse::Pulse;
+pub(crate) use settings_file::SettingsFile;
 
 /// The next work of the control thread.
 enum Work {
@@ -54,6 +56,15 @@ enum Work {
     DelayedReply(Arc<ClientInfo>, DelayedReply),
     /// The keys of a failed import of slots are to be deleted.
     CleanUp(Arc<SlotMigration>),
+}
+
+impl Work {
+    fn effects(&self) -> &[Effect] {
+        match self {
+            Work::Batch(batch) => &batch.then,
+            Work::Reply(..) | Work::DelayedReply(..) | Work::CleanUp(_) => &[],
+        }
+    }
 }
 
 /// The core's effects that the control thread has yet to carry out.
@@ -154,6 +165,18 @@ impl ClusterHandle {
         // The clients' port may have changed, from which it was derived.
         config.cluster_port = self.bus_port;
         self.event(Event::ConfigChanged(Box::new(config)));
+    }
+
+    /// Tells the engine whether the cluster shares its settings.
+    pub(crate) fn report_sharing(&self, engine: &Engine) {
+        let core = self.core.lock();
+        engine.shared.set_on(core.shares_settings());
+    }
+
+    /// Whether the core's first effects hold logins. Clients may come before they are carried out.
+    pub(crate) fn starts_with_logins_held(&self) -> bool {
+        let work = self.work.lock();
+        work.waiting.iter().flat_map(Work::effects).any(|it| matches!(it, Effect::HoldLogins(true)))
     }
 
     /// Whether this node is a replica.

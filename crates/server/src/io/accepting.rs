@@ -5,12 +5,15 @@ use super::thread::{IoThread, LISTENER};
 use crate::net::accept::{Listener, Transport, accept};
 use crate::system::logging::Limit;
 use rustix::event::epoll::{self, EventData, EventFlags};
+use tessera_engine::Mode;
 use tessera_slot::Millis;
 
 /// Connections accepted in one iteration from one listener.
 const ACCEPTS: usize = 64;
 /// How long nothing is accepted after that has failed, milliseconds.
 const ACCEPT_REST: u64 = 100;
+/// How often a thread checks whether logins are still held, in milliseconds.
+const HOLD_CHECK: u64 = 5;
 /// A failure is logged again after this long, in milliseconds.
 const ACCEPT_RELOG: u64 = 10_000;
 
@@ -68,6 +71,12 @@ impl IoThread {
 
     /// Accepts connections, and gives them to the threads in turn.
     pub(super) fn on_accept(&mut self, at: usize) {
+        // Accepting can log a client in, so new clients wait in the system's queue.
+        if self.server.engine.mode().intersects(Mode::HOLDS_LOGINS) {
+            self.watch_listeners(EventFlags::empty());
+            self.accepting.resume_at = Some(self.clock.steady.plus(HOLD_CHECK));
+            return;
+        }
         let mut accepted = Vec::new();
         // A message of this very iteration may have left fewer of them.
         let Some(listener) = self.accepting.listeners.get(at) else { return };

@@ -19,6 +19,9 @@ pub(super) fn obstacles(server: &Server) -> Vec<String> {
     if server.stop.is_asked() {
         all.push("the server is shutting down".to_owned());
     }
+    if mode.intersects(Mode::HOLDS_LOGINS) {
+        all.push("this node is catching up on the shared settings".to_owned());
+    }
     if mode.intersects(Mode::LOADING) {
         all.push(loading(server));
     }

@@ -380,6 +380,7 @@ impl ConfigChange for Change {
             && self.changed.iter().copied().any(is_for_core)
         {
             cluster.configure(&config);
+            cluster.report_sharing(&self.server.engine);
         }
     }
 }
@@ -469,7 +470,7 @@ fn descriptors_for_clients(config: &Config) -> Result<Raised, EffectError> {
 /// Why it could not be written; the old file is then still whole.
 pub(crate) fn rewrite(server: &Server, says_defaults: bool) -> Result<(), SettingsError> {
     assert_unlocked("CONFIG REWRITE");
-    write_back(server, (*server.engine.config()).clone(), says_defaults)
+    write_back(server, server.engine.shared.own_config(&server.engine.config()), says_defaults)
 }
 
 /// The same for a Sentinel, with these lines of its own.
@@ -506,6 +507,7 @@ fn write_back(
         true => config.rewrite_all(&old),
         false => config.rewrite_over(&old, &read.config),
     };
+    protect_shared_secrets(server, path).map_err(failed)?;
     let written = match replace(path, &text) {
         Err(error) if config.sentinel.is_some() && mounted_file::explains(path, &error) => {
             mounted_file::overwrite(path, &text)
@@ -513,6 +515,14 @@ fn write_back(
         written => written,
     };
     written.map_err(failed)
+}
+
+/// Makes a file private if it is about to get values that were shared.
+pub(crate) fn protect_shared_secrets(server: &Server, path: &Path) -> io::Result<()> {
+    if server.engine.shared.are_left_over(&server.engine.config()) && path.exists() {
+        std::fs::set_permissions(path, PermissionsExt::from_mode(0o600))?;
+    }
+    Ok(())
 }
 
 /// Writes a new file and renames it over the old one. Returns when both are on disk. The path is

@@ -3,7 +3,7 @@
 use crate::VERSION;
 use crate::background::share::{Share, Work};
 use crate::background::{deferred, expire};
-use crate::bus::{ClusterHandle, Control, NodesFile, cluster_config};
+use crate::bus::{ClusterHandle, Control, NodesFile, SettingsFile, cluster_config};
 use crate::host::ServerHost;
 use crate::io::{IoThread, Mailbox, Message};
 use crate::monitoring::Service;
@@ -27,7 +27,7 @@ use std::thread::JoinHandle;
 use tessera_cluster::{Cluster, Event};
 use tessera_config::{Config, Source, command_line, load};
 use tessera_engine::commands::check_renamed;
-use tessera_engine::{Engine, EngineOptions, Mode, Users, modules};
+use tessera_engine::{Engine, EngineOptions, Mode, SavedSettings, Users, modules};
 use tessera_sentinel::Sentinel;
 use tessera_slot::{Slot, SlotState};
 
@@ -114,14 +114,12 @@ fn start(name: CalledAs, args: &[Vec<u8>], defaults: Config) -> Result<()> {
     let Settings { mut config, mut warnings, file } = settings(args, defaults)?;
     let executable = std::env::current_exe().unwrap_or_default();
     let started_in = std::env::current_dir().unwrap_or_default();
-    if config.general.disable_thp {
-        let _ = nix::sys::prctl::set_thp_disable(true);
-    }
-    enter_dir(&mut config)?;
-    raise_descriptor_limit(&mut config, &mut warnings)?;
+    prepare_process(&mut config, &mut warnings)?;
+    let own = config.clone();
+    let saved = log_failure(&own, take_saved_settings(&mut config, &mut warnings))?;
 
     let sentinel = log_failure(&config, open_sentinel(&config, file.as_deref()))?;
-    let opened = open(&config, &mut warnings);
+    let opened = open(&config, &own, &mut warnings);
     let Opened { users, encryption, listeners, administration, monitoring, cluster } =
         log_failure(&config, opened)?;
     let (nodes_file, bus_listeners, core) = cluster;
@@ -141,7 +139,7 @@ fn start(name: CalledAs, args: &[Vec<u8>], defaults: Config) -> Result<()> {
     server.adjust_oom_score();
     encryption.into_iter().for_each(|contexts| server.tls.set(contexts));
     crate::process::users::announce(&users);
-    server.engine.put_users(0, users);
+    saved.apply(&server.engine, &own, users);
     // Before anybody is answered: whoever has seen the server may ask it to end.
     watch_signals(&server)?;
     server.replication_tick();
@@ -180,6 +178,28 @@ fn start(name: CalledAs, args: &[Vec<u8>], defaults: Config) -> Result<()> {
     Ok(())
 }
 
+/// Sets the process' page size, directory and limits.
+fn prepare_process(config: &mut Config, warnings: &mut Vec<String>) -> Result<()> {
+    if config.general.disable_thp {
+        let _ = nix::sys::prctl::set_thp_disable(true);
+    }
+    enter_dir(config)?;
+    raise_descriptor_limit(config, warnings)
+}
+
+/// Reads the saved shared settings, and sets their directives. They decide how the node starts: for
+/// example, whether it loads an append-only file.
+fn take_saved_settings(config: &mut Config, warnings: &mut Vec<String>) -> Result<SavedSettings> {
+    if !config.cluster.enabled || !config.cluster.shared_settings {
+        return Ok(SavedSettings::default());
+    }
+    let file = SettingsFile::beside(Path::new(&config.cluster.config_file))?;
+    let saved = file.load(SavedSettings::read)?;
+    saved.override_config(config);
+    raise_descriptor_limit(config, warnings)?;
+    Ok(saved)
+}
+
 /// Goes into the background, if that is wanted, and speaks through the log from there on.
 fn leave_the_terminal(config: &Config, supervisor: Supervisor) -> Result<()> {
     // A supervisor watches the process that it has started.
@@ -203,9 +223,10 @@ struct Opened {
     cluster: ClusterParts,
 }
 
-/// Does what can fail. It is done in the foreground, where the reason can be read.
-fn open(config: &Config, warnings: &mut Vec<String>) -> Result<Opened> {
-    let users = crate::process::users::at_start(config)?;
+/// Does what can fail. It is done in the foreground, where the reason can be read. `own` is
+/// the configuration without the shared settings.
+fn open(config: &Config, own: &Config, warnings: &mut Vec<String>) -> Result<Opened> {
+    let users = crate::process::users::at_start(own)?;
     let (encryption, listeners) = open_ports(config)?;
     let administration = listen_for_administrators(config)?;
     let monitoring = open_monitoring(config)?;
@@ -248,7 +269,9 @@ fn make_server(config: &Config, core: Option<Cluster>, paths: Paths) -> Result<A
     }
     let receiver = Arc::new(ReceiverHandle::new(initial_primary(config, core.as_ref())));
     let cluster = core.map(|core| Arc::new(ClusterHandle::new(core)));
-    if cluster.is_some() {
+    if let Some(cluster) = &cluster {
+        cluster.report_sharing(&engine);
+        engine.set_mode(Mode::HOLDS_LOGINS, cluster.starts_with_logins_held());
         let mut global = engine.keyspace.enter_exclusive();
         global.set_states(Slot::all(), SlotState::Remote { owner: None });
         drop(global);
@@ -389,6 +412,7 @@ fn open_cluster(config: &Config, warnings: &mut Vec<String>) -> Result<ClusterPa
          cluster-arbiter, and move its slots away or send CLUSTER REPLICATE NO ONE.",
         path.display()
     );
+    file.settings.load(|content| core.load_settings(content))?;
     // Before anything else: what this node has is known when its files are loaded.
     core.handle(time::now(), Event::Loading);
     let listeners = bind_at_start(config, port)?;

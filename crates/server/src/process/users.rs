@@ -1,5 +1,6 @@
 //! The users of ACLs in files: `user` lines of the configuration, or the ACL file (`aclfile`).
 
+use super::settings::{protect_shared_secrets, replace};
 use crate::server::Server;
 use anyhow::{Context, Result};
 use std::collections::BTreeMap;
@@ -43,13 +44,14 @@ fn read(config: &Config) -> Result<Users, UsersError> {
 /// If the file cannot be read or is invalid.
 pub(crate) fn load(server: &Server) -> Result<Users, SettingsError> {
     assert_unlocked("ACL LOAD");
-    read(&server.engine.config()).map_err(SettingsError::UsersNotLoaded)
+    let config = server.engine.shared.own_config(&server.engine.config());
+    read(&config).map_err(SettingsError::UsersNotLoaded)
 }
 
 /// The `user` lines that the configuration file needs beside those of the files that it includes.
 /// A user of theirs that was deleted gets a line that takes all its rights.
 pub(crate) fn lines_for_included(server: &Server, included: &[Vec<Vec<u8>>]) -> Vec<Vec<Vec<u8>>> {
-    let config = server.engine.config();
+    let config = server.engine.shared.own_config(&server.engine.config());
     let mut included: BTreeMap<&[u8], _> = included
         .iter()
         .map(|line| (&line[0][..], Users::normal_line(line, &config).ok()))
@@ -71,7 +73,8 @@ pub(crate) fn save(server: &Server, lines: &[Vec<u8>]) -> Result<(), SettingsErr
     let path = Path::new(&config.general.dir).join(&config.general.aclfile);
     let mut text = lines.join(&b'\n');
     text.push(b'\n');
-    crate::process::settings::replace(&path, &text).map_err(|error| {
+    let saved = protect_shared_secrets(server, &path).and_then(|()| replace(&path, &text));
+    saved.map_err(|error| {
         tracing::warn!("The ACL file {} cannot be written: {error}", path.display());
         SettingsError::UsersNotSaved
     })

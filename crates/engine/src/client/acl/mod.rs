@@ -298,31 +298,35 @@ impl Engine {
         rules: &[Vec<u8>],
     ) -> Result<(), user::RuleFault> {
         let all_channels = has_all_channels(&self.config());
-        let mut accounts = self.acl.accounts.lock();
-        let account = accounts.get(name).cloned();
-        let before = account.as_ref().map(|account| account.user());
-        let mut user = match &before {
-            Some(user) => User::clone(user),
+        let mut user = match self.acl.get(name) {
+            Some(account) => User::clone(&account.user()),
             None => User::new(all_channels),
         };
         user.apply(rules, all_channels)?;
+        self.replace_user(thread, name, user);
+        Ok(())
+    }
+
+    /// Creates or replaces a user. Its clients continue as far as they still may.
+    pub(crate) fn replace_user(&self, thread: usize, name: &[u8], user: User) {
         self.note_restrictions(&user);
-        let Some(account) = account else {
+        let mut accounts = self.acl.accounts.lock();
+        let Some(account) = accounts.get(name).cloned() else {
             accounts.insert(name.into(), Arc::new(Account::new(name, user)));
-            return Ok(());
+            return;
         };
         account.set(user);
         drop(accounts);
         revoke::revoke(self, thread, name, &account.user());
-        Ok(())
     }
 
     /// Puts these users in the place of all that there are, and gives the names of those that are
-    /// gone. Clients of the others go on as far as they still may.
+    /// gone. Clients of the others go on as far as they still may. Shared users outrank them.
     pub fn put_users(&self, thread: usize, users: Users) -> Vec<Box<[u8]>> {
+        let mut users = users.into_map(&self.shared.own_config(&self.config()));
+        self.shared.override_users(&mut users);
         let mut accounts = self.acl.accounts.lock();
         let (mut kept, mut gone) = (Vec::new(), Vec::new());
-        let mut users = users.into_map(&self.config());
         users.values().for_each(|user| self.note_restrictions(user));
         accounts.retain(|name, account| {
             let Some(user) = users.remove(name) else {

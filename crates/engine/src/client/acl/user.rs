@@ -3,8 +3,8 @@
 use super::ordered::Ordered;
 use super::selector::Selector;
 use super::{Denied, Selected};
-use crate::Args;
 use crate::table::command::Command;
+use crate::{Args, Fail};
 use sha2::{Digest, Sha256};
 use std::borrow::Cow;
 use tessera_config::text::shown;
@@ -57,6 +57,11 @@ pub enum RuleFault {
 }
 
 impl RuleFault {
+    /// The reply to ACL SETUSER.
+    pub(crate) fn in_setuser(&self) -> Fail {
+        Fail::text(format!("ERR {}", self.in_words("Error in ACL SETUSER modifier")))
+    }
+
     /// For people, behind words that say what was tried.
     pub(crate) fn in_words(&self, tried: &str) -> String {
         match self {
@@ -127,7 +132,7 @@ pub(crate) struct User {
     /// Clients can authenticate.
     pub(super) is_on: bool,
     /// Whatever password they give.
-    pub(super) takes_any_password: bool,
+    pub(crate) takes_any_password: bool,
     /// RESTORE trusts the payloads of this user. Here all payloads are checked.
     skips_sanitizing: bool,
     pub(crate) passwords: Ordered<PasswordHash, ()>,
@@ -138,7 +143,7 @@ pub(crate) struct User {
 
 impl User {
     /// A user as ACL SETUSER makes one.
-    pub(super) fn new(all_channels: bool) -> User {
+    pub(crate) fn new(all_channels: bool) -> User {
         User {
             is_on: false,
             takes_any_password: false,
@@ -146,6 +151,19 @@ impl User {
             passwords: Ordered::new(),
             selectors: vec![Selector::new(all_channels)],
         }
+    }
+
+    /// A user who cannot log in, and may do nothing.
+    pub(crate) fn disabled() -> User {
+        User::new(false)
+    }
+
+    /// The user of a text from [`User::describe`].
+    pub(crate) fn parse(description: &[u8]) -> Result<User, RuleFault> {
+        let rules: Vec<_> = description.split(|&byte| byte == b' ').map(<[u8]>::to_vec).collect();
+        let mut user = User::disabled();
+        user.apply(&rules, false)?;
+        Ok(user)
     }
 
     /// The default user as long as nobody has changed it.
@@ -158,7 +176,7 @@ impl User {
         user
     }
 
-    pub(super) fn set_only_password(&mut self, password: &Secret) {
+    pub(crate) fn set_only_password(&mut self, password: &Secret) {
         self.passwords.clear();
         self.takes_any_password = true;
         if let Some(password) = password.reveal() {
@@ -167,7 +185,7 @@ impl User {
     }
 
     /// Whether this is the password of one who may log in.
-    pub(super) fn accepts(&self, password: &[u8]) -> bool {
+    pub(crate) fn accepts(&self, password: &[u8]) -> bool {
         let given = PasswordHash::of(password);
         // All are compared, however early one fits.
         let matches = self.passwords.keys().filter(|known| known.is(&given)).count();
@@ -182,7 +200,7 @@ impl User {
     ///
     /// # Errors
     /// The first that cannot be; those before it hold.
-    pub(super) fn apply(&mut self, rules: &[Vec<u8>], all_channels: bool) -> Result<(), RuleFault> {
+    pub(crate) fn apply(&mut self, rules: &[Vec<u8>], all_channels: bool) -> Result<(), RuleFault> {
         for rule in join_selectors(rules)? {
             self.set(&rule, all_channels).map_err(|fault| RuleFault::Rule(rule.into(), fault))?;
         }

@@ -2,6 +2,7 @@
 
 use super::{ALWAYS, SERVER};
 use crate::client::acl::{Selected, Selector, access};
+use crate::client::shared::change::Change;
 use crate::commands;
 use crate::commands::index;
 use crate::table::args::OwnedArgs;
@@ -106,6 +107,15 @@ pub(super) const ACL: Command = Command::new("acl", -2, container)
         .hides_if(NAMES_AND_RULES)
         .tips(ALL_NODES),
         sub(
+            "shared",
+            -3,
+            (super::shared::users, ADMIN),
+            "O(N) for N rules or listed users",
+            "Lists or changes the users that the cluster shares.",
+            "<LIST|SETUSER|DELUSER|UNSET> [<arg>...]",
+        )
+        .hides_if(NAMES_AND_RULES),
+        sub(
             "users",
             2,
             (|_, cx, args| UserQuery::Users.ask(cx, args), ADMIN),
@@ -141,6 +151,8 @@ fn show_help(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
             "    Write the users to the ACL file.",
             "SETUSER <username> [<rule> ...]",
             "    Create or change a user. All rules hold, or none.",
+            "SHARED (LIST|SETUSER|DELUSER|UNSET) [<arg> ...]",
+            "    List or change the users that the cluster shares.",
             "USERS",
             "    The names of the users.",
             "WHOAMI",
@@ -187,22 +199,41 @@ fn wrong_number(args: Args<'_>) -> Fail {
 }
 
 fn deluser(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    if args.from(2).any(|name| name == crate::client::acl::DEFAULT) {
-        return Err(Fail::text("ERR The 'default' user cannot be removed"));
+    let names = names_to_delete(args)?;
+    // Without shared settings, the proxy port forwards the command instead.
+    if cx.session.is_proxied() {
+        return cx.defer(Task::ChangeShared(Change::DeleteUsers(names)));
     }
-    let names = args.from(2).map(<[u8]>::to_vec).collect();
     cx.defer(Task::DeleteUsers { names, client: cx.session.info.id })
 }
 
+/// The arguments of ACL DELUSER.
+pub(super) fn names_to_delete(args: Args<'_>) -> Result<Vec<Vec<u8>>, Fail> {
+    if args.from(2).any(|name| name == crate::client::acl::DEFAULT) {
+        return Err(Fail::text("ERR The 'default' user cannot be removed"));
+    }
+    Ok(args.from(2).map(<[u8]>::to_vec).collect())
+}
+
 fn setuser(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    if args.at(2).is_empty() {
+    let name = user_name(args.at(2))?;
+    let rules = args.from(3).map(<[u8]>::to_vec).collect();
+    // Without shared settings, the proxy port forwards the command instead.
+    if cx.session.is_proxied() {
+        return cx.defer(Task::ChangeShared(Change::SetUser { name, rules }));
+    }
+    cx.defer(Task::SetUser { name, rules })
+}
+
+/// The name in ACL SETUSER.
+pub(super) fn user_name(name: &[u8]) -> Result<Vec<u8>, Fail> {
+    if name.is_empty() {
         return Err(Fail::text("ERR Usernames can't be empty"));
     }
-    if !crate::client::acl::is_name(args.at(2)) {
+    if !crate::client::acl::is_name(name) {
         return Err(Fail::text("ERR Usernames can't contain spaces or null characters"));
     }
-    let rules = args.from(3).map(<[u8]>::to_vec).collect();
-    cx.defer(Task::SetUser { name: args.at(2).to_vec(), rules })
+    Ok(name.to_vec())
 }
 
 fn check_file(cx: &Cx<'_>) -> Done {

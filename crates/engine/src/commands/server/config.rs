@@ -1,6 +1,8 @@
 //! CONFIG: the directives of redis.conf at run time.
 
 use super::{ALWAYS, SERVER};
+use crate::client::shared::change::Change;
+use crate::exec::route::sets_data_directives;
 use crate::observe::metrics;
 use crate::table::command::{Command, Flags};
 use crate::table::container::{container, help};
@@ -50,7 +52,20 @@ pub(super) const CONFIG: Command = Command::new("config", -2, container)
             "Sets directives atomically.",
             "<parameter value>...",
         ),
+        Command::new("shared", -3, super::shared::directives)
+            .flags(ADMIN)
+            .hides_if(|args, at| at > 2 && (!args.is(2, "set") || is_secret(args.tail(1), at - 1)))
+            .doc(
+                SERVER,
+                "2.0.0",
+                "O(N) for N settings",
+                "Shows or changes the directives that the cluster shares.",
+                "<GET|SET|UNSET|STATUS> [<arg>...]",
+            ),
     ]);
+
+/// The names and values of directives.
+type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
 
 /// Whether an argument of CONFIG SET may be a secret. Only what is known to be none is shown, since
 /// a name may be misspelt, and a password without quotes may be many arguments.
@@ -72,6 +87,8 @@ fn show_help(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
             "    Directives whose names match the patterns, with their values.",
             "SET <directive> <value> [<directive> <value> ...]",
             "    Set directives, all or none.",
+            "SHARED (GET|SET|UNSET|STATUS) [<arg> ...]",
+            "    Show or change the directives that the cluster shares.",
             "RESETSTAT",
             "    Set the counters that INFO shows to zero.",
             "REWRITE",
@@ -114,13 +131,28 @@ pub(crate) fn show<P: AsRef<[u8]>>(
     }
 }
 
-fn set(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
+/// The arguments of CONFIG SET.
+pub(super) fn pairs(args: Args<'_>) -> Result<Pairs, Fail> {
     if args.len() % 2 == 1 {
         return Err(Fail::Arity("config|set".into()));
     }
     let pair = |at: usize| (args.at(at).to_vec(), args.at(at + 1).to_vec());
+    Ok((2..args.len()).step_by(2).map(pair).collect())
+}
+
+fn set(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
+    let pairs = pairs(args)?;
+    let is_shareable = |name| tessera_config::find(name).is_some_and(|it| it.is_shareable());
+    // Sharing may have ended since the command was routed. One that would have been forwarded
+    // must fail then, and not change this node alone.
+    if cx.session.is_proxied()
+        && (cx.engine.shared.is_on() || sets_data_directives(args))
+        && args.from(2).step_by(2).any(is_shareable)
+    {
+        return cx.defer(Task::ChangeShared(Change::SetDirectives(pairs)));
+    }
     cx.defer(Task::SetConfig {
-        pairs: (2..args.len()).step_by(2).map(pair).collect(),
+        pairs,
         loading: cx.engine.mode().intersects(Mode::LOADING.union(Mode::ASYNC_LOADING)),
         local_client: cx.session.info.socket.local,
     })

@@ -16,6 +16,7 @@ mod module;
 mod monitor;
 mod replication;
 mod save;
+mod shared;
 mod shutdown;
 
 use crate::table::command::{Command, Flags, Group};

@@ -36,7 +36,7 @@ impl Transaction {
                 db = chosen.filter(|&chosen| chosen < engine.keyspace.databases()).unwrap_or(db);
             }
             // In a transaction WAIT does not wait.
-            let route = Route::of((command, queued.index), args);
+            let route = Route::for_client(engine, (command, queued.index), args);
             (route.is_forwarded() && route != Route::Wait)
                 .then(|| call_of(engine, db, command, args))
         };
@@ -67,7 +67,13 @@ impl Session {
         transaction.forwarded = match result {
             Ok(replies) => {
                 for (queued, reply) in transaction.queue.iter_mut().zip(replies) {
-                    queued.source = reply.map_or(Source::Client, |it| Source::Replied(it.into()));
+                    // This node writes its file again, after the transaction's local changes.
+                    let writes_file = matches!(queued.command.name, "rewrite" | "save");
+                    queued.source = match reply {
+                        Some(reply) if writes_file && reply.starts_with(b"+") => Source::Client,
+                        Some(reply) => Source::Replied(reply.into()),
+                        None => Source::Client,
+                    };
                 }
                 Stage::Done
             }

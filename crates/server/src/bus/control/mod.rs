@@ -1,6 +1,7 @@
 //! The control thread: a small async runtime with the bus' sockets and the timers of replication.
 
 mod disk_failover;
+mod settings;
 
 use super::apply::{Applier, Task, is_for_applier};
 use super::filter::Verdict;
@@ -165,6 +166,7 @@ impl Control {
             self.server.halt.wait();
             if let Some(cluster) = &cluster {
                 self.close_revoked_links(cluster);
+                cluster.report_sharing(&self.server.engine);
                 cluster.pass_on_published(&self.server.commits.gate);
                 let requests = self.server.commits.take_requests();
                 requests.into_iter().for_each(|request| cluster.event(Event::InSync(request)));
@@ -307,6 +309,7 @@ impl Control {
         if now >= self.second_at {
             self.second_at = now.plus(1000);
             self.server.replication_tick();
+            self.flush_settings();
             self.server.purge.note(tessera_store::used_memory());
             // This thread's own heap is small; with it goes what no thread owns.
             tessera_store::give_back_freed();
@@ -418,6 +421,9 @@ impl Control {
             if let Some(save) = last_save(&mut all)
                 && !self.save(save)
             {
+                return;
+            }
+            if !self.save_settings(&all) {
                 return;
             }
             for work in all {
@@ -582,6 +588,11 @@ impl Control {
             Effect::Published { channel, message, sharded } => {
                 self.server.engine.publish_here(&channel, &message, sharded);
             }
+            // `save_settings` has done it.
+            Effect::SaveSettings(_) => {}
+            Effect::ApplySettings { .. }
+            | Effect::SettingsChanged { .. }
+            | Effect::HoldLogins(_) => self.pass_on_settings(effect),
             Effect::Log { level, text, topic } => super::log::line(level, topic, &text),
             Effect::SetSlots(_)
             | Effect::Routing(_)
@@ -593,10 +604,6 @@ impl Control {
             | Effect::InSync(_)
             | Effect::RepeatMigrations(_)
             | Effect::CloseSlots(_)
-            | Effect::SaveSettings(_)
-            | Effect::ApplySettings { .. }
-            | Effect::SettingsChanged { .. }
-            | Effect::HoldLogins(_)
             | Effect::CheckSlot(_)
             | Effect::PauseWrites { .. } => unreachable!("the applier has it"),
         }

@@ -12,8 +12,33 @@ use std::sync::Arc;
 use std::time::Duration;
 use tessera_engine::{SILENT, SlotMigration, SourceEnd, TargetWord};
 
+/// The beginning of the message about a refused AUTH.
+const AUTH_FAILED: &str = "Failed to AUTH to target node: ";
+/// How often a refused login is repeated with shared settings, and the pause before that.
+const LOGIN_RETRIES: usize = 20;
+const LOGIN_PAUSE: Duration = Duration::from_millis(100);
+
 /// Connects to the target, and has it agree.
 pub(super) fn agree(
+    server: &Arc<Server>,
+    job: &Arc<SlotMigration>,
+) -> Result<(Wire, Arc<Mailbox>), SourceEnd> {
+    // A new shared password does not reach both nodes at the same moment.
+    let retries = if server.engine.config().cluster.shared_settings { LOGIN_RETRIES } else { 0 };
+    for _ in 0..retries {
+        match attempt(server, job) {
+            Err(SourceEnd::Failed(why))
+                if why.starts_with(AUTH_FAILED) || why.starts_with("NOAUTH") =>
+            {
+                std::thread::sleep(LOGIN_PAUSE);
+            }
+            outcome => return outcome,
+        }
+    }
+    attempt(server, job)
+}
+
+fn attempt(
     server: &Arc<Server>,
     job: &Arc<SlotMigration>,
 ) -> Result<(Wire, Arc<Mailbox>), SourceEnd> {
@@ -35,7 +60,7 @@ pub(super) fn agree(
         let user = Some(replication.masteruser.as_bytes()).filter(|user| !user.is_empty());
         let words: Vec<&[u8]> = [&b"AUTH"[..]].into_iter().chain(user).chain([password]).collect();
         wire.say(&words);
-        await_consent(&mut wire, &news, job, "Failed to AUTH to target node: ")?;
+        await_consent(&mut wire, &news, job, AUTH_FAILED)?;
     }
     check_identity(&mut wire, &news, job)?;
     job.establish(wire.out());

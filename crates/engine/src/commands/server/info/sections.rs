@@ -319,6 +319,9 @@ fn latency_stats(_: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
 
 fn cluster(_: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
     lines.add("cluster_enabled", u8::from(source.config.cluster.enabled));
+    if source.config.cluster.shared_settings {
+        lines.add("shared_settings_failed", source.engine.shared.failure_count());
+    }
 }
 
 /// The lines of CLUSTER INFO; none outside cluster mode. No slot is locked while INFO runs.
