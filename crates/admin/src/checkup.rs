@@ -1,4 +1,4 @@
-//! A node's certificates and undecided transactions, which only the doctor asks for.
+//! A node's certificates, undecided transactions and settings, which only the doctor asks for.
 
 use std::time::Duration;
 
@@ -6,6 +6,7 @@ use tessera_client::{Reply, info_field};
 use tessera_slot::{Slot, SlotSet};
 
 use crate::Query;
+use crate::settings::Sharing;
 use crate::survey::NodeStatus;
 
 /// The results of one node. A list is empty if the node does not report it.
@@ -13,6 +14,8 @@ use crate::survey::NodeStatus;
 pub struct Checkup {
     pub(crate) certificates: Vec<Certificate>,
     pub(crate) transactions: Vec<Undecided>,
+    /// `None`: it does not share settings.
+    pub(crate) sharing: Option<Sharing>,
 }
 
 /// A TLS certificate that a node has loaded.
@@ -43,7 +46,7 @@ impl Checkup {
             true => session.ask(&["CLUSTER", "TRANSACTIONS"])?,
             false => Reply::Null,
         };
-        Ok(Checkup::read(&info, &transactions))
+        Ok(Checkup { sharing: Sharing::ask(session)?, ..Checkup::read(&info, &transactions) })
     }
 
     /// Reads the replies to INFO tls and CLUSTER TRANSACTIONS.
@@ -53,6 +56,7 @@ impl Checkup {
         Checkup {
             certificates: kinds.filter_map(|kind| read_certificate(info, kind)).collect(),
             transactions: transactions.filter_map(read_transaction).collect(),
+            sharing: None,
         }
     }
 }

@@ -18,6 +18,7 @@ pub mod migration;
 pub mod plan;
 pub mod protection;
 pub mod recovery;
+pub mod settings;
 pub mod size;
 pub mod survey;
 pub mod survival;

@@ -5,6 +5,7 @@ mod durable;
 mod handover;
 mod outage;
 mod placement;
+mod shared_settings;
 mod voters;
 
 use std::collections::BTreeSet;
@@ -61,6 +62,7 @@ pub fn examine(survey: &Survey) -> Vec<Finding> {
     durable::examine(survey, &mut find);
     checkup::examine(survey, &mut find);
     settings(survey, &mut find);
+    shared_settings::examine(survey, &mut find);
     findings.sort_by_key(|finding| !finding.is_urgent);
     findings
 }
