@@ -159,7 +159,7 @@ impl Directory {
     /// Writes the marker and the nodes' directories, certificates and configurations.
     ///
     /// With `metrics` the nodes know more than Redis. Each listens for monitoring, has a proxy port
-    /// and 16 databases, and they share a secret.
+    /// and 16 databases, and they share a secret and their settings.
     pub fn prepare(&self, plan: &Plan, options: &Options) -> Result<(), UpError> {
         write_marker(&self.root, plan, false)?;
         if options.tls {
@@ -535,7 +535,7 @@ fn node_config(
     }
     if let Some(secret) = secret {
         text.push_str("# Servers of other makes may join from addresses in cluster-bus-trusted.\n");
-        text.push_str(&format!("cluster-bus-secret {secret}\n"));
+        text.push_str(&format!("cluster-bus-secret {secret}\ncluster-shared-settings yes\n"));
     }
     for line in more {
         text.push_str(line);

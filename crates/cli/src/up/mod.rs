@@ -19,6 +19,7 @@ pub mod directory;
 mod durable;
 pub mod form;
 mod live;
+mod login;
 mod persistence;
 pub mod plan;
 mod ports;
@@ -67,7 +68,7 @@ pub struct Options {
     /// Remove what an earlier run left in `dir` first.
     pub reset: bool,
     /// The program is Tessera. Each node gets a metrics port and a proxy port, and the nodes of a
-    /// new cluster get a bus secret and 16 databases.
+    /// new cluster get a bus secret, shared settings and 16 databases.
     pub metrics: bool,
     /// A new cluster speaks TLS with everybody.
     pub tls: bool,
@@ -517,7 +518,7 @@ impl RunningCluster {
 
     /// Whether clients need a password.
     pub(crate) fn wants_password(&self) -> bool {
-        self.nodes.first().is_some_and(|node| process::password(&node.files).is_some())
+        self.nodes.first().is_some_and(|node| login::Login::of(&node.files).password.is_some())
     }
 
     /// The certificate of the authority that clients must trust, if the cluster speaks TLS.

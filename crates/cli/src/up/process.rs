@@ -18,6 +18,7 @@ use tessera_client::{Client, ClientError, ConnectOptions, Reply};
 use tessera_config::split_args;
 
 use super::directory::{NodeFiles, is_directive, read_text};
+use super::login::Login;
 use super::proxy::{self, ProxyPort};
 use super::{Options, UpError, ports};
 
@@ -377,8 +378,10 @@ impl Node {
         let connect_options = ConnectOptions { tls, ..ConnectOptions::default() };
         let mut client =
             Client::connect_by(("127.0.0.1", self.port), REPLY_TIMEOUT, connect_options)?;
-        if let Some(password) = password(&self.files) {
-            client.command(&[b"AUTH".as_slice(), &password])?;
+        if let Login { user, password: Some(password) } = Login::of(&self.files) {
+            let words: Vec<_> =
+                [b"AUTH".to_vec()].into_iter().chain(user).chain([password]).collect();
+            client.command(&words)?;
         }
         Ok(client)
     }

@@ -14,8 +14,9 @@ use tessera_admin::view::Shard;
 use super::command::say;
 use super::directory::Shared;
 use super::form::Formation;
+use super::login::Login;
 use super::plan::Plan;
-use super::process::{self, Node};
+use super::process::Node;
 use super::watch::show_shards;
 use super::{Options, UpError, WAIT_TIMEOUT};
 use crate::console::{self, Names};
@@ -106,7 +107,9 @@ pub(super) fn connecting(node: &Node) -> console::options::Options {
     let names = Names { program: "tessera up", product: "Tessera" };
     let mut connecting = console::options::Options::new(names, false);
     connecting.port = node.port;
-    connecting.password = process::password(&node.files);
+    let login = Login::of(&node.files);
+    connecting.user = login.user;
+    connecting.password = login.password;
     if let Some(certificates) = &node.files.certificates {
         connecting.tls = true;
         connecting.tls_files.ca_cert_file = certificates.authority.display().to_string();

@@ -8,6 +8,7 @@
 
 mod backup;
 mod check;
+mod config;
 mod create;
 mod doctor;
 mod downgrade;
@@ -70,8 +71,8 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 const NODE: &str = "host:port";
 
 /// The subcommands that print JSON themselves. All others end with a [`Report`].
-const HAVE_OWN_JSON: [&str; 8] =
-    ["restore", "status", "doctor", "watch", "verify", "plan", "apply", "help"];
+const HAVE_OWN_JSON: [&str; 9] =
+    ["config", "restore", "status", "doctor", "watch", "verify", "plan", "apply", "help"];
 
 static SUBCOMMANDS: &[Subcommand] = &[
     Subcommand {
@@ -200,6 +201,13 @@ static SUBCOMMANDS: &[Subcommand] = &[
         words: "host:port command ...",
         help: "Run a command on all nodes. --cluster-only-masters, --cluster-only-replicas",
         run: every::call,
+    },
+    Subcommand {
+        name: "config",
+        arity: -2,
+        words: "host:port action ...",
+        help: config::HELP,
+        run: config::run,
     },
     Subcommand {
         name: "set-timeout",

@@ -17,10 +17,10 @@ pub(crate) struct Call {
 }
 
 impl Call {
-    /// Whether a word with a dash is an argument of the command that `call` runs, such as `-1` or
+    /// Whether a word with a dash is an argument of `call` or `config`, such as `-1` or
     /// `-@dangerous`. A word with two dashes is not, since it may be a mistyped option.
     pub(crate) fn takes_as_argument(&self, word: &[u8], is_option: bool) -> bool {
-        let has_command = self.name == "call" && self.words.len() >= 2;
+        let has_command = matches!(self.name.as_str(), "call" | "config") && self.words.len() >= 2;
         match word {
             [b'-', b'-', ..] => false,
             [b'-', b'0'..=b'9', ..] => has_command,
