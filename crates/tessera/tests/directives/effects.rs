@@ -299,6 +299,13 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     ("cluster-enabled", Started(cluster)),
     ("cluster-config-file", Started(cluster)),
     ("cluster-port", Started(cluster)),
+    (
+        "cluster-shared-settings",
+        By(
+            "crates/tessera/tests/servers/proxy/settings.rs",
+            "shared_settings_outrank_the_files_until_they_are_unset",
+        ),
+    ),
     ("cluster-bus-secret", By(IN_BUS_SECRET, "who_does_not_know_the_secret_stays_outside")),
     (
         "cluster-bus-trusted",

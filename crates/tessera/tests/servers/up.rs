@@ -320,6 +320,22 @@ fn every_node_has_a_proxy_port_and_sixteen_databases() {
 }
 
 #[test]
+fn it_resumes_and_scales_after_the_shared_password_has_changed() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let first = free_ports(4);
+    let up = Up::start_with(&[], temp.path(), Some(first), "first", &["--password", "old"]);
+    up.await_line("Connect with:");
+    let mut wire = assert_serves_all_keys(first, Some("old"));
+    assert_eq!(wire.say("CONFIG SET requirepass new").text(), "OK");
+    drop(up);
+    let up = Up::start(&[], temp.path(), None, "second");
+    up.await_line("Connect with:");
+    let text = act(temp.path(), &["scale", "4"]);
+    assert!(text.contains("\nThe cluster has 4 shards:\n"), "{text}\n{}", up.text());
+    assert_serves_all_keys(first + 3, Some("new"));
+}
+
+#[test]
 fn a_node_whose_proxy_port_is_taken_runs_without_it() {
     let temp = tempfile::tempdir().expect("a directory");
     let first = free_ports(3);

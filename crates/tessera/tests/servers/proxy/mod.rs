@@ -9,6 +9,7 @@ mod limits;
 mod modules;
 mod others;
 mod security;
+mod settings;
 mod transactions;
 mod waiting;
 
