@@ -6,6 +6,19 @@ use crate::simulation::{Happening, Simulation};
 use tessera_cluster::{Batch, ClusterState, Effect, Event, LogLevel, PrimaryLink, RoutingView};
 use tessera_slot::{Offset, SlotSet};
 
+/// The most events that the core takes between two saves.
+const EVENTS_PER_SAVE: usize = 64;
+
+/// Two batches as one, which waits for the disk once.
+fn share_save(mut first: Batch, second: Batch) -> Batch {
+    if let Some(mut save) = second.save {
+        save.durable |= first.save.is_some_and(|before| before.durable);
+        first.save = Some(save);
+    }
+    first.then.extend(second.then);
+    first
+}
+
 impl Simulation {
     pub(crate) fn carry_out(&mut self, host: HostId) {
         loop {
@@ -22,7 +35,8 @@ impl Simulation {
             let saves_settings = batch.then.iter().any(|it| matches!(it, Effect::SaveSettings(_)));
             let is_durable = saves_settings || batch.save.as_ref().is_some_and(|save| save.durable);
             if disk_delay > 0 && is_durable {
-                process.saving = Some(batch);
+                let later = std::iter::from_fn(|| process.cluster.poll_batch());
+                process.saving = Some(later.fold(batch, share_save));
                 let generation = self.hosts[host].generation;
                 let at = self.now + disk_delay;
                 return self.schedule(at, host, generation, Happening::Saved);
@@ -54,7 +68,23 @@ impl Simulation {
         };
         self.finish(host, batch);
         self.carry_out(host);
+        if !self.is_busy(host) && self.hosts[host].disk_delay > 0 {
+            self.take_packets_together(host);
+        }
         self.deliver_inbox(host);
+    }
+
+    /// As in the server, the packets that have arrived during a save share the next one.
+    fn take_packets_together(&mut self, host: HostId) {
+        let now = self.clock(host);
+        let machine = &mut self.hosts[host];
+        let Some(process) = &mut machine.process else { return };
+        let is_for_core = |event: &&Event| !net::link_of(event).is_some_and(net::is_data);
+        let count = machine.inbox.iter().take(EVENTS_PER_SAVE).take_while(is_for_core).count();
+        for event in machine.inbox.drain(..count) {
+            process.cluster.handle(now, event);
+        }
+        self.carry_out(host);
     }
 
     fn finish(&mut self, host: HostId, batch: Batch) {

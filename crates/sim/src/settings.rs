@@ -15,8 +15,9 @@ type Values = BTreeMap<Vec<u8>, Vec<u8>>;
 #[derive(Debug, Default)]
 pub(crate) struct Applied {
     values: Values,
-    /// The confirmed values when the process began to hold logins, while it does.
-    awaited: Option<Values>,
+    /// The values that were confirmed when the process started.
+    awaited: Values,
+    holds_logins: bool,
     has_found_no_majority: bool,
 }
 
@@ -36,6 +37,13 @@ pub(crate) struct SettingsOracle {
     longest: Values,
     /// The longest value whose change was answered with OK.
     confirmed: Values,
+}
+
+impl SettingsOracle {
+    /// The settings of a process that starts now.
+    pub(crate) fn at_start(&self) -> Applied {
+        Applied { awaited: self.confirmed.clone(), ..Applied::default() }
+    }
 }
 
 /// Notes a value, and returns whether it shares its history with the longest one so far.
@@ -77,7 +85,7 @@ impl Simulation {
     /// Whether the node of a host accepts logins, and has applied all that any node has.
     pub fn has_all_settings(&self, host: HostId) -> bool {
         let applied = self.hosts[host].process.as_ref().map(|process| &process.settings);
-        applied.is_some_and(|it| it.awaited.is_none() && it.values == self.settings.longest)
+        applied.is_some_and(|it| !it.holds_logins && it.values == self.settings.longest)
     }
 
     /// The changes so far need not reach every node, as after a recovery.
@@ -160,18 +168,15 @@ impl Simulation {
         }
     }
 
-    /// A node that accepts logins again must have every change that was confirmed before.
+    /// A node that accepts logins again must have every change that was confirmed before its start.
     pub(crate) fn hold_logins(&mut self, host: HostId, is_held: bool) {
         let Some(process) = &mut self.hosts[host].process else { return };
         let applied = &mut process.settings;
-        if is_held {
-            applied.awaited = Some(self.settings.confirmed.clone());
-            return;
-        }
-        let awaited = applied.awaited.take().unwrap_or_default();
-        let has_all = awaited.iter().all(|(key, value)| includes(&applied.values, key, value));
+        applied.holds_logins = is_held;
+        let has_all =
+            applied.awaited.iter().all(|(key, value)| includes(&applied.values, key, value));
         assert!(
-            has_all || applied.has_found_no_majority,
+            is_held || has_all || applied.has_found_no_majority,
             "host {host} accepts logins with old settings, seed {}",
             self.seed
         );

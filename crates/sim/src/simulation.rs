@@ -6,7 +6,7 @@ use crate::marks::Marks;
 use crate::net::{self, CLIENTS, End, HostId, Network};
 use crate::process::{Core, Host, MONO_START, Process};
 use crate::rng::Rng;
-use crate::settings::{Applied, SettingsOracle};
+use crate::settings::SettingsOracle;
 use crate::steps::{Fault, Parties, Trigger};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -358,7 +358,7 @@ impl Simulation {
             has_acted: false,
             serves: SlotSet::EMPTY,
             owned: SlotSet::EMPTY,
-            settings: Applied::default(),
+            settings: self.settings.at_start(),
             data,
         });
         self.invariants.process_started(host, &self.hosts[host], self.seed);

@@ -110,8 +110,8 @@ fn two_clusters_that_meet_keep_their_own_settings() {
         sim.command(host, "ADDSLOTSRANGE 0 16383");
         assert_eq!(change(&mut sim, host, key), Ok(()));
         sim.command(host, "FLUSHSLOTS");
+        sim.forget_confirmed_settings();
     }
-    sim.forget_confirmed_settings();
     sim.meet(0, 1);
     sim.run_for(5 * TIMEOUT);
     assert_eq!([keys(&sim, 0), keys(&sim, 1)], [["ours"], ["theirs"]]);
