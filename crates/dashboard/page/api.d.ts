@@ -120,7 +120,7 @@ export interface ClusterNode {
   lag: number | null;
   /** Whether a replica is connected to its primary; null for a primary. */
   linked: boolean | null;
-  /** Whether it is in its shard's in-sync set; null without durable writes. */
+  /** Whether it is in its shard's in-sync set; null without durable writes, or for an arbiter. */
   in_sync: boolean | null;
 }
 

@@ -143,7 +143,8 @@ impl Picture<'_> {
         let figures = reading.map(|reading| reading.figures);
         let is_replica = node.replica_of.is_some();
         let is_known = is_replica && figures.is_none_or(|figures| figures.are_known);
-        let durability = primary.durability.as_ref().filter(|report| report.is_on());
+        let durability =
+            primary.durability.as_ref().filter(|report| report.is_on() && !node.is_arbiter());
         let role = match is_replica {
             true => "replica",
             false if voting.arbiters.contains(&node.id) => "arbiter",
