@@ -81,7 +81,7 @@ impl Engine {
         if calls.iter().all(|call| call.command.flags.contains(Flags::PUBSUB)) {
             return self.redirect_channel(&routing, slot, way);
         }
-        if let Some(refusal) = routing.refusal(slot, flags.contains(Flags::WRITE)) {
+        if let Some(refusal) = outage(&routing, slot, flags, calls) {
             return Some(Fail::text(refusal));
         }
         let moved = || routing.moved(slot, way).map(Fail::text);
@@ -170,6 +170,19 @@ impl Engine {
     }
 }
 
+/// The refusal of commands because the cluster is down, or their slot has no owner.
+fn outage(
+    routing: &RoutingView,
+    slot: Slot,
+    flags: Flags,
+    calls: &[Call<'_>],
+) -> Option<&'static str> {
+    if calls.iter().all(|call| call.holds == Holds::Finish) && routing.owner(slot).is_some() {
+        return None;
+    }
+    routing.refusal(slot, flags.contains(Flags::WRITE))
+}
+
 /// A command waits for the handover of its slot. Even a read is refused while the cluster or the
 /// slot's target is down, or the decision is overdue, since the wait may have no end.
 fn await_majority(routing: &RoutingView, slot: Slot) -> Fail {
@@ -189,6 +202,9 @@ pub(crate) enum Holds {
     Await,
     /// A running script has looked at them itself.
     Ignore,
+    /// The same for a script that has changed keys. A cluster that has gone down meanwhile does not
+    /// stop it either, since that would leave only a part of its writes.
+    Finish,
 }
 
 /// A command that is about to run, and the places of its keys.

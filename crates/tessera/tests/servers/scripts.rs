@@ -2,6 +2,7 @@
 
 use crate::common::cluster::{Cluster, tag_in};
 use crate::common::eventually;
+use crate::common::primaries::join;
 use crate::common::server::{Server, start};
 use crate::common::wire::{Wire, command};
 use std::time::{Duration, Instant};
@@ -63,6 +64,31 @@ fn a_slow_script_holds_its_own_keys_and_nobody_else() {
     assert!(end.is_error("ERR Script killed by user with SCRIPT KILL."), "{end:?}");
     assert_eq!(others[2].say("SET held 1").text(), "OK");
     assert!(others[2].say("SCRIPT KILL").is_error("NOTBUSY"));
+}
+
+#[test]
+fn a_script_that_has_written_finishes_although_the_cluster_goes_down() {
+    let directives = "--cluster-enabled yes --cluster-node-timeout 1000 --busy-reply-threshold 10";
+    let directives: Vec<&str> = directives.split(' ').collect();
+    let (temp, server) = start(&directives);
+    let mut other = Server::tessera(temp.path(), &directives);
+    join(&[&server, &other]);
+    let script = "redis.call('incr', KEYS[1])
+        while redis.call('pubsub', 'numpat') == 0 do end
+        return redis.call('incr', KEYS[1])";
+    let mut client = hold(server.port, &["EVAL", script, "1", "b"], "b");
+
+    other.kill();
+    eventually("the cluster is down", || match server.say("GET c") {
+        reply if reply.is_error("CLUSTERDOWN") => Ok(()),
+        reply => Err(format!("{reply:?}")),
+    });
+    let mut subscriber = server.wire();
+    subscriber.say("PSUBSCRIBE continue");
+    assert_eq!(client.read_reply().unwrap().integer(), 2);
+
+    let reply = client.ask(&["EVAL", "return redis.call('incr', 'b')", "0"]);
+    assert!(reply.text().contains("while the cluster is down"), "{reply:?}");
 }
 
 #[test]

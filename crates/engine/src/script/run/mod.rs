@@ -616,7 +616,8 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
                 "Command '{name}' in script attempted to access keys that don't hash to the same slot"
             )));
         }
-        match self.cx.engine.redirect(self.db, self.cx.session, command, args, Holds::Ignore) {
+        let holds = if self.has_changed { Holds::Finish } else { Holds::Ignore };
+        match self.cx.engine.redirect(self.db, self.cx.session, command, args, holds) {
             None => {}
             Some(wait @ Fail::Locked(_)) => return Err(wait),
             Some(fail) => return Err(Fail::Text(elsewhere(&fail.to_string(), command))),
