@@ -40,13 +40,16 @@ fn lose_the_majority_and_recover(mut nodes: Vec<Server>) -> Vec<Server> {
 }
 
 #[test]
-fn one_of_three_hosts_recovers_and_can_fail_over_again() {
+fn named_voters_recover_and_can_fail_over_again() {
     let temp = tempfile::tempdir().unwrap();
-    let nodes = ["a", "b", "c", "a", "b", "c"].map(|host| start(&temp, host, DURABLE));
+    let more =
+        format!("{DURABLE} --cluster-shared-settings yes --cluster-bus-secret {}", "s".repeat(32));
+    let nodes = ["a", "b", "c", "a", "b", "c"].map(|host| start(&temp, host, &more));
     let mut nodes = lose_the_majority_and_recover(nodes.into());
+    run_well(&format!("config {} set maxmemory-samples 7", place(&nodes[0])));
 
     for host in ["d", "e"] {
-        let node = start(&temp, host, DURABLE);
+        let node = start(&temp, host, &more);
         run_well(&format!("add-node {} {} --cluster-slave", place(&node), place(&nodes[0])));
         nodes.push(node);
     }
