@@ -1,6 +1,7 @@
 //! A node that starts or joins accepts no logins until it has the cluster's settings.
 
 use super::{Settings, is_on};
+use crate::attention::TICK;
 use crate::context::Context;
 use crate::node::Node;
 use crate::nodes::Nodes;
@@ -20,9 +21,10 @@ pub(super) enum Logins {
     /// It does, since it shares settings with no other node.
     #[default]
     Alone,
+    /// It has asked the other nodes for so many milliseconds, and last at this time.
     Held {
-        since: Millis,
-        ask_at: Millis,
+        waited: u64,
+        asked_at: Millis,
     },
     Accepted,
 }
@@ -33,14 +35,17 @@ impl Settings {
         let was_held = matches!(self.logins, Logins::Held { .. });
         self.logins = match self.logins {
             _ if !is_on(context) || nodes.members().nth(1).is_none() => Logins::Alone,
-            Logins::Alone => Logins::Held { since: now, ask_at: now },
-            Logins::Held { since, .. } if self.ends_wait(since, nodes, context) => Logins::Accepted,
-            Logins::Held { since, ask_at } if now >= ask_at => {
+            Logins::Alone => Logins::Held { waited: 0, asked_at: now },
+            Logins::Held { waited, .. } if self.ends_wait(waited, nodes, context) => {
+                Logins::Accepted
+            }
+            Logins::Held { waited, asked_at } if now.since(asked_at) >= ASK_EVERY => {
                 let awaited = nodes.members().filter(|node| self.is_awaited(node, nodes));
                 let due = awaited.filter(|node| node.heartbeat.ping_sent.is_none());
                 let ids: Vec<NodeId> = due.map(|node| node.id).collect();
                 self.to_ping.extend(ids);
-                Logins::Held { since, ask_at: now.plus(ASK_EVERY) }
+                // A slow start or a stall gives the others no time to reply.
+                Logins::Held { waited: waited + now.since(asked_at).min(2 * TICK), asked_at: now }
             }
             logins => logins,
         };
@@ -58,7 +63,7 @@ impl Settings {
         self.may_share(node) && !self.has_matched(node.id, nodes)
     }
 
-    fn ends_wait(&self, since: Millis, nodes: &Nodes, context: &mut Context) -> bool {
+    fn ends_wait(&self, waited: u64, nodes: &Nodes, context: &mut Context) -> bool {
         let is_ahead = |id: &NodeId| !self.has_matched(*id, nodes) && nodes.reaches(*id, context);
         let is_updating = self.applied != self.document.revision || self.peers.keys().any(is_ahead);
         let has_asked_enough = match self.register.record() {
@@ -72,7 +77,7 @@ impl Settings {
             return true;
         }
         let timeout = if is_updating { UPDATE_TIMEOUT } else { MAJORITY_TIMEOUT };
-        if context.now().since(since) < timeout {
+        if waited < timeout {
             return false;
         }
         let text = "No majority has confirmed the shared settings. Using the saved copy.";

@@ -51,6 +51,20 @@ fn nodes_that_were_down_or_join_later_catch_up_and_a_change_costs_what_it_change
 }
 
 #[test]
+fn a_slow_start_does_not_count_as_waiting_for_a_majority() {
+    let mut sim = begin(0, SIX, config());
+    sim.kill(5);
+    assert_eq!(change(&mut sim, 0, "user"), Ok(()));
+    sim.isolate(5);
+    sim.start(5);
+    sim.pause(5);
+    sim.run_for(20_000);
+    sim.heal();
+    must_share_settings(&mut sim, 0..6);
+    assert!(sim.log.iter().all(|(_, _, text)| !text.contains("saved copy")));
+}
+
+#[test]
 fn changes_on_all_nodes_at_once_all_succeed() {
     for seed in seeds(3) {
         let mut sim = begin(seed, SIX, config());
