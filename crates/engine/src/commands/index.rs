@@ -9,6 +9,7 @@ use crate::table::command::{Categories, Command};
 use crate::types::modules::TYPES;
 pub(crate) use crate::types::modules::loaders;
 use crate::types::{bitmap, geo, hash, hyperloglog, list, set, sorted_set, stream, string};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::LazyLock;
 
@@ -222,9 +223,27 @@ fn is_called(command: &Command, parent: Option<&Command>, name: &[u8]) -> bool {
 
 /// As [`find_named`], with the entry's index.
 pub(crate) fn entry_named(name: &str) -> Option<(u32, &'static Command)> {
-    let mut entries = (0..).zip(all());
-    let found = entries.find(|&(_, (command, parent))| is_called(command, parent, name.as_bytes()));
-    found.map(|(index, (command, _))| (index, command))
+    static INDICES: LazyLock<BTreeMap<String, u32>> = LazyLock::new(|| {
+        let mut indices = BTreeMap::new();
+        for (index, (command, parent)) in (0..).zip(all()) {
+            indices.entry(joined_name(command, parent).to_ascii_lowercase()).or_insert(index);
+        }
+        indices
+    });
+    let index = *INDICES.get(&name.to_ascii_lowercase())?;
+    Some((index, entry(index)))
+}
+
+/// The indices of the entries in an ACL category, whose name has the `@`.
+pub(crate) fn entries_in(category: &str) -> Option<&'static [u32]> {
+    static MEMBERS: LazyLock<BTreeMap<&str, Vec<u32>>> = LazyLock::new(|| {
+        let members = |category| {
+            let is_member = |index: &u32| entry(*index).category_names().any(|it| it == category);
+            (category, (0..count() as u32).filter(is_member).collect())
+        };
+        categories().map(members).collect()
+    });
+    MEMBERS.get(category).map(Vec::as_slice)
 }
 
 /// The entry with this index.

@@ -68,17 +68,14 @@ impl AllowedCommands {
     pub(super) fn set(&mut self, rule: &[u8], allowed: bool) -> Result<(), Fault> {
         let Ok(text) = std::str::from_utf8(rule) else { return Err(Fault::UnknownCommand) };
         let name = text.to_ascii_lowercase();
-        let is_category = index::categories().any(|category| category == name);
-        if is_absent(&name) && !is_category && index::entry_named(&name).is_none() {
-            self.are_all &= allowed;
-        } else if name.starts_with('@') && !is_category {
-            return Err(Fault::UnknownCommand);
-        } else if is_category {
-            for (index, (command, _)) in (0..).zip(index::all()) {
-                if command.category_names().any(|category| category == name) {
-                    self.set_entry(index, command, allowed);
-                }
+        if let Some(entries) = index::entries_in(&name) {
+            for &index in entries {
+                self.set_entry(index, index::entry(index), allowed);
             }
+        } else if is_absent(&name) && index::entry_named(&name).is_none() {
+            self.are_all &= allowed;
+        } else if name.starts_with('@') {
+            return Err(Fault::UnknownCommand);
         } else {
             self.set_command(&name, allowed)?;
         }
