@@ -202,8 +202,8 @@ pub(crate) enum Holds {
     Await,
     /// A running script has looked at them itself.
     Ignore,
-    /// The same for a script that has changed keys. A cluster that has gone down meanwhile does not
-    /// stop it either, since that would leave only a part of its writes.
+    /// The same for a script that has changed keys, or runs inside EXEC. A cluster that has gone
+    /// down meanwhile does not stop it either, since that would leave only some of the writes.
     Finish,
 }
 

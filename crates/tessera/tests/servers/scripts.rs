@@ -68,15 +68,33 @@ fn a_slow_script_holds_its_own_keys_and_nobody_else() {
 
 #[test]
 fn a_script_that_has_written_finishes_although_the_cluster_goes_down() {
+    finishes_although_the_cluster_goes_down(false);
+}
+
+#[test]
+fn a_script_inside_exec_finishes_although_the_cluster_goes_down() {
+    finishes_although_the_cluster_goes_down(true);
+}
+
+fn finishes_although_the_cluster_goes_down(is_in_exec: bool) {
     let directives = "--cluster-enabled yes --cluster-node-timeout 1000 --busy-reply-threshold 10";
     let directives: Vec<&str> = directives.split(' ').collect();
     let (temp, server) = start(&directives);
     let mut other = Server::tessera(temp.path(), &directives);
     join(&[&server, &other]);
-    let script = "redis.call('incr', KEYS[1])
-        while redis.call('pubsub', 'numpat') == 0 do end
+    let script = "while redis.call('pubsub', 'numpat') == 0 do end
         return redis.call('incr', KEYS[1])";
-    let mut client = hold(server.port, &["EVAL", script, "1", "b"], "b");
+    let mut client = server.wire();
+    if is_in_exec {
+        client.say("MULTI");
+        client.say("INCR b");
+        client.ask(&["EVAL", script, "1", "b"]);
+        client.send(&command(&["EXEC"])).unwrap();
+    } else {
+        let script = format!("redis.call('incr', KEYS[1]) {script}");
+        client.send(&command(&["EVAL", &script, "1", "b"])).unwrap();
+    }
+    await_busy(&mut server.wire(), "b");
 
     other.kill();
     eventually("the cluster is down", || match server.say("GET c") {
@@ -85,7 +103,9 @@ fn a_script_that_has_written_finishes_although_the_cluster_goes_down() {
     });
     let mut subscriber = server.wire();
     subscriber.say("PSUBSCRIBE continue");
-    assert_eq!(client.read_reply().unwrap().integer(), 2);
+    let reply = client.read_reply().unwrap();
+    let result = if is_in_exec { &reply.array()[1] } else { &reply };
+    assert_eq!(result.integer(), 2);
 
     let reply = client.ask(&["EVAL", "return redis.call('incr', 'b')", "0"]);
     assert!(reply.text().contains("while the cluster is down"), "{reply:?}");

@@ -616,7 +616,9 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
                 "Command '{name}' in script attempted to access keys that don't hash to the same slot"
             )));
         }
-        let holds = if self.has_changed { Holds::Finish } else { Holds::Ignore };
+        // EXEC has admitted the declared keys, and its other commands take effect in any case.
+        let is_admitted = !self.begins_batch && self.outer.first().is_some();
+        let holds = if self.has_changed || is_admitted { Holds::Finish } else { Holds::Ignore };
         match self.cx.engine.redirect(self.db, self.cx.session, command, args, holds) {
             None => {}
             Some(wait @ Fail::Locked(_)) => return Err(wait),
