@@ -192,7 +192,7 @@ impl User {
         self.is_on && (self.takes_any_password || matches > 0)
     }
 
-    pub(super) fn is_unrestricted(&self) -> bool {
+    pub(crate) fn is_unrestricted(&self) -> bool {
         self.selectors[0].is_unrestricted()
     }
 

@@ -14,7 +14,8 @@ const PASSWORD: &str = "masterauth";
 /// Adds the login to a change that needs it. A change that names the login is taken as it is.
 ///
 /// # Errors
-/// If the login would stop working, and the command has no password that would work.
+/// If the login would stop working, and the command has no password that would work. Also if
+/// the user would lose the full permissions that forwarding needs.
 pub(super) fn preserve(draft: &mut Draft<'_>) -> Done {
     let login = [Key::directive(USER), Key::directive(PASSWORD)];
     let user = Key::User(user_name(draft));
@@ -25,7 +26,7 @@ pub(super) fn preserve(draft: &mut Draft<'_>) -> Done {
     for candidate in candidates(draft, &user) {
         draft.writes.extend(login.clone().into_iter().zip(candidate));
         if works(draft) {
-            return Ok(());
+            return keep_permissions(draft, &user);
         }
     }
     draft.writes.retain(|key, _| !login.contains(key));
@@ -33,6 +34,17 @@ pub(super) fn preserve(draft: &mut Draft<'_>) -> Done {
         return Err(Fail::text(format!(
             "ERR The nodes log in to each other as {user}, and this change would lock them out. \
              Set primaryuser and primaryauth to another login first"
+        )));
+    }
+    Ok(())
+}
+
+fn keep_permissions(draft: &Draft<'_>, user: &Key) -> Done {
+    let is_unrestricted = |draft: &Draft<'_>| matches!(draft.user(&user_name(draft)), Ok(Some(user)) if user.is_unrestricted());
+    if is_unrestricted(&Draft::new(draft.engine)) && !is_unrestricted(draft) {
+        return Err(Fail::text(format!(
+            "ERR The nodes log in to each other as {user}, and need all its permissions. Set \
+             primaryuser and primaryauth to another login first"
         )));
     }
     Ok(())

@@ -148,6 +148,7 @@ fn a_refused_change_changes_nothing() {
         ("CONFIG SHARED UNSET nonsense", "not a shareable"),
         ("ACL SETUSER app on bogus", "Syntax error"),
         ("ACL SETUSER default off", "would lock them out"),
+        ("ACL SETUSER default -@dangerous", "need all its permissions"),
         ("ACL SHARED DELUSER default", "cannot be removed"),
         ("EVAL redis.call('CONFIG','SHARED','SET','hz',20) 0", "not allowed"),
     ] {
@@ -262,6 +263,21 @@ fn an_operator_who_is_locked_out_adds_a_user_to_one_node() {
     assert_has(&shards.tool("config", "unset requirepass -a new"), "[OK]");
     shards.assert_on_all("PING", "PONG");
     assert_eq!(shards.tool("config", "list"), "");
+}
+
+#[test]
+fn an_operator_who_is_locked_out_by_a_directive_starts_one_node_without_sharing() {
+    let mut shards = Shards::with_files(&SHARING.replace("settings yes", "settings no"));
+    shards.assert_on_all("CONFIG SET cluster-shared-settings yes", "OK");
+    shards.await_on_all("CLUSTER INFO", "cluster_shared_settings:yes");
+    assert_eq!(run(&mut shards.client(0), "CONFIG SET maxclients 1"), "OK");
+    shards.nodes[0].kill();
+
+    shards.nodes[0].restart();
+    let mut client = shards.client(0);
+    assert_eq!(run(&mut client, "CONFIG SET cluster-shared-settings yes"), "OK");
+    assert_eq!(run(&mut client, "CONFIG SHARED SET maxclients 100"), "OK");
+    shards.assert_on_all("CONFIG GET maxclients", "100");
 }
 
 #[test]
