@@ -45,6 +45,7 @@ const IN_TLS: &str = "crates/tessera/tests/servers/tls.rs";
 const IN_TLS_NODES: &str = "crates/tessera/tests/servers/tls_nodes.rs";
 const IN_CONNECTIONS: &str = "crates/tls/tests/connections/main.rs";
 const IN_BUS_SECRET: &str = "crates/tessera/tests/peers/bus_secret.rs";
+const IN_OUTAGES: &str = "crates/sim/tests/scenarios/voters/outages.rs";
 const IN_SIM: &str = "crates/sim/tests/scenarios/failover.rs";
 
 /// The directives that have an effect, and where it is seen.
@@ -299,6 +300,9 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     ("cluster-enabled", Started(cluster)),
     ("cluster-config-file", Started(cluster)),
     ("cluster-port", Started(cluster)),
+    ("cluster-voters", By(IN_OUTAGES, "each_of_three_machines_or_zones_is_lost_again_and_again")),
+    ("cluster-host-id", By(IN_OUTAGES, "two_machines_and_an_arbiter_survive_the_loss_of_any_one")),
+    ("cluster-arbiter", By(IN_OUTAGES, "two_machines_and_an_arbiter_survive_the_loss_of_any_one")),
     (
         "cluster-shared-settings",
         By(
