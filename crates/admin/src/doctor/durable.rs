@@ -34,8 +34,8 @@ fn waiting_shards(survey: &Survey, find: &mut Find<'_>) {
                     "The shard of {primary} can neither fail over nor change its in-sync set \
                      without the votes of {awaited}"
                 ),
-                "Start them. If they are gone for good, let replicas take their slots over, and \
-                 then remove them with `tessera cluster del-node`.",
+                "Start them. If they are gone for good, remove them with `tessera cluster \
+                 del-node`, or with `tessera cluster recover` if they were the majority.",
             );
             continue;
         }

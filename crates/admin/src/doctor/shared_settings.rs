@@ -37,7 +37,18 @@ pub(super) fn examine(survey: &Survey, find: &mut Find<'_>) {
     }
     ids(&members, find);
     members.iter().for_each(|member| not_in_effect(*member, find));
-    unshared(&members, find);
+    let (joined, waiting): (Vec<Member<'_>>, _) =
+        members.iter().partition(|(_, it)| it.id.is_some());
+    if joined.is_empty() || waiting.is_empty() {
+        unshared(&members, find);
+        return;
+    }
+    find(
+        true,
+        format!("The shared settings have not reached {}", places(waiting.iter().map(|it| it.0))),
+        "Give all nodes the same `cluster-bus-secret`. `cluster-bus-trusted` does not replace it.",
+    );
+    unshared(&joined, find);
 }
 
 fn ids(members: &[Member<'_>], find: &mut Find<'_>) {

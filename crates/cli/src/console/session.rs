@@ -146,6 +146,10 @@ impl Session {
         Ok(())
     }
 
+    pub(crate) fn is_connected(&self) -> bool {
+        self.connection.is_some()
+    }
+
     /// How to connect.
     pub(crate) fn connect_options(&self) -> &ConnectOptions {
         &self.connect_options

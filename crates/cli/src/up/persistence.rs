@@ -23,7 +23,7 @@ pub(super) fn look_after(
     interrupted: &dyn Fn() -> bool,
 ) -> Result<(), UpError> {
     let mut ports = Vec::new();
-    for node in nodes {
+    for node in &mut *nodes {
         let port = node.port;
         match node.has_append_only_file() {
             Ok(false) => {}
@@ -36,6 +36,9 @@ pub(super) fn look_after(
         }
         ports.push(port);
     }
+    if turns_on && !ports.is_empty() {
+        replace_shared_value(&mut nodes[0])?;
+    }
     let news = match turns_on {
         true => "have `appendonly yes` from now on, and keep their data.",
         false => {
@@ -44,6 +47,17 @@ pub(super) fn look_after(
     };
     if !ports.is_empty() {
         say(out, format_args!("The nodes {} {news}", listed(ports.iter())));
+    }
+    Ok(())
+}
+
+/// A shared `appendonly no` would outrank the files at the next start.
+fn replace_shared_value(node: &mut Node) -> Result<(), UpError> {
+    let shared = node.ask(&["CONFIG", "SHARED", "GET", "appendonly"]);
+    if shared.is_ok_and(|reply| reply.field("appendonly").is_some()) {
+        let port = node.port;
+        node.ask(&["CONFIG", "SHARED", "SET", "appendonly", "yes"])
+            .map_err(|source| UpError::Node { port, source })?;
     }
     Ok(())
 }

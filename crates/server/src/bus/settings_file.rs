@@ -39,7 +39,9 @@ impl SettingsFile {
         if !self.path.exists() {
             return Ok(T::default());
         }
-        load(&self.content).with_context(|| format!("Can't load {}", self.path.display()))
+        load(&self.content).with_context(|| {
+            format!("Can't load {}. Replace it with another node's copy", self.path.display())
+        })
     }
 
     /// Takes a change, which [`SettingsFile::flush`] writes.

@@ -476,8 +476,12 @@ impl Manager {
 /// A session with a node, in RESP2 and database 0.
 fn connect(connecting: &Options, host: &str, port: u16) -> Result<Session, Failure> {
     let mut session = session(connecting, host, port)?;
-    session.connect()?;
-    Ok(session)
+    match session.connect() {
+        Err(Failure::Said(why)) if session.is_connected() => {
+            Err(Failure::Said(format!("{why} (node {host}:{port})")))
+        }
+        connected => connected.map(|()| session),
+    }
 }
 
 /// The same, not connected yet.

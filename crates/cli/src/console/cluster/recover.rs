@@ -49,7 +49,7 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failur
     let stop = Stop::at_interrupt()?;
     recover(manager, &mut cluster, &current)?;
     voters::await_settled(manager, &mut cluster, Some(&stop))?;
-    manager.ok("The cluster serves all slots again. Add nodes in place of the lost ones.");
+    manager.ok("The cluster serves all slots again. Restore its replicas with `add-node`.");
     Ok(())
 }
 
