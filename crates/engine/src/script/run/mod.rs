@@ -617,7 +617,7 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
             )));
         }
         // EXEC has admitted the declared keys, and its other commands take effect in any case.
-        let is_admitted = !self.begins_batch && self.outer.first().is_some();
+        let is_admitted = !self.begins_batch && !self.outer.is_empty();
         let holds = if self.has_changed || is_admitted { Holds::Finish } else { Holds::Ignore };
         match self.cx.engine.redirect(self.db, self.cx.session, command, args, holds) {
             None => {}
