@@ -117,6 +117,13 @@ pub(crate) fn choose(
     fitness: impl Fn(&Node) -> Support,
 ) -> Vec<NodeId> {
     let Some(all) = candidates(nodes, context, present, fitness) else { return present.to_vec() };
+    if let [one, other] = all[..]
+        && nodes.members().count() == 2
+        && nodes.size() == 2
+    {
+        // Two primaries without replicas have nothing to elect, so neither is preferred.
+        return vec![one.node.id.min(other.node.id), one.node.id.max(other.node.id)];
+    }
     let live: Vec<_> = all.iter().copied().filter(|it| it.is_live).collect();
     let voters: Vec<_> = all.iter().copied().filter(|it| it.is_voter).collect();
     let mut best = present.to_vec();

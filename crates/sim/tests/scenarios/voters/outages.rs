@@ -111,6 +111,14 @@ fn voters_that_die_one_by_one_are_replaced() {
 }
 
 #[test]
+fn of_two_nodes_the_primaries_vote() {
+    for (shards, replicas) in [(2, 0), (1, 1)] {
+        let sim = begin(0, Setup { shards, replicas }, config());
+        assert_eq!([votes(&sim, 0, 0), votes(&sim, 0, 1)], [true, shards == 2]);
+    }
+}
+
+#[test]
 fn failovers_leave_the_voters_alone() {
     let mut sim = begin(0, SIX, config());
     let before = sim.cluster(0).map(|node| node.electorate().clone());
