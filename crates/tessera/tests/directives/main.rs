@@ -360,9 +360,7 @@ fn the_values_that_tests_choose_are_good() {
         .filter(|directive| another_value(directive).is_none())
         .map(|directive| directive.name)
         .collect();
-    // These two depend on the cluster mode.
-    assert!(
-        none.iter().all(|name| ["replicaof", "target-sync-replicas"].contains(name)),
-        "{none:?}"
-    );
+    // These depend on the cluster mode, or on the bus secret.
+    let dependent = ["replicaof", "target-sync-replicas", "cluster-shared-settings"];
+    assert!(none.iter().all(|name| dependent.contains(name)), "{none:?}");
 }
