@@ -94,9 +94,8 @@ pub(crate) fn number_of(link: LinkId) -> u64 {
 impl Node {
     /// Closes the connections whose clients the engine has killed.
     pub(crate) fn close_killed(&mut self, ctx: &mut Ctx<'_>) {
-        let killed = std::mem::take(&mut self.host.noted().killed);
-        let is_killed = |link: &&LinkId| killed.contains(&number_of(**link));
-        let links: Vec<LinkId> = self.conns.keys().filter(is_killed).copied().collect();
+        let killed = self.conns.iter().filter(|(_, conn)| conn.session.info.is_killed());
+        let links: Vec<LinkId> = killed.map(|(link, _)| *link).collect();
         links.into_iter().for_each(|link| self.close(link, ctx));
     }
 

@@ -48,8 +48,6 @@ pub(crate) struct Noted {
     pub(crate) exports: Vec<Arc<SlotMigration>>,
     pub(crate) claimed: Vec<(NodeId, SlotSet)>,
     pub(crate) failed: Vec<Arc<SlotMigration>>,
-    /// Clients whose connections are to be closed.
-    pub(crate) killed: Vec<u64>,
     /// Whether the shard has durable writes, and the offset of the gate.
     pub(crate) is_durable: bool,
     pub(crate) committed: Option<Offset>,
@@ -336,9 +334,8 @@ impl PersistenceHost for SimHost {
 }
 
 impl ThreadHost for SimHost {
-    fn disconnect(&self, client: &ClientInfo) {
-        self.noted().killed.push(client.id);
-    }
+    /// `Node::close_killed` finds the connection after each step.
+    fn disconnect(&self, _: &ClientInfo) {}
 
     fn wake(&self, _: usize) {}
 
