@@ -56,7 +56,8 @@ pub(super) fn suffer(seed: u64, works: &[Work]) -> (Simulation, bool) {
     let (mut run, mut sim) = Run::begin(seed, Workload::Transactions, works, true);
     run.suffer(&mut sim);
     sim.run_while(WHOLE_WITHIN, |sim| !is_served(sim) && run.lost_shard(sim).is_none());
-    if is_served(&sim) {
+    // A shard that has lost every copy may hold a decision, even if it has no slot in use.
+    if is_served(&sim) && run.lost_shard(&sim).is_none() {
         must_free_keys(&mut sim);
     }
     let is_kept = run.end(&mut sim);
