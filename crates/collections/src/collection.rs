@@ -2,6 +2,7 @@
 //! word.
 
 use crate::capture::{Part, Remains};
+use crate::defrag::{Cursor, Defrag};
 use crate::hasher::HashCode;
 use crate::module::Module;
 use crate::{Hash, List, Set, SortedSet, Stream};
@@ -88,6 +89,15 @@ pub unsafe trait Collection:
     /// Gives up the room that compact forms have to grow, where it is much: for what has come to
     /// rest.
     fn fit(&mut self);
+
+    /// Moves allocations out of sparse spans, from `cursor` on, until the budget is spent. Returns
+    /// whether more is left. Every call makes progress, and a compact form needs only one.
+    ///
+    /// The value may be changed or replaced between calls; any cursor is safe. The form and the
+    /// content stay the same. The pointer of `into_parts` may change, except during a capture.
+    fn defrag(&mut self, _cursor: &mut Cursor, _defrag: &mut Defrag) -> bool {
+        false
+    }
 
     /// Whether it can be captured now ([`crate::capture`]): it is not already. Compact forms
     /// cannot: what is one block is read at once.
@@ -214,6 +224,11 @@ impl AnyCollection {
     /// As [`Collection::fit`].
     pub fn fit(&mut self) {
         for_any!(self, collection => collection.fit());
+    }
+
+    /// As [`Collection::defrag`].
+    pub fn defrag(&mut self, cursor: &mut Cursor, defrag: &mut Defrag) -> bool {
+        for_any!(self, collection => collection.defrag(cursor, defrag))
     }
 
     /// As [`Collection::is_capturable`].

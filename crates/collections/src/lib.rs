@@ -14,6 +14,7 @@
 
 pub mod capture;
 mod collection;
+pub mod defrag;
 mod double;
 pub mod growth;
 mod hash;

@@ -3,6 +3,7 @@
 //! The bytes never change while there is a second owner. They may lie within a larger buffer, which
 //! is the request that has brought them.
 
+use crate::defrag::Defrag;
 use std::ops::{Deref, Range};
 use std::ptr::NonNull;
 use triomphe::Arc;
@@ -78,6 +79,16 @@ impl SharedBytes {
     pub fn editable(&mut self) -> Option<&mut Vec<u8>> {
         let buffer = Arc::get_mut(&mut self.0)?;
         (buffer.before == 0 && buffer.behind == 0).then_some(&mut buffer.bytes)
+    }
+
+    /// Moves the buffer and the header out of sparse spans, unless there is another owner.
+    pub fn defrag(&mut self, defrag: &mut Defrag) {
+        let Some(buffer) = Arc::get_mut(&mut self.0) else { return };
+        defrag.vec(&mut buffer.bytes);
+        if defrag.wants(std::ptr::from_ref(buffer).cast(), size_of::<Buffer>()) {
+            let bytes = std::mem::take(&mut buffer.bytes);
+            self.0 = Arc::new(Buffer { bytes, ..*buffer });
+        }
     }
 
     /// Takes the whole buffer.

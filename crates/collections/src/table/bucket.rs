@@ -1,6 +1,7 @@
 //! A bucket: one cache line of tagged pointers, with a chain of overflow buckets.
 
 use super::Item;
+use crate::defrag::Defrag;
 use std::marker::PhantomData;
 use std::mem::ManuallyDrop;
 use std::ops::{Deref, DerefMut};
@@ -252,6 +253,16 @@ impl<T: Item> Bucket<T> {
         let address = std::mem::replace(last, Word::EMPTY).0 & POINTER & !FLAGS;
         // SAFETY: a link holds the pointer of a box which this bucket owned until now.
         Some(unsafe { Box::from_raw(address as usize as *mut Bucket<T>) })
+    }
+
+    /// Moves the overflow buckets out of sparse spans.
+    pub(super) fn defrag_overflow(&mut self, defrag: &mut Defrag) {
+        let mut bucket = self;
+        while let Some(mut overflow) = bucket.take_overflow() {
+            defrag.boxed(&mut overflow);
+            bucket.0[WORDS - 1] = Word::link(overflow);
+            bucket = bucket.overflow_mut().expect("the last word was just made a link");
+        }
     }
 
     fn is_empty(&self) -> bool {

@@ -3,6 +3,7 @@
 use super::Item;
 use super::SEGMENT;
 use super::bucket::{Bucket, Word};
+use crate::defrag::Defrag;
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error, realloc};
 use std::marker::PhantomData;
 use std::ptr::NonNull;
@@ -187,6 +188,37 @@ impl<T> Buckets<T> {
             }
         }
         self.len = new as u32;
+    }
+
+    /// Moves the allocations that begin with this bucket out of sparse spans.
+    pub(super) fn defrag(&mut self, index: usize, defrag: &mut Defrag) {
+        let len = self.len();
+        assert!(index < len, "a bucket of the table");
+        if index == 0 {
+            let layout = if len <= SEGMENT {
+                array_layout(capacity(len))
+            } else {
+                directory_layout(directory_capacity(len))
+            };
+            // SAFETY: `push` and `pop` keep `start` at this layout.
+            unsafe { self.defrag_start(layout, defrag) };
+        }
+        if len > SEGMENT && index.is_multiple_of(SEGMENT) {
+            // SAFETY: the directory has the only pointer to each segment below `len`.
+            unsafe {
+                let segment = self.start.cast::<NonNull<u8>>().add(index / SEGMENT);
+                segment.write(defrag.block(segment.read(), array_layout(SEGMENT)));
+            }
+        }
+    }
+
+    /// Moves the words, the array or the directory out of a sparse span.
+    ///
+    /// # Safety
+    /// It was allocated with this layout.
+    pub(super) unsafe fn defrag_start(&mut self, layout: Layout, defrag: &mut Defrag) {
+        // SAFETY: by the caller's promise; `start` is the only pointer to it.
+        self.start = unsafe { defrag.block(self.start, layout) };
     }
 
     fn resize_array(&mut self, old: usize, new: usize) {

@@ -11,7 +11,7 @@ use std::alloc::Layout;
 /// Items that need no bucket.
 pub(super) const FEW: usize = 4;
 
-fn layout(words: usize) -> Layout {
+pub(super) fn layout(words: usize) -> Layout {
     Layout::array::<u64>(words).expect("few words")
 }
 

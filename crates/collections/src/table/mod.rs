@@ -19,6 +19,7 @@
 
 mod bucket;
 mod buckets;
+mod defrag;
 mod draw;
 mod elements;
 mod few;
