@@ -4,9 +4,19 @@
 //! a block is allocated again, copied and freed. A [`Defrag`] does that and keeps the budget of a
 //! step. A [`Cursor`] remembers where the next step continues.
 //!
+//! A walk visits every allocation of an unchanged value. It may miss some that an insertion shifts
+//! past the cursor, and leaves them to the next walk. It also skips the short-lived copies that a
+//! capture has put aside.
+//!
 //! Deliberately not here: which spans are sparse, and when values are walked.
 
+mod countdown;
+
+pub(crate) use countdown::Countdown;
+
+use crate::stream::StreamCursor;
 use std::alloc::{Layout, alloc, dealloc};
+use std::collections::VecDeque;
 use std::ptr::NonNull;
 
 /// Copying this many bytes costs as much as looking at one allocation.
@@ -14,8 +24,8 @@ const BYTES_PER_UNIT: usize = 256;
 
 /// The position of a walk within one value. The default is the beginning.
 ///
-/// Each type gives the fields its own meaning. The value may be replaced between steps, so a type
-/// must accept any numbers here.
+/// Each module type gives the numbers its own meaning. The value may be replaced between steps, so
+/// a type must accept any numbers here.
 #[derive(Debug, Default, Clone)]
 pub struct Cursor {
     /// The part of the value that is being walked.
@@ -26,6 +36,21 @@ pub struct Cursor {
     pub limit: usize,
     /// The position within nested parts, outermost first.
     pub path: Vec<usize>,
+    /// Not used by module types.
+    pub built_in: BuiltInCursor,
+}
+
+/// The position within a list, set, hash, sorted set or stream.
+#[derive(Debug, Default, Clone)]
+pub struct BuiltInCursor {
+    /// The bucket of a table, or the block of a list.
+    pub(crate) block: Countdown,
+    /// The node within a list's block.
+    pub(crate) node: Countdown,
+    /// The number of a sorted set's members that are left, once its buckets are done.
+    pub(crate) ranks: Option<usize>,
+    /// Boxed, because it is large and a cursor is created for every key.
+    pub(crate) stream: Option<Box<StreamCursor>>,
 }
 
 /// Moves allocations out of sparse spans, and counts the work.
@@ -63,6 +88,12 @@ impl Defrag {
         self.budget = self.budget.saturating_sub(cost);
     }
 
+    /// Charges for copying bytes.
+    #[inline]
+    pub(crate) fn charge_copy(&mut self, bytes: usize) {
+        self.charge(bytes / BYTES_PER_UNIT);
+    }
+
     /// Whether the caller should move the allocation that contains `address`. It is counted and
     /// charged as if the caller did.
     #[inline]
@@ -70,11 +101,11 @@ impl Defrag {
         let is_sparse = (self.is_sparse)(address);
         if is_sparse {
             self.hits += 1;
-            self.charge(1 + bytes / BYTES_PER_UNIT);
+            self.charge_copy(bytes);
         } else {
             self.misses += 1;
-            self.charge(1);
         }
+        self.charge(1);
         is_sparse
     }
 
@@ -118,6 +149,16 @@ impl Defrag {
             let mut moved = Vec::with_capacity(vec.capacity());
             moved.append(vec);
             *vec = moved;
+        }
+    }
+
+    /// As [`Defrag::vec`].
+    pub(crate) fn deque<T>(&mut self, deque: &mut VecDeque<T>) {
+        let address = deque.as_slices().0.as_ptr().cast();
+        if deque.capacity() > 0 && self.wants(address, deque.len() * size_of::<T>()) {
+            let mut moved = VecDeque::with_capacity(deque.capacity());
+            moved.append(deque);
+            *deque = moved;
         }
     }
 

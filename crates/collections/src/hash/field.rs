@@ -11,6 +11,7 @@
 //!
 //! So a name of 10 and a value of 8 bytes take 24. Numbers are not aligned.
 
+use crate::defrag::Defrag;
 use crate::table::Item;
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
 use std::mem::ManuallyDrop;
@@ -287,6 +288,19 @@ impl Field {
     pub(super) fn memory(&self) -> usize {
         let shape = self.shape();
         shape.size() + if shape.has(APART) { shape.value_len } else { 0 }
+    }
+
+    /// Moves the field and a long value out of sparse spans.
+    pub(super) fn defrag(&mut self, defrag: &mut Defrag) {
+        let shape = self.shape();
+        // SAFETY: both were allocated with these layouts, and the only pointer to each is updated.
+        unsafe {
+            self.0 = defrag.block(self.0, shape.layout());
+            if shape.has(APART) {
+                let place = self.at(shape.value_offset()).cast::<NonNull<u8>>();
+                place.write_unaligned(defrag.block(place.read_unaligned(), shape.value_layout()));
+            }
+        }
     }
 }
 

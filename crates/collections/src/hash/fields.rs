@@ -9,6 +9,7 @@ use super::field::Field;
 use super::{Expiry, FieldRef};
 use crate::Element;
 use crate::capture::{Part, Remains};
+use crate::defrag::{Cursor, Defrag};
 use crate::hasher::{HashCode, hasher};
 use crate::table::{Elements, Ref, Table};
 
@@ -232,6 +233,11 @@ impl Fields {
         }
         let all = (bytes as u128 * self.table.len() as u128).checked_div(seen as u128).unwrap_or(0);
         size_of::<Fields>() + self.table.memory() + all as usize
+    }
+
+    /// As [`crate::Collection::defrag`].
+    pub(super) fn defrag(&mut self, cursor: &mut Cursor, defrag: &mut Defrag) -> bool {
+        self.table.defrag(cursor, defrag, Field::defrag)
     }
 }
 

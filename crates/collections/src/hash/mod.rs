@@ -15,6 +15,7 @@ mod random;
 
 use crate::capture::{Part, Remains};
 use crate::collection::{AGING, Collection, Kind};
+use crate::defrag::{Cursor, Defrag};
 use crate::hasher::HashCode;
 use crate::listpack::{Corrupt, Digits, Element, Listpack, Position, canonical_integer};
 pub use fields::Fields;
@@ -451,6 +452,21 @@ unsafe impl Collection for Hash {
         if let Hash::Packed(listpack) = self {
             listpack.fit();
         }
+    }
+
+    fn defrag(&mut self, cursor: &mut Cursor, defrag: &mut Defrag) -> bool {
+        match self {
+            Hash::Packed(listpack) => listpack.defrag(defrag),
+            Hash::Table(fields) => {
+                if fields.defrag(cursor, defrag) {
+                    return true;
+                }
+                if !fields.is_captured() {
+                    defrag.boxed(fields);
+                }
+            }
+        }
+        false
     }
 
     fn is_capturable(&self) -> bool {

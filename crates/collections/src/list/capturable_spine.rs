@@ -8,6 +8,7 @@ use super::capture::{Capture, Range};
 use super::node::Node;
 use super::spine::{Place, Spine};
 use crate::capture::{Part, Remains};
+use crate::defrag::{Cursor, Defrag};
 use std::ops::Deref;
 
 /// A sequence of nodes that can be captured.
@@ -189,5 +190,10 @@ impl CapturableSpine {
     #[cfg(test)]
     pub(super) fn runs(&self) -> usize {
         self.capture.as_ref().map_or(0, |capture| capture.runs())
+    }
+
+    /// As [`crate::Collection::defrag`].
+    pub(super) fn defrag(&mut self, cursor: &mut Cursor, defrag: &mut Defrag) -> bool {
+        self.spine.defrag(cursor, defrag)
     }
 }

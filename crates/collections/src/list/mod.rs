@@ -20,6 +20,7 @@ pub use quicklist::Quicklist;
 
 use crate::capture::{Part, Remains};
 use crate::collection::{Collection, Kind};
+use crate::defrag::{Cursor, Defrag};
 use crate::hasher::HashCode;
 use crate::listpack::{Element, Listpack};
 use crate::table::prefetch;
@@ -366,6 +367,21 @@ unsafe impl Collection for List {
             List::Packed(listpack) => listpack.fit(),
             List::Quick(list) => list.fit(),
         }
+    }
+
+    fn defrag(&mut self, cursor: &mut Cursor, defrag: &mut Defrag) -> bool {
+        match self {
+            List::Packed(listpack) => listpack.defrag(defrag),
+            List::Quick(list) => {
+                if list.defrag(cursor, defrag) {
+                    return true;
+                }
+                if !list.is_captured() {
+                    defrag.boxed(list);
+                }
+            }
+        }
+        false
     }
 
     fn is_capturable(&self) -> bool {

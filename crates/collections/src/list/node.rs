@@ -1,6 +1,7 @@
 //! A node of a quicklist: a listpack, or one large element; compressed where it is far from both
 //! ends.
 
+use crate::defrag::Defrag;
 use crate::listpack::{Element, Listpack};
 use crate::lzf;
 
@@ -171,6 +172,21 @@ impl Node {
         self.unpack();
         let Node::Packed { listpack, .. } = self else { panic!("a node of a listpack") };
         listpack
+    }
+
+    /// Moves its allocations out of sparse spans.
+    pub(super) fn defrag(&mut self, defrag: &mut Defrag) {
+        match self {
+            Node::Packed { listpack, .. } => listpack.defrag(defrag),
+            Node::Plain(text) => {
+                defrag.boxed(text);
+                defrag.vec(text);
+            }
+            Node::Compressed { packed, .. } => {
+                defrag.boxed(packed);
+                defrag.slice(&mut packed.lzf);
+            }
+        }
     }
 }
 

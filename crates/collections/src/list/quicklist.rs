@@ -17,6 +17,7 @@ use super::node::{Node, Unpacked, plain_element};
 use super::spine::Place;
 use super::{Direction, End, ListLimits};
 use crate::capture::{Part, Remains};
+use crate::defrag::{Cursor, Defrag};
 use crate::listpack::{Element, Listpack};
 use std::ops::ControlFlow;
 
@@ -367,6 +368,11 @@ impl Quicklist {
     #[cfg(test)]
     pub(super) fn compressed(&self) -> Vec<bool> {
         self.spine.iter().map(Node::is_compressed).collect()
+    }
+
+    /// As [`crate::Collection::defrag`].
+    pub(super) fn defrag(&mut self, cursor: &mut Cursor, defrag: &mut Defrag) -> bool {
+        self.spine.defrag(cursor, defrag)
     }
 }
 

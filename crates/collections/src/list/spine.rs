@@ -10,6 +10,7 @@
 //! too.
 
 use super::node::Node;
+use crate::defrag::{Cursor, Defrag};
 use smallvec::SmallVec;
 use std::collections::VecDeque;
 
@@ -328,6 +329,23 @@ impl Spine {
         let content: usize = self.iter().take(looked_at).map(Node::memory).sum();
         let content = content as u128 * self.nodes as u128 / looked_at.max(1) as u128;
         own + slots * size_of::<Node>() + content as usize
+    }
+
+    /// As [`crate::Collection::defrag`].
+    pub(super) fn defrag(&mut self, cursor: &mut Cursor, defrag: &mut Defrag) -> bool {
+        let has_more = cursor.built_in.block.run(self.blocks.len(), defrag, |block, defrag| {
+            let nodes = &mut self.blocks[block].nodes;
+            cursor.built_in.node.run_deque(nodes, defrag, |node, defrag| {
+                node.defrag(defrag);
+                false
+            })
+        });
+        if !has_more && self.blocks.spilled() {
+            let mut blocks = std::mem::take(&mut self.blocks).into_vec();
+            defrag.vec(&mut blocks);
+            self.blocks = SmallVec::from_vec(blocks);
+        }
+        has_more
     }
 }
 

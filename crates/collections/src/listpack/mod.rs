@@ -18,6 +18,7 @@
 
 mod element;
 
+use crate::defrag::Defrag;
 use crate::growth;
 use crate::table::prefetch_start;
 pub use element::{Digits, Element, canonical_integer};
@@ -457,6 +458,17 @@ impl Listpack {
         let len = self.byte_len();
         if len > growth::FITTED_ABOVE {
             self.resize(len, len);
+        }
+    }
+
+    /// Moves it out of a sparse span.
+    pub(crate) fn defrag(&mut self, defrag: &mut Defrag) {
+        let old = self.0;
+        // SAFETY: it was allocated with this layout, and this is the only pointer to it.
+        self.0 = unsafe { defrag.block(old, layout(self.byte_len())) };
+        if self.0 != old {
+            // A new block may have room to grow that the old one had given up.
+            self.fit();
         }
     }
 }

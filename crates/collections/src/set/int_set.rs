@@ -13,6 +13,7 @@
 //! rounding is the slack that lets most changes stay in place, until the intset is fitted.
 
 use crate::Corrupt;
+use crate::defrag::Defrag;
 use crate::growth;
 use crate::table::prefetch_start;
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error, realloc};
@@ -308,6 +309,17 @@ impl IntSet {
             }
         }
         self.resize(width, kept);
+    }
+
+    /// Moves it out of a sparse span.
+    pub(crate) fn defrag(&mut self, defrag: &mut Defrag) {
+        let old = self.0;
+        // SAFETY: it was allocated with this layout, and this is the only pointer to it.
+        self.0 = unsafe { defrag.block(old, layout(self.byte_len())) };
+        if self.0 != old {
+            // A new block may have room to grow that the old one had given up.
+            self.fit();
+        }
     }
 }
 

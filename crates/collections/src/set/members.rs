@@ -1,6 +1,7 @@
 //! The table of a large set, and its members.
 
 use crate::capture::{Part, Remains};
+use crate::defrag::{Cursor, Defrag};
 use crate::hasher::{HashCode, hasher};
 use crate::table::{self, Elements, Item, Place, Ref};
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
@@ -81,6 +82,11 @@ impl Member {
     /// Bytes of memory.
     fn memory(&self) -> usize {
         layout(self.text().len()).size()
+    }
+
+    fn defrag(&mut self, defrag: &mut Defrag) {
+        // SAFETY: it was allocated with this layout, and this is the only pointer to it.
+        self.0 = unsafe { defrag.block(self.0, layout(self.text().len())) };
     }
 }
 
@@ -214,6 +220,11 @@ impl Members {
         let sum: usize = self.0.iter().take(looked_at).map(|member| member.memory()).sum();
         let all = (sum as u128 * self.len() as u128).checked_div(looked_at as u128).unwrap_or(0);
         size_of::<Members>() + self.0.memory() + all as usize
+    }
+
+    /// As [`crate::Collection::defrag`].
+    pub(super) fn defrag(&mut self, cursor: &mut Cursor, defrag: &mut Defrag) -> bool {
+        self.0.defrag(cursor, defrag, Member::defrag)
     }
 }
 

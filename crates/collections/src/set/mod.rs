@@ -22,6 +22,7 @@ pub use probe::Probe;
 
 use crate::capture::{Part, Remains};
 use crate::collection::{Collection, Kind};
+use crate::defrag::{Cursor, Defrag};
 use crate::hasher::{HashCode, hasher};
 use crate::listpack::{self, Corrupt, Element, Listpack};
 use std::ptr::NonNull;
@@ -337,6 +338,22 @@ unsafe impl Collection for Set {
             Set::Packed(listpack) => listpack.fit(),
             Set::Table(_) => {}
         }
+    }
+
+    fn defrag(&mut self, cursor: &mut Cursor, defrag: &mut Defrag) -> bool {
+        match self {
+            Set::Ints(ints) => ints.defrag(defrag),
+            Set::Packed(listpack) => listpack.defrag(defrag),
+            Set::Table(members) => {
+                if members.defrag(cursor, defrag) {
+                    return true;
+                }
+                if !members.is_captured() {
+                    defrag.boxed(members);
+                }
+            }
+        }
+        false
     }
 
     fn is_capturable(&self) -> bool {

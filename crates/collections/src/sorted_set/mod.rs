@@ -23,6 +23,7 @@ pub use range::{LexBound, LexRange, ScoreRange};
 
 use crate::capture::{Part, Remains};
 use crate::collection::{Collection, Kind};
+use crate::defrag::{Cursor, Defrag};
 use crate::hasher::{HashCode, hasher};
 use crate::listpack::{Corrupt, Digits, Element, Listpack, Position};
 use crate::set::Probe;
@@ -414,6 +415,21 @@ unsafe impl Collection for SortedSet {
         if let SortedSet::Packed(pack) = self {
             pack.fit();
         }
+    }
+
+    fn defrag(&mut self, cursor: &mut Cursor, defrag: &mut Defrag) -> bool {
+        match self {
+            SortedSet::Packed(listpack) => listpack.defrag(defrag),
+            SortedSet::Tree(tree) => {
+                if tree.defrag(cursor, defrag) {
+                    return true;
+                }
+                if !tree.is_captured() {
+                    defrag.boxed(tree);
+                }
+            }
+        }
+        false
     }
 
     fn is_capturable(&self) -> bool {

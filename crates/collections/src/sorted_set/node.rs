@@ -1,6 +1,7 @@
 //! The nodes of the tree, and moving between neighbours.
 
 use super::link::Link;
+use crate::defrag::Defrag;
 
 /// Links in a leaf: a node is then one kilobyte, a size class of its own.
 pub(super) const LEAF: usize = 83;
@@ -314,5 +315,43 @@ impl Node {
         };
         Node::shift(self, &mut new, -(count as isize));
         new
+    }
+
+    /// Passes the first `left` links to `relink`, last one first, and moves the nodes above them.
+    /// Returns the number of links that are left when the budget is spent.
+    pub(super) fn defrag(
+        node: &mut Box<Node>,
+        mut left: usize,
+        defrag: &mut Defrag,
+        relink: &mut impl FnMut(&mut Link, &mut Defrag),
+    ) -> usize {
+        defrag.boxed(node);
+        match &mut **node {
+            Node::Leaf(leaf) => {
+                for link in leaf.links[..left].iter_mut().rev() {
+                    relink(link, defrag);
+                    left -= 1;
+                    if defrag.is_spent() {
+                        break;
+                    }
+                }
+            }
+            Node::Inner(inner) => {
+                let mut start = inner.counts().iter().sum::<u32>() as usize;
+                for at in (0..inner.len()).rev() {
+                    start -= inner.counts[at] as usize;
+                    if start >= left {
+                        continue;
+                    }
+                    let child = inner.children[at].as_mut().expect("a child below len");
+                    left = start + Node::defrag(child, left - start, defrag, relink);
+                    inner.firsts[at] = child.first();
+                    if defrag.is_spent() {
+                        break;
+                    }
+                }
+            }
+        }
+        left
     }
 }

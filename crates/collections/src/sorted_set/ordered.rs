@@ -9,6 +9,7 @@ use super::member::Member;
 use super::range::{LexRange, ScoreRange};
 use super::tree::Tree;
 use crate::capture::{Part, Remains};
+use crate::defrag::{Cursor, Defrag};
 use crate::hasher::{HashCode, hasher};
 use crate::table::{Table, prefetch};
 use std::cmp::Ordering;
@@ -149,6 +150,28 @@ impl Ordered {
         self.table.scan(cursor, |member| see(member.text(), member.score()))
     }
 
+    /// As [`crate::Collection::defrag`]. Members are reached through the tree, because finding one
+    /// in the table is cheaper than finding its link.
+    pub(super) fn defrag(&mut self, cursor: &mut Cursor, defrag: &mut Defrag) -> bool {
+        let table = &mut self.table;
+        if cursor.built_in.ranks.is_none() {
+            let has_more =
+                cursor.built_in.block.run(table.bucket_count(), defrag, |bucket, defrag| {
+                    defrag.charge(1);
+                    table.defrag_bucket(bucket, defrag);
+                    false
+                });
+            if has_more {
+                return true;
+            }
+        }
+        let left = cursor.built_in.ranks.unwrap_or(table.len());
+        let left =
+            self.tree.defrag(left, defrag, |link, defrag| defrag_member(table, link, defrag));
+        cursor.built_in.ranks = (left > 0).then_some(left);
+        left > 0
+    }
+
     /// Whether a capture is under way.
     pub(super) fn is_captured(&self) -> bool {
         self.capture.is_some()
@@ -210,6 +233,24 @@ impl Ordered {
     pub(super) fn nodes(&self) -> usize {
         self.tree.nodes()
     }
+}
+
+/// Moves a member out of a sparse span and updates its link. A member that stays is not read.
+fn defrag_member(table: &mut Table<Member>, link: &mut Link, defrag: &mut Defrag) {
+    /// The extra cost of the cache misses on the member and on its bucket.
+    const LOOKUP_COST: usize = 2;
+    if !defrag.wants(link.address(), 0) {
+        return;
+    }
+    let moved = Member::new(link.text(), link.score());
+    defrag.charge(LOOKUP_COST);
+    defrag.charge_copy(moved.text().len());
+    let found = table.get_mut(moved.text(), hasher().hash(moved.text()));
+    let mut member = found.expect("table and tree have the same members");
+    // SAFETY: the table takes the new member, as in `insert`. `Node::defrag` overwrites the copies
+    // of the old link without following them.
+    *link = unsafe { Link::to(&moved) };
+    *member = moved;
 }
 
 impl Clone for Ordered {

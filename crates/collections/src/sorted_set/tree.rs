@@ -7,6 +7,7 @@
 
 use super::link::Link;
 use super::node::{Inner, Leaf, NODE, Node};
+use crate::defrag::Defrag;
 use std::cmp::Ordering;
 
 /// The links of all members in the order of the set.
@@ -255,6 +256,17 @@ impl Tree {
                 }
             }
         }
+    }
+
+    /// As [`Node::defrag`]. `left` may exceed the length.
+    pub(super) fn defrag(
+        &mut self,
+        left: usize,
+        defrag: &mut Defrag,
+        mut relink: impl FnMut(&mut Link, &mut Defrag),
+    ) -> usize {
+        let left = left.min(self.len());
+        Node::defrag(&mut self.root, left, defrag, &mut relink)
     }
 
     /// Asserts what must hold of every node.

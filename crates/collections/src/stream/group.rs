@@ -1,12 +1,15 @@
 //! Consumer groups: the entries that each consumer was given and has not acknowledged yet.
 
+mod defrag;
+
+pub(super) use defrag::GroupCursor;
+
 use super::MAX_STREAM_COUNT;
 use super::capture::Captured;
 use super::entries::Entries;
 use super::group_capture::{Frozen, GroupCapture};
 use super::id::StreamId;
-use std::collections::btree_map::Range;
-use std::collections::{BTreeMap, BTreeSet};
+use super::map::{Map, Range};
 use std::ops::RangeBounds;
 
 /// The name of the consumer that holds the entries which others have released (XNACK). Clients do
@@ -42,7 +45,7 @@ pub struct Consumer {
     pub seen: i64,
     /// When it last got anything, Unix ms.
     pub active: Option<i64>,
-    pending: BTreeSet<StreamId>,
+    pending: Map<StreamId, ()>,
 }
 
 impl Consumer {
@@ -58,7 +61,7 @@ impl Consumer {
 
     /// The ids of these entries from `start` on.
     pub fn pending_from(&self, start: StreamId) -> impl Iterator<Item = StreamId> {
-        self.pending.range(start..).copied()
+        self.pending.range(start..).map(|(&id, ())| id)
     }
 }
 
@@ -69,10 +72,10 @@ pub struct Group {
     pub last_id: StreamId,
     /// How many entries of the stream had been added up to that id, if it is known.
     pub entries_read: Option<u64>,
-    pending: BTreeMap<StreamId, Pending>,
+    pending: Map<StreamId, Pending>,
     /// The pending entries by their delivery times. Only groups that need the order keep it.
-    by_time: Option<BTreeSet<(i64, StreamId)>>,
-    names: BTreeMap<Box<[u8]>, ConsumerId>,
+    by_time: Option<Map<(i64, StreamId), ()>>,
+    names: Map<Box<[u8]>, ConsumerId>,
     /// By their ids; those of deleted consumers are given out again.
     consumers: Vec<Option<Consumer>>,
     free: Vec<ConsumerId>,
@@ -165,7 +168,7 @@ impl Group {
 
     /// The ids of the entries that a consumer has not acknowledged, to be changed: a capture does
     /// not read them.
-    fn owned_mut(&mut self, id: ConsumerId) -> &mut BTreeSet<StreamId> {
+    fn owned_mut(&mut self, id: ConsumerId) -> &mut Map<StreamId, ()> {
         &mut self.slot_mut(id).pending
     }
 
@@ -198,7 +201,7 @@ impl Group {
             capture.consumers.keep(&name, || None);
         }
         let consumer =
-            Consumer { name: name.clone(), seen: now, active: None, pending: BTreeSet::new() };
+            Consumer { name: name.clone(), seen: now, active: None, pending: Map::new() };
         let id = match self.free.pop() {
             Some(id) => {
                 self.consumers[id.0 as usize] = Some(consumer);
@@ -220,7 +223,7 @@ impl Group {
         self.names.remove(name);
         let consumer = self.consumers[id.0 as usize].take().expect("it has a name");
         self.free.push(id);
-        for &id in &consumer.pending {
+        for &id in consumer.pending.keys() {
             let old = self.pending.remove(&id);
             self.keep(id, old);
         }
@@ -234,7 +237,7 @@ impl Group {
         if let Some(old) = old.filter(|old| old.consumer != pending.consumer) {
             self.owned_mut(old.consumer).remove(&id);
         }
-        self.owned_mut(pending.consumer).insert(id);
+        self.owned_mut(pending.consumer).insert(id, ());
     }
 
     /// An entry that its consumer has is delivered once more.
@@ -273,7 +276,7 @@ impl Group {
 
     /// Keeps the pending entries in the order of their delivery times from now on.
     pub fn order_by_time(&mut self) {
-        let all = self.pending.iter().map(|(&id, pending)| (pending.time, id));
+        let all = self.pending.iter().map(|(&id, pending)| ((pending.time, id), ()));
         self.by_time.get_or_insert_with(|| all.collect());
     }
 
@@ -287,7 +290,7 @@ impl Group {
 
     fn delivered_until(&self, time: i64) -> impl DoubleEndedIterator<Item = (StreamId, Pending)> {
         let ids = self.by_time.iter().flat_map(move |all| all.range(..=(time, StreamId::MAX)));
-        ids.map(|&(_, id)| (id, self.pending[&id]))
+        ids.map(|(&(_, id), ())| (id, self.pending[&id]))
     }
 
     /// The pending entry with this id has changed: a capture that has still to show it keeps the
@@ -298,7 +301,9 @@ impl Group {
             if let Some(old) = old {
                 by_time.remove(&(old.time, id));
             }
-            by_time.extend(self.pending.get(&id).map(|new| (new.time, id)));
+            if let Some(new) = self.pending.get(&id) {
+                by_time.insert((new.time, id), ());
+            }
         }
         if let Some(capture) = self.capture.get_mut() {
             capture.pending.keep(&id, || old);

@@ -6,15 +6,16 @@
 //! there. A group of the same name that is made later is another one, and not captured.
 
 use super::capture::{Captured, Step};
-use super::group::Group;
+use super::group::{Group, GroupCursor};
 use super::group_capture::GroupCapture;
+use super::map::{self, Iter, KeyWalk, Rebuild};
 use super::walk::Walk;
-use std::collections::btree_map::Iter;
-use std::collections::{BTreeMap, BTreeSet};
+use crate::defrag::Defrag;
+use std::collections::BTreeSet;
 use std::fmt::{self, Debug};
 use std::ops::Deref;
 
-type Map = BTreeMap<Box<[u8]>, Group>;
+type Map = map::Map<Box<[u8]>, Group>;
 
 /// The consumer groups of a stream by their names. Most streams have none: for these it is one
 /// word.
@@ -52,7 +53,7 @@ impl GroupsCapture {
 }
 
 impl Deref for Groups {
-    type Target = BTreeMap<Box<[u8]>, Group>;
+    type Target = Map;
     #[inline]
     fn deref(&self) -> &Map {
         static NONE: Map = Map::new();
@@ -136,6 +137,31 @@ impl Groups {
         self.0.as_ref().map_or(0, |_| size_of::<Body>()) + groups.sum::<usize>()
     }
 
+    /// Defragments the groups and their names. Returns whether more is left.
+    pub(super) fn defrag_each(
+        &mut self,
+        walk: &mut KeyWalk<Box<[u8]>>,
+        within: &mut GroupCursor,
+        defrag: &mut Defrag,
+    ) -> bool {
+        let Some(body) = &mut self.0 else { return false };
+        body.map.defrag_entries(walk, defrag, |group, defrag| group.defrag(within, defrag))
+    }
+
+    /// Defragments the map that holds the groups. Returns whether more is left.
+    pub(super) fn defrag_map(
+        &mut self,
+        cursor: &mut Rebuild<Box<[u8]>>,
+        defrag: &mut Defrag,
+    ) -> bool {
+        let Some(body) = &mut self.0 else { return false };
+        let has_more = body.map.defrag_nodes(cursor, defrag);
+        if !has_more {
+            defrag.boxed(body);
+        }
+        has_more
+    }
+
     /// Whether the groups are captured, as they are as long as the stream is.
     pub(super) fn is_captured(&self) -> bool {
         self.0.as_ref().is_some_and(|body| body.capture.is_there())
@@ -166,8 +192,7 @@ impl Groups {
         let Body { map, capture } = &mut **self.0.as_mut().expect("the groups are captured");
         let capture = capture.get_mut().expect("the groups are captured");
         while !step.is_over() && !capture.walk.is_done() {
-            let present =
-                map.range::<Box<[u8]>, _>(capture.walk.rest()).next().map(|(name, _)| name);
+            let present = map.range(capture.walk.rest()).next().map(|(name, _)| name);
             let Some(name) = capture.walk.next(present).cloned() else { break };
             let is_shown = match capture.walk.aside(&name) {
                 Some(Some(removed)) => removed.show_captured(&name, step),

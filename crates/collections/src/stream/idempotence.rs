@@ -3,8 +3,13 @@
 //! A record maps a producer's own id of a message to the id of its entry. Its age is that of the
 //! entry's id. Records that are too old are invisible at once, and are freed by later additions.
 
+mod defrag;
+
+pub(super) use defrag::IdempotenceCursor;
+
 use super::id::StreamId;
-use std::collections::{BTreeMap, VecDeque};
+use super::map::Map;
+use std::collections::VecDeque;
 use std::ops::{Bound, RangeInclusive};
 use std::sync::Arc;
 
@@ -36,7 +41,7 @@ impl Retention {
 struct Producer {
     /// The ids of its messages, the oldest first.
     order: VecDeque<Arc<[u8]>>,
-    entries: BTreeMap<Arc<[u8]>, StreamId>,
+    entries: Map<Arc<[u8]>, StreamId>,
 }
 
 impl Producer {
@@ -59,7 +64,7 @@ pub struct Idempotence {
     pub added: u64,
     /// How many messages were recognised as duplicates.
     pub duplicates: u64,
-    producers: BTreeMap<Arc<[u8]>, Producer>,
+    producers: Map<Arc<[u8]>, Producer>,
     /// The producer that [`Idempotence::sweep`] has looked at last.
     swept: Option<Arc<[u8]>>,
 }
@@ -67,7 +72,7 @@ pub struct Idempotence {
 impl Idempotence {
     /// No records yet.
     pub fn new(retention: Retention) -> Idempotence {
-        let producers = BTreeMap::new();
+        let producers = Map::new();
         Idempotence { retention, added: 0, duplicates: 0, producers, swept: None }
     }
 

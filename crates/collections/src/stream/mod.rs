@@ -8,6 +8,7 @@
 //! it is changed (`capture.rs`).
 
 mod capture;
+mod defrag;
 mod entries;
 mod entry;
 mod group;
@@ -16,11 +17,13 @@ mod groups;
 mod id;
 mod idempotence;
 mod load;
+mod map;
 mod node;
 mod nodes;
 mod range;
 mod walk;
 
+pub(crate) use defrag::StreamCursor;
 pub use entries::{Entries, Keep, StreamLimits, TooLarge};
 pub use entry::StreamEntry;
 pub use group::{Consumer, ConsumerId, Group, Pending, RELEASED};
@@ -32,9 +35,11 @@ pub use range::{Range, RangeBack};
 
 use crate::capture::{Part, Remains};
 use crate::collection::{Collection, Kind};
+use crate::defrag::{Cursor, Defrag};
 use crate::hasher::HashCode;
 use crate::table::prefetch_start;
 use capture::{Captured, Step};
+use std::alloc::Layout;
 use std::fmt::{self, Debug};
 use std::ops::{Deref, DerefMut};
 use std::ptr::NonNull;
@@ -207,6 +212,18 @@ unsafe impl Collection for Stream {
 
     fn fit(&mut self) {
         self.entries.fit();
+    }
+
+    fn defrag(&mut self, cursor: &mut Cursor, defrag: &mut Defrag) -> bool {
+        if self.defrag_parts(cursor.built_in.stream.get_or_insert_default(), defrag) {
+            return true;
+        }
+        cursor.built_in.stream = None;
+        if !self.groups.is_captured() {
+            // SAFETY: the pointer came from a box, and is the stream's own.
+            self.0 = unsafe { defrag.block(self.0.cast(), Layout::new::<StreamBody>()) }.cast();
+        }
+        false
     }
 
     fn is_capturable(&self) -> bool {

@@ -4,6 +4,7 @@
 use super::capture::{Captured, EntriesCapture};
 use super::id::StreamId;
 use super::node::Node;
+use crate::defrag::{Countdown, Defrag};
 use std::collections::VecDeque;
 
 /// Nodes in a chunk, at most: what taking one from the middle may move.
@@ -144,6 +145,21 @@ impl Nodes {
             let chunk = &mut self.chunks[at.chunk];
             chunk.shrink_to(chunk.len() * 2);
         }
+    }
+
+    /// As [`crate::Collection::defrag`].
+    pub(super) fn defrag(
+        &mut self,
+        chunks: &mut Countdown,
+        nodes: &mut Countdown,
+        defrag: &mut Defrag,
+    ) -> bool {
+        chunks.run_deque(&mut self.chunks, defrag, |chunk, defrag| {
+            nodes.run_deque(chunk, defrag, |node, defrag| {
+                node.listpack.defrag(defrag);
+                false
+            })
+        })
     }
 }
 

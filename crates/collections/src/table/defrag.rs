@@ -1,7 +1,7 @@
-//! Defragmentation of a table's own storage.
+//! Defragmentation of a table.
 
-use super::{Item, Table, few};
-use crate::defrag::Defrag;
+use super::{ITEMS_AHEAD, Item, Table, few};
+use crate::defrag::{Countdown, Defrag};
 
 impl<T: Item> Table<T> {
     /// Moves the storage of a bucket, but not its items: the array or directory at bucket 0, a
@@ -17,5 +17,23 @@ impl<T: Item> Table<T> {
         }
         self.buckets.defrag(bucket, defrag);
         self.buckets.at_mut(bucket).defrag_overflow(defrag);
+    }
+
+    /// Moves the storage and passes each item to `move_item`. Returns whether more is left.
+    pub(super) fn defrag(
+        &mut self,
+        buckets: &mut Countdown,
+        defrag: &mut Defrag,
+        move_item: impl Fn(&mut T, &mut Defrag),
+    ) -> bool {
+        buckets.run(self.bucket_count(), defrag, |bucket, defrag| {
+            if let Some(ahead) = bucket.checked_sub(ITEMS_AHEAD) {
+                self.prefetch_items(ahead);
+            }
+            defrag.charge(1);
+            self.defrag_bucket(bucket, defrag);
+            self.for_bucket_mut(bucket, |item| move_item(item, defrag));
+            false
+        })
     }
 }

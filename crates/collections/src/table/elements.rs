@@ -12,6 +12,7 @@
 
 use super::{Item, Place, RefMut, Table};
 use crate::capture::{LEFT_OUT, Remains};
+use crate::defrag::{Cursor, Defrag};
 use crate::hasher::{HashCode, hasher};
 use crate::set::Member;
 use std::ops::Deref;
@@ -108,6 +109,16 @@ impl<T: Item + Clone + Send + 'static> Elements<T> {
             capture.on_removed(element, hash);
         }
         seen
+    }
+
+    /// As [`crate::Collection::defrag`]. A capture knows elements by key, so they may move.
+    pub(crate) fn defrag(
+        &mut self,
+        cursor: &mut Cursor,
+        defrag: &mut Defrag,
+        move_element: impl Fn(&mut T, &mut Defrag),
+    ) -> bool {
+        self.table.defrag(&mut cursor.built_in.block, defrag, move_element)
     }
 
     /// Whether a capture is under way.
