@@ -239,10 +239,10 @@ mod tests {
         assert!(config.warnings().is_empty());
         config.persistence.save.0.clear();
         assert!(config.warnings().is_empty(), "no snapshots are wanted, none are made");
-        config.memory.activedefrag = true;
+        config.memory.jemalloc_bg_thread = false;
         assert_eq!(
             config.warnings(),
-            ["'activedefrag' is accepted but has no effect: there is no defragmentation"]
+            ["'jemalloc-bg-thread' is accepted but has no effect: the allocator is not jemalloc"]
         );
     }
 }

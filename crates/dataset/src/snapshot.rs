@@ -103,10 +103,7 @@ impl EntryFormat {
     fn eviction(self, access: u32) -> Option<Eviction> {
         match self.clock {
             Clock::Unused => None,
-            Clock::Idle => {
-                let idle = (self.now.0 / 1000).saturating_sub(u64::from(access));
-                Some(Eviction::Idle(idle))
-            }
+            Clock::Idle => Some(Eviction::Idle(tessera_store::idle_seconds(access, self.now))),
             Clock::Frequency(lfu) => Some(Eviction::Frequency(lfu.frequency(access, self.now))),
         }
     }

@@ -1,7 +1,8 @@
 //! The access clock of an entry: when its key was used last, or how often.
 //!
-//! Under an LRU policy, and without any, it is the Unix time of the last use in seconds. Under an
-//! LFU policy it is what Redis keeps in its 24 bits:
+//! Under an LRU policy, and without any, it is the Unix time of the last use in sixteenths of a
+//! second, which wraps after eight years. Whole seconds would not order the keys of a cache that is
+//! replaced within seconds. Under an LFU policy it is what Redis keeps in its 24 bits:
 //!
 //! | bits | what |
 //! | --- | --- |
@@ -71,6 +72,35 @@ impl Lfu {
     }
 }
 
+/// The resolution of the LRU clock.
+const TICKS_PER_SECOND: u64 = 16;
+/// A clock up to a week ahead is recent, and has not wrapped: the reader's time may be older.
+const MOST_AHEAD: u32 = 7 * 24 * 3600 * TICKS_PER_SECOND as u32;
+
+#[inline]
+fn ticks(now: Millis) -> u64 {
+    now.0.wrapping_mul(TICKS_PER_SECOND) / 1000
+}
+
+/// The time of an LRU clock as a number that does not wrap, by which keys can be ordered.
+#[inline]
+pub fn last_use(clock: u32, now: Millis) -> u64 {
+    let latest = (1 << 32) + ticks(now) + u64::from(MOST_AHEAD);
+    latest - u64::from((latest as u32).wrapping_sub(clock))
+}
+
+/// The seconds since the time of an LRU clock.
+pub fn idle_seconds(clock: u32, now: Millis) -> u64 {
+    let second = |clock| last_use(clock, now) / TICKS_PER_SECOND;
+    second(ticks(now) as u32).saturating_sub(second(clock))
+}
+
+/// The LRU clock of a key that has been idle for so long, or for as long as the clock can tell.
+pub(crate) fn idle_for(seconds: u64, now: Millis) -> u32 {
+    let longest = u64::from(u32::MAX - 2 * MOST_AHEAD) / TICKS_PER_SECOND;
+    ticks(now).wrapping_sub(seconds.min(longest) * TICKS_PER_SECOND) as u32
+}
+
 fn minutes(now: Millis) -> u32 {
     (now.0 / 60_000) as u32 & 0xffff
 }
@@ -103,7 +133,7 @@ impl AccessClock {
     #[inline]
     pub(crate) fn fresh(&self, now: Millis) -> u32 {
         match self.lfu() {
-            None => (now.0 / 1000) as u32,
+            None => ticks(now) as u32,
             Some(_) => Lfu::clock(INITIAL, now),
         }
     }
@@ -140,6 +170,18 @@ fn random() -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_lru_clock_orders_uses_across_its_wrap() {
+        let wrap = Millis((7 << 32) / TICKS_PER_SECOND * 1000);
+        let clock = |at| AccessClock::default().fresh(at);
+        let now = wrap.plus(5000);
+        let uses = [Millis(wrap.0 - 100), wrap, wrap.plus(100), now.plus(3000)];
+        assert!(uses.map(|at| last_use(clock(at), now)).is_sorted_by(|a, b| a < b));
+        assert_eq!(uses.map(|at| idle_seconds(clock(at), now)), [6, 5, 5, 0]);
+        assert_eq!(idle_seconds(idle_for(1000, now), now), 1000);
+        assert!(idle_seconds(idle_for(u64::MAX, now), now) > 8 * 365 * 24 * 3600);
+    }
 
     const LFU: Lfu = Lfu { log_factor: 10, decay_minutes: 1 };
 

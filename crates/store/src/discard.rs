@@ -5,12 +5,12 @@
 //! server frees the queued values ([`Discards::work`]); as long as there is none, they are freed at
 //! once.
 
-use crate::alloc::ThreadCounter;
+use crate::alloc::flush_thread_cache;
 use crate::entry::Entry;
 use crate::keyspace::Flushed;
 use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
-use std::sync::OnceLock;
+
 use std::sync::atomic::{
     AtomicU64,
     Ordering::{Acquire, Relaxed, Release},
@@ -45,8 +45,6 @@ pub struct Discards {
     pending: AtomicU64,
     pending_bytes: AtomicU64,
     freed: AtomicU64,
-    /// The allocator's counter for the first thread that frees.
-    worker: OnceLock<ThreadCounter>,
 }
 
 impl Discards {
@@ -93,7 +91,6 @@ impl Discards {
     /// Frees what is queued, and waits for more, until [`Discards::close`]. For a thread of its
     /// own. `rest` is called after each flushed table.
     pub fn work(&self, mut rest: impl FnMut()) {
-        self.worker.get_or_init(ThreadCounter::current);
         let mut queue = self.queue.lock();
         queue.workers += 1;
         while !queue.closed {
@@ -102,6 +99,7 @@ impl Discards {
                 Some(parcel) => {
                     drop(queue);
                     self.free(parcel, &mut rest);
+                    flush_thread_cache();
                     queue = self.queue.lock();
                 }
             }
@@ -151,11 +149,6 @@ impl Discards {
     /// How many objects have been freed in the background.
     pub fn freed(&self) -> u64 {
         self.freed.load(Relaxed)
-    }
-
-    /// How many bytes the background has freed. It also rises while one large value is freed.
-    pub fn freed_bytes(&self) -> i64 {
-        self.worker.get().map_or(0, |worker| -worker.taken())
     }
 
     /// Counts anew (CONFIG RESETSTAT).

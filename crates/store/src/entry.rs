@@ -14,6 +14,7 @@ use std::marker::PhantomData;
 use std::mem::ManuallyDrop;
 use std::ops::{Deref, DerefMut};
 use std::ptr::NonNull;
+use tessera_collections::defrag::{Cursor, Defrag};
 use tessera_collections::growth::take_grown;
 use tessera_collections::hasher::HashCode;
 use tessera_collections::table::{Item, Ref, RefMut, prefetch, prefetch_start};
@@ -71,10 +72,12 @@ unsafe impl Sync for Entry {}
 // SAFETY: allocations are aligned to 8 bytes and, in user space, below 2^48; the pointer is all
 // that an entry is.
 unsafe impl Item for Entry {
+    #[inline]
     fn into_raw(self) -> NonNull<u8> {
         ManuallyDrop::new(self).0.cast()
     }
 
+    #[inline]
     unsafe fn from_raw(pointer: NonNull<u8>) -> Entry {
         Entry(pointer.cast())
     }
@@ -489,6 +492,25 @@ impl Entry {
         }
     }
 
+    /// Moves the entry and its value out of sparse spans, as [`Collection::defrag`].
+    pub(crate) fn defrag(&mut self, cursor: &mut Cursor, defrag: &mut Defrag) -> bool {
+        // SAFETY: the entry owns this allocation, and nothing in it points into it.
+        self.0 = unsafe { defrag.block(self.0.cast(), self.shape().layout()) }.cast();
+        // A snapshot knows a large string by its address.
+        if self.header().form == Form::BOXED && self.boxed().len() < LARGE {
+            let mut bytes = ManuallyDrop::into_inner(self.boxed());
+            bytes.defrag(defrag);
+            self.set_pointer(bytes.into_raw());
+        }
+        self.edit_collection(|any| any.defrag(cursor, defrag)).unwrap_or(false)
+    }
+
+    /// The address of the entry, by which its table can find it.
+    #[inline]
+    pub(crate) fn address(&self) -> usize {
+        self.0.addr().get()
+    }
+
     /// As [`Collection::extent`], of what may have room to grow.
     pub(crate) fn extent(&self) -> Option<usize> {
         match self.header().form {
@@ -595,6 +617,7 @@ impl Entry {
     }
 
     /// The access clock; what it means the keyspace knows ([`crate::Keyspace::lfu`]).
+    #[inline]
     pub fn access(&self) -> u32 {
         self.header().access
     }

@@ -40,6 +40,7 @@ impl Keyspace {
             word.store(u64::from_le_bytes(*bytes), Relaxed);
         }
         self.hidden().any.store(!slots.is_empty(), Relaxed);
+        self.counts().invalidate_all();
     }
 
     /// Whether a slot is hidden.
@@ -79,7 +80,9 @@ mod tests {
             let drawn = [Among::All, Among::Expiring].map(|among| {
                 let mut survey = Survey::default();
                 survey.take(&mut global, among, true);
-                survey.draw(0).map(|(slot, ..)| slot)
+                let mut slots = Vec::new();
+                survey.sample(&mut global, &WaitBudget::none(), |at, _| slots.push(at.slot()));
+                slots.into_iter().min()
             });
             (counted, scanned, drawn)
         };

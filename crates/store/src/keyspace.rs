@@ -4,7 +4,8 @@ mod all_slots;
 
 pub use all_slots::AllSlots;
 
-use crate::access::{AccessClock, Lfu};
+use crate::access::{AccessClock, Lfu, idle_for};
+use crate::counts::Counts;
 use crate::discard::Discards;
 use crate::entry::Entry;
 use crate::hash::{KeyHash, MemberHash};
@@ -15,14 +16,13 @@ use crate::sample::NoneExpires;
 use crate::slot::{ManySlots, SlotCell, SlotGuard, SlotHint};
 use crate::snapshot::Snapshots;
 use crate::wait_budget::{
-    Busy, Counted, Counts, GLOBAL_WAIT, LONG_GLOBAL_WAIT, LONGEST_GLOBAL_WAIT, WaitBudget,
-    WantedStates,
+    Busy, GLOBAL_WAIT, LONG_GLOBAL_WAIT, LONGEST_GLOBAL_WAIT, WaitBudget, WantedStates,
 };
 use crossbeam_utils::CachePadded;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use smallvec::SmallVec;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::ops::Range;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
@@ -357,7 +357,7 @@ impl Keyspace {
         self.access.set(lfu);
     }
 
-    /// How uses are counted; `None`: access clocks are times of last use, Unix seconds.
+    /// How uses are counted; `None`: access clocks are times of last use.
     #[inline]
     pub fn lfu(&self) -> Option<Lfu> {
         self.access.lfu()
@@ -374,7 +374,7 @@ impl Keyspace {
     pub fn access_of(&self, idle_seconds: Option<u64>, counter: Option<u8>, now: Millis) -> u32 {
         match (self.access.lfu(), idle_seconds, counter) {
             (Some(_), _, Some(counter)) => Lfu::clock(counter, now),
-            (None, Some(idle), _) => (now.0 / 1000).saturating_sub(idle) as u32,
+            (None, Some(idle), _) => idle_for(idle, now),
             _ => self.access.fresh(now),
         }
     }
@@ -480,6 +480,11 @@ impl Keyspace {
             Some(data) => data.tables().map(|(_, table)| table.len()).sum(),
             None => self.counts.last(slot).keys.max(1),
         }
+    }
+
+    #[inline]
+    pub(crate) fn counts(&self) -> &Counts {
+        &self.counts
     }
 
     pub(crate) fn hidden(&self) -> &HiddenSlots {
@@ -607,30 +612,6 @@ impl<'k> SharedGuard<'k> {
                 see(&mut guard);
             }
         }
-    }
-
-    /// Counts the keys of some databases. Each slot is counted at its own moment; one that somebody
-    /// has locked for long counts as it was counted last, which is only known of database 0. Hidden
-    /// ones do not count.
-    pub fn count(&mut self, dbs: Range<usize>, wait_budget: &WaitBudget) -> Vec<Counted> {
-        let mut all = vec![Counted::default(); dbs.len()];
-        for slot in Slot::all().filter(|&slot| !self.keyspace.is_hidden(slot)) {
-            let counts = &self.keyspace.counts;
-            let Ok(guard) = SlotGuard::within(self.keyspace, slot, wait_budget) else {
-                if dbs.start == 0 {
-                    all[0].add(counts.last(slot));
-                }
-                continue;
-            };
-            for (db, sum) in dbs.clone().zip(&mut all) {
-                let here = guard.counted(db);
-                sum.add(here);
-                if db == 0 {
-                    counts.note(slot, here);
-                }
-            }
-        }
-        all
     }
 }
 

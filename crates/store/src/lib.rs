@@ -16,6 +16,8 @@
 
 mod access;
 mod alloc;
+mod counts;
+mod defrag;
 mod discard;
 mod entry;
 mod growth;
@@ -36,11 +38,13 @@ mod tracked;
 mod traffic;
 mod wait_budget;
 
-pub use access::Lfu;
+pub use access::{Lfu, idle_seconds, last_use};
 pub use alloc::{
-    CountingAlloc, allocator_report, give_back_freed, renew_recycled, short_lived, take_back_freed,
-    taken_by_thread, used_memory,
+    CountingAlloc, allocator_report, flush_thread_cache, fragmented_memory, give_back_freed,
+    renew_recycled, taken_by_thread, used_memory,
 };
+pub use counts::Counted;
+pub use defrag::{DefragPass, Moved};
 pub use discard::Discards;
 pub use entry::{CollectionMut, CollectionRef, Entry, NewValue, StringRef, Value};
 pub use growth::make_room;
@@ -53,11 +57,11 @@ pub use keyspace::{
 pub use lookup::{Found, Lookup, Vacant};
 pub use marks::{Version, WaiterId};
 pub use reading::Reading;
-pub use sample::{Among, Survey};
+pub use sample::{Among, Sampled, Survey};
 pub use scan::ScanCursor;
 pub use slot::{ManySlots, SlotGuard};
 pub use snapshot::{LargeHead, Shown, Snapshot, SnapshotBusy, SnapshotSink};
 pub use tessera_collections::table::prefetch_whole;
 pub use tessera_collections::{SharedBytes, canonical_integer};
 pub use tracked::{ChangedKey, ReaderId, Tracking};
-pub use wait_budget::{Busy, Counted, WaitBudget};
+pub use wait_budget::{Busy, WaitBudget};

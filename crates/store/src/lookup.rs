@@ -55,6 +55,22 @@ impl<'g, 'k, 'key> Lookup<'g, 'k, 'key> {
 }
 
 impl<'g, 'k> Found<'g, 'k> {
+    /// The entry at this address, if it is still in this bucket.
+    #[inline]
+    pub(crate) fn at_address(
+        guard: &'g mut SlotGuard<'k>,
+        db: usize,
+        bucket: usize,
+        address: usize,
+    ) -> Option<Self> {
+        let table = guard.data.table(db)?;
+        let place = table.find_address(bucket, address)?;
+        // SAFETY: the place was just found.
+        let code = guard.hasher().hash(unsafe { table.item(place) }.key());
+        let hash = KeyHash { slot: guard.slot(), code };
+        Some(Found { guard, db, hash, place })
+    }
+
     /// Removes the entry and frees it; the place of its key is left, which `key` repeats.
     pub fn vacate<'key>(mut self, key: &'key [u8]) -> Vacant<'g, 'k, 'key> {
         self.preserve();

@@ -1,28 +1,36 @@
 //! Random keys for eviction, from all slots and databases, each as likely as any other.
 //!
-//! Buckets hold much the same number of keys, so a bucket is drawn among all of them and its keys
-//! are taken together. A [`Survey`] says how many buckets each slot has. It is taken from the
+//! A sample consists of short runs of buckets, which are spread evenly over all buckets. Their keys
+//! are prefetched together. A [`Survey`] says how many buckets each slot has. It is taken from the
 //! hints, without a lock, where that is enough, and grows stale: a bucket that is no longer there
 //! gives another one's keys.
 
 use crate::entry::Entry;
 use crate::keyspace::{Keyspace, SharedGuard};
+use crate::lookup::Found;
 use crate::slot::SlotGuard;
 use crate::wait_budget::WaitBudget;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering::SeqCst};
+use tessera_collections::table::{Table, prefetch_whole};
 use tessera_slot::Slot;
 
 /// The keys to draw from.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Among {
     /// All keys.
+    #[default]
     All,
     /// The keys with an expiry.
     Expiring,
 }
 
 /// Buckets that are passed in search of a key with an expiry, at most.
-const BUCKETS_PASSED: usize = 1 << 16;
+const BUCKETS_PASSED: usize = 1 << 12;
+/// The runs in a sample, and the buckets in a run.
+const RUNS: usize = 16;
+const RUN: usize = 4;
+/// The distance between runs, as a fraction of 2^64: the golden ratio leaves the smallest gaps.
+const STRIDE: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// Whether the keyspace is known to have no key that expires. Only surveys set it, one at a time; a
 /// thread that gives a key an expiry takes it back.
@@ -69,15 +77,52 @@ struct Place {
     db: u32,
 }
 
+/// Where a key was when it was sampled.
+#[derive(Clone, Copy, Debug)]
+pub struct Sampled {
+    slot: Slot,
+    db: u32,
+    bucket: u32,
+    address: usize,
+}
+
+impl Sampled {
+    /// The key's slot.
+    #[inline]
+    pub fn slot(self) -> Slot {
+        self.slot
+    }
+
+    /// The key's database.
+    #[inline]
+    pub fn db(self) -> usize {
+        self.db as usize
+    }
+}
+
 /// The places of keys.
 #[derive(Default, Debug)]
-pub struct Survey(Vec<Place>);
+pub struct Survey {
+    among: Among,
+    places: Vec<Place>,
+    /// A slot was left out, because it stayed locked.
+    has_missed: bool,
+    /// The position of the last run among all buckets, as a fraction of 2^64.
+    position: u64,
+}
 
 impl Survey {
+    /// Has the next sample begin at a random position.
+    pub fn seed(&mut self, random: u64) {
+        self.position = random;
+    }
+
     /// Looks where keys are. `exact`: places without such keys are left out for certain, which
     /// takes the slots' locks; so does every survey of keys that expire, or of several databases.
     pub fn take(&mut self, global: &mut SharedGuard<'_>, among: Among, exact: bool) {
-        self.0.clear();
+        self.among = among;
+        self.has_missed = false;
+        self.places.clear();
         let keyspace = global.keyspace();
         match among {
             Among::All if !exact && !keyspace.has_other_databases() => self.by_hints(keyspace),
@@ -92,7 +137,7 @@ impl Survey {
                 }
                 none.state.store(NoneExpires::SURVEYED, SeqCst);
                 let has_seen_all = self.by_locks(global, among);
-                let found = match has_seen_all && self.0.is_empty() {
+                let found = match has_seen_all && self.places.is_empty() {
                     true => NoneExpires::KNOWN,
                     false => NoneExpires::UNKNOWN,
                 };
@@ -104,9 +149,10 @@ impl Survey {
 
     fn add(&mut self, slot: Slot, db: usize, buckets: usize) {
         if buckets > 0 {
-            let end = self.buckets().saturating_add(buckets as u64);
+            // A run takes all of a smaller table, whose keys must be as likely as any others.
+            let end = self.buckets().saturating_add(buckets.max(RUN) as u64);
             let end = u32::try_from(end).unwrap_or(u32::MAX);
-            self.0.push(Place { end, slot, db: db as u32 });
+            self.places.push(Place { end, slot, db: db as u32 });
         }
     }
 
@@ -129,6 +175,7 @@ impl Survey {
                 continue;
             }
             let Ok(guard) = global.lock_within(slot, &wait_budget) else {
+                self.has_missed = true;
                 has_seen_all = false;
                 continue;
             };
@@ -144,53 +191,103 @@ impl Survey {
     }
 
     fn buckets(&self) -> u64 {
-        self.0.last().map_or(0, |place| u64::from(place.end))
+        self.places.last().map_or(0, |place| u64::from(place.end))
     }
 
     /// Whether there were no such keys.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.places.is_empty() && !self.has_missed
     }
 
-    /// The slot, the database and the bucket that `random` chooses.
-    pub fn draw(&self, random: u64) -> Option<(Slot, usize, usize)> {
-        let buckets = self.buckets();
-        if buckets == 0 {
-            return None;
+    /// The number of runs that cover all keys.
+    pub fn runs(&self) -> usize {
+        self.buckets() as usize / RUN
+    }
+
+    /// The first bucket of the next run.
+    fn next_run(&mut self) -> Sampled {
+        self.position = self.position.wrapping_add(STRIDE);
+        let drawn = (((self.position >> 32) * self.buckets()) >> 32) as u32;
+        let at = self.places.partition_point(|place| place.end <= drawn);
+        let start = if at == 0 { 0 } else { self.places[at - 1].end };
+        let Place { slot, db, .. } = self.places[at];
+        Sampled { slot, db, bucket: drawn - start, address: 0 }
+    }
+
+    /// Calls `see` with the keys of the next sample: a few hundred, if the tables are large.
+    #[inline]
+    pub fn sample(
+        &mut self,
+        global: &mut SharedGuard<'_>,
+        wait_budget: &WaitBudget,
+        mut see: impl FnMut(Sampled, &Entry),
+    ) {
+        if self.places.is_empty() {
+            return;
         }
-        let drawn = ((u128::from(random) * u128::from(buckets)) >> 64) as u64;
-        let at = self.0.partition_point(|place| u64::from(place.end) <= drawn);
-        let start = if at == 0 { 0 } else { u64::from(self.0[at - 1].end) };
-        let place = self.0[at];
-        Some((place.slot, place.db as usize, (drawn - start) as usize))
+        let keyspace = global.keyspace();
+        let runs: [Sampled; RUNS] = std::array::from_fn(|_| self.next_run());
+        runs.iter().for_each(|run| prefetch_whole(keyspace.cell(run.slot)));
+        let only_marked = self.among == Among::Expiring;
+        for step in 0..3 {
+            for run in runs {
+                if let Some(data) = keyspace.cell(run.slot).try_lock()
+                    && let Some(table) = data.table(run.db())
+                {
+                    for bucket in buckets_from(table, run.bucket, RUN) {
+                        table.prefetch_heads(bucket, step, only_marked);
+                    }
+                }
+            }
+        }
+        for run in runs {
+            if !keyspace.is_hidden(run.slot)
+                && let Some(data) = keyspace.cell(run.slot).lock_within(wait_budget)
+                && let Some(table) = data.table(run.db())
+            {
+                show_run(table, run, self.among, &mut see);
+            }
+        }
     }
 }
 
-impl SlotGuard<'_> {
-    /// Calls `see` with the keys of a bucket, or, where only those that expire are wanted and this
-    /// bucket has none, of the next one that has.
-    pub fn sample(&self, db: usize, bucket: usize, among: Among, mut see: impl FnMut(&Entry)) {
-        let Some(table) = self.data.table(db) else { return };
-        let count = table.bucket_count();
-        if count == 0 {
+/// Up to `most` different buckets of a table. The first follows the last.
+#[inline]
+fn buckets_from(table: &Table<Entry>, first: u32, most: usize) -> impl Iterator<Item = usize> {
+    let count = table.bucket_count();
+    let first = first.checked_rem(count as u32).unwrap_or(0) as usize;
+    (first..first + most.min(count)).map(move |at| if at < count { at } else { at - count })
+}
+
+/// Shows the keys of a run. It goes on until it has found one, since few keys may have an expiry.
+#[inline]
+fn show_run(
+    table: &Table<Entry>,
+    run: Sampled,
+    among: Among,
+    see: &mut impl FnMut(Sampled, &Entry),
+) {
+    let mut has_found = false;
+    for (passed, bucket) in buckets_from(table, run.bucket, BUCKETS_PASSED).enumerate() {
+        if passed >= RUN && has_found {
             return;
         }
-        if among == Among::All {
-            return table.for_bucket(bucket % count, see);
+        let show = |entry: &Entry| {
+            has_found = true;
+            see(Sampled { bucket: bucket as u32, address: entry.address(), ..run }, entry);
+        };
+        match among {
+            Among::All => table.for_bucket(bucket, show),
+            Among::Expiring => table.for_marked(bucket, show),
         }
-        if table.marked() == 0 {
-            return;
-        }
-        let mut found = false;
-        for passed in 0..count.min(BUCKETS_PASSED) {
-            table.for_marked((bucket + passed) % count, |entry| {
-                found = true;
-                see(entry);
-            });
-            if found {
-                return;
-            }
-        }
+    }
+}
+
+impl<'k> SlotGuard<'k> {
+    /// The entry that is now where a sampled one was. It may be another key's.
+    #[inline]
+    pub fn find_sampled(&mut self, at: Sampled) -> Option<Found<'_, 'k>> {
+        Found::at_address(self, at.db(), at.bucket as usize, at.address)
     }
 }
 
@@ -214,16 +311,14 @@ mod tests {
         }
     }
 
-    /// How often each key comes in this many draws.
+    /// How often each key comes in this many samples.
     fn drawn(keyspace: &Keyspace, among: Among, draws: u64) -> BTreeMap<(usize, Vec<u8>), usize> {
         let (mut survey, mut seen) = (Survey::default(), BTreeMap::new());
         let mut global = keyspace.enter(0);
         survey.take(&mut global, among, false);
-        for draw in 0..draws {
-            let random = draw.wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(23);
-            let Some((slot, db, bucket)) = survey.draw(random) else { break };
-            global.lock(slot).sample(db, bucket, among, |entry| {
-                *seen.entry((db, entry.key().to_vec())).or_default() += 1;
+        for _ in 0..draws {
+            survey.sample(&mut global, &crate::WaitBudget::none(), |at, entry| {
+                *seen.entry((at.db(), entry.key().to_vec())).or_default() += 1;
             });
         }
         seen
@@ -235,7 +330,7 @@ mod tests {
         let keyspace = keyspace(Placement::Cluster);
         (0..2000).for_each(|i| put(&keyspace, 0, &format!("{{tag}}{i}"), None));
         (0..2000).for_each(|i| put(&keyspace, 0, &format!("k{i}"), None));
-        let seen = drawn(&keyspace, Among::All, 100_000);
+        let seen = drawn(&keyspace, Among::All, 1000);
         assert_eq!(seen.len(), 4000);
         let (in_one, elsewhere) = seen.iter().fold((0, 0), |(one, rest), ((_, key), times)| {
             if key.starts_with(b"{tag}") { (one + times, rest) } else { (one, rest + times) }
@@ -282,6 +377,6 @@ mod tests {
         }
         let mut survey = Survey::default();
         survey.take(&mut global, Among::All, true);
-        assert!(survey.is_empty() && survey.draw(7).is_none());
+        assert!(survey.is_empty() && survey.runs() == 0);
     }
 }

@@ -7,7 +7,7 @@ use crate::lookup::Lookup;
 use crate::marks::{Change, Marks};
 use crate::tracked::Tracked;
 use crate::traffic::Traffic;
-use crate::wait_budget::{Busy, Counted, WAIT, WaitBudget};
+use crate::wait_budget::{Busy, WAIT, WaitBudget};
 use parking_lot::{Mutex, MutexGuard};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicPtr, AtomicU32, Ordering};
@@ -185,6 +185,27 @@ impl SlotCell {
         self.data.try_lock()
     }
 
+    /// Locks the slot within the lock-wait budget of the thread.
+    #[inline]
+    pub(crate) fn lock_within(&self, wait_budget: &WaitBudget) -> Option<MutexGuard<'_, SlotData>> {
+        self.try_lock().or_else(|| self.await_free(wait_budget))
+    }
+
+    #[cold]
+    fn await_free(&self, wait_budget: &WaitBudget) -> Option<MutexGuard<'_, SlotData>> {
+        if wait_budget.is_unlimited() {
+            return Some(self.lock());
+        }
+        if !wait_budget.is_left() {
+            return None;
+        }
+        let data = self.try_lock_for(WAIT);
+        if data.is_none() {
+            wait_budget.has_waited_in_vain();
+        }
+        data
+    }
+
     pub(crate) fn try_lock_for(&self, wait: Duration) -> Option<MutexGuard<'_, SlotData>> {
         self.data.try_lock_for(wait)
     }
@@ -348,30 +369,9 @@ impl<'k> SlotGuard<'k> {
         slot: Slot,
         wait_budget: &WaitBudget,
     ) -> Result<SlotGuard<'k>, Busy> {
-        match keyspace.cell(slot).try_lock() {
+        match keyspace.cell(slot).lock_within(wait_budget) {
             Some(data) => Ok(SlotGuard::of(keyspace, slot, data)),
-            None => SlotGuard::await_free(keyspace, slot, wait_budget),
-        }
-    }
-
-    #[cold]
-    fn await_free(
-        keyspace: &'k Keyspace,
-        slot: Slot,
-        wait_budget: &WaitBudget,
-    ) -> Result<SlotGuard<'k>, Busy> {
-        if wait_budget.is_unlimited() {
-            return Ok(SlotGuard::new(keyspace, slot));
-        }
-        if !wait_budget.is_left() {
-            return Err(Busy::slot(slot));
-        }
-        match keyspace.cell(slot).try_lock_for(WAIT) {
-            Some(data) => Ok(SlotGuard::of(keyspace, slot, data)),
-            None => {
-                wait_budget.has_waited_in_vain();
-                Err(Busy::slot(slot))
-            }
+            None => Err(Busy::slot(slot)),
         }
     }
 
@@ -379,6 +379,7 @@ impl<'k> SlotGuard<'k> {
     #[inline]
     fn of(keyspace: &'k Keyspace, slot: Slot, data: MutexGuard<'k, SlotData>) -> SlotGuard<'k> {
         let mut guard = SlotGuard { keyspace, number: slot.number().into(), data };
+        keyspace.counts().invalidate(slot);
         if keyspace.wanted_states().any() {
             guard.take_wanted_state();
         }
@@ -433,15 +434,6 @@ impl<'k> SlotGuard<'k> {
     /// The number of keys in one database of whose elements some expire by themselves.
     pub fn aging(&self, db: usize) -> usize {
         self.data.table(db).map_or(0, Table::aging)
-    }
-
-    /// How many keys one database has.
-    pub(crate) fn counted(&self, db: usize) -> Counted {
-        self.data.table(db).map_or_else(Counted::default, |table| Counted {
-            keys: table.len(),
-            expiring: table.marked(),
-            aging: table.aging(),
-        })
     }
 
     /// Bytes of the buckets of one database.
@@ -532,6 +524,9 @@ impl<'k> SlotGuard<'k> {
     ) -> usize {
         let Some(table) = self.data.table(db) else { return 0 };
         let end = (cursor + buckets).min(table.bucket_count());
+        for depth in 0..3 {
+            (cursor..end).for_each(|bucket| table.prefetch_heads(bucket, depth, true));
+        }
         for bucket in cursor..end {
             table.for_marked(bucket, &mut see);
         }

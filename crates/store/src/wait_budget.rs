@@ -5,8 +5,7 @@
 //! of its other clients. So it waits a bounded time in each iteration ([`WaitBudget`]), and learns
 //! ([`Busy`]) what it did not get. What to do then is the caller's business.
 //!
-//! Also here: what is to be done with a slot as soon as it is free ([`WantedStates`]), and the size
-//! that a slot had when it was last counted ([`Counts`]), for those who need not know exactly.
+//! Also here: what is to be done with a slot as soon as it is free ([`WantedStates`]).
 //!
 //! Not here: who waits for what, and the lock order.
 
@@ -14,11 +13,11 @@ use parking_lot::Mutex;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::atomic::{
-    AtomicBool, AtomicU64, AtomicUsize,
+    AtomicBool, AtomicUsize,
     Ordering::{Relaxed, SeqCst},
 };
 use std::time::Duration;
-use tessera_slot::{SLOT_COUNT, Slot, SlotState};
+use tessera_slot::{Slot, SlotState};
 
 /// How long one lock is waited for.
 pub(crate) const WAIT: Duration = Duration::from_micros(200);
@@ -154,49 +153,5 @@ impl WantedStates {
     /// The slots of which something is wanted.
     pub(crate) fn slots(&self) -> Vec<Slot> {
         self.states.lock().keys().copied().collect()
-    }
-}
-
-/// How many keys there are.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Counted {
-    /// All keys.
-    pub keys: usize,
-    /// Keys that expire.
-    pub expiring: usize,
-    /// Keys of whose elements some expire by themselves.
-    pub aging: usize,
-}
-
-impl Counted {
-    pub(crate) fn add(&mut self, other: Counted) {
-        self.keys += other.keys;
-        self.expiring += other.expiring;
-        self.aging += other.aging;
-    }
-}
-
-/// For each slot what database 0 had when it was last counted. Keys whose elements expire are not
-/// remembered.
-pub(crate) struct Counts(Box<[AtomicU64]>);
-
-impl Default for Counts {
-    fn default() -> Counts {
-        Counts((0..SLOT_COUNT).map(|_| AtomicU64::new(0)).collect())
-    }
-}
-
-impl Counts {
-    /// The slot has these. Numbers end at 2^32 - 1.
-    pub(crate) fn note(&self, slot: Slot, counted: Counted) {
-        let [keys, expiring] =
-            [counted.keys, counted.expiring].map(|count| u32::try_from(count).unwrap_or(u32::MAX));
-        self.0[slot.index()].store(u64::from(keys) << 32 | u64::from(expiring), Relaxed);
-    }
-
-    pub(crate) fn last(&self, slot: Slot) -> Counted {
-        let counted = self.0[slot.index()].load(Relaxed);
-        let (keys, expiring) = ((counted >> 32) as usize, counted as u32 as usize);
-        Counted { keys, expiring, aging: 0 }
     }
 }

@@ -61,7 +61,7 @@ fn values_at_rest_take_little_more_than_their_bytes() {
     let before = used_memory();
     let add = |n: usize| {
         change(&keyspace, 0, &format!("list:{n}"), |list: &mut List| {
-            // 28 bytes of listpack; after 100 of them 2,807, for which mimalloc has 3,072.
+            // 28 bytes of listpack; after 100 of them 2,807, in a block of 3,072.
             let text = format!("element:{:018}", list.len());
             list.push(End::Right, [text.as_bytes()].into_iter(), ListLimits::default());
         });
@@ -116,7 +116,7 @@ fn values_in_overflow_buckets_are_fitted_and_so_are_those_whose_database_was_exc
     keyspace.enter_exclusive().swap(0, 1, Millis(0));
     while keyspace.fit_rested(0, || true) {}
     // 27 bytes of listpack for an element, and 7 once; an empty one is counted already.
-    let each = (7 + 27 * ELEMENTS).next_multiple_of(16) - 8;
+    let each = (7 + 27 * ELEMENTS).next_multiple_of(32) - 8;
     let used = used_memory() - empty;
     assert!(used <= KEYS * each, "{used}, and not {KEYS} times {each}");
 }

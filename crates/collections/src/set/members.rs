@@ -30,8 +30,7 @@ fn header(len: usize) -> usize {
     if len < usize::from(LONG) { SHORT_HEADER } else { LONG_HEADER }
 }
 
-/// Rounded up to the alignment: of other sizes mimalloc's aligned allocations take up to 27 bytes
-/// more (measured: 32 for 5 bytes, 8 for 8).
+/// The size is rounded up to the alignment, as the allocator rounds it.
 fn layout(len: usize) -> Layout {
     let size = (header(len) + len).next_multiple_of(8);
     Layout::from_size_align(size, 8).expect("members are shorter than 4 GiB")

@@ -1,7 +1,7 @@
-//! Drawing an item at random, each as likely as any other.
+//! Drawing items at random, each as likely as any other, and sampling buckets.
 
-use super::bucket::Bucket;
-use super::{Item, Place, Ref, Table};
+use super::bucket::{Bucket, Word};
+use super::{Item, Place, Ref, Table, prefetch};
 
 /// Places that are drawn from for each bucket of the table at its next full size. An average bucket
 /// has 3.5 to 7 items then.
@@ -51,6 +51,55 @@ impl<T: Item> Table<T> {
             }
             if place.is_some() {
                 return place;
+            }
+        }
+    }
+
+    /// The place of the item at this address, if it is in this bucket. Reads no item.
+    pub fn find_address(&self, bucket: usize, address: usize) -> Option<Place<T>> {
+        let is_it = |word: &Word<T>| word.address().addr() == address && word.is_item();
+        if self.is_few() {
+            let at = self.few().iter().position(is_it)?;
+            return Some(Place(self.buckets.words().wrapping_add(at)));
+        }
+        let mut bucket = (bucket < self.buckets.len()).then(|| self.buckets.pointer(bucket))?;
+        loop {
+            // SAFETY: `pointer` and `overflow_pointer` give buckets that this table owns.
+            let view = unsafe { &*bucket };
+            if let Some(at) = view.words().iter().position(is_it) {
+                return Some(Place(Bucket::place(bucket, at)));
+            }
+            bucket = view.overflow_pointer()?;
+        }
+    }
+
+    /// Prefetches the first bytes of a bucket's items, or of its marked ones. Step 0 asks for the
+    /// bucket, step 1 for its items, and step 2 for those of its overflow bucket.
+    #[inline]
+    pub fn prefetch_heads(&self, bucket: usize, step: u8, only_marked: bool) {
+        if self.is_few() {
+            match step {
+                0 => prefetch(self.array()),
+                _ => self.few().iter().for_each(Word::prefetch),
+            }
+            return;
+        }
+        let holder = match step {
+            0 => return prefetch(self.buckets.pointer(bucket).cast()),
+            1 => Some(self.buckets.at(bucket)),
+            _ => self.buckets.at(bucket).overflow(),
+        };
+        let Some(holder) = holder else { return };
+        for word in holder.words() {
+            // Which words are wanted cannot be predicted, so the others prefetch the bucket again.
+            let is_unwanted =
+                word.address().is_null() | (only_marked & word.is_item() & !word.is_marked());
+            let own = std::ptr::from_ref(holder).cast();
+            let address = std::hint::select_unpredictable(is_unwanted, own, word.address());
+            prefetch(address);
+            if only_marked {
+                // The mark stands for an expiry time, which may lie on the next line.
+                prefetch(address.wrapping_add(16));
             }
         }
     }

@@ -1,8 +1,8 @@
 //! Freeing a table with its items.
 //!
-//! A large table frees its items in the order of their addresses. The thread that allocated them
-//! later walks the freed blocks one by one, in the order in which they were freed. In the order of
-//! hashes each block would cost that thread a cache miss, while its clients wait.
+//! A large table frees its items in the order of their addresses. Spans then become empty one after
+//! the other. In the order of hashes each block would cost a cache miss under a lock of the
+//! allocator, for which other threads wait.
 //!
 //! Not here: which thread frees a value, and when. The store decides that.
 

@@ -55,7 +55,7 @@ fn an_error_names_file_and_line() {
 
 #[test]
 fn a_check_finds_every_line_that_is_wrong() {
-    let text = "port x\nactivedefrag yes\ninclude none.conf\nport 7\nappendonly maybe\n\
+    let text = "port x\njemalloc-bg-thread no\ninclude none.conf\nport 7\nappendonly maybe\n\
                     cluster-enabled yes\nreplicaof h 1\nlfu-log-factor 9\n";
     let source = Source::new("a.conf", text);
     let checked = check(Config::default(), [source], &mut no_include);
@@ -63,7 +63,7 @@ fn a_check_finds_every_line_that_is_wrong() {
     assert_eq!(lines, [1, 3, 5, 7]);
     assert_eq!(checked.config.network.port, 7, "good lines count");
     let [useless] = checked.ineffective().try_into().expect("one line has no effect");
-    assert_eq!((useless.line_number, useless.line.as_str()), (2, "activedefrag yes"));
+    assert_eq!((useless.line_number, useless.line.as_str()), (2, "jemalloc-bg-thread no"));
     let error = checked.refused("port", "it is taken");
     assert_eq!((error.line_number, error.reason.as_str()), (4, "it is taken"));
     assert_eq!(checked.refused("dir", "it is gone").source_name, "the defaults");
@@ -166,7 +166,7 @@ fn settings_that_exclude_each_other() {
 fn lines_that_are_no_settings_are_kept() {
     let loaded = read(
         "port 1\nrename-command FLUSHALL \"\"\nuser default on nopass ~* &* +@all\n\
-             list-max-ziplist-value 3\nactivedefrag yes\n",
+             list-max-ziplist-value 3\njemalloc-bg-thread no\n",
     )
     .expect("good lines");
     let config = &loaded.config;
@@ -178,7 +178,7 @@ fn lines_that_are_no_settings_are_kept() {
     assert_eq!(config.users[0][0], b"default");
     assert_eq!(
         loaded.warnings,
-        ["'activedefrag' is accepted but has no effect: there is no defragmentation"]
+        ["'jemalloc-bg-thread' is accepted but has no effect: the allocator is not jemalloc"]
     );
 }
 

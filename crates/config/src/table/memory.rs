@@ -79,31 +79,28 @@ family! {
         jemalloc_bg_thread: bool = true,
             "jemalloc-bg-thread", FLAG.ignored("the allocator is not jemalloc");
         /// Defragment memory while running.
-        activedefrag: bool = false, "activedefrag", FLAG.ignored("there is no defragmentation");
+        activedefrag: bool = true, "activedefrag", FLAG.effective();
         /// Bytes of waste below which there is no defragmentation.
-        active_defrag_ignore_bytes: Bytes = Bytes::mib(100),
-            "active-defrag-ignore-bytes", bytes(1, SIZE_MAX).ignored("there is no defragmentation");
+        active_defrag_ignore_bytes: Bytes = Bytes::mib(8),
+            "active-defrag-ignore-bytes", bytes(1, SIZE_MAX).effective();
         /// Percentage of waste at which defragmentation begins.
         active_defrag_threshold_lower: u32 = 10,
-            "active-defrag-threshold-lower", integer(0, 1000)
-                .ignored("there is no defragmentation");
+            "active-defrag-threshold-lower", integer(0, 1000).effective();
         /// Percentage of waste at which it works hardest.
         active_defrag_threshold_upper: u32 = 100,
-            "active-defrag-threshold-upper", integer(0, 1000)
-                .ignored("there is no defragmentation");
+            "active-defrag-threshold-upper", integer(0, 1000).effective();
         /// Least CPU for defragmentation, in per cent.
         active_defrag_cycle_min: u32 = 1,
-            "active-defrag-cycle-min", integer(1, 99).ignored("there is no defragmentation");
+            "active-defrag-cycle-min", integer(1, 99).effective();
         /// Most CPU for defragmentation, in per cent.
         active_defrag_cycle_max: u32 = 25,
-            "active-defrag-cycle-max", integer(1, 99).ignored("there is no defragmentation");
+            "active-defrag-cycle-max", integer(1, 99).effective();
         /// Microseconds of one step of defragmentation.
         active_defrag_cycle_us: u32 = 500,
-            "active-defrag-cycle-us", integer(0, 100_000).ignored("there is no defragmentation");
+            "active-defrag-cycle-us", integer(0, 100_000).effective();
         /// Elements of a value beyond which it is defragmented in steps.
         active_defrag_max_scan_fields: u64 = 1000,
-            "active-defrag-max-scan-fields", integer(1, i64::MAX)
-                .ignored("there is no defragmentation");
+            "active-defrag-max-scan-fields", integer(1, i64::MAX).effective();
         /// Let commands such as SCAN remove expired keys inside a transaction or a script.
         lazyexpire_nested_arbitrary_keys: bool = true, "lazyexpire-nested-arbitrary-keys",
             FLAG.hidden().ignored("it tunes the expiry of Redis");

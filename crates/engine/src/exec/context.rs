@@ -37,6 +37,11 @@ pub enum Park {
     /// The threads whose clients are to get its message have too much to do: it runs again when
     /// they have less.
     Crowded,
+    /// Eviction has fallen behind. The command runs again in a later millisecond.
+    Memory {
+        /// When it last tried, Unix ms.
+        since: Millis,
+    },
     /// A lock that the command needs is held for longer than its thread waits. The command runs
     /// again when the lock may be free.
     Locked(Busy),
@@ -56,6 +61,7 @@ impl Park {
             self,
             Park::WritesPaused
                 | Park::Crowded
+                | Park::Memory { .. }
                 | Park::Locked(_)
                 | Park::Proxy { runs_again: true }
                 | Park::Acknowledged { runs_again: true, .. }

@@ -7,7 +7,7 @@ use crate::exec::iteration::{CallContext, Iteration};
 use crate::exec::redirect::{GUARDED, Holds, cross_slot};
 use crate::exec::transaction::queue;
 use crate::keys::db::{Db, ExpiredKeys, Hashes, Locks, Observers};
-use crate::keys::evict;
+use crate::keys::evict::{self, Room};
 use crate::observe::slot_use;
 use crate::observe::stats::CommandStats;
 use crate::push::events::Notifier;
@@ -176,11 +176,15 @@ impl Engine {
                 return forwarded::serve(self, global, iteration, session, args, reply);
             }
         }
-        if iteration.config.memory.maxmemory.0 != 0
-            && !evict::may_take_memory(self, global, iteration, session, command)
-            && !self.leave_to_script(session, command)
-        {
-            return self.deny_memory(global, iteration, session, prepared, command, args, reply);
+        match evict::room_for(self, global, iteration, session, command) {
+            Room::Running if self.waits_for_memory(command, args) => {
+                return Outcome::Wait(Park::Memory { since: iteration.now });
+            }
+            Room::None if !self.leave_to_script(session, command) => {
+                return self
+                    .deny_memory(global, iteration, session, prepared, command, args, reply);
+            }
+            _ => {}
         }
         if session.transaction.is_some() && command.role != Role::AtOnce {
             return queue::in_transaction(
@@ -566,6 +570,12 @@ impl Engine {
         iteration.slots.clear();
         iteration.slots.extend(iteration.hashes.iter().map(|hash| hash.slot()));
         Ok(Locks::Many(global.lock_many_within(iteration.slots, iteration.wait_budget)?))
+    }
+
+    /// Whether a command waits for eviction. A script that is known only to read does not.
+    #[cold]
+    fn waits_for_memory(&self, command: &Command, args: Args<'_>) -> bool {
+        !command.role.is_script() || self.flags_of(command, args).intersects(PROPAGATED)
     }
 
     /// There is no memory left, which is no matter for a script before it calls what takes some.

@@ -40,8 +40,7 @@ pub(super) fn dispatch<'k>(
     // One server refuses such a command when it is queued. The keys' owners look again at EXEC.
     if is_queued
         && command.flags.contains(Flags::DENYOOM)
-        && iteration.config.memory.maxmemory.0 != 0
-        && !evict::may_take_memory(engine, global, iteration, session, command)
+        && evict::room_for(engine, global, iteration, session, command) == evict::Room::None
     {
         let fail = Fail::text("OOM command not allowed when used memory > 'maxmemory'.");
         return engine.refuse(session, reply, iteration, Some(prepared.index), fail);

@@ -4,6 +4,7 @@
 //! The caller owns the place where the walk stands, and decides how long it goes on. Each step
 //! locks one slot for a few buckets, so that no command waits for long.
 
+use super::db::Observers;
 use super::{fields, replica_keys};
 use crate::observe::ttl::TtlSum;
 use crate::{Engine, Mode};
@@ -13,6 +14,10 @@ use tessera_store::{Lookup, SharedGuard, SlotGuard};
 
 /// Buckets that one step looks at.
 const BUCKETS: usize = 16;
+/// A call looks at so many expiring keys, times `active-expire-effort`. It goes on beyond them only
+/// while this share of them has expired, less one for each step of effort.
+const LEAST_KEYS: u64 = 50_000;
+const STALE_PERCENT: u64 = 10;
 /// Slots without anything to expire that are passed before the caller is asked whether to go on.
 const SLOTS_UNASKED: u16 = 256;
 
@@ -24,6 +29,8 @@ pub struct ExpireCursor {
     pub(crate) bucket: usize,
     /// The slot's keys are through: the fields of its hashes come next.
     fields: bool,
+    /// The expiring keys that the last step has looked at.
+    seen: u64,
 }
 
 impl ExpireCursor {
@@ -40,7 +47,7 @@ impl ExpireCursor {
 pub struct Expired {
     /// Keys, and fields of hashes, removed.
     pub removed: u64,
-    /// Whether the walk came to its end; else the time was up.
+    /// Whether the walk came to its end; else the time was up, or few keys had expired.
     pub complete: bool,
     /// Whether there was anything that expires, now or later.
     pub any: bool,
@@ -61,6 +68,11 @@ pub fn expire_cycle(
     mut time_left: impl FnMut() -> bool,
 ) -> Expired {
     let (mut removed, mut any) = (0, false);
+    let mut seen = 0;
+    let effort = u64::from(engine.config().memory.active_expire_effort).clamp(1, STALE_PERCENT);
+    let is_worthwhile = |seen: u64, removed: u64| {
+        seen < LEAST_KEYS * effort + removed * 100 / (STALE_PERCENT + 1 - effort)
+    };
     loop {
         // Entered anew for each slot, since whoever wants the exclusive global lock must not
         // wait for a whole round.
@@ -87,7 +99,8 @@ pub fn expire_cycle(
         while is_shown && let Some(count) = step(engine, &mut global, thread, now, cursor) {
             removed += count;
             any = true;
-            if !time_left() {
+            seen += std::mem::take(&mut cursor.seen);
+            if !time_left() || !is_worthwhile(seen, removed) {
                 return Expired { removed, complete: false, any };
             }
         }
@@ -129,7 +142,7 @@ fn expire_step(
 ) -> Option<u64> {
     // The next round comes to a slot that somebody has locked.
     let mut guard = global.try_lock(Slot::from_low_bits(cursor.slot))?;
-    let mut databases = cursor.db..engine.keyspace.databases();
+    let mut databases = cursor.db..guard.databases();
     let db = databases.find(|&db| guard.expiring(db) > 0)?;
     let from = if db == cursor.db { cursor.bucket } else { 0 };
     let mut due: Vec<Vec<u8>> = Vec::new();
@@ -140,7 +153,11 @@ fn expire_step(
         None => {}
     });
     due.retain(|key| !engine.transactions.holds(guard.slot(), key));
-    due.retain(|key| remove_expired(engine, &mut guard, thread, db, key));
+    if !due.is_empty() {
+        let observers = engine.observers(engine.stats.thread(thread), &engine.config());
+        due.retain(|key| remove_expired(engine, &mut guard, observers, db, key));
+    }
+    cursor.seen += living.keys() + due.len() as u64;
     let mut news = Vec::new();
     settle_apart(engine, &mut guard, &mut news);
     drop(guard);
@@ -166,15 +183,14 @@ pub(crate) fn settle_apart(
 fn remove_expired(
     engine: &Engine,
     guard: &mut SlotGuard<'_>,
-    thread: usize,
+    observers: Observers<'_>,
     db: usize,
     key: &[u8],
 ) -> bool {
     let hash = engine.keyspace.locate(key);
-    let config = engine.config();
     match guard.lookup(db, key, hash) {
         Lookup::Found(found) => {
-            engine.observers(engine.stats.thread(thread), &config).expired(None, db, key);
+            observers.expired(None, db, key);
             found.delete();
             true
         }

@@ -14,6 +14,7 @@
 //! Not here: the commands (`commands/server/`), counters (`stats.rs`).
 
 pub(crate) mod command_log;
+pub(crate) mod defrag;
 pub(crate) mod histogram;
 pub(crate) mod hot_keys;
 pub(crate) mod latency;
@@ -47,6 +48,8 @@ pub struct Observed {
     pub(crate) monitors: Monitors,
     pub(crate) key_overhead: overhead::KeyOverhead,
     pub(crate) ttls: ttl::Ttls,
+    /// The statistics of active defragmentation.
+    pub defrag: defrag::DefragStats,
 }
 
 impl Observed {

@@ -11,6 +11,11 @@ pub(crate) struct TtlSum {
 }
 
 impl TtlSum {
+    /// The number of keys.
+    pub(crate) fn keys(self) -> u64 {
+        self.keys
+    }
+
     /// Adds a key.
     pub(crate) fn add(&mut self, millis: u64) {
         self.millis += u128::from(millis);

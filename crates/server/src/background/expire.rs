@@ -85,6 +85,7 @@ impl Rounds {
 pub(crate) fn run(server: &Server, thread: usize) {
     let mut cursor = ExpireCursor::default();
     let mut pause = Pace::of(&server.engine.config()).period;
+    let mut purged = 0;
     let mut rounds = Rounds::default();
     while !server.stop.wait_for(pause) {
         let pace = Pace::of(&server.engine.config());
@@ -102,7 +103,7 @@ pub(crate) fn run(server: &Server, thread: usize) {
             );
             server.note_delay("expire-cycle", started.elapsed());
             rounds.note(&expired, started);
-            let cut_short = u64::from(!expired.complete);
+            let cut_short = u64::from(!expired.complete && started.elapsed() >= pace.walk);
             let stats = server.engine.stats.thread(thread);
             stats.bump(|stats| &stats.expiry_cut_short, cut_short);
             stats.bump(|stats| &stats.expiry_micros, started.elapsed().as_micros() as u64);
@@ -112,28 +113,38 @@ pub(crate) fn run(server: &Server, thread: usize) {
         let fitting = Instant::now();
         let is_growing =
             server.engine.keyspace.fit_rested(thread, || fitting.elapsed() < pace.fitting);
-        let evicted = make_room(server, thread, || started.elapsed() < pace.walk);
+        let room = make_room(server, thread, Duration::from_millis(pace.period));
+        server.purge.take_part(&mut purged);
+        tessera_store::flush_thread_cache();
         let has_timed = server.engine.serve_timed(thread, time::unix());
-        if expired.removed > 0 || evicted || has_timed {
+        if expired.removed > 0 || has_timed {
             server.wake_senders(usize::MAX);
         }
         let is_idle = expired.complete && expired.removed == 0 && !is_growing && !has_timed;
-        pause = if is_idle { pace.idle } else { pace.period };
+        pause = match room {
+            Room::Running => 0,
+            _ if is_idle => pace.idle,
+            _ => pace.period,
+        };
     }
 }
 
-/// Evicts what no command has evicted yet. Whether something was.
-fn make_room(server: &Server, thread: usize, time_left: impl Fn() -> bool) -> bool {
+/// Evicts what no command has evicted yet, for at most this long.
+fn make_room(server: &Server, thread: usize, longest: Duration) -> Room {
     let engine = &server.engine;
-    let config = engine.config();
     let evicted = || engine.stats.thread(thread).evicted.load(Relaxed);
-    let before = evicted();
+    let started = Instant::now();
     loop {
-        // Entered anew each time, since whoever wants the exclusive global lock must not wait.
-        let mut global = engine.keyspace.enter(thread);
-        let room = tessera_engine::make_room(engine, &mut global, thread, time::unix(), &config);
-        if room != Room::Running || !time_left() {
-            return evicted() != before;
+        let before = evicted();
+        let room = tessera_engine::make_room_in_background(engine, thread, time::unix());
+        if evicted() != before {
+            server.wake_senders(usize::MAX);
+        } else if room == Room::Running {
+            // The keys are locked, or memory is still being freed.
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        if room != Room::Running || started.elapsed() >= longest {
+            return room;
         }
     }
 }

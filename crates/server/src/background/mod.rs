@@ -1,6 +1,7 @@
 //! Threads that work beside the clients' commands, and their share of the processor.
 
 pub(crate) mod deferred;
+pub(crate) mod defrag;
 pub(crate) mod expire;
 pub(crate) mod purge;
 pub(crate) mod share;

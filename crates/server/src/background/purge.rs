@@ -1,35 +1,30 @@
-//! Memory that was freed goes back to the system.
+//! Large blocks that were freed go back to the system.
 //!
-//! The allocator does that by itself only while memory is taken and freed, and what one thread
-//! frees of another's waits for the other: after a burst (a replica's backlog, a client that did
-//! not read, FLUSHALL) an idle server would keep it. A look through a thread's heap meets each of
-//! its pages, too much for every second: it is taken only when much less is in use than was.
+//! mimalloc does that by itself only while memory is taken and freed, and a block that one thread
+//! frees waits for the thread that allocated it. An idle server would keep the memory of a burst.
+//! A purge visits each of a thread's large blocks, so it runs only when much seems to be free.
 
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// The least fall of used memory, in bytes, after which all threads look through their heaps.
-const FALL: usize = 64 << 20;
+/// Threads purge when so many resident bytes are unaccounted for, and this part of the others.
+const LEAST_BYTES: u64 = 8 << 20;
+const PART: u64 = 16;
 
-/// When threads are to look through their heaps.
+/// When threads are to purge their heaps.
 #[derive(Default)]
 pub(crate) struct Purge {
-    /// The most memory in use since the last time.
-    peak: AtomicUsize,
     rounds: AtomicU64,
 }
 
 impl Purge {
-    /// Once a second or so: so many bytes are in use.
-    pub(crate) fn note(&self, used: usize) {
-        let peak = self.peak.load(Relaxed).max(used);
-        let is_due = peak - used >= FALL.max(peak / 4);
-        self.peak.store(if is_due { used } else { peak }, Relaxed);
-        if is_due {
+    /// Once a second: so many bytes are resident, and so many of them are used or fragmented.
+    pub(crate) fn note(&self, resident: u64, accounted: u64) {
+        if resident.saturating_sub(accounted) >= LEAST_BYTES.max(accounted / PART) {
             self.ask();
         }
     }
 
-    /// All threads are to look through their heaps.
+    /// All threads are to purge their heaps.
     pub(crate) fn ask(&self) {
         self.rounds.fetch_add(1, Relaxed);
     }
@@ -45,46 +40,23 @@ impl Purge {
     }
 }
 
-/// Lets the calling thread take back what the background has freed of its heap, in small steps.
-/// One look after two million keys would stall the thread's clients for a tenth of a second.
-/// `freed` counts the bytes freed in the background. `seen` is the thread's own.
-#[inline]
-pub(crate) fn keep_up(freed: i64, seen: &mut i64) {
-    /// The least number of bytes in a step. Clients wait for a few cache misses for each block.
-    const STEP: u64 = 64 << 10;
-    /// Some steps visit the whole heap. So the memory in use is taken back in at most so many.
-    const STEPS: usize = 8192;
-    let new = freed.abs_diff(*seen);
-    if new >= STEP && new >= (tessera_store::used_memory() / STEPS) as u64 {
-        *seen = freed;
-        tessera_store::take_back_freed();
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn a_fall_of_a_quarter_is_a_reason_once() {
-        let (purge, mut seen) = (Purge::default(), 0);
-        let mut is_due = |used: usize| {
-            purge.note(used);
-            purge.take_part(&mut seen)
-        };
-        for (megabytes, due) in [
-            (1000, false),
-            (800, false),
-            (750, true),
-            (750, false),
-            (690, false),
-            (500, true),
-            (440, false),
-            (370, true),
-            (10, true),
-            (1, false),
+    fn threads_purge_when_much_resident_memory_is_unaccounted_for() {
+        let purge = Purge::default();
+        let mut seen = 0;
+        for (resident, accounted, is_due) in [
+            (9, 2, false),
+            (30, 2, true),
+            (1050, 1000, false),
+            (1100, 1000, true),
+            (50, 100, false),
         ] {
-            assert_eq!(is_due(megabytes << 20), due, "{megabytes}");
+            purge.note(resident << 20, accounted << 20);
+            assert_eq!(purge.take_part(&mut seen), is_due, "{resident} for {accounted}");
         }
     }
 }

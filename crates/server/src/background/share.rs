@@ -41,7 +41,7 @@ impl Work {
         Work { least: 0.1, most: 1.0, longest_rest: Duration::from_millis(20) };
     /// A snapshot that another node waits for: the replication log is kept for it all the while.
     pub(crate) const FULL_SYNC: Work = Work { least: 0.3, ..Work::SAVE };
-    /// Freeing flushed tables. The I/O threads need up to twice as long to take the memory back.
+    /// Freeing flushed tables. It competes with the I/O threads for the allocator's bins.
     pub(crate) const FREE: Work =
         Work { least: 0.04, most: 0.04, longest_rest: Duration::from_millis(2) };
 }

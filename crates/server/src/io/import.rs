@@ -2,7 +2,7 @@
 //!
 //! The source of a slot migration connects as a client, and then sends commands for seconds. Its
 //! connection moves to an I/O thread of its own, so that no client waits behind these commands.
-//! The thread ends with the connection. The allocator then gives its pages to the other threads.
+//! The thread ends with the connection.
 //!
 //! There is one such thread. Further imports stay on their I/O threads meanwhile, with a budget for
 //! each iteration (`batch.rs`). Not here: what an import does (`tessera_engine`).

@@ -177,8 +177,6 @@ pub(super) struct Pace {
     pub(super) next_eviction: Millis,
     /// The last round of giving memory back that this thread took part in.
     pub(super) purged: u64,
-    /// The bytes that the background had freed when this thread last took them back.
-    collected: i64,
 }
 
 impl IoThread {
@@ -327,10 +325,6 @@ impl IoThread {
             self.scan();
         }
         self.free_elsewhere(Vec::new());
-        let discards = self.server.engine.keyspace.discards();
-        if discards.pending() > 0 {
-            crate::background::purge::keep_up(discards.freed_bytes(), &mut self.pace.collected);
-        }
         self.count_sent();
         if self.has_more_mail() {
             self.wake_itself();
@@ -426,7 +420,9 @@ impl IoThread {
         if conn.has_hung_up && conn.ignores_input && matches!(conn.state, State::Waiting(_)) {
             return;
         }
-        if conn.has_enough_for_job() {
+        // A writer that waits for eviction must not fill the memory with its requests instead.
+        let lacks_memory = matches!(conn.state, State::Waiting(Park::Memory { .. }));
+        if conn.has_enough_for_job() || lacks_memory && !conn.ignores_input {
             conn.ignores_input = true;
             return self.watch(index);
         }
@@ -485,9 +481,9 @@ impl IoThread {
         let Some(conn) = self.conns.get_mut(index) else { return };
         match conn.state {
             // Only a broken connection is reported while its input is ignored.
-            State::Waiting(Park::Elsewhere | Park::Locked(_) | Park::Proxy { .. })
-                if !conn.ignores_input && !conn.job.is_blocked =>
-            {
+            State::Waiting(
+                Park::Elsewhere | Park::Locked(_) | Park::Memory { .. } | Park::Proxy { .. },
+            ) if !conn.ignores_input && !conn.job.is_blocked => {
                 conn.ignores_input = true;
                 self.watch(index);
             }

@@ -58,6 +58,7 @@ impl IoThread {
                 limit => limit / 16 / self.server.io_threads,
             });
         }
+        tessera_store::flush_thread_cache();
         self.server.purge.take_part(&mut self.pace.purged);
         self.clock.rate.learn();
         let timeout = u64::from(self.settings.config.network.timeout) * 1000;

@@ -72,6 +72,7 @@ fn deadline(park: Park) -> Option<Millis> {
         Park::Blocked { deadline } | Park::Acknowledged { deadline, .. } => deadline,
         Park::WritesPaused
         | Park::Crowded
+        | Park::Memory { .. }
         | Park::Locked(_)
         | Park::Elsewhere
         | Park::Proxy { .. } => None,
@@ -103,7 +104,11 @@ impl IoThread {
                 conn.output.close_gate();
                 self.waiting.gates.close(promise, index);
             }
-            Park::WritesPaused | Park::Crowded | Park::Locked(_) | Park::Elsewhere => {
+            Park::WritesPaused
+            | Park::Crowded
+            | Park::Memory { .. }
+            | Park::Locked(_)
+            | Park::Elsewhere => {
                 self.waiting.parked.push(index);
             }
         }
@@ -119,7 +124,11 @@ impl IoThread {
             Park::Acknowledged { promise, .. } => {
                 self.waiting.gates.forget(promise, index);
             }
-            Park::WritesPaused | Park::Crowded | Park::Locked(_) | Park::Elsewhere => {
+            Park::WritesPaused
+            | Park::Crowded
+            | Park::Memory { .. }
+            | Park::Locked(_)
+            | Park::Elsewhere => {
                 self.waiting.parked.retain(|&parked| parked != index);
             }
         }
@@ -249,7 +258,7 @@ impl IoThread {
                 State::Waiting(Park::Locked(Busy::GLOBAL)) => {
                     Some(self.waiting.retry_global_at.since(now).max(RETRY))
                 }
-                State::Waiting(Park::Locked(_)) => Some(RETRY),
+                State::Waiting(Park::Locked(_) | Park::Memory { .. }) => Some(RETRY),
                 _ => None,
             });
         waits[3] = retries.min();
@@ -283,6 +292,7 @@ impl IoThread {
                     !engine.mode().intersects(Mode::WRITES_PAUSED.union(Mode::DISK_BEHIND))
                         && engine.pause_end(self.clock.now).is_none()
                 }
+                Park::Memory { since } => since != self.clock.now,
                 Park::Crowded => !engine.push.pubsub.is_crowded(),
                 // A client that waits behind a slow script goes on, to get a BUSY error.
                 Park::Locked(busy) if tessera_engine::is_busy(engine, busy) => true,

@@ -17,7 +17,7 @@ pub(crate) fn status(server: &Server) -> HostStatus {
         config_file: server.paths.config_file.clone().unwrap_or_default(),
         io_threads: server.io_threads,
         waiting_clients: server.parked_clients(),
-        resident: resident(),
+        resident: crate::system::resident(),
         total_memory: memory.totalram as u64 * u64::from(memory.mem_unit),
         cpu: cpu_time(UsageWho::RUSAGE_SELF),
         cpu_children: cpu_time(UsageWho::RUSAGE_CHILDREN),
@@ -61,11 +61,4 @@ fn cpu_time(who: UsageWho) -> CpuTime {
             user: duration(usage.user_time()),
         },
     )
-}
-
-/// Resident memory of the process, bytes.
-fn resident() -> Option<u64> {
-    let statm = std::fs::read_to_string("/proc/self/statm").ok()?;
-    let pages: u64 = statm.split_whitespace().nth(1)?.parse().ok()?;
-    Some(pages * rustix::param::page_size() as u64)
 }

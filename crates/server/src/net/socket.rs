@@ -14,7 +14,7 @@ use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags, Shutdown};
 use socket2::Socket;
 use std::cell::RefCell;
 use std::io::{self, IoSlice, Write};
-use tessera_store::{prefetch_whole, short_lived};
+use tessera_store::prefetch_whole;
 use tessera_tls::{Fault, Names, Session};
 
 const SEND: SendFlags = SendFlags::NOSIGNAL.union(SendFlags::DONTWAIT);
@@ -286,8 +286,9 @@ fn receive_encrypted(
         let wanted = (room + RECORD_EXTRA).clamp(LEAST_CHUNK, ENCRYPTED_CHUNK);
         match socket.receive(&mut arrived[..wanted]) {
             Ok(0) => Err(Received::Gone),
-            Ok(bytes) => short_lived(|| session.receive(&mut arrived[..bytes], buffer))
-                .map_err(|_| Received::Faulty),
+            Ok(bytes) => {
+                session.receive(&mut arrived[..bytes], buffer).map_err(|_| Received::Faulty)
+            }
             Err(Errno::AGAIN | Errno::INTR) => Err(Received::Nothing),
             Err(_) => Err(Received::Gone),
         }
@@ -322,7 +323,7 @@ fn send_encrypted(
     if !write_out(socket, session)? {
         return Ok(None);
     }
-    let taken = short_lived(|| session.send(bytes));
+    let taken = session.send(bytes);
     write_out(socket, session)?;
     match taken {
         0 if session.fault().is_some() => Err(Errno::PROTO),

@@ -510,6 +510,10 @@ fn spawn_others(
     threads.spawn("snapshot".to_owned(), move || sync.snapshots.run(&sync.engine, first + 3))?;
     let expiry = shared();
     threads.spawn("expire".to_owned(), move || expire::run(&expiry, first + 4))?;
+    let moving = shared();
+    // It runs no commands, so it can share a shard of the global lock.
+    threads
+        .spawn("defrag".to_owned(), move || crate::background::defrag::run(&moving, first + 4))?;
     let appending = shared();
     threads.spawn("aof".to_owned(), move || crate::persistence::run_aof(&appending))?;
     let deferring = shared();

@@ -298,7 +298,7 @@ impl Node {
                         self.unblock(link, reply, ctx);
                     }
                 }
-                Park::Locked(_) => self.unpark(link, Reply::default(), ctx),
+                Park::Locked(_) | Park::Memory { .. } => self.unpark(link, Reply::default(), ctx),
                 Park::WritesPaused if !self.engine.mode().intersects(Mode::WRITES_PAUSED) => {
                     self.unpark(link, Reply::default(), ctx);
                 }

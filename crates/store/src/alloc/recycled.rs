@@ -8,7 +8,7 @@ use std::cell::Cell;
 use std::ptr::null_mut;
 
 /// The smallest block that is kept, and the most blocks and bytes of a thread.
-const FROM: usize = 128 << 10;
+const FROM: usize = super::LARGEST + 1;
 const BLOCKS: usize = 64;
 const BYTES: usize = 64 << 20;
 /// Every block of mimalloc has this alignment.

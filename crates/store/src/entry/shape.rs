@@ -15,6 +15,7 @@
 //! So a 16-byte key with a 64-byte value takes 96 bytes, and a 17-byte key of a collection 32,
 //! sizes which the allocator has. Behind the header nothing is aligned.
 
+use crate::alloc::block_size;
 use std::alloc::Layout;
 use tessera_collections::Kind;
 
@@ -27,8 +28,6 @@ pub(super) const WIDE: u8 = 4;
 pub(super) const NOTED: u8 = 8;
 /// The largest allocation with an embedded value. Above, the value has an allocation of its own.
 pub(super) const MAX_EMBEDDED: usize = 4096;
-/// The largest allocation that gets one of mimalloc's sizes. Larger ones are fitted.
-const MAX_ROUNDED: usize = 1024;
 
 const HEADER: usize = size_of::<Header>();
 /// Bytes of a key's length that is wide.
@@ -131,30 +130,15 @@ impl Shape {
         self.key_offset() + self.key_len
     }
 
+    /// The size of its block, in which a value of similar length can take this one's place.
     #[inline]
     pub(super) fn size(self) -> usize {
-        allocated(self.value_offset() + self.value_len)
+        block_size(self.value_offset() + self.value_len)
     }
 
     pub(super) fn layout(self) -> Layout {
         Layout::from_size_align(self.size(), 8).expect("key and value are below 4 GiB each")
     }
-}
-
-/// The size that the allocator makes of a size, so that a value of similar length can take the same
-/// place: words up to 64 bytes, then four sizes to a doubling. Above [`MAX_ROUNDED`] it is
-/// just words.
-#[inline]
-fn allocated(size: usize) -> usize {
-    let step = match size {
-        0..=64 => 8,
-        65..=128 => 16,
-        129..=256 => 32,
-        257..=512 => 64,
-        513..=MAX_ROUNDED => 128,
-        _ => 8,
-    };
-    size.next_multiple_of(step)
 }
 
 #[cfg(test)]
@@ -171,15 +155,6 @@ mod tests {
         assert_eq!(size(Form::INTEGER, false, 16, 0), 32);
         assert_eq!(size(Form::of(Kind::List, 0), false, 17, 0), 32);
         assert_eq!(size(Form::of(Kind::List, 0), true, 17, 0), 40);
-        assert_eq!(size(Form::of(Kind::List, 0), false, 256, 0), 320);
-    }
-
-    #[test]
-    fn sizes_are_those_of_the_allocator() {
-        for bytes in 1..=MAX_ROUNDED {
-            // SAFETY: computes a number.
-            let good = unsafe { libmimalloc_sys::mi_good_size(bytes) };
-            assert_eq!(allocated(bytes), good, "{bytes} bytes");
-        }
+        assert_eq!(size(Form::of(Kind::List, 0), false, 256, 0), 288);
     }
 }

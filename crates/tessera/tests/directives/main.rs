@@ -197,8 +197,11 @@ fn what_has_no_effect_is_named_in_the_log_and_nothing_else() {
 
     // CONFIG SET says so, too.
     let already = server.log_text().len();
-    assert_eq!(server.say("CONFIG SET activedefrag no timeout 9").text(), "OK");
-    assert_eq!(named(&server.log_text()[already..]), HashSet::from(["activedefrag".to_owned()]));
+    assert_eq!(server.say("CONFIG SET jemalloc-bg-thread yes timeout 9").text(), "OK");
+    assert_eq!(
+        named(&server.log_text()[already..]),
+        HashSet::from(["jemalloc-bg-thread".to_owned()])
+    );
 }
 
 #[test]

@@ -158,7 +158,7 @@ fn a_configuration_is_checked_as_a_whole_with_the_line_of_each_problem() {
     let write = |name: &str, text: &str| std::fs::write(temp.path().join(name), text);
     write("good.conf", "port 7000\n# all is well\nappendonly yes\n").expect("writable");
     write("more.conf", "timeout soon\n").expect("writable");
-    let bad = "port x\nactivedefrag yes\ninclude more.conf\nrename-command NOSUCH y\n\
+    let bad = "port x\njemalloc-bg-thread no\ninclude more.conf\nrename-command NOSUCH y\n\
                user a on +nosuch\nuser b on\ndir /nowhere\ntls-port 7001\ntls-cert-file gone.crt\n\
                requirepass one two\n";
     write("bad.conf", bad).expect("writable");
@@ -177,7 +177,7 @@ fn a_configuration_is_checked_as_a_whole_with_the_line_of_each_problem() {
         "bad.conf:7: error: Can't chdir to '/nowhere'",
         "bad.conf:9: error: ",
         "bad.conf:10: error: wrong number of arguments\n    requirepass (redacted)\n",
-        "bad.conf:2: warning: 'activedefrag' is accepted but has no effect: there is no defragmentation\n",
+        "bad.conf:2: warning: 'jemalloc-bg-thread' is accepted but has no effect: the allocator is not jemalloc\n",
         "bad.conf: 7 errors, 1 warning\n",
         "missing.conf:0: error: it can't be read: ",
     ] {

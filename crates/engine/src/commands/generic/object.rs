@@ -94,7 +94,7 @@ fn freq(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
 }
 
 fn idletime(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    let (access, is_lfu) = (db.access(), db.keyspace().lfu().is_some());
+    let is_lfu = db.keyspace().lfu().is_some();
     match db.look_quietly(db.key(args.at(2), 0)) {
         Some(_) if is_lfu => {
             return Err(Fail::text(
@@ -103,7 +103,7 @@ fn idletime(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
             ));
         }
         Some(found) => {
-            cx.reply.integer(i64::from(access.saturating_sub(found.entry().access())));
+            cx.reply.integer(tessera_store::idle_seconds(found.entry().access(), cx.now) as i64);
         }
         None => cx.reply.null(),
     }

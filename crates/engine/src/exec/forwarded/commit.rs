@@ -58,7 +58,8 @@ impl Serving<'_, '_, '_> {
         if self.engine.mode().intersects(Mode::CLUSTER_DOWN) {
             return Err(Detour::Down("CLUSTERDOWN The cluster is down".to_owned()));
         }
-        self.check_calls(&part.calls)
+        // It has waited for eviction before taking its keys. Other parts may be prepared by now.
+        self.admit_calls(&part.calls).map(drop)
     }
 
     /// Makes a transaction start again during a cut. If it waited, its prepared parts would keep

@@ -5,7 +5,7 @@ use crate::exec::admission;
 use crate::exec::execute::{PROPAGATED, Refusal};
 use crate::exec::route::Route;
 use crate::exec::transaction::{Transaction, exec};
-use crate::keys::evict;
+use crate::keys::evict::{self, Room};
 use crate::peer::wire::{ByteBuf, Call, Caller, Detour, NOT_FREE, Origin, Response};
 use crate::script::{Reach, digest_of, reach};
 use crate::table::command::{Command, Flags, Group, Role, ScriptBy};
@@ -191,6 +191,15 @@ impl Serving<'_, '_, '_> {
 
     /// Fails unless calls may run now: by the client's rights, the node's state and its memory.
     pub(super) fn check_calls(&mut self, calls: &[Call]) -> Result<(), Detour> {
+        match self.admit_calls(calls)? {
+            Room::Running => Err(Detour::Busy),
+            _ => Ok(()),
+        }
+    }
+
+    /// As [`Serving::check_calls`], but only reports that eviction is behind.
+    pub(super) fn admit_calls(&mut self, calls: &[Call]) -> Result<Room, Detour> {
+        let mut room = Room::Enough;
         for call in calls {
             let (entry @ (command, _), args) = (self.entry_of(call)?, call.args());
             let flags = self.engine.flags_of(command, args);
@@ -209,15 +218,16 @@ impl Serving<'_, '_, '_> {
                 Refusal::Wait(Park::WritesPaused) => self.paused(),
                 Refusal::Wait(_) => Detour::Busy,
             })?;
-            if iteration.config.memory.maxmemory.0 != 0
-                && flags.contains(Flags::DENYOOM)
-                && !evict::may_take_memory(engine, self.global, iteration, session, command)
-            {
-                let text = "OOM command not allowed when used memory > 'maxmemory'.";
-                return Err(Detour::Refused(text.to_owned()));
+            match evict::room_for(engine, self.global, iteration, session, command) {
+                Room::Running if flags.intersects(PROPAGATED) => room = Room::Running,
+                Room::None if flags.contains(Flags::DENYOOM) => {
+                    let text = "OOM command not allowed when used memory > 'maxmemory'.";
+                    return Err(Detour::Refused(text.to_owned()));
+                }
+                _ => {}
             }
         }
-        Ok(())
+        Ok(room)
     }
 
     /// Fails if a call's script is not known here, or needs copies and has none.

@@ -1,18 +1,22 @@
-//! The choice of the key to evict: the best of a few random ones, and of those that were drawn
-//! before.
+//! The choice of the keys to evict.
+//!
+//! Keys are sampled a few hundred at a time, and the best one in `maxmemory-samples` is evicted.
+//! The next best remain candidates, which evens out lucky and unlucky samples.
 
-use std::collections::VecDeque;
+use crate::{Engine, Mode};
+use std::cmp::Reverse;
 use tessera_config::table::memory::{MaxmemoryPolicy, Memory};
 use tessera_slot::Millis;
-use tessera_store::{Among, Entry, Lfu, SharedGuard, Survey};
+use tessera_store::{Among, Entry, Lfu, Sampled, SharedGuard, Survey, WaitBudget, last_use};
 
-/// Candidates that are remembered, as in Redis.
-const CANDIDATES: usize = 16;
+/// Candidates that are kept for comparison with the next sample.
+const CARRIED: usize = 32;
 /// How old a survey of the slots may be, ms.
 const SURVEY_AGE: u64 = 1000;
-/// Draws without a key after which the slots are surveyed anew, this time exactly; so many again
-/// and the matter rests.
-const DRAWS_IN_VAIN: u32 = 64;
+/// A survey with so many runs has met keys in most slots, and few new keys lie outside it.
+const DENSE_RUNS: usize = tessera_slot::SLOT_COUNT * 7 / 8;
+/// Samples without a key after which the slots are surveyed again, this time exactly.
+const SAMPLES_IN_VAIN: u32 = 4;
 
 /// By what keys are compared.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -29,11 +33,12 @@ pub(super) struct Policy {
     among: Among,
     by: By,
     samples: usize,
+    lfu: Option<Lfu>,
 }
 
 impl Policy {
     /// `None`: nothing is evicted.
-    pub(super) fn of(memory: &Memory) -> Option<Policy> {
+    pub(super) fn of(memory: &Memory, lfu: Option<Lfu>) -> Option<Policy> {
         let (among, by) = match memory.maxmemory_policy {
             MaxmemoryPolicy::Noeviction => return None,
             MaxmemoryPolicy::AllkeysLru | MaxmemoryPolicy::AllkeysLrm => (Among::All, By::Idleness),
@@ -46,17 +51,34 @@ impl Policy {
             MaxmemoryPolicy::VolatileRandom => (Among::Expiring, By::Chance),
             MaxmemoryPolicy::VolatileTtl => (Among::Expiring, By::Expiry),
         };
-        Some(Policy { among, by, samples: memory.maxmemory_samples as usize })
+        let samples = if by == By::Chance { 1 } else { memory.maxmemory_samples as usize };
+        Some(Policy { among, by, samples, lfu })
+    }
+
+    /// The lower a key's rank, the sooner it is evicted.
+    #[inline]
+    fn rank(self, entry: &Entry, now: Millis) -> u64 {
+        match self.by {
+            By::Idleness => last_use(entry.access(), now),
+            By::Frequency => self.lfu.map_or(0, |lfu| lfu.frequency(entry.access(), now).into()),
+            By::Expiry => entry.expiry().map_or(u64::MAX, |at| at.0),
+            By::Chance => 0,
+        }
+    }
+
+    /// Whether a candidate is still one, and as good as it was: it may have been used since.
+    #[inline]
+    pub(super) fn still_wants(self, victim: Victim, entry: &Entry, now: Millis) -> bool {
+        let may_go = self.among == Among::All || entry.expiry().is_some();
+        may_go && self.rank(entry, now) <= victim.rank
     }
 }
 
 /// A key that may be evicted.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, Debug)]
 pub(super) struct Victim {
-    pub(super) db: usize,
-    pub(super) key: Vec<u8>,
-    /// The higher the sooner it goes; in the unit of the policy.
-    score: u64,
+    pub(super) at: Sampled,
+    rank: u64,
 }
 
 /// The result of a search for a key to evict.
@@ -66,125 +88,99 @@ pub(super) enum Choice {
     Key(Victim),
     /// There is no key that the policy allows.
     Nothing,
-    /// There are such keys, but the draws have met none: better luck next time.
+    /// There may be such keys, but they are locked or the samples have met none.
     Later,
 }
 
-/// The best candidates of all draws, and where to draw from.
+/// A thread's best candidates, and where to sample.
 #[derive(Default)]
 pub(super) struct Pool {
     policy: Option<Policy>,
-    now: Millis,
-    lfu: Option<Lfu>,
     survey: Survey,
     surveyed_at: Millis,
-    /// In ascending order of their scores.
-    candidates: VecDeque<Victim>,
+    /// The keys chosen since the survey.
+    chosen: usize,
+    /// The best one is last.
+    candidates: Vec<Victim>,
+    /// Sampled keys that no choice has used up yet.
+    credit: usize,
 }
 
 impl Pool {
     /// To be called before a series of choices.
-    pub(super) fn begin(&mut self, policy: Policy, now: Millis, lfu: Option<Lfu>) {
-        let is_other =
-            self.policy.is_none_or(|old| (old.among, old.by) != (policy.among, policy.by));
-        if is_other {
-            self.candidates.clear();
-            self.survey = Survey::default();
-        }
-        (self.policy, self.now, self.lfu) = (Some(policy), now, lfu);
-    }
-
-    /// Draws, and takes the best candidate out.
-    pub(super) fn choose(
+    pub(super) fn begin(
         &mut self,
-        global: &mut SharedGuard<'_>,
-        mut random: impl FnMut() -> u64,
-    ) -> Choice {
-        let Some(policy) = self.policy else { return Choice::Nothing };
-        if self.survey.is_empty() || self.now.since(self.surveyed_at) >= SURVEY_AGE {
-            self.take_survey(global, false);
-        }
-        if policy.by == By::Chance {
-            self.candidates.clear();
-        }
-        let drawn = self.draw(global, policy, &mut random) || {
-            self.take_survey(global, true);
-            self.draw(global, policy, &mut random)
-        };
-        match self.candidates.pop_back() {
-            Some(victim) => Choice::Key(victim),
-            None if drawn || !self.survey.is_empty() => Choice::Later,
-            None => Choice::Nothing,
-        }
-    }
-
-    fn take_survey(&mut self, global: &mut SharedGuard<'_>, exact: bool) {
-        let among = self.policy.map_or(Among::All, |policy| policy.among);
-        self.survey.take(global, among, exact);
-        self.surveyed_at = self.now;
-    }
-
-    /// Draws buckets until there are enough keys. False: there was none.
-    fn draw(
-        &mut self,
+        engine: &Engine,
         global: &mut SharedGuard<'_>,
         policy: Policy,
-        random: &mut impl FnMut() -> u64,
+        now: Millis,
+    ) {
+        let is_other = self.policy.replace(policy) != Some(policy);
+        if is_other {
+            self.survey.seed(engine.random());
+        }
+        // Few keys are soon replaced by keys in other slots, and only the popular ones remain.
+        let runs = self.survey.runs();
+        let is_outgrown = runs < DENSE_RUNS && self.chosen >= runs / 4;
+        if is_other || is_outgrown || now.0.abs_diff(self.surveyed_at.0) >= SURVEY_AGE {
+            self.survey.take(global, policy.among, false);
+            self.surveyed_at = now;
+            self.chosen = 0;
+            self.candidates.clear();
+            self.credit = 0;
+        }
+    }
+
+    /// Takes the best candidate out, after sampling if that is due.
+    #[inline]
+    pub(super) fn choose(
+        &mut self,
+        engine: &Engine,
+        global: &mut SharedGuard<'_>,
+        now: Millis,
+    ) -> Choice {
+        let Some(policy) = self.policy else { return Choice::Nothing };
+        if self.credit < policy.samples && !self.refill(engine, global, policy, now) {
+            self.survey.take(global, policy.among, true);
+            self.refill(engine, global, policy, now);
+        }
+        self.credit = self.credit.saturating_sub(policy.samples);
+        self.chosen += 1;
+        match self.candidates.pop() {
+            Some(victim) => Choice::Key(victim),
+            None if self.survey.is_empty() => Choice::Nothing,
+            None => Choice::Later,
+        }
+    }
+
+    /// Samples enough keys for a choice. False: too few were found.
+    #[inline(never)]
+    fn refill(
+        &mut self,
+        engine: &Engine,
+        global: &mut SharedGuard<'_>,
+        policy: Policy,
+        now: Millis,
     ) -> bool {
-        let (mut seen, mut vain) = (0, 0);
-        let wanted = if policy.by == By::Chance { 1 } else { policy.samples };
-        while seen < wanted && vain < DRAWS_IN_VAIN {
-            let Some((slot, db, bucket)) = self.survey.draw(random()) else { break };
-            let before = seen;
-            let Some(guard) = global.try_lock(slot) else {
-                vain += 1;
-                continue;
-            };
-            guard.sample(db, bucket, policy.among, |entry| {
-                seen += 1;
-                let score = match policy.by {
-                    By::Chance => random(),
-                    _ => self.score(policy, entry),
-                };
-                consider(&mut self.candidates, db, entry, score);
+        let wait_budget = WaitBudget::for_iteration();
+        let has_intents = engine.mode().intersects(Mode::INTENTS);
+        let mut in_vain = 0;
+        while self.credit < policy.samples && in_vain < SAMPLES_IN_VAIN {
+            let before = self.candidates.len();
+            self.survey.sample(global, &wait_budget, |at, entry| {
+                if !(has_intents && engine.transactions.holds(at.slot(), entry.key())) {
+                    self.candidates.push(Victim { at, rank: policy.rank(entry, now) });
+                }
             });
-            vain += u32::from(seen == before);
+            self.credit += self.candidates.len() - before;
+            in_vain += u32::from(self.candidates.len() == before);
         }
-        seen > 0
-    }
-
-    fn score(&self, policy: Policy, entry: &Entry) -> u64 {
-        match policy.by {
-            By::Idleness => (self.now.0 / 1000).saturating_sub(u64::from(entry.access())),
-            By::Frequency => {
-                let used = self.lfu.map_or(0, |lfu| lfu.frequency(entry.access(), self.now));
-                u64::from(u8::MAX - used)
-            }
-            By::Expiry => u64::MAX - entry.expiry().map_or(u64::MAX, |at| at.0),
-            By::Chance => 0,
+        let kept = self.credit / policy.samples + CARRIED;
+        if self.candidates.len() > kept {
+            self.candidates.select_nth_unstable_by_key(kept, |victim| victim.rank);
+            self.candidates.truncate(kept);
         }
-    }
-
-    /// Whether a candidate is still one, and as good as it was: it may have been used since.
-    pub(super) fn still_wants(&self, victim: &Victim, entry: &Entry) -> bool {
-        let Some(policy) = self.policy else { return false };
-        let may_go = policy.among == Among::All || entry.expiry().is_some();
-        may_go && (policy.by == By::Chance || self.score(policy, entry) >= victim.score)
-    }
-}
-
-/// Remembers a key if it is better than the worst candidate, or there are few.
-fn consider(candidates: &mut VecDeque<Victim>, db: usize, entry: &Entry, score: u64) {
-    let is_full = candidates.len() == CANDIDATES;
-    if is_full && candidates.front().is_some_and(|worst| worst.score >= score) {
-        return;
-    }
-    if candidates.iter().any(|known| known.db == db && known.key == entry.key()) {
-        return;
-    }
-    let at = candidates.partition_point(|known| known.score < score);
-    candidates.insert(at, Victim { db, key: entry.key().to_vec(), score });
-    if is_full {
-        candidates.pop_front();
+        self.candidates.sort_unstable_by_key(|victim| Reverse(victim.rank));
+        self.credit >= policy.samples
     }
 }

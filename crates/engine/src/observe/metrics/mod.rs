@@ -172,6 +172,10 @@ impl<'a> Source<'a> {
         })
     }
 
+    fn defrag(&self) -> super::defrag::DefragStatus {
+        self.engine.observed.defrag.status()
+    }
+
     /// The sum of a counter over all threads.
     fn sum(&self, counter: impl Fn(&ThreadStats) -> &AtomicU64) -> u64 {
         self.engine.stats.sum(counter)
@@ -334,6 +338,7 @@ pub(crate) fn reset_stats(engine: &Engine) {
     engine.stats.reset();
     tessera_slot::Slot::all().for_each(|slot| slot_use::reset_slot_usage(engine, slot));
     engine.keys.eviction.reset();
+    engine.observed.defrag.reset();
     engine.keyspace.discards().reset_freed();
     engine.scripting.scripts.evicted.store(0, Relaxed);
     engine.host().reset_stats();

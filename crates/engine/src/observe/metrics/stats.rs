@@ -203,12 +203,31 @@ pub(crate) const STATS: Metrics = &[
     Metric::counter("total_error_replies", "Error replies.", |source| {
         Whole(source.sum(|thread| &thread.errors))
     }),
-    Metric::absent("active_defrag_hits", "Allocations that defragmentation has moved."),
-    Metric::absent("active_defrag_misses", "Allocations that defragmentation has left."),
-    Metric::absent("active_defrag_key_hits", "Keys that defragmentation has moved."),
-    Metric::absent("active_defrag_key_misses", "Keys that defragmentation has left."),
-    Metric::absent("total_active_defrag_time", "Time of all defragmentation.").unit(Milliseconds),
-    Metric::absent("current_active_defrag_time", "Time of the present one.").unit(Milliseconds),
+    Metric::counter(
+        "active_defrag_hits",
+        "Allocations that defragmentation has moved.",
+        |source| Whole(source.defrag().moved.hits),
+    ),
+    Metric::counter(
+        "active_defrag_misses",
+        "Allocations that defragmentation has left.",
+        |source| Whole(source.defrag().moved.misses),
+    ),
+    Metric::counter("active_defrag_key_hits", "Keys that defragmentation has moved.", |source| {
+        Whole(source.defrag().moved.key_hits)
+    }),
+    Metric::counter("active_defrag_key_misses", "Keys that defragmentation has left.", |source| {
+        Whole(source.defrag().moved.key_misses)
+    }),
+    Metric::counter("total_active_defrag_time", "Time of all defragmentation.", |source| {
+        let status = source.defrag();
+        Whole(status.finished_ms + status.current_ms(source.now))
+    })
+    .unit(Milliseconds),
+    Metric::gauge("current_active_defrag_time", "Time of the present defragmentation.", |source| {
+        Whole(source.defrag().current_ms(source.now))
+    })
+    .unit(Milliseconds),
     Metric::absent("io_threaded_reads_processed", "Reads that a main thread has handed on."),
     Metric::absent("io_threaded_writes_processed", "Writes that a main thread has handed on."),
     Metric::absent("reply_buffer_shrinks", "Fixed reply buffers that were made smaller."),

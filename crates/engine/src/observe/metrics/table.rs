@@ -163,6 +163,15 @@ pub(crate) const MEMORY: Metrics = &[
     })
     .exported("memory_max_bytes")
     .for_people(),
+    Metric::gauge(
+        "allocator_frag_ratio",
+        "Ratio of used and fragmented to used bytes.",
+        |source| Part(1.0 + tessera_store::fragmented_memory() as f64 / used(source).max(1) as f64),
+    )
+    .unit(Unit::Ratio),
+    Metric::bytes("allocator_frag_bytes", "Free bytes among blocks in use.", |_| {
+        Whole(tessera_store::fragmented_memory() as u64)
+    }),
     Metric::gauge("mem_fragmentation_ratio", "Ratio of resident to used bytes.", |source| {
         Part(resident(source) as f64 / used(source).max(1) as f64)
     })
@@ -197,7 +206,9 @@ pub(crate) const MEMORY: Metrics = &[
         Whole(source.status.cluster_links.1 as u64)
     }),
     Metric::absent("mem_aof_buffer", "Bytes of a buffer of the append-only file.").unit(Bytes),
-    Metric::absent("active_defrag_running", "Whether memory is being defragmented."),
+    Metric::gauge("active_defrag_running", "Percentage of a core for defragmentation.", |source| {
+        Whole(source.defrag().effort.into())
+    }),
     Metric::gauge("lazyfree_pending_objects", "Values waiting to be freed.", |source| {
         Whole(source.engine.keyspace.discards().pending())
     }),

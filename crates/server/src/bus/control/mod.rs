@@ -310,9 +310,7 @@ impl Control {
             self.second_at = now.plus(1000);
             self.server.replication_tick();
             self.flush_settings();
-            self.server.purge.note(tessera_store::used_memory());
-            // This thread's own heap is small; with it goes what no thread owns.
-            tessera_store::give_back_freed();
+            tessera_store::flush_thread_cache();
             let config = self.server.engine.config();
             self.ping.set_period(u64::from(config.replication.repl_ping_replica_period) * 1000);
             let interval = u64::from(config.tls.auto_reload_interval) * 1000;

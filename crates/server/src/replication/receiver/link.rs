@@ -82,12 +82,17 @@ pub(crate) struct Receiver {
 impl Receiver {
     /// The thread's function: follows whoever is wanted until it is asked to quit.
     pub(crate) fn run(server: Arc<Server>, thread: usize) {
+        let mut purged = 0;
         let receiver = Arc::clone(&server.receiver);
         loop {
             let (primary, version) = {
                 let mut state = receiver.state.lock();
                 while state.taken == state.version && !state.quit {
-                    receiver.changed.wait(&mut state);
+                    receiver.changed.wait_for(&mut state, std::time::Duration::from_secs(1));
+                    // After a promotion, the large values are still in this thread's heap.
+                    parking_lot::MutexGuard::unlocked(&mut state, || {
+                        server.purge.take_part(&mut purged)
+                    });
                 }
                 if state.quit {
                     return;

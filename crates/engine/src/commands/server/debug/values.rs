@@ -12,17 +12,18 @@ use tessera_slot::Slot;
 
 pub(super) fn object(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     check_allowed(cx)?;
-    let now = db.access();
+    let is_lfu = db.keyspace().lfu().is_some();
     // Tests ask by it whether a key that has expired is still there.
     let found = db.peek_due(db.key(args.at(2), 0)).ok_or(Fail::NoSuchKey)?;
     let entry = found.entry();
+    let idle = if is_lfu { 0 } else { tessera_store::idle_seconds(entry.access(), cx.now) };
     let mut text = format!(
         "Value at:{:p} refcount:1 encoding:{} serializedlength:{} lru:{} lru_seconds_idle:{}",
         entry.key().as_ptr(),
         encoding_name(&entry),
         serialized_length(&entry, cx.config),
-        entry.access(),
-        now.saturating_sub(entry.access()),
+        if is_lfu { entry.access().into() } else { (cx.now.0 / 1000).saturating_sub(idle) },
+        idle,
     );
     if let Some(list) = entry.collection::<List>() {
         describe_nodes(&mut text, &list, cx.config);

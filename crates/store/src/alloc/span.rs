@@ -1,0 +1,297 @@
+//! Spans: the pieces of memory that are cut into blocks of one size class.
+//!
+//! One range of addresses is reserved at the first allocation. Each span in it has a tag and a
+//! header in arrays of their own. The tag names its class and is read without a lock. Everything
+//! else is guarded by the mutex of the span's bin, or of the pool while it has no class.
+
+use super::class::Class;
+use rustix::mm::{Advice, MapFlags, MprotectFlags, ProtFlags, madvise, mmap_anonymous, mprotect};
+use rustix::process::{Resource, getrlimit};
+use rustix::system::sysinfo;
+use std::ops::Range;
+use std::ptr::null_mut;
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+use std::sync::atomic::{AtomicPtr, AtomicU16, AtomicU32, AtomicU64, AtomicUsize};
+use std::sync::{Mutex, MutexGuard, Once, PoisonError};
+
+/// The size of a span in bytes.
+pub(super) const SPAN: usize = 128 << 10;
+/// The bits of the bitmap in a header. A longer bitmap follows the span's last block.
+pub(super) const INLINE_BITS: usize = 128;
+/// The range is this many times the machine's memory, within the next two limits.
+const TIMES: usize = 4;
+const LEAST: usize = 64 << 20;
+const MOST: usize = 1 << 44;
+/// The range takes at most this part of a limited address space (`ulimit -v`).
+const SHARE_OF_LIMIT: usize = 4;
+/// Bytes that are made writable at once.
+const STEP: usize = 16 << 20;
+
+/// The bits of a tag above the class.
+const IN_USE: u16 = 1 << 8;
+const DRAINING: u16 = 1 << 9;
+
+/// The reserved range. It is set once, and has a cache line to itself.
+#[repr(align(64))]
+struct Reserved {
+    start: AtomicPtr<u8>,
+    tags: AtomicPtr<AtomicU16>,
+    headers: AtomicPtr<Header>,
+    /// Bytes. It is stored last.
+    length: AtomicUsize,
+}
+
+static RANGE: Reserved = Reserved {
+    start: AtomicPtr::new(null_mut()),
+    tags: AtomicPtr::new(null_mut()),
+    headers: AtomicPtr::new(null_mut()),
+    length: AtomicUsize::new(0),
+};
+
+/// The spans without a class. They have no memory.
+struct Pool {
+    /// Spans from this number on have never been used.
+    made: usize,
+    free: List,
+}
+
+static POOL: Mutex<Pool> = Mutex::new(Pool { made: 0, free: List::EMPTY });
+
+/// Locks one of the allocator's mutexes. They are std's, because parking_lot allocates.
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// A number in a header. A mutex orders all accesses.
+pub(super) struct Count(AtomicU16);
+
+impl Count {
+    #[inline]
+    pub(super) fn get(&self) -> usize {
+        self.0.load(Relaxed).into()
+    }
+
+    #[inline]
+    pub(super) fn set(&self, count: usize) {
+        self.0.store(count as u16, Relaxed);
+    }
+}
+
+/// The state of a span. All zeros stand for one without blocks in use.
+pub(super) struct Header {
+    bitmap: [AtomicU64; INLINE_BITS / 64],
+    prev: AtomicU32,
+    next: AtomicU32,
+    /// Blocks that are allocated, or in a thread's cache.
+    pub(super) used: Count,
+    /// About how many blocks have memory, including those in use.
+    pub(super) resident: Count,
+    /// The words of the bitmap before this one are full.
+    pub(super) first_word: Count,
+}
+
+/// A span of the reserved range, by its number.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Span(u32);
+
+impl Span {
+    /// The span that contains an address, if any does.
+    #[inline]
+    pub(super) fn at(address: *const u8) -> Option<Span> {
+        let length = RANGE.length.load(Acquire);
+        let offset = address.addr().wrapping_sub(RANGE.start.load(Relaxed).addr());
+        (offset < length).then_some(Span((offset / SPAN) as u32))
+    }
+
+    /// The spans with these numbers, as far as they have ever been used.
+    pub(super) fn numbered(numbers: Range<usize>) -> impl ExactSizeIterator<Item = Span> + Clone {
+        (numbers.start..numbers.end.min(lock(&POOL).made)).map(|number| Span(number as u32))
+    }
+
+    /// Takes a span of zeros from the pool. `None`: the range is used up, or there is none.
+    pub(super) fn take() -> Option<Span> {
+        static RESERVE: Once = Once::new();
+        RESERVE.call_once(reserve);
+        let mut pool = lock(&POOL);
+        if let Some(span) = pool.free.pop() {
+            return Some(span);
+        }
+        if pool.made * SPAN == RANGE.length.load(Relaxed) {
+            return None;
+        }
+        let span = Span(pool.made as u32);
+        if pool.made.is_multiple_of(STEP / SPAN) {
+            let flags = MprotectFlags::READ | MprotectFlags::WRITE;
+            // SAFETY: these addresses are reserved, and not used yet.
+            unsafe { mprotect(span.start().cast(), STEP, flags) }.ok()?;
+        }
+        pool.made += 1;
+        Some(span)
+    }
+
+    /// Returns a span to the pool, and its memory to the system.
+    ///
+    /// # Safety
+    /// No block of it is in use, and it is in no list.
+    pub(super) unsafe fn release(self) {
+        // SAFETY: the caller's promise.
+        unsafe { self.clear(0..SPAN) };
+        lock(&POOL).free.push(self);
+    }
+
+    /// Returns whole pages to the system. They read as zeros afterwards.
+    ///
+    /// # Safety
+    /// The bytes lie within the span, and nobody uses them.
+    pub(super) unsafe fn clear(self, bytes: Range<usize>) {
+        // SAFETY: the caller's promise.
+        unsafe {
+            let start = self.start().add(bytes.start);
+            if madvise(start.cast(), bytes.len(), Advice::LinuxDontNeed).is_err() {
+                start.write_bytes(0, bytes.len());
+            }
+        }
+    }
+
+    #[inline]
+    pub(super) fn start(self) -> *mut u8 {
+        RANGE.start.load(Relaxed).wrapping_add(self.0 as usize * SPAN)
+    }
+
+    #[inline]
+    pub(super) fn header(self) -> &'static Header {
+        // SAFETY: every span of the range has a header, and all zeros are a valid one.
+        unsafe { &*RANGE.headers.load(Relaxed).add(self.0 as usize) }
+    }
+
+    #[inline]
+    fn tag(self) -> &'static AtomicU16 {
+        // SAFETY: every span of the range has a tag.
+        unsafe { &*RANGE.tags.load(Relaxed).add(self.0 as usize) }
+    }
+
+    /// The class of its blocks. It cannot change while one of them is in use.
+    #[inline]
+    pub(super) fn class(self) -> Class {
+        Class(self.tag().load(Relaxed) as u8)
+    }
+
+    /// Whether it has blocks of this class in use. The result holds while that bin is locked.
+    pub(super) fn is_used_for(self, class: Class) -> bool {
+        self.tag().load(Relaxed) & !DRAINING == IN_USE | u16::from(class.0)
+    }
+
+    /// Whether defragmentation is emptying it.
+    #[inline]
+    pub(super) fn is_draining(self) -> bool {
+        self.tag().load(Relaxed) & DRAINING != 0
+    }
+
+    pub(super) fn mark_used(self, class: Class) {
+        self.tag().store(IN_USE | u16::from(class.0), Relaxed);
+    }
+
+    pub(super) fn mark_draining(self) {
+        self.tag().fetch_or(DRAINING, Relaxed);
+    }
+
+    pub(super) fn mark_unused(self) {
+        self.tag().store(0, Relaxed);
+    }
+
+    /// One bit for each block, which is set while the block is in use.
+    ///
+    /// # Safety
+    /// The span belongs to this class for as long as the result is used.
+    #[inline]
+    pub(super) unsafe fn bitmap(self, class: Class) -> &'static [AtomicU64] {
+        let blocks = class.blocks();
+        if blocks <= INLINE_BITS {
+            return &self.header().bitmap;
+        }
+        // SAFETY: the class leaves room for these words after its blocks, whose size is aligned.
+        unsafe {
+            let start = self.start().add(blocks * class.size());
+            std::slice::from_raw_parts(start.cast(), blocks.div_ceil(64))
+        }
+    }
+}
+
+/// A queue of spans, linked in a ring through their headers.
+pub(super) struct List {
+    first: Span,
+    len: usize,
+}
+
+impl List {
+    pub(super) const EMPTY: List = List { first: Span(0), len: 0 };
+
+    pub(super) fn len(&self) -> usize {
+        self.len
+    }
+
+    pub(super) fn first(&self) -> Option<Span> {
+        (self.len > 0).then_some(self.first)
+    }
+
+    /// Appends a span that is in no list.
+    pub(super) fn push(&mut self, span: Span) {
+        match self.first() {
+            Some(first) => link(Span(first.header().prev.load(Relaxed)), span),
+            None => self.first = span,
+        }
+        link(span, self.first);
+        self.len += 1;
+    }
+
+    /// Removes a span that is in this list.
+    pub(super) fn remove(&mut self, span: Span) {
+        let next = Span(span.header().next.load(Relaxed));
+        link(Span(span.header().prev.load(Relaxed)), next);
+        if self.first == span {
+            self.first = next;
+        }
+        self.len -= 1;
+    }
+
+    pub(super) fn pop(&mut self) -> Option<Span> {
+        self.first().inspect(|&first| self.remove(first))
+    }
+}
+
+fn link(span: Span, next: Span) {
+    span.header().next.store(next.0, Relaxed);
+    next.header().prev.store(span.0, Relaxed);
+}
+
+/// Reserves the range: addresses without memory. If the system refuses, there are no spans.
+fn reserve() {
+    let map = |bytes: usize, protection| {
+        let flags = MapFlags::PRIVATE | MapFlags::NORESERVE;
+        // SAFETY: new addresses, wherever the system wants them.
+        let start = unsafe { mmap_anonymous(null_mut(), bytes, protection, flags) }.ok()?;
+        // A huge page for a few blocks would be a waste, and its fault takes long.
+        // SAFETY: the advice does not change any content.
+        let _ = unsafe { madvise(start, bytes, Advice::LinuxNoHugepage) };
+        Some(start.cast::<u8>())
+    };
+    let memory = sysinfo().totalram as usize;
+    let allowed = getrlimit(Resource::As).current.map_or(usize::MAX, |bytes| bytes as usize);
+    let mut length = memory.saturating_mul(TIMES).clamp(LEAST, MOST).next_power_of_two();
+    while length >= LEAST {
+        let spans = length / SPAN;
+        let arrays = spans * (size_of::<Header>() + size_of::<AtomicU16>());
+        if length <= allowed / SHARE_OF_LIMIT
+            && let Some(start) = map(length + STEP, ProtFlags::empty())
+            && let Some(headers) = map(arrays, ProtFlags::READ | ProtFlags::WRITE)
+        {
+            let headers = headers.cast::<Header>();
+            RANGE.headers.store(headers, Relaxed);
+            RANGE.tags.store(headers.wrapping_add(spans).cast(), Relaxed);
+            RANGE.start.store(start.wrapping_add(start.align_offset(STEP)), Relaxed);
+            RANGE.length.store(length, Release);
+            return;
+        }
+        length /= 2;
+    }
+}
