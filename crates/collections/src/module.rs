@@ -10,6 +10,7 @@ use std::any::Any;
 use std::borrow::Cow;
 use std::fmt::{self, Debug};
 use std::ptr::NonNull;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// The characters of a type's name, by their six bits.
@@ -73,7 +74,104 @@ pub enum Item<'a> {
     Float(f32),
     Double(f64),
     Text(Cow<'a, [u8]>),
+    /// Files hold it as they hold any other text.
+    Long(LongText),
 }
+
+impl Item<'_> {
+    /// The same item, independent of its value.
+    pub fn into_owned(self) -> Item<'static> {
+        match self {
+            Item::Signed(number) => Item::Signed(number),
+            Item::Unsigned(number) => Item::Unsigned(number),
+            Item::Float(number) => Item::Float(number),
+            Item::Double(number) => Item::Double(number),
+            Item::Text(text) => Item::Text(text.into_owned().into()),
+            Item::Long(text) => Item::Long(text),
+        }
+    }
+
+    /// The length of a text in bytes, or 0 for a number.
+    pub fn text_len(&self) -> usize {
+        match self {
+            Item::Text(text) => text.len(),
+            Item::Long(text) => text.bytes_left(),
+            _ => 0,
+        }
+    }
+}
+
+/// The bytes of a piece of a [`LongText`]. With its reference counts, it fills 64 KiB.
+pub const PIECE: usize = (64 << 10) - 2 * size_of::<usize>();
+
+trait Pieces: Iterator<Item = Arc<[u8]>> + Send + Sync {
+    fn copy(&self) -> Box<dyn Pieces>;
+}
+
+impl<T: Iterator<Item = Arc<[u8]>> + Clone + Send + Sync + 'static> Pieces for T {
+    fn copy(&self) -> Box<dyn Pieces> {
+        Box::new(self.clone())
+    }
+}
+
+/// A text that is produced and consumed in pieces, so that it is never copied as a whole.
+///
+/// In a text from a file, every piece but the last has exactly [`PIECE`] bytes.
+pub struct LongText {
+    left: usize,
+    pieces: Box<dyn Pieces>,
+}
+
+impl LongText {
+    /// A text of `len` bytes. No piece may be empty.
+    pub fn new(
+        len: usize,
+        pieces: impl Iterator<Item = Arc<[u8]>> + Clone + Send + Sync + 'static,
+    ) -> LongText {
+        LongText { left: len, pieces: Box::new(pieces) }
+    }
+
+    /// The total length of the remaining pieces.
+    pub fn bytes_left(&self) -> usize {
+        self.left
+    }
+
+    /// Joins the remaining pieces.
+    pub fn into_vec(self) -> Vec<u8> {
+        let mut text = Vec::with_capacity(self.left);
+        self.for_each(|piece| text.extend_from_slice(&piece));
+        text
+    }
+}
+
+impl Iterator for LongText {
+    type Item = Arc<[u8]>;
+
+    fn next(&mut self) -> Option<Arc<[u8]>> {
+        // The length is written before the pieces, so a mismatch would corrupt the file.
+        let Some(piece) = self.pieces.next() else {
+            assert_eq!(self.left, 0, "a text is shorter than announced");
+            return None;
+        };
+        self.left = self.left.checked_sub(piece.len()).expect("a text is longer than announced");
+        Some(piece)
+    }
+}
+
+impl Clone for LongText {
+    fn clone(&self) -> LongText {
+        LongText { left: self.left, pieces: self.pieces.copy() }
+    }
+}
+
+impl Debug for LongText {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} bytes", self.left)
+    }
+}
+
+/// Commands that build a value, each as its words.
+pub type Rebuild = Box<dyn Iterator<Item = Vec<Vec<u8>>> + Send>;
 
 /// Items are equal if a file holds the same for them. So floats compare by their bits, NaN too.
 impl PartialEq for Item<'_> {
@@ -84,6 +182,9 @@ impl PartialEq for Item<'_> {
             (Item::Float(a), Item::Float(b)) => a.to_bits() == b.to_bits(),
             (Item::Double(a), Item::Double(b)) => a.to_bits() == b.to_bits(),
             (Item::Text(a), Item::Text(b)) => a == b,
+            (Item::Long(long), other) | (other, Item::Long(long)) => {
+                Item::Text(long.clone().into_vec().into()) == *other
+            }
             _ => false,
         }
     }
@@ -110,6 +211,10 @@ pub trait ModuleValue: Any + Debug + Send + Sync {
     fn copy(&self) -> Module;
     /// Shows its items in RDB.
     fn save(&self, put: &mut dyn FnMut(Item<'_>));
+    /// Short commands that build it under a key, if its type has such commands.
+    fn rebuild(&self, _key: &[u8]) -> Option<Rebuild> {
+        None
+    }
     /// Asks for the memory that a command is going to read first.
     fn prefetch(&self);
 }

@@ -76,7 +76,7 @@ pub fn translate(
     let limits = Limits { string: LONGEST_STRING };
     let mut reader = Reader::new(input, limits).map_err(LoadError::from)?;
     let bytes = Vec::with_capacity(PORTION + 2 * CHUNK);
-    let mut out = Commands { bytes, pairs: Pairs::default(), purpose, write };
+    let mut out = Commands { bytes, pairs: Pairs::default(), module: None, purpose, write };
     let (mut keys, mut reported) = (0, 0);
     let mut divided: Option<Divided> = None;
     loop {
@@ -84,16 +84,14 @@ pub fn translate(
         match reader.next_part().map_err(LoadError::from)? {
             Item::SelectDb(db) => out.command(&[b"SELECT", db.to_string().as_bytes()])?,
             Item::Function(code) => out.command(&[b"FUNCTION", b"LOAD", &code])?,
-            Item::Aux { name, value } if name == pieces::BEGIN => {
-                let len = String::from_utf8_lossy(&value).parse().unwrap_or(0);
-                divided = Some(Divided { len, ..Divided::default() });
-            }
             Item::Aux { name, .. } if name == pieces::END => {
                 divided.take().map_or(Ok(()), |value| out.end_pieces(value))?;
                 keys += 1;
             }
-            Item::Aux { name, value } if name == crate::TRANSACTIONS.as_bytes() => {
-                out.command(&[b"PING", &value])?;
+            Item::Aux { name, value } => out.aux(&name, &value, &mut divided)?,
+            Item::Entry(last) if let Some(payload) = out.module.take() => {
+                out.end_module(&last, payload)?;
+                keys += 1;
             }
             Item::Entry(piece) if let Some(value) = &mut divided => {
                 out.piece(value, piece, offset)?;
@@ -122,7 +120,7 @@ pub fn translate(
             Item::End => break,
             Item::SlotImport { slots, .. } => observer.notice(Notice::SlotImport(&slots)),
             Item::ModuleAux(id) => observer.notice(Notice::ModuleAux(id)),
-            Item::Aux { .. } | Item::ResizeDb { .. } | Item::SlotInfo { .. } => {}
+            Item::ResizeDb { .. } | Item::SlotInfo { .. } => {}
         }
         let bytes = reader.offset();
         if bytes - reported >= CHUNK as u64 {
@@ -172,11 +170,20 @@ fn put_argument(out: &mut Vec<u8>, text: &[u8]) {
     out.extend_from_slice(b"\r\n");
 }
 
+/// Appends a command in RESP.
+pub(crate) fn encode_command(out: &mut Vec<u8>, words: &[Vec<u8>]) {
+    put_header(out, b'*', words.len());
+    words.iter().for_each(|word| put_argument(out, word));
+}
+
 /// Commands on their way out.
 struct Commands<'w, W> {
     bytes: Vec<u8>,
     /// The strings that come after `bytes`.
     pairs: Pairs,
+    /// The payload so far, while a module value comes in pieces. It stays empty if they are
+    /// commands. RESTORE is written whole, since a migration sends its own commands in between.
+    module: Option<Vec<u8>>,
     purpose: Purpose,
     write: &'w mut W,
 }
@@ -185,6 +192,8 @@ impl<W: FnMut(&[u8]) -> IoResult<()>> Commands<'_, W> {
     fn flush(&mut self) -> IoResult<()> {
         (self.write)(&self.bytes)?;
         self.bytes.clear();
+        // One large value must not keep its buffer for the rest of the snapshot.
+        self.bytes.shrink_to(16 * PORTION);
         Ok(())
     }
 
@@ -274,6 +283,36 @@ impl<W: FnMut(&[u8]) -> IoResult<()>> Commands<'_, W> {
         let version = if is_new { Version::V11 } else { Version::V10 };
         let options = Options { version, compression: Compression::Off };
         self.restore(key, &neutral_payload(collection, options), eviction)
+    }
+
+    /// Handles an auxiliary field that completes no key.
+    fn aux(&mut self, name: &[u8], value: &[u8], divided: &mut Option<Divided>) -> IoResult<()> {
+        match name {
+            pieces::BEGIN => {
+                let len = String::from_utf8_lossy(value).parse().unwrap_or(0);
+                *divided = Some(Divided { len, ..Divided::default() });
+            }
+            pieces::COMMAND => {
+                self.module = Some(Vec::new());
+                self.end_command()?;
+                self.bytes.extend_from_slice(value);
+            }
+            pieces::PAYLOAD => self.module.get_or_insert_default().extend_from_slice(value),
+            _ if name == crate::TRANSACTIONS.as_bytes() => self.command(&[b"PING", value])?,
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Completes a module value that has come in pieces.
+    fn end_module(&mut self, last: &Entry, payload: Vec<u8>) -> IoResult<()> {
+        let eviction = if self.purpose == Purpose::Migration { last.eviction } else { None };
+        if !payload.is_empty() {
+            self.restore(&last.key, &payload, eviction)?;
+        }
+        // Writing the command may copy it once more.
+        drop(payload);
+        self.expiry(&last.key, last.expires_at)
     }
 
     /// Writes the next piece of a value. `offset` is its place in the input.

@@ -88,15 +88,21 @@ pub fn split_aging(
     loop {
         let start = reader.offset();
         let item = reader.next_part().map_err(LoadError::from)?;
-        bytes.resize((reader.offset() - start) as usize, 0);
-        again.read_exact(&mut bytes)?;
-        match item {
+        let (is_plain, is_aging) = match item {
             Item::End => return Ok(plain.finish().and_then(|()| aging.finish())?),
-            Item::SelectDb(_) => plain.put(&bytes).and_then(|()| aging.put(&bytes))?,
-            Item::Entry(_) if reader.value_type() == ValueType::HashValkeyExpiry => {
+            Item::SelectDb(_) => (true, true),
+            Item::Entry(_) if reader.value_type() == ValueType::HashValkeyExpiry => (false, true),
+            _ => (true, false),
+        };
+        for at in (start..reader.offset()).step_by(PORTION) {
+            bytes.resize(PORTION.min((reader.offset() - at) as usize), 0);
+            again.read_exact(&mut bytes)?;
+            if is_plain {
+                plain.put(&bytes)?;
+            }
+            if is_aging {
                 aging.put(&bytes)?;
             }
-            _ => plain.put(&bytes)?,
         }
         if observer.progress(Progress { bytes: reader.offset(), keys: 0, expired: 0 }).is_break() {
             return Err(LoadError::Stopped.into());

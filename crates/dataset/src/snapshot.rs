@@ -3,20 +3,20 @@
 //! Writers encode what they hand over themselves ([`PreservedEntries`]), the thread that walks
 //! encodes what the walk shows ([`SnapshotEncoder`]). Large values come part by part, and are
 //! written as they come. A large string that is to be compressed is first put together, and
-//! compressed when nothing is locked. A large value of a module is written then too.
+//! compressed when nothing is locked. A large value of a module is written then too, in steps.
 //!
 //! Deliberately not here: where the bytes go.
 
 use crate::Payload;
-use crate::pieces::Pieces;
-use crate::value::{large_value_type, put_module, put_part};
+use crate::pieces::{ModulePieces, Pieces};
+use crate::value::{large_value_type, put_part};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use tessera_collections::Kind;
 use tessera_collections::capture::Part;
-use tessera_collections::module::Module;
 use tessera_config::Config;
 use tessera_config::table::memory::MaxmemoryPolicy;
+use tessera_rdb::ModuleWriter;
 use tessera_rdb::{Compression, Encoder, Eviction, Options, Version, encode_entry, encode_head};
 use tessera_slot::Millis;
 use tessera_store::{Entry, Keyspace, LargeHead, Lfu, Shown, Snapshot, SnapshotSink};
@@ -152,11 +152,12 @@ struct LargeValue {
     whole: Option<Whole>,
 }
 
-/// A large value that is written at once, when nothing is locked.
+/// A large value that is written when nothing is locked.
 enum Whole {
     /// A string that is to be compressed, as far as it has come.
     Text(Vec<u8>),
-    Module(Module),
+    Module(Box<ModuleWriter>),
+    ModulePieces(ModulePieces),
 }
 
 /// Makes bytes of what the walk of a snapshot shows.
@@ -166,32 +167,46 @@ pub struct SnapshotEncoder {
     /// A value that has come whole, with its database.
     whole: Option<(usize, Whole)>,
     is_for_commands: bool,
+    divides_modules: bool,
     pieces: Option<Pieces>,
 }
 
 impl SnapshotEncoder {
     /// Nothing has been shown yet.
     pub fn new(format: EntryFormat) -> SnapshotEncoder {
-        SnapshotEncoder { format, large: None, whole: None, is_for_commands: false, pieces: None }
+        SnapshotEncoder {
+            format,
+            large: None,
+            whole: None,
+            is_for_commands: false,
+            divides_modules: false,
+            pieces: None,
+        }
     }
 
-    /// For a snapshot that only [`crate::translate`] reads: large strings and streams are written
-    /// in pieces. The snapshot must not have shown anything yet.
+    /// For a snapshot that only [`crate::translate`] reads: large module values are written in
+    /// pieces.
+    pub fn for_translation(format: EntryFormat) -> SnapshotEncoder {
+        SnapshotEncoder { divides_modules: true, ..SnapshotEncoder::new(format) }
+    }
+
+    /// As [`SnapshotEncoder::for_translation`], with large strings and streams in pieces too. The
+    /// snapshot must not have shown anything yet.
     pub fn for_commands(format: EntryFormat, snapshot: &mut Snapshot) -> SnapshotEncoder {
         snapshot.show_groups_first();
-        SnapshotEncoder { is_for_commands: true, ..SnapshotEncoder::new(format) }
+        SnapshotEncoder { is_for_commands: true, ..SnapshotEncoder::for_translation(format) }
     }
 
-    /// Whether a large value waits for [`SnapshotEncoder::finish_whole`].
+    /// Whether a large value waits for [`SnapshotEncoder::write_whole`]. Until it is complete,
+    /// nothing else may be shown or written.
     pub fn has_whole(&self) -> bool {
         self.whole.is_some()
     }
 
-    /// The most memory that [`SnapshotEncoder::finish_whole`] takes for a module's value, in bytes:
-    /// its items, their compressed form, and the batch.
+    /// The memory that [`SnapshotEncoder::write_whole`] takes for a module's value, in bytes.
     pub fn module_buffers(&self) -> u64 {
         match &self.whole {
-            Some((_, Whole::Module(module))) => 3 * module.value().memory(1) as u64,
+            Some((_, Whole::Module(_) | Whole::ModulePieces(_))) => ModuleWriter::BUFFERS as u64,
             _ => 0,
         }
     }
@@ -226,7 +241,9 @@ impl SnapshotEncoder {
             (Shown::Large(head), large) => {
                 batch.keys += 1;
                 let large = large.insert(LargeValue::of(head, format));
-                batch.add(head.db, |out| large.encode_head(out, format));
+                if !(self.divides_modules && head.kind == Kind::Module) {
+                    batch.add(head.db, |out| large.encode_head(out, format));
+                }
             }
             (Shown::Text(bytes), Some(LargeValue { whole: Some(Whole::Text(text)), .. })) => {
                 text.extend_from_slice(bytes);
@@ -236,7 +253,12 @@ impl SnapshotEncoder {
                 batch.add(large.head.db, |out| out.extend_from_slice(bytes));
             }
             (Shown::Part(Part::Module(module)), Some(large)) => {
-                large.whole = Some(Whole::Module(module.clone()));
+                large.whole = Some(if self.divides_modules {
+                    let eviction = format.eviction(large.head.access);
+                    Whole::ModulePieces(ModulePieces::new(module, &large.head, eviction))
+                } else {
+                    Whole::Module(Box::new(ModuleWriter::new(module)))
+                });
             }
             (Shown::Part(part), Some(LargeValue { head, .. })) => batch.add(head.db, |out| {
                 put_part(head, part, &mut Encoder::new(out, format.options));
@@ -249,13 +271,19 @@ impl SnapshotEncoder {
         }
     }
 
-    /// Writes a large value that has come whole.
-    pub fn finish_whole(&mut self, batch: &mut EncodedBatch) {
-        let Some((db, whole)) = self.whole.take() else { return };
-        batch.add(db, |out| match whole {
-            Whole::Text(text) => Encoder::new(out, self.format.options).string(&text),
-            Whole::Module(it) => put_module(&it, &mut Encoder::new(out, self.format.options)),
+    /// Writes a large string that has come whole, or the next part of a module's value.
+    pub fn write_whole(&mut self, batch: &mut EncodedBatch) {
+        let Some((db, whole)) = &mut self.whole else { return };
+        let options = self.format.options;
+        let mut more = false;
+        batch.add(*db, |out| match whole {
+            Whole::Text(text) => Encoder::new(out, options).string(text),
+            Whole::Module(writer) => more = writer.step(&mut Encoder::new(out, options)),
+            Whole::ModulePieces(pieces) => more = pieces.step(out, options),
         });
+        if !more {
+            self.whole = None;
+        }
     }
 }
 

@@ -10,6 +10,9 @@ use crate::packed::{self, HEADER, LINK, PACKED_MAX};
 use crate::{Digits, Document, Error, Number, Precision, Shape};
 use triomphe::Arc;
 
+/// The bytes of an open array that stay in the buffer at most.
+const BUFFERED_MAX: usize = 32 << 10;
+
 pub(crate) struct Builder {
     bytes: Vec<u8>,
     links: Vec<Document>,
@@ -22,6 +25,8 @@ pub(crate) struct Open {
     is_object: bool,
     start: usize,
     links: usize,
+    /// The first values of a long array, which have left the buffer.
+    spilled: Option<Box<Large>>,
 }
 
 impl Builder {
@@ -61,7 +66,8 @@ impl Builder {
 
     pub(crate) fn open(&mut self, is_object: bool) -> Result<Open, Error> {
         self.levels = self.levels.checked_sub(1).ok_or(Error::Depth)?;
-        let open = Open { is_object, start: self.bytes.len(), links: self.links.len() };
+        let open =
+            Open { is_object, start: self.bytes.len(), links: self.links.len(), spilled: None };
         self.bytes.extend([0; HEADER]);
         Ok(open)
     }
@@ -90,8 +96,31 @@ impl Builder {
         Some(())
     }
 
-    pub(crate) fn close(&mut self, open: Open) {
+    /// Moves the values of a long open array into chunks, so that it is never in memory twice.
+    #[inline]
+    pub(crate) fn spill(&mut self, open: &mut Open) {
+        if self.bytes.len() - open.start > BUFFERED_MAX {
+            open.spilled = Some(self.take_values(open));
+        }
+    }
+
+    #[cold]
+    fn take_values(&mut self, open: &mut Open) -> Box<Large> {
+        let empty = || Box::new(Large::of(false, 0, std::iter::empty()));
+        let mut large = open.spilled.take().unwrap_or_else(empty);
+        self.run(open).for_each(|(name, value)| large.push(name, value));
+        self.bytes.truncate(open.start + HEADER);
+        self.links.truncate(open.links);
+        large
+    }
+
+    pub(crate) fn close(&mut self, mut open: Open) {
         self.levels += 1;
+        if open.spilled.is_some() {
+            let large = self.take_values(&mut open);
+            self.bytes.truncate(open.start);
+            return self.link(Owned::Large(Arc::new(*large)));
+        }
         let run = self.run(&open);
         let is_small = run.links.is_empty() && HEADER + run.bytes.len() <= PACKED_MAX;
         if is_small && !(open.is_object && repeats_a_name(&run)) {

@@ -18,6 +18,7 @@ mod number;
 mod packed;
 mod parse;
 mod path;
+mod pieces;
 mod write;
 
 pub use change::{Change, Pending, prepare};

@@ -4,6 +4,7 @@ use crate::build::Builder;
 use crate::{Digits, Document, Error, Limits, Number, Precision};
 use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 use std::fmt;
+use std::io::{BufReader, Read};
 
 /// The marks of UTF-8, UTF-16 and UTF-32. RFC 8259 forbids them, and Redis refuses them.
 const BYTE_ORDER_MARKS: [&[u8]; 4] = [b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff", b"\0\0\xfe\xff"];
@@ -37,6 +38,16 @@ impl Document {
             return Err(Error::Size);
         }
         Ok(document)
+    }
+
+    /// As [`Document::parse`] with [`Limits::STORED`], for text that is not in one buffer.
+    pub(crate) fn read_stored(text: BufReader<&mut dyn Read>) -> Option<Document> {
+        let mut builder = Builder::new(text.capacity(), Limits::STORED.depth);
+        let mut reader = serde_json::Deserializer::from_reader(text);
+        reader.disable_recursion_limit();
+        Value { builder: &mut builder, precision: None }.deserialize(&mut reader).ok()?;
+        reader.end().ok()?;
+        Some(builder.finish())
     }
 }
 
@@ -97,8 +108,13 @@ impl<'de> Visitor<'de> for Value<'_> {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(mut self, mut values: A) -> Result<(), A::Error> {
-        let open = self.builder.open(false).map_err(de::Error::custom)?;
-        while values.next_element_seed(self.inner())?.is_some() {}
+        let mut open = self.builder.open(false).map_err(de::Error::custom)?;
+        while values.next_element_seed(self.inner())?.is_some() {
+            // Rounding needs all values in the buffer.
+            if self.precision.is_none() {
+                self.builder.spill(&mut open);
+            }
+        }
         if let Some((precision, digits)) = self.precision
             && self.builder.narrow(&open, precision, digits).is_none()
         {

@@ -151,9 +151,15 @@ pub(crate) fn string_text_len(text: &[u8]) -> usize {
     2 + text.len() + escaped.map(|&byte| escape_letter(byte).map_or(5, |_| 1)).sum::<usize>()
 }
 
-fn write_string(out: &mut Vec<u8>, mut text: &[u8]) {
+pub(crate) fn write_string(out: &mut Vec<u8>, text: &[u8]) {
     out.reserve(text.len() + 2);
     out.push(b'"');
+    write_escaped(out, text);
+    out.push(b'"');
+}
+
+#[inline]
+pub(crate) fn write_escaped(out: &mut Vec<u8>, mut text: &[u8]) {
     while let Some(at) = text.iter().position(|&byte| needs_escape(byte)) {
         out.extend_from_slice(&text[..at]);
         let hex = |digit: u8| b"0123456789abcdef"[usize::from(digit)];
@@ -164,5 +170,4 @@ fn write_string(out: &mut Vec<u8>, mut text: &[u8]) {
         text = &text[at + 1..];
     }
     out.extend_from_slice(text);
-    out.push(b'"');
 }

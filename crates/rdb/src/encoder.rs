@@ -45,8 +45,8 @@ impl<T: Encode + ?Sized> Encode for &T {
 /// Appends the parts of a value to a buffer.
 #[derive(Debug)]
 pub struct Encoder<'a> {
-    out: &'a mut Vec<u8>,
-    options: Options,
+    pub(crate) out: &'a mut Vec<u8>,
+    pub(crate) options: Options,
 }
 
 impl<'a> Encoder<'a> {

@@ -143,14 +143,55 @@ impl<R: Read> Input<R> {
         &mut self,
         see: &mut impl FnMut(&[u8], u64) -> Result<(), E>,
     ) -> Result<(), E> {
-        let mut left = match self.length()? {
-            Length::Plain(len) => len,
-            Length::Special(special::LZF) => return self.unpack_in_pieces(see),
+        match self.length()? {
+            Length::Plain(len) => self.bytes_in_pieces(len, see),
+            Length::Special(special::LZF) => {
+                let packed_len = self.plain_length()?;
+                let len = self.plain_length()?;
+                self.unpack_in_pieces(packed_len, len, see)
+            }
             length => {
                 let number = self.integer(length)?;
-                return see(itoa::Buffer::new().format(number).as_bytes(), self.taken);
+                see(itoa::Buffer::new().format(number).as_bytes(), self.taken)
             }
+        }
+    }
+
+    /// Returns a string of up to `longest` bytes. A longer one is shown in pieces instead.
+    pub(crate) fn string_or_pieces(
+        &mut self,
+        longest: u64,
+        mut see: impl FnMut(&[u8]),
+    ) -> Result<Option<Vec<u8>>, Error> {
+        let mut see = |piece: &[u8], _| {
+            see(piece);
+            Ok::<(), Error>(())
         };
+        let mut text = Vec::new();
+        match self.length()? {
+            Length::Plain(len) if len > longest => {
+                self.check_limit(len)?;
+                self.bytes_in_pieces(len, &mut see)?;
+                return Ok(None);
+            }
+            Length::Special(special::LZF) => {
+                let (packed_len, len) = self.packed_lengths()?;
+                if len > longest {
+                    self.unpack_in_pieces(packed_len, len, &mut see)?;
+                    return Ok(None);
+                }
+                text = self.unpack(packed_len, len)?;
+            }
+            length => self.append_text(length, &mut text)?,
+        }
+        Ok(Some(text))
+    }
+
+    fn bytes_in_pieces<E: From<Error>>(
+        &mut self,
+        mut left: u64,
+        see: &mut impl FnMut(&[u8], u64) -> Result<(), E>,
+    ) -> Result<(), E> {
         loop {
             if left > 0 && self.start == self.end {
                 self.sum_up();
@@ -170,14 +211,15 @@ impl<R: Read> Input<R> {
     /// Unpacks LZF as it arrives. The format is described in [`tessera_collections::lzf`].
     fn unpack_in_pieces<E: From<Error>>(
         &mut self,
+        packed_len: u64,
+        len: u64,
         see: &mut impl FnMut(&[u8], u64) -> Result<(), E>,
     ) -> Result<(), E> {
         const WRONG: &str = "a compressed string that cannot be unpacked";
-        let (packed_len, len) = (self.plain_length()?, self.plain_length()?);
         let end = self.taken.saturating_add(packed_len);
         let mut text = Vec::with_capacity(len.min(BUFFER as u64) as usize);
         let mut shown = 0;
-        while self.taken < end {
+        while self.taken < end && shown <= len {
             let control = usize::from(self.byte()?);
             if control < 32 {
                 self.append_bytes(control as u64 + 1, &mut text)?;
@@ -219,17 +261,27 @@ impl<R: Read> Input<R> {
         })
     }
 
-    fn append_unpacked(&mut self, to: &mut Vec<u8>) -> Result<(), Error> {
+    /// The lengths of a compressed string: packed, and unpacked.
+    fn packed_lengths(&mut self) -> Result<(u64, u64), Error> {
         let packed_len = self.plain_length()?;
         let len = self.plain_length()?;
         self.check_limit(len)?;
         if len > packed_len.saturating_mul(LZF_MAX_EXPANSION) {
             return Err(self.corrupt("a compressed string that cannot be as long as it says"));
         }
+        Ok((packed_len, len))
+    }
+
+    fn unpack(&mut self, packed_len: u64, len: u64) -> Result<Vec<u8>, Error> {
         let mut packed = Vec::new();
         self.append_bytes(packed_len, &mut packed)?;
-        let text = tessera_collections::lzf::decompress(&packed, len as usize)
-            .ok_or_else(|| self.corrupt("a compressed string that cannot be unpacked"))?;
+        tessera_collections::lzf::decompress(&packed, len as usize)
+            .ok_or_else(|| self.corrupt("a compressed string that cannot be unpacked"))
+    }
+
+    fn append_unpacked(&mut self, to: &mut Vec<u8>) -> Result<(), Error> {
+        let (packed_len, len) = self.packed_lengths()?;
+        let text = self.unpack(packed_len, len)?;
         if to.is_empty() {
             *to = text;
         } else {

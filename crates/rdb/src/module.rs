@@ -5,12 +5,13 @@
 
 use std::io::Read;
 
-use tessera_collections::module::{Item, ModuleId};
+use tessera_collections::module::{Item, Module, ModuleId};
 
 use crate::encoder::Encoder;
 use crate::error::Error;
 use crate::format::module;
 use crate::input::Input;
+use crate::long_text::{self, TextWriter};
 
 /// The most classes of metadata that a key has in Redis 8.6.
 const CLASSES_MAX: u64 = 7;
@@ -73,7 +74,7 @@ pub(crate) fn parse_value<R: Read>(
             module::UINT => Item::Unsigned(input.plain_length()?),
             module::FLOAT => Item::Float(f32::from_le_bytes(input.array()?)),
             module::DOUBLE => Item::Double(f64::from_le_bytes(input.array()?)),
-            module::STRING => Item::Text(input.string()?.into()),
+            module::STRING => long_text::read(input)?,
             _ => return Err(input.corrupt("data of a module in an unknown form")),
         });
         items.truncate(MOST_ITEMS);
@@ -84,7 +85,18 @@ impl Encoder<'_> {
     /// A module's value, whose items `save` shows.
     pub fn module(&mut self, id: ModuleId, save: impl FnOnce(&mut dyn FnMut(Item<'_>))) {
         self.length(id.0);
-        save(&mut |item| match item {
+        save(&mut |item| {
+            let mut text = self.item(item);
+            while let Some(rest) = text {
+                text = rest.step(self);
+            }
+        });
+        self.length(module::EOF);
+    }
+
+    /// Writes an item. A long text is only begun, and its writer is returned.
+    fn item(&mut self, item: Item<'_>) -> Option<TextWriter> {
+        match item {
             Item::Signed(number) => {
                 [module::SINT, number.cast_unsigned()].into_iter().for_each(|it| self.length(it))
             }
@@ -103,7 +115,47 @@ impl Encoder<'_> {
                 self.length(module::STRING);
                 self.string(&text);
             }
-        });
-        self.length(module::EOF);
+            Item::Long(text) => {
+                self.length(module::STRING);
+                return Some(TextWriter::begin(text, self));
+            }
+        }
+        None
+    }
+}
+
+/// Writes a module's value in short steps. Later changes of the value do not affect it.
+#[derive(Debug)]
+pub struct ModuleWriter {
+    /// The id, until it is written.
+    id: Option<ModuleId>,
+    items: std::vec::IntoIter<Item<'static>>,
+    text: Option<TextWriter>,
+}
+
+impl ModuleWriter {
+    /// The approximate peak size of its buffers in bytes.
+    pub const BUFFERS: usize = 2 * long_text::KEPT_MAX;
+
+    /// Writes nothing yet.
+    pub fn new(module: &Module) -> ModuleWriter {
+        let mut items = Vec::new();
+        module.value().save(&mut |item| items.push(item.into_owned()));
+        ModuleWriter { id: Some(module.value().id()), items: items.into_iter(), text: None }
+    }
+
+    /// Does the next step, which may append nothing. Returns false if it was the last.
+    pub fn step(&mut self, encoder: &mut Encoder<'_>) -> bool {
+        if let Some(id) = self.id.take() {
+            encoder.length(id.0);
+        } else if let Some(text) = self.text.take() {
+            self.text = text.step(encoder);
+        } else if let Some(item) = self.items.next() {
+            self.text = encoder.item(item);
+        } else {
+            encoder.length(module::EOF);
+            return false;
+        }
+        true
     }
 }

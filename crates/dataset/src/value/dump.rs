@@ -3,18 +3,17 @@
 //! Nothing in it is compressed, so it has the same length each time: its reader wants to know that
 //! beforehand.
 
-use super::{large_value_type, put_module, put_part};
+use super::{large_value_type, put_part};
 use tessera_collections::capture::Part;
-use tessera_collections::module::Module;
-use tessera_rdb::{Compression, DumpPieces, Encoder, Options};
+use tessera_rdb::{Compression, DumpPieces, Encoder, ModuleWriter, Options};
 use tessera_store::{LargeHead, Shown};
 
 /// The payload of a large value, as far as it is written.
 #[derive(Debug)]
 pub struct LargePayload {
     pieces: DumpPieces,
-    /// A module's value, which is written at the end.
-    module: Option<Module>,
+    /// A module's value, which is written when nothing is locked.
+    module: Option<ModuleWriter>,
 }
 
 fn options() -> Options {
@@ -34,18 +33,28 @@ impl LargePayload {
     /// Appends what is shown of the value.
     pub fn put(&mut self, head: &LargeHead, shown: Shown<'_>, out: &mut Vec<u8>) {
         self.pieces.put(out, |out| match shown {
-            Shown::Part(Part::Module(module)) => self.module = Some(module.clone()),
+            Shown::Part(Part::Module(module)) => self.module = Some(ModuleWriter::new(module)),
             Shown::Text(bytes) => out.extend_from_slice(bytes),
             Shown::Part(part) => put_part(head, part, &mut Encoder::new(out, options())),
             Shown::Entry(..) | Shown::Large(_) | Shown::End => {}
         });
     }
 
-    /// Appends what stands behind the value. Nothing should be locked, since that may take long.
-    pub fn end(mut self, out: &mut Vec<u8>) {
-        if let Some(module) = self.module {
-            self.pieces.put(out, |out| put_module(&module, &mut Encoder::new(out, options())));
-        }
+    /// Once all has been shown, appends the next piece of a module's value. Returns false if there
+    /// was none. Nothing needs to be locked.
+    pub fn put_deferred(&mut self, out: &mut Vec<u8>) -> bool {
+        let Some(mut module) = self.module.take() else { return false };
+        self.pieces.put(out, |out| {
+            if module.step(&mut Encoder::new(out, options())) {
+                self.module = Some(module);
+            }
+        });
+        true
+    }
+
+    /// Appends what stands behind the value.
+    pub fn end(self, out: &mut Vec<u8>) {
+        assert!(self.module.is_none(), "the deferred pieces come first");
         self.pieces.end(out);
     }
 }

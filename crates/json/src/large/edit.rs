@@ -116,7 +116,7 @@ impl Large {
     }
 
     /// Appends an entry.
-    pub(super) fn push(&mut self, name: &[u8], value: Node<'_>) {
+    pub(crate) fn push(&mut self, name: &[u8], value: Node<'_>) {
         let last = self.pages.last().map(|page| page.chunks.len() - 1);
         let last = last.map(|chunk| Spot { page: self.pages.len() - 1, chunk });
         let spot = match last {

@@ -175,6 +175,9 @@ proptest! {
             check(&document, &model);
         }
         check(&first.0, &first.1);
+        let pieces = document.text_pieces(1 + 7 * steps.len());
+        prop_assert_eq!(pieces.clone().flatten().collect::<Vec<_>>(), model.text().into_bytes());
+        check(&Document::from_text_pieces(pieces).unwrap(), &model);
         let plain: Value = serde_json::from_str(&model.text()).unwrap();
         prop_assert!(parse(&plain.to_string()).node().is_same(document.node()));
     }

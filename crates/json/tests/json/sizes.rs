@@ -27,7 +27,9 @@ fn a_document_takes_at_most_one_and_a_half_times_its_text() {
         ("digits", format!("[{}]", list(50_000, |at| (at % 10).to_string()))),
         ("floats", format!("[{}]", list(1536, |at| (at as f32).sin().to_string()))),
     ] {
-        let ratio = parse(&given).node().memory() as f64 / given.len() as f64;
+        let document = parse(&given);
+        assert!(name == "floats" || text(document.node()) == given, "{name}");
+        let ratio = document.node().memory() as f64 / given.len() as f64;
         println!("{name}: {} bytes of text, {ratio:.2} in memory for each", given.len());
         assert!(ratio <= 1.5, "{name}: {ratio}");
     }

@@ -64,6 +64,8 @@ pub struct LargeParcel<'e> {
     reading: Reading,
     /// `None`: a round begins.
     payload: Option<LargePayload>,
+    /// The rest of the payload is written without the slot.
+    is_shown: bool,
     /// Bytes of the payload in this round.
     len: usize,
     /// The length of the payload, once it is measured.
@@ -82,7 +84,18 @@ impl<'e> LargeParcel<'e> {
     ) -> LargeParcel<'e> {
         let repl_id = engine.log.identity().id;
         let (payload, len, measured) = (None, 0, None);
-        LargeParcel { engine, thread, hash, order, reading, payload, len, measured, repl_id }
+        LargeParcel {
+            engine,
+            thread,
+            hash,
+            order,
+            reading,
+            payload,
+            is_shown: false,
+            len,
+            measured,
+            repl_id,
+        }
     }
 
     /// Measures the next piece, or appends it. The calling thread is the one that has packed the
@@ -118,6 +131,9 @@ impl<'e> LargeParcel<'e> {
 
     /// Appends the next piece of the payload. False: it was the last. `None`: the value is gone.
     fn read_on(&mut self, piece: &mut Vec<u8>) -> Result<Option<bool>, Busy> {
+        if self.is_shown {
+            return Ok(Some(self.write_rest(piece)));
+        }
         let wait_budget = WaitBudget::for_iteration();
         let mut global = self.engine.keyspace.enter(self.thread);
         let is_same = !self.engine.mode().intersects(Mode::REPLICA.union(Mode::LOADING))
@@ -134,11 +150,20 @@ impl<'e> LargeParcel<'e> {
         let remains = is_last.then(|| guard.read_again(self.hash, &mut self.reading));
         drop(guard);
         drop(global);
-        if let Some(payload) = self.payload.take_if(|_| is_last) {
+        drop(remains);
+        Ok(if is_last { Some(self.write_rest(piece)) } else { more })
+    }
+
+    /// Appends the next piece of a value that has been shown in full. False: it was the last.
+    fn write_rest(&mut self, piece: &mut Vec<u8>) -> bool {
+        let mut payload = self.payload.take().expect("it has begun");
+        self.is_shown = payload.put_deferred(piece);
+        if self.is_shown {
+            self.payload = Some(payload);
+        } else {
             payload.end(piece);
         }
-        drop(remains);
-        Ok(more)
+        self.is_shown
     }
 }
 

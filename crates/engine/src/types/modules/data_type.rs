@@ -2,7 +2,7 @@
 
 use crate::table::command::{Command, Family};
 use std::fmt::Debug;
-use tessera_collections::module::{Item, Loader, Module, ModuleId, ModuleValue};
+use tessera_collections::module::{Item, Loader, LongText, Module, ModuleId, ModuleValue, Rebuild};
 
 /// A type of values.
 ///
@@ -23,8 +23,13 @@ pub(crate) trait DataType: Clone + Debug + Send + Sync + 'static {
     fn memory(&self, samples: usize) -> usize;
 
     /// Shows its items in RDB, fewer than 65,536. DEBUG DIGEST hashes them too, so equal values
-    /// have equal items.
+    /// have equal items. This runs under the slot's lock, so a large value shows [`Item::Long`].
     fn save(&self, put: &mut dyn FnMut(Item<'_>));
+
+    /// Short commands that build it under a key. Without them, a slot migration sends one RESTORE.
+    fn rebuild(&self, _key: &[u8]) -> Option<Rebuild> {
+        None
+    }
 
     /// Makes a value of items that anybody may have written. The error says what is wrong.
     fn load(version: u16, items: &mut Items) -> Result<Self, &'static str>;
@@ -35,6 +40,12 @@ pub(crate) trait DataType: Clone + Debug + Send + Sync + 'static {
 
 /// The items of a value in RDB that are still to be read.
 pub(crate) struct Items(std::vec::IntoIter<Item<'static>>);
+
+/// A string item.
+pub(crate) enum Text {
+    Whole(Vec<u8>),
+    Long(LongText),
+}
 
 const WRONG_ITEM: &str = "an item of a module's value is missing, or has another type";
 
@@ -53,9 +64,10 @@ impl Items {
         }
     }
 
-    pub(crate) fn text(&mut self) -> Result<Vec<u8>, &'static str> {
+    pub(crate) fn text(&mut self) -> Result<Text, &'static str> {
         match self.0.next() {
-            Some(Item::Text(text)) => Ok(text.into_owned()),
+            Some(Item::Text(text)) => Ok(Text::Whole(text.into_owned())),
+            Some(Item::Long(text)) => Ok(Text::Long(text)),
             _ => Err(WRONG_ITEM),
         }
     }
@@ -109,6 +121,10 @@ impl<T: DataType> ModuleValue for Stored<T> {
 
     fn save(&self, put: &mut dyn FnMut(Item<'_>)) {
         self.0.save(put);
+    }
+
+    fn rebuild(&self, key: &[u8]) -> Option<Rebuild> {
+        self.0.rebuild(key)
     }
 
     fn prefetch(&self) {

@@ -8,7 +8,7 @@ mod data_type;
 mod json;
 mod keys;
 
-pub(crate) use data_type::{DataType, Items, Registered};
+pub(crate) use data_type::{DataType, Items, Registered, Text};
 pub(crate) use keys::check_replicas;
 pub use tessera_collections::module::{Module, ModuleId};
 pub use tessera_dataset::ModuleDialect;

@@ -356,6 +356,10 @@ impl Observer for WhileWanted<'_> {
 }
 
 impl FileOwner for BaseFile {
+    fn is_command_file(&self) -> bool {
+        self.base.kind == BaseKind::Aof
+    }
+
     fn open(&mut self) -> Result<SnapshotFile> {
         tracing::info!("Background append only file rewriting started");
         let base = &self.base;

@@ -55,6 +55,11 @@ pub(crate) trait FileOwner: Send {
     /// Whether the replication log must be kept from the moment of the snapshot on.
     fn needs_log(&self) -> bool;
 
+    /// Whether the snapshot is only read to write an append-only file without an RDB preamble.
+    fn is_command_file(&self) -> bool {
+        false
+    }
+
     /// The versions that the file may have.
     fn versions(&self) -> Versions;
 
@@ -102,6 +107,10 @@ impl FileSink {
 }
 
 impl Sink for FileSink {
+    fn is_command_file(&self) -> bool {
+        self.owner.is_command_file()
+    }
+
     fn versions(&self) -> Versions {
         self.owner.versions()
     }

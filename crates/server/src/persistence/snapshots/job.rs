@@ -233,6 +233,17 @@ impl Job {
         self.sinks.iter_mut().for_each(|sink| sink.end(complete));
     }
 
+    fn encoder(&mut self) -> SnapshotEncoder {
+        let format = self.preserved.format();
+        if self.sinks.iter().all(|sink| sink.is_for_commands()) {
+            SnapshotEncoder::for_commands(format, &mut self.snapshot)
+        } else if self.sinks.iter().all(|sink| sink.is_command_file()) {
+            SnapshotEncoder::for_translation(format)
+        } else {
+            SnapshotEncoder::new(format)
+        }
+    }
+
     /// Walks and writes; true if the payload is complete.
     fn walk(&mut self, thread: usize, others_wait: &dyn Fn() -> bool, progress: &Progress) -> bool {
         let begun = begin_payload(&self.engine, self.version, &self.moment, &self.keyless);
@@ -244,28 +255,25 @@ impl Job {
             return false;
         }
         let (mut keys, mut bytes) = (0, head_len + writer.get_mut().len());
-        let mut encoder = match self.sinks.iter().all(|sink| sink.is_for_commands()) {
-            true => SnapshotEncoder::for_commands(self.preserved.format(), &mut self.snapshot),
-            false => SnapshotEncoder::new(self.preserved.format()),
-        };
+        let mut encoder = self.encoder();
         let is_awaited = self.sinks.iter().any(|sink| sink.is_awaited());
         let work = if is_awaited { Work::FULL_SYNC } else { Work::SAVE };
         let mut share = Share::new(&self.engine, work);
         let mut more = true;
-        while more {
+        while more || encoder.has_whole() {
             let mut batch = EncodedBatch::default();
             let mut global = self.engine.keyspace.enter(thread);
-            while more && batch.bytes < PORTION {
+            while more && batch.bytes < PORTION && !encoder.has_whole() {
                 more = self.snapshot.step(&mut global, |shown| encoder.take(&mut batch, shown));
                 // A step through a large value takes its time, even one that shows little.
-                if self.snapshot.is_within_large() || encoder.has_whole() {
+                if self.snapshot.is_within_large() {
                     break;
                 }
             }
             drop(global);
             self.engine.snapshot_buffers.store(encoder.module_buffers(), Relaxed);
-            encoder.finish_whole(&mut batch);
-            if !self.snapshot.is_within_large() {
+            encoder.write_whole(&mut batch);
+            if !self.snapshot.is_within_large() && !encoder.has_whole() {
                 batch.entries.append(&mut self.preserved.take());
             }
             keys += batch.keys;

@@ -71,6 +71,11 @@ pub(super) trait Sink {
         false
     }
 
+    /// Whether the snapshot is only read to write an append-only file without an RDB preamble.
+    fn is_command_file(&self) -> bool {
+        false
+    }
+
     /// Whether it still wants to have the snapshot.
     fn is_wanted(&self) -> bool;
 

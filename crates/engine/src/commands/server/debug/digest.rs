@@ -33,7 +33,13 @@ impl Digest {
 
     /// Adds something that comes behind what was added before.
     fn chain(&mut self, bytes: &[u8]) {
-        self.join(bytes);
+        self.chain_pieces(std::iter::once(bytes));
+    }
+
+    /// As [`Digest::chain`] for the joined pieces.
+    fn chain_pieces(&mut self, pieces: impl Iterator<Item: AsRef<[u8]>>) {
+        let hash = pieces.fold(Sha1::new(), Sha1::chain_update).finalize();
+        self.0.iter_mut().zip(hash).for_each(|(digest, hash)| *digest ^= hash);
         self.0 = Sha1::digest(self.0).into();
     }
 
@@ -74,6 +80,7 @@ impl Digest {
             Some(AnyCollection::Hash(hash)) => self.add_hash(hash, now),
             Some(AnyCollection::Module(module)) => module.value().save(&mut |item| match item {
                 Item::Text(text) => self.chain(&text),
+                Item::Long(text) => self.chain_pieces(text),
                 number => self.chain(format!("{number:?}").as_bytes()),
             }),
         }

@@ -2,9 +2,10 @@
 
 use std::borrow::Cow;
 use std::sync::Arc;
+use tessera_collections::module::{Item, LongText, PIECE};
 
-/// The bytes of a block.
-const BLOCK: usize = 64 << 10;
+/// The bytes of a block. Loading uses the pieces of a file as blocks, without copying them.
+const BLOCK: usize = PIECE;
 
 #[derive(Clone, Debug)]
 pub(super) enum Bitmap {
@@ -31,6 +32,29 @@ impl Bitmap {
         let zeros: Arc<[u8]> = vec![0; BLOCK].into();
         let block = |bytes: &[u8]| if *zeros == *bytes { Arc::clone(&zeros) } else { bytes.into() };
         Bitmap::Large(bytes.chunks(BLOCK).map(block).collect(), bytes.len())
+    }
+
+    /// The bitmap of a text from a file.
+    pub(super) fn of_pieces(text: LongText) -> Bitmap {
+        let len = text.bytes_left();
+        let blocks: Box<[_]> = text.collect();
+        assert!(blocks.iter().rev().skip(1).all(|block| block.len() == BLOCK), "an uneven piece");
+        Bitmap::Large(blocks, len)
+    }
+
+    pub(super) fn to_item(&self) -> Item<'_> {
+        match self {
+            Bitmap::Small(bytes) => Item::Text(Cow::Borrowed(bytes)),
+            Bitmap::Large(_, len) => Item::Long(LongText::new(*len, self.blocks().into_iter())),
+        }
+    }
+
+    /// Its content, which later changes do not affect.
+    pub(super) fn blocks(&self) -> Vec<Arc<[u8]>> {
+        match self {
+            Bitmap::Small(bytes) => vec![bytes[..].into()],
+            Bitmap::Large(blocks, _) => blocks.to_vec(),
+        }
     }
 
     /// Its bytes.

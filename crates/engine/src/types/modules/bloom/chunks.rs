@@ -6,6 +6,7 @@ use crate::table::command::{Command, Flags, KeyUse};
 use crate::table::values::integer;
 use crate::types::modules::keys;
 use crate::{Args, Cx, Db, Done, EventClass, Fail};
+use tessera_collections::module::{PIECE, Rebuild};
 
 /// The most bytes of a chunk that is read.
 const CHUNK: usize = 1 << 20;
@@ -46,6 +47,24 @@ fn scandump(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         cx.reply.bulk(&chunk);
     });
     Ok(())
+}
+
+/// The calls of BF.LOADCHUNK that build a filter.
+pub(super) fn commands(filter: &Filter, key: &[u8]) -> Rebuild {
+    let key = key.to_vec();
+    let command = move |cursor: usize, chunk: &[u8]| {
+        vec![b"BF.LOADCHUNK".into(), key.clone(), cursor.to_string().into(), chunk.into()]
+    };
+    let mut cursor = 1;
+    let header = command(cursor, &format::header(filter));
+    let blocks: Vec<_> = filter.layers.iter().flat_map(|layer| layer.bitmap.blocks()).collect();
+    let zeros = vec![0; PIECE];
+    let chunks = blocks.into_iter().filter_map(move |block| {
+        cursor += block.len();
+        // Writing an unused block would make the receiver allocate it.
+        (!zeros.starts_with(&block)).then(|| command(cursor, &block))
+    });
+    Box::new(std::iter::once(header).chain(chunks))
 }
 
 /// The cursor is the one that came with the chunk, so it points behind it.

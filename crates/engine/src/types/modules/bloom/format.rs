@@ -12,7 +12,7 @@
 
 use super::bitmap::Bitmap;
 use super::filter::{Filter, Layer, MOST_BYTES, MOST_LAYERS, Options, hashes_for};
-use crate::types::modules::Items;
+use crate::types::modules::{Items, Text};
 use tessera_collections::module::Item;
 
 const DAMAGED: &str = "a Bloom filter whose numbers do not fit together";
@@ -30,7 +30,7 @@ pub(super) fn save(filter: &Filter, put: &mut dyn FnMut(Item<'_>)) {
         put(Item::Double(layer.bits_per_item));
         put(Item::Unsigned(layer.bits()));
         put(Item::Unsigned(layer.power.into()));
-        put(Item::Text(layer.bitmap.read(0, layer.bitmap.len())));
+        put(layer.bitmap.to_item());
         put(Item::Unsigned(layer.items));
     }
 }
@@ -43,7 +43,11 @@ pub(super) fn load(items: &mut Items) -> Result<Filter, &'static str> {
         let (capacity, error) = (items.unsigned()?, items.double()?);
         let (hashes, bits_per_item) = (narrow(items.unsigned()?)?, items.double()?);
         let (bits, power) = (items.unsigned()?, narrow(items.unsigned()?)?);
-        let (bitmap, items) = (Bitmap::of(items.text()?), items.unsigned()?);
+        let bitmap = match items.text()? {
+            Text::Whole(bytes) => Bitmap::of(bytes),
+            Text::Long(text) => Bitmap::of_pieces(text),
+        };
+        let items = items.unsigned()?;
         let layer = Layer { bitmap, hashes, power, items, capacity, error, bits_per_item };
         add(&mut filter, layer, bits)?;
     }

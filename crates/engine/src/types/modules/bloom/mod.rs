@@ -13,7 +13,7 @@ pub use format::{header, of_header};
 use super::{DataType, Items, Registered};
 use crate::table::command::{Command, Family, Flags, Group};
 use filter::Layer;
-use tessera_collections::module::Item;
+use tessera_collections::module::{Item, Rebuild};
 use tessera_collections::table::prefetch;
 
 const FAMILY: &Family = &Family {
@@ -54,6 +54,10 @@ impl DataType for Filter {
 
     fn save(&self, put: &mut dyn FnMut(Item<'_>)) {
         format::save(self, put);
+    }
+
+    fn rebuild(&self, key: &[u8]) -> Option<Rebuild> {
+        Some(chunks::commands(self, key))
     }
 
     fn load(_: u16, items: &mut Items) -> Result<Filter, &'static str> {

@@ -12,13 +12,13 @@ mod scalars;
 mod set;
 
 use super::keys::{self, Held};
-use super::{DataType, Items, ModuleDialect, Registered, dialect};
+use super::{DataType, Items, ModuleDialect, Registered, Text, dialect};
 use crate::keys::db::Key;
 use crate::table::command::{Command, Family, Flags, Group};
 use crate::{Args, Cx, Db, EventClass, Fail};
 use smallvec::SmallVec;
 use std::borrow::Cow;
-use tessera_collections::module::Item;
+use tessera_collections::module::{Item, LongText, PIECE};
 use tessera_collections::table::prefetch_start;
 use tessera_json::{Change, Document, Error, Limits, Matches, Node, Path, Pending, Shape, prepare};
 
@@ -93,19 +93,25 @@ impl DataType for Document {
     }
 
     fn save(&self, put: &mut dyn FnMut(Item<'_>)) {
-        put(Item::Text(self.node().to_text().into()));
+        let len = self.node().text_bound();
+        if len <= 2 * PIECE {
+            return put(Item::Text(self.node().to_text().into()));
+        }
+        put(Item::Long(LongText::new(len, self.text_pieces(PIECE).map(Into::into))));
     }
 
     fn load(version: u16, items: &mut Items) -> Result<Document, &'static str> {
-        let bytes = items.text()?;
+        let text = items.text()?;
         // Version 2 may name a search index, which Redis ignores too.
         if version == 2 && items.unsigned()? > 0 {
             items.text()?;
             items.text()?;
         }
-        let document = match version {
-            4 => Document::from_cbor(&bytes),
-            _ => Document::parse(&bytes, &Limits::STORED, None).ok(),
+        let document = match (version, text) {
+            (4, Text::Whole(bytes)) => Document::from_cbor(&bytes),
+            (4, Text::Long(text)) => Document::from_cbor(&text.into_vec()),
+            (_, Text::Whole(bytes)) => Document::parse(&bytes, &Limits::STORED, None).ok(),
+            (_, Text::Long(text)) => Document::from_text_pieces(text),
         };
         document.ok_or("a JSON document is malformed, or has more than 128 levels")
     }
