@@ -209,6 +209,8 @@ pub trait ModuleValue: Any + Debug + Send + Sync {
     fn memory(&self, samples: usize) -> usize;
     /// A copy. That of a large value takes no time to speak of.
     fn copy(&self) -> Module;
+    /// Copies every part that it shares, so that it takes all of [`ModuleValue::memory`].
+    fn unshare(&mut self) {}
     /// Shows its items in RDB.
     fn save(&self, put: &mut dyn FnMut(Item<'_>));
     /// Short commands that build it under a key, if its type has such commands.
@@ -294,6 +296,11 @@ impl Module {
     #[inline]
     pub fn value(&self) -> &dyn ModuleValue {
         &self.holder().value
+    }
+
+    /// See [`ModuleValue::unshare`].
+    pub fn unshare(&mut self) {
+        self.holder_mut().value.unshare();
     }
 
     /// The value, if it has this type.

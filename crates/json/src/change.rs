@@ -1,11 +1,16 @@
 //! Changes of the values that a path has selected. All are made, or none.
 
-use crate::document::Edit;
+use crate::document::{Edit, Owned};
 use crate::write::string_text_len;
 use crate::{Document, Error, Limits, Match, Node, Place, Shape};
 use smallvec::{SmallVec, smallvec};
 use std::borrow::Cow;
 use std::ops::Range;
+
+/// The approximate bytes that one change duplicates in a copy: a page of chunks.
+pub(crate) const UNSHARED_BYTES: usize = 32 << 10;
+/// The growth in bytes after which the remaining changes are estimated before they are made.
+const FORECAST_AFTER: usize = 64 << 10;
 
 /// A change of one value.
 #[derive(Debug, Clone)]
@@ -28,10 +33,10 @@ pub enum Change<'a> {
 
 /// Changes that have been checked, and cannot fail.
 #[derive(Debug)]
-pub struct Pending<'a>(Step<'a>);
+pub struct Pending<'a>(pub(crate) Step<'a>);
 
 #[derive(Debug)]
-enum Step<'a> {
+pub(crate) enum Step<'a> {
     One(Place, Change<'a>),
     /// A copy with several changes.
     Whole(Document),
@@ -52,7 +57,7 @@ impl Pending<'_> {
 /// any, and the results in the order of the matches.
 ///
 /// Several changes are made in a copy, from the document's end to its beginning, and inner values
-/// first. No change moves the place of a later one then.
+/// first. No change moves the place of a later one then. `plan` may be asked twice for a match.
 ///
 /// # Errors
 /// If `plan` fails, or the document would exceed a limit.
@@ -72,23 +77,43 @@ pub fn prepare<'c, R, E: From<Error>>(
         }
         return Ok((Some(Pending(Step::One(only.place.clone(), change))), smallvec![result]));
     }
+    let mut work = limits.work(document);
+    let each = size_of::<usize>() + 2 * size_of::<Option<R>>();
+    work.reserve(matches.iter().map(|it| it.memory() + each).sum())?;
+    let size = document.node().memory();
+    work.reserve(size.min(matches.len() * UNSHARED_BYTES))?;
+    let room = limits.growth.min(work.bytes);
+    let is_limited = limits.growth != usize::MAX;
+    let mut needs_forecast = is_limited;
+
     let mut order: Vec<usize> = (0..matches.len()).collect();
     order.sort_by(|&left, &right| matches[right].place.cmp(&matches[left].place));
     let mut results: Vec<Option<R>> = matches.iter().map(|_| None).collect();
     let (mut copy, mut is_changed) = (document.clone(), false);
-    let mut work = limits.work(document);
-    for at in order {
+    for (done, &at) in order.iter().enumerate() {
         let place = &matches[at].place;
         let target = copy.node().at(place);
         let (change, result) = plan(target)?;
         results[at] = Some(result);
-        if let Some(change) = change {
-            change.check_size(&copy, target, limits)?;
-            work.spend(change.steps() + change.shifts(&copy, place))?;
-            change.check_depth(place.len(), limits)?;
-            change.apply(&mut copy, place);
-            is_changed = true;
+        let Some(change) = change else { continue };
+        change.check_size(&copy, target, limits)?;
+        work.spend(change.steps() + change.shifts(&copy, place))?;
+        change.check_depth(place.len(), limits)?;
+        let mut growth = copy.node().memory().saturating_sub(size);
+        if growth > FORECAST_AFTER && std::mem::take(&mut needs_forecast) {
+            let later = order[done + 1..].iter().map(|&at| matches[at].node);
+            let added = later.filter_map(|node| Some(plan(node).ok()?.0?.growth(node)));
+            growth = growth.saturating_add_signed(added.sum());
         }
+        if growth > room {
+            return Err(Error::Memory.into());
+        }
+        if is_limited && is_changed {
+            change.apply_unshared(&mut copy, place);
+        } else {
+            change.apply(&mut copy, place);
+        }
+        is_changed = true;
     }
     Ok((is_changed.then_some(Pending(Step::Whole(copy))), results.into_iter().flatten().collect()))
 }
@@ -102,6 +127,33 @@ impl Change<'_> {
             Change::Insert(_, values) => values,
             Change::Remove(_) | Change::Keep(_) | Change::Delete => &[],
         }
+    }
+
+    /// A low estimate of the memory that it adds, in bytes.
+    fn growth(&self, target: Node<'_>) -> isize {
+        let added: usize = self.values().iter().map(|value| value.node().memory()).sum();
+        match self {
+            Change::Replace(_) | Change::Merge(_) => added as isize - target.memory() as isize,
+            _ => added as isize,
+        }
+    }
+
+    /// Applies it with private copies of its values. Shared ones would take their memory later,
+    /// in commands that do not check for it.
+    fn apply_unshared(self, document: &mut Document, place: &[u32]) {
+        if self.values().iter().all(|value| matches!(value.0, Owned::Packed(_))) {
+            return self.apply(document, place);
+        }
+        let mut values = self.values().to_vec();
+        values.iter_mut().for_each(Document::unshare);
+        let change = match self {
+            Change::Replace(_) => Change::Replace(Cow::Borrowed(&values[0])),
+            Change::Merge(_) => Change::Merge(&values[0]),
+            Change::Add(name, _) => Change::Add(name, &values[0]),
+            Change::Insert(position, _) => Change::Insert(position, &values),
+            Change::Remove(_) | Change::Keep(_) | Change::Delete => self,
+        };
+        change.apply(document, place);
     }
 
     /// Its work, beside that of finding its place.
@@ -131,7 +183,12 @@ impl Change<'_> {
     }
 
     /// A patch counts as if it only added, and each new entry as if it had a comma.
-    fn check_size(&self, whole: &Document, target: Node<'_>, limits: &Limits) -> Result<(), Error> {
+    pub(crate) fn check_size(
+        &self,
+        whole: &Document,
+        target: Node<'_>,
+        limits: &Limits,
+    ) -> Result<(), Error> {
         let name = if let Change::Add(name, _) = self { string_text_len(name) + 1 } else { 0 };
         let total = |len: &dyn Fn(Node<'_>) -> usize| {
             let values = self.values().iter().map(|value| len(value.node()) + 1);
@@ -145,7 +202,7 @@ impl Change<'_> {
         if fits { Ok(()) } else { Err(Error::Size) }
     }
 
-    fn apply(self, document: &mut Document, place: &[u32]) {
+    pub(crate) fn apply(self, document: &mut Document, place: &[u32]) {
         let len = |document: &Document| document.node().at(place).len();
         match self {
             Change::Replace(value) => document.edit(place, &Edit::Replace(value.node())),

@@ -6,7 +6,7 @@ use crate::packed::{self, HEADER, PACKED_MAX};
 use crate::{Node, Number, Shape};
 use std::fmt;
 use std::ops::Range;
-use triomphe::Arc;
+use triomphe::{Arc, UniqueArc};
 
 /// A JSON value. A copy takes at most 1 KiB, and shares the rest.
 #[derive(Clone)]
@@ -61,6 +61,18 @@ impl Document {
         }))
     }
 
+    /// The concatenation of two strings. A long one is allocated only once.
+    pub fn of_strings(first: &[u8], second: &[u8]) -> Document {
+        let len = first.len() + second.len();
+        if len <= PACKED_MAX {
+            return Document::of(Shape::String(&[first, second].concat()));
+        }
+        let mut text: UniqueArc<[u8]> = std::iter::repeat_n(0, len).collect();
+        text[..first.len()].copy_from_slice(first);
+        text[first.len()..].copy_from_slice(second);
+        Document(Owned::String(text.shareable()))
+    }
+
     fn of_number(number: Number) -> Document {
         let mut bytes = Vec::with_capacity(9);
         packed::put_number(&mut bytes, number);
@@ -81,6 +93,15 @@ impl Document {
     #[inline]
     pub fn first_bytes(&self) -> &[u8] {
         if let Owned::Packed(bytes) = &self.0 { bytes } else { &[] }
+    }
+
+    /// Copies every part that it shares with another document.
+    pub fn unshare(&mut self) {
+        match &mut self.0 {
+            Owned::String(text) if !text.is_unique() => *text = Arc::from(&text[..]),
+            Owned::Packed(_) | Owned::String(_) => {}
+            Owned::Large(large) => Arc::make_mut(large).unshare(),
+        }
     }
 
     /// Edits the value at a place, which must exist.

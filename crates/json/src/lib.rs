@@ -19,6 +19,7 @@ mod packed;
 mod parse;
 mod path;
 mod pieces;
+mod scalars;
 mod write;
 
 pub use change::{Change, Pending, prepare};
@@ -27,4 +28,5 @@ pub use limits::{Error, Limits, REPLY_BYTES_MAX, Work};
 pub use node::{Entries, Node, Shape};
 pub use number::{Digits, Number, Operation, Precision};
 pub use path::{Last, Match, Matches, Path, Place, keep_outermost};
+pub use scalars::{Scalars, replace_scalars};
 pub use write::{Style, Writer};

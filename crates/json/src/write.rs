@@ -1,6 +1,6 @@
 //! From a document to text.
 
-use crate::{Error, Node, Number, Shape};
+use crate::{Error, Limits, Node, Number, Shape};
 
 /// The white space of a text. The default is none.
 #[derive(Debug, Clone, Copy, Default)]
@@ -11,6 +11,33 @@ pub struct Style<'a> {
     pub newline: &'a [u8],
     /// The space behind a colon.
     pub space: &'a [u8],
+}
+
+impl Style<'_> {
+    /// Whether it has no white space.
+    #[inline]
+    pub fn is_compact(&self) -> bool {
+        self.indent.is_empty() && self.newline.is_empty() && self.space.is_empty()
+    }
+
+    /// An upper bound of the length of a value's text in this style that is quick to find.
+    pub fn text_bound(&self, node: Node<'_>) -> usize {
+        let line = self.newline.len() + self.indent.len() * (Limits::STORED.depth + 2);
+        node.text_bound().saturating_mul(1 + line + self.space.len())
+    }
+
+    /// The bytes of white space within a value that is indented by `level`.
+    pub fn white_space_len(&self, node: Node<'_>, level: usize) -> usize {
+        if self.is_compact() || node.is_empty() {
+            return 0;
+        }
+        let last_line = self.newline.len() + level * self.indent.len();
+        let space = if node.is_object() { self.space.len() } else { 0 };
+        let each = last_line + self.indent.len() + space;
+        node.entries().fold(last_line, |sum, (_, value)| {
+            sum.saturating_add(each).saturating_add(self.white_space_len(value, level + 1))
+        })
+    }
 }
 
 /// Appends JSON text to a buffer. Its methods fail with [`Error::Reply`] once the text is too long.

@@ -75,7 +75,7 @@ pub fn json_paths(bytes: &[u8]) {
     let (mut document, value) = (any(), any());
     let (kind, text) = (vary.below(4), vary.input(&PATHS));
     let Ok(path) = Path::parse(&text) else { return };
-    let Ok(mut matches) = path.select(&document, &mut Work(200_000)) else { return };
+    let Ok(mut matches) = path.select(&document, &mut Work::of_steps(200_000)) else { return };
     matches.truncate(20);
     if kind == 0 {
         keep_outermost(&mut matches);

@@ -35,6 +35,12 @@ impl Index {
         self.slots * size_of::<u32>() + self.blocks.len() * 5 * size_of::<usize>()
     }
 
+    pub(super) fn unshare(&mut self) {
+        for block in &mut self.blocks {
+            Arc::make_mut(block);
+        }
+    }
+
     /// Whether it suits an object of this size, and has room for one more name.
     pub(super) fn suits(&self, members: usize, pages: usize) -> bool {
         self.used * 8 < self.slots * 7

@@ -124,6 +124,13 @@ impl Large {
             + self.bytes
     }
 
+    pub(crate) fn unshare(&mut self) {
+        self.index.iter_mut().for_each(Index::unshare);
+        for chunk in self.pages.iter_mut().flat_map(|page| Arc::make_mut(&mut page.chunks)) {
+            chunk.links.iter_mut().for_each(Document::unshare);
+        }
+    }
+
     /// Its packed form, if that has at most `limit` bytes.
     pub(crate) fn packed(&self, limit: usize) -> Option<Vec<u8>> {
         let chunks = || Chunks(&[], &self.pages);

@@ -11,6 +11,7 @@ mod syntax;
 use crate::{Document, Error, Node, Work};
 use expression::Test;
 use select::Evaluation;
+pub(crate) use select::Sink;
 use smallvec::SmallVec;
 use std::borrow::Cow;
 
@@ -24,6 +25,15 @@ pub struct Match<'d> {
     pub node: Node<'d>,
     /// Its place.
     pub place: Place,
+}
+
+impl Match<'_> {
+    /// Its bytes in a list of matches.
+    #[inline]
+    pub fn memory(&self) -> usize {
+        let spilled = if self.place.spilled() { self.place.capacity() } else { 0 };
+        size_of::<Self>() + spilled * size_of::<u32>()
+    }
 }
 
 /// The values that a path has selected, in order.
@@ -89,10 +99,32 @@ impl Path<'_> {
         self.segments.is_empty()
     }
 
+    /// Whether it has only names and indexes, and so selects one value at most.
+    #[inline]
+    pub fn is_singular(&self) -> bool {
+        self.segments.iter().all(Segment::is_singular)
+    }
+
+    /// Shows the values that it selects, without collecting them.
+    pub(crate) fn visit<'d>(
+        &self,
+        whole: &'d Document,
+        work: &mut Work,
+        sink: &mut impl Sink<'d>,
+    ) -> Result<(), Error> {
+        match self.segments.last() {
+            Some(last) if !self.is_singular() => {
+                let parents = self.parents(whole, work)?;
+                Evaluation::new(whole.node(), work).apply(last, parents, sink)
+            }
+            _ => self.select(whole, work)?.pop().map_or(Ok(()), |only| sink.add(only, work)),
+        }
+    }
+
     /// Its last segment, if it has only names and indexes.
     pub fn last(&self) -> Option<Last<'_>> {
         match &self.segments.last()?.selector {
-            _ if !self.segments.iter().all(Segment::is_singular) => None,
+            _ if !self.is_singular() => None,
             Selector::Name(name) => Some(Last::Name(name.as_bytes())),
             _ => Some(Last::Index),
         }

@@ -1,7 +1,9 @@
 //! The evaluation of a path, one segment after the other.
 
+use super::expression::Test;
 use super::pattern::Patterns;
 use super::{Match, Matches, Place, Segment, Selector, Slice};
+use crate::node::Form;
 use crate::{Error, Node, Work};
 
 /// The steps that a match costs beside the length of its place. They limit the memory of matches.
@@ -13,6 +15,25 @@ pub(super) struct Evaluation<'d, 'w> {
     pub(super) root: Node<'d>,
     pub(super) work: &'w mut Work,
     pub(super) patterns: Patterns,
+}
+
+/// The receiver of a segment's matches.
+pub(crate) trait Sink<'d> {
+    /// The bytes that it takes for each match at least.
+    const BYTES_EACH: usize;
+
+    fn add(&mut self, found: Match<'d>, work: &mut Work) -> Result<(), Error>;
+}
+
+impl<'d> Sink<'d> for Matches<'d> {
+    const BYTES_EACH: usize = size_of::<Match<'_>>();
+
+    #[inline]
+    fn add(&mut self, found: Match<'d>, work: &mut Work) -> Result<(), Error> {
+        work.reserve(found.memory())?;
+        self.push(found);
+        Ok(())
+    }
 }
 
 /// The position and the value that a name or an index selects.
@@ -58,18 +79,42 @@ impl<'d, 'w> Evaluation<'d, 'w> {
             (node, segments) = (child, rest);
         }
         let mut matches = Matches::from_buf([Match { node, place }]);
+        let mut held = 0;
         for segment in segments {
             if matches.is_empty() {
                 break;
             }
-            for mut parent in std::mem::take(&mut matches) {
-                match segment.descends {
-                    true => self.descend(&mut parent, &segment.selector, &mut matches)?,
-                    false => self.children(&parent, &segment.selector, &mut matches)?,
-                }
-            }
+            let before = self.work.bytes;
+            self.apply(segment, std::mem::take(&mut matches), &mut matches)?;
+            // The matches of the previous segment have been freed.
+            let taken = before - self.work.bytes;
+            self.work.bytes += std::mem::replace(&mut held, taken);
         }
         Ok(matches)
+    }
+
+    /// Applies a segment to each parent.
+    pub(super) fn apply(
+        &mut self,
+        segment: &Segment<'_>,
+        parents: Matches<'d>,
+        out: &mut impl Sink<'d>,
+    ) -> Result<(), Error> {
+        for mut parent in parents {
+            match segment.descends {
+                true => self.descend(&mut parent, &segment.selector, out)?,
+                false => self.children(&parent, &segment.selector, out)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Evaluates a filter, and releases the memory of its queries.
+    fn passes(&mut self, test: &Test<'_>, node: Node<'d>) -> Result<bool, Error> {
+        let before = self.work.bytes;
+        let passes = self.holds(test, node)?;
+        self.work.bytes = before;
+        Ok(passes)
     }
 
     /// Applies a selector to a value, and then to all values below it.
@@ -77,7 +122,7 @@ impl<'d, 'w> Evaluation<'d, 'w> {
         &mut self,
         at: &mut Match<'d>,
         selector: &Selector<'_>,
-        out: &mut Matches<'d>,
+        out: &mut impl Sink<'d>,
     ) -> Result<(), Error> {
         self.children(at, selector, out)?;
         // A filter may descend too, so recursion would multiply the levels of the stack.
@@ -101,17 +146,17 @@ impl<'d, 'w> Evaluation<'d, 'w> {
         Ok(())
     }
 
-    fn children(
+    fn children<S: Sink<'d>>(
         &mut self,
         parent: &Match<'d>,
         selector: &Selector<'_>,
-        out: &mut Matches<'d>,
+        out: &mut S,
     ) -> Result<(), Error> {
         self.work.spend(lookup_steps(selector))?;
         let mut add = |work: &mut Work, position: usize, node| {
             let mut place = Place::from_slice(&parent.place);
             place.push(position as u32);
-            out.push(Match { node, place });
+            out.add(Match { node, place }, work)?;
             work.spend(MATCH_STEPS + parent.place.len())
         };
         let values = || parent.node.entries().map(|(_, value)| value).enumerate();
@@ -120,13 +165,20 @@ impl<'d, 'w> Evaluation<'d, 'w> {
                 Some((position, node)) => add(self.work, position, node),
                 None => Ok(()),
             },
+            // A large value knows its length, so nothing is allocated in vain.
+            Selector::All
+                if let Form::Large(large) = parent.node.0
+                    && large.len() * S::BYTES_EACH > self.work.bytes =>
+            {
+                Err(Error::Memory)
+            }
             Selector::All => values().try_for_each(|(at, node)| add(self.work, at, node)),
             Selector::Slice(_) if !parent.node.is_array() => Ok(()),
             Selector::Slice(slice) => slice.positions(parent.node.len()).try_for_each(|at| {
                 add(self.work, at, parent.node.child(at).expect("a slice stays in its array"))
             }),
             Selector::Filter(test) => values().try_for_each(|(at, node)| {
-                if self.holds(test, node)? { add(self.work, at, node) } else { Ok(()) }
+                if self.passes(test, node)? { add(self.work, at, node) } else { Ok(()) }
             }),
             Selector::Union(all) => all.iter().try_for_each(|it| self.children(parent, it, out)),
         }

@@ -61,10 +61,10 @@ fn a_malformed_path_is_refused_with_its_position() {
 fn the_work_of_a_path_is_limited() {
     let deep = parse(&format!("{}\"{}\"{}", "[".repeat(127), "a".repeat(999), "]".repeat(127)));
     let nested = format!("${}{}", "..[?$".repeat(64), "]".repeat(64));
-    assert!(select(&deep, "$..*", &mut Work(100_000)).is_ok());
+    assert!(select(&deep, "$..*", &mut Work::of_steps(100_000)).is_ok());
     for path in ["$..*..*..*", &nested, "$..[?@ =~ '(a?){999}b']"] {
-        assert_eq!(select(&deep, path, &mut Work(100_000)), Err(Error::Work), "{path}");
+        assert_eq!(select(&deep, path, &mut Work::of_steps(100_000)), Err(Error::Work), "{path}");
     }
     let huge = "$..[?@ =~ '((a{999}){999}){999}']";
-    assert_eq!(select(&deep, huge, &mut Work(100_000)), Err(Error::Pattern));
+    assert_eq!(select(&deep, huge, &mut Work::of_steps(100_000)), Err(Error::Pattern));
 }

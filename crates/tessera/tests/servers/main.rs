@@ -26,6 +26,7 @@ mod hostile;
 mod lost_data;
 mod maintenance;
 mod module_dialects;
+mod module_memory;
 mod modules;
 mod monitoring;
 mod network;

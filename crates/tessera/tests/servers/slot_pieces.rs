@@ -10,7 +10,7 @@ const SIZE: usize = 96 << 20;
 const ENTRIES: usize = 2000;
 
 /// The most resident memory that the process has had, in bytes.
-fn peak(server: &Server) -> usize {
+pub(crate) fn peak(server: &Server) -> usize {
     let status = std::fs::read_to_string(format!("/proc/{}/status", server.pid()));
     let text = field_of(&status.expect("it runs"), "VmHWM");
     text.trim().trim_end_matches(" kB").parse::<usize>().expect("a number") << 10

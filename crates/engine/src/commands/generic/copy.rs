@@ -3,8 +3,10 @@
 use super::{GENERIC, WRITE, WRITE_FAST};
 use crate::table::command::{Command, Flags, KeyUse};
 use crate::table::values::database;
+use crate::types::modules;
 use crate::{Args, Cx, Db, Done, EventClass, Fail};
-use tessera_store::{Lookup, NewValue};
+use tessera_collections::AnyCollection;
+use tessera_store::{Lookup, NewValue, Value};
 
 pub(super) const COPY: Command = Command::new("copy", -3, copy)
     .flags(WRITE.union(Flags::DENYOOM).union(Flags::OTHER_DATABASE))
@@ -40,8 +42,13 @@ fn copy(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         return Err(same_object());
     }
     let access = db.access();
-    let source =
+    let mut source =
         db.read(from).map(|found| (found.entry().clone_value(), found.expiry(), found.kind()));
+    if let Some((Value::Collection(AnyCollection::Module(module)), ..)) = &mut source
+        && (replace || matches!(db.lookup_in(to_db, to), Lookup::Vacant(_)))
+    {
+        modules::allocate_copy(cx, module)?;
+    }
     let copied = source.and_then(|(value, expiry, kind)| match db.lookup_in(to_db, to) {
         Lookup::Found(_) if !replace => None,
         lookup => {

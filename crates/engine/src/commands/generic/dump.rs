@@ -29,6 +29,9 @@ pub(super) const RESTORE: Command =
 pub(super) const RESTORE_ASKING: Command = restore_command("restore-asking", "3.0.0")
     .flags(WRITE.union(Flags::DENYOOM).union(Flags::ASKING));
 
+/// The factor by which a module value may exceed its payload without a check of `maxmemory`.
+const ORDINARY_COMPRESSION: usize = 2;
+
 const fn restore_command(name: &'static str, since: &'static str) -> Command {
     Command::new(name, -4, restore)
         .keys(1, 1, 1)
@@ -123,8 +126,13 @@ fn parse(cx: &Cx<'_>, payload: &[u8]) -> Result<(Value, bool), Fail> {
     let longest = cx.config.network.proto_max_bulk_len.0;
     let limits = Limits { string: if cx.session.follows() { u32::MAX.into() } else { longest } };
     let value = body.parse(limits).map_err(|_| bad_format())?;
-    if matches!(value, tessera_rdb::Value::Module(..)) {
+    if let tessera_rdb::Value::Module(_, items) = &value {
         modules::check_replicas(cx)?;
+        let unpacked: usize = items.iter().map(|item| item.text_len()).sum();
+        // Like other writes, it may take memory in proportion to its request.
+        if unpacked > ORDINARY_COMPRESSION * payload.len() {
+            modules::check_growth(cx, unpacked)?;
+        }
     }
     let value = take_in(value, &Thresholds::of(cx.config, modules::loaders()));
     let value = value.map_err(|refused| match refused {

@@ -22,6 +22,9 @@ pub(crate) trait DataType: Clone + Debug + Send + Sync + 'static {
     /// each level, unless that is 0.
     fn memory(&self, samples: usize) -> usize;
 
+    /// Copies every part that it shares, so that it takes all of [`DataType::memory`].
+    fn unshare(&mut self);
+
     /// Shows its items in RDB, fewer than 65,536. DEBUG DIGEST hashes them too, so equal values
     /// have equal items. This runs under the slot's lock, so a large value shows [`Item::Long`].
     fn save(&self, put: &mut dyn FnMut(Item<'_>));
@@ -113,6 +116,10 @@ impl<T: DataType> ModuleValue for Stored<T> {
 
     fn memory(&self, samples: usize) -> usize {
         self.0.memory(samples)
+    }
+
+    fn unshare(&mut self) {
+        self.0.unshare();
     }
 
     fn copy(&self) -> Module {

@@ -7,9 +7,11 @@ pub mod bloom;
 mod data_type;
 mod json;
 mod keys;
+mod memory;
 
 pub(crate) use data_type::{DataType, Items, Registered, Text};
 pub(crate) use keys::check_replicas;
+pub(crate) use memory::{allocate_copy, check_growth};
 pub use tessera_collections::module::{Module, ModuleId};
 pub use tessera_dataset::ModuleDialect;
 

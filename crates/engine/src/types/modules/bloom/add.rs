@@ -7,7 +7,7 @@ use super::{BLOOM, NOT_FOUND, WRITE};
 use crate::table::command::{Command, Flags, KeyUse};
 use crate::table::values::integer;
 use crate::types::modules::keys::{self, Held};
-use crate::types::modules::{ModuleDialect, dialect};
+use crate::types::modules::{DataType, ModuleDialect, dialect, memory};
 use crate::{Args, Cx, Db, Done, EventClass, Fail};
 use std::ops::RangeInclusive;
 use tessera_collections::parse_double;
@@ -84,18 +84,44 @@ fn within(number: i64, range: RangeInclusive<i64>) -> Option<u32> {
     range.contains(&number).then_some(number as u32)
 }
 
-/// Gives a new filter to a key. Its blocks take memory only later, so `maxmemory` is asked now.
-pub(super) fn store(db: &mut Db<'_, '_>, cx: &Cx<'_>, key: &[u8], filter: Filter) -> Done {
+/// Gives a new filter to a key. There must also be memory for the first `items`.
+pub(super) fn store(
+    db: &mut Db<'_, '_>,
+    cx: &Cx<'_>,
+    key: &[u8],
+    mut filter: Filter,
+    items: usize,
+) -> Done {
     if (1..filter.bytes()).contains(&cx.config.memory.maxmemory.0) && !cx.session.follows() {
         return Err(Fail::text("ERR Insufficient memory to create filter: it exceeds maxmemory"));
+    }
+    if memory::has_limit(cx) {
+        memory::check_growth(cx, filter.bytes() as usize + filter.growth(items))?;
+        // Blocks that took their memory on first use would escape the limit.
+        filter.unshare();
     }
     keys::create(db, cx, db.key(key, 0), filter)
 }
 
+/// Fails if the items from `first` on need layers that do not fit. Stopping halfway is no option,
+/// since replicas would add the remaining items.
+#[inline]
+fn check_layers(cx: &Cx<'_>, filter: &Filter, args: Args<'_>, first: usize) -> Done {
+    if !memory::may_refuse(cx) || filter.growth(args.len() - first) <= memory::GROWTH_MIN {
+        return Ok(());
+    }
+    let growth = filter.growth(args.from(first).filter(|item| !filter.may_have(item)).count());
+    // Such a filter would evict all other keys, and then itself.
+    if growth > 0 && filter.bytes() + growth as u64 > cx.config.memory.maxmemory.0 {
+        return Err(memory::OOM);
+    }
+    memory::check_growth(cx, growth)
+}
+
 /// Makes the filter, and sends its events.
-fn create(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, key: &[u8], plan: Plan) -> Done {
+fn create(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, key: &[u8], plan: Plan, items: usize) -> Done {
     let too_large = |_| Fail::text("ERR could not create filter: it would be larger than 3 GiB");
-    store(db, cx, key, Filter::new(plan).map_err(too_large)?)?;
+    store(db, cx, key, Filter::new(plan).map_err(too_large)?, items)?;
     cx.changed(1);
     cx.notify(EventClass::Module, "bloom.reserve", key);
     Ok(())
@@ -159,7 +185,7 @@ fn reserve(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     if keys::find::<Filter>(db, db.key(key, 0))?.is_some() {
         return Err(Fail::text("ERR item exists"));
     }
-    create(db, cx, key, plan)?;
+    create(db, cx, key, plan, 0)?;
     propagate_reserve(cx, key, plan);
     cx.reply.ok();
     Ok(())
@@ -179,7 +205,14 @@ fn add_item(cx: &Cx<'_>, filter: &mut Held<'_, '_, Filter>, item: &[u8]) -> Resu
         filter.edit(|filter| filter.overfill(item));
         return Ok(true);
     }
-    Ok(new?.map(|(probe, next)| filter.edit(|filter| filter.insert(probe, next))).is_some())
+    let Some((probe, mut next)) = new? else { return Ok(false) };
+    if let Some(layer) = &mut next
+        && memory::has_limit(cx)
+    {
+        layer.bitmap.unshare();
+    }
+    filter.edit(|filter| filter.insert(probe, next));
+    Ok(true)
 }
 
 /// Makes the filter for a command whose items begin at `first`.
@@ -191,7 +224,7 @@ fn create_for(
     first: usize,
     plan: Plan,
 ) -> Done {
-    create(db, cx, args.at(1), plan)?;
+    create(db, cx, args.at(1), plan, args.len() - first)?;
     if first == args.len() {
         propagate_reserve(cx, args.at(1), plan);
         return Ok(());
@@ -218,6 +251,7 @@ fn add(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         create_for(db, cx, args, 2, default_plan(cx))?;
         return add(db, cx, args);
     };
+    filter.with(|filter| check_layers(cx, filter, args, 2))?;
     let is_new = match add_item(cx, &mut filter, args.at(2)) {
         // Redis replicates the command although it has failed.
         Err(NoRoom::Full) if cx.session.is_primary => false,
@@ -240,10 +274,22 @@ fn add_many(
     first: usize,
     plan: Option<Plan>,
 ) -> Done {
-    let Some(mut filter) = keys::find::<Filter>(db, db.key(args.at(1), 0))? else {
-        create_for(db, cx, args, first, plan.ok_or(Fail::text(NOT_FOUND))?)?;
-        return add_many(db, cx, args, first, None);
-    };
+    let key = db.key(args.at(1), 0);
+    if let Some(filter) = keys::find::<Filter>(db, key)? {
+        filter.with(|filter| check_layers(cx, filter, args, first))?;
+        return add_checked(cx, filter, args, first);
+    }
+    create_for(db, cx, args, first, plan.ok_or(Fail::text(NOT_FOUND))?)?;
+    add_checked(cx, keys::find(db, key)?.ok_or(Fail::text(NOT_FOUND))?, args, first)
+}
+
+/// Adds items for which there is enough memory.
+fn add_checked(
+    cx: &mut Cx<'_>,
+    mut filter: Held<'_, '_, Filter>,
+    args: Args<'_>,
+    first: usize,
+) -> Done {
     let (start, mut replies, mut added) = (cx.reply.buf.len(), 0, 0);
     for item in args.from(first) {
         replies += 1;

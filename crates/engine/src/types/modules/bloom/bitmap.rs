@@ -57,6 +57,14 @@ impl Bitmap {
         }
     }
 
+    /// Gives every block its own memory.
+    pub(super) fn unshare(&mut self) {
+        let Bitmap::Large(blocks, _) = self else { return };
+        for block in blocks {
+            Arc::make_mut(block);
+        }
+    }
+
     /// Its bytes.
     pub(super) fn len(&self) -> usize {
         match self {

@@ -87,7 +87,7 @@ fn loadchunk(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         }
         None if cursor == 1 => {
             let filter = format::of_header(chunk).map_err(|_| Fail::text(BAD_DATA))?;
-            super::add::store(db, cx, key.bytes, filter)?;
+            super::add::store(db, cx, key.bytes, filter, 0)?;
         }
         None => return Err(Fail::text(NOT_FOUND)),
     }

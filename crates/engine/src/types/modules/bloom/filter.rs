@@ -67,9 +67,18 @@ pub(super) fn hashes_for(bits_per_item: f64) -> u32 {
     (LN_2 * bits_per_item).ceil() as u32
 }
 
-impl Layer {
-    /// An empty layer of at most `room` bytes.
-    fn new(mut capacity: u64, error: f64, options: Options, room: u64) -> Result<Layer, NoRoom> {
+/// The dimensions of a layer, which are known before it is allocated.
+struct Size {
+    bytes: u64,
+    power: u8,
+    capacity: u64,
+    error: f64,
+    bits_per_item: f64,
+}
+
+impl Size {
+    /// Fails if the layer needs more than `room` bytes.
+    fn of(mut capacity: u64, error: f64, options: Options, room: u64) -> Result<Size, NoRoom> {
         let bits_per_item = -(error.ln() / LN_2_SQUARED);
         let (needed, mut power) = (capacity as f64 * bits_per_item, 0);
         if needed > (8 * room) as f64 {
@@ -82,9 +91,15 @@ impl Layer {
             capacity += ((bits as f64 - needed).trunc() / bits_per_item) as u64;
         }
         let bytes = Some(8 * bits.div_ceil(64)).filter(|&bytes| bytes <= room);
-        let bitmap = Bitmap::zeros(bytes.ok_or(NoRoom::TooLarge)? as usize);
+        Ok(Size { bytes: bytes.ok_or(NoRoom::TooLarge)?, power, capacity, error, bits_per_item })
+    }
+}
+
+impl Layer {
+    fn new(Size { bytes, power, capacity, error, bits_per_item }: Size) -> Layer {
+        let bitmap = Bitmap::zeros(bytes as usize);
         let hashes = hashes_for(bits_per_item);
-        Ok(Layer { bitmap, hashes, power, items: 0, capacity, error, bits_per_item })
+        Layer { bitmap, hashes, power, items: 0, capacity, error, bits_per_item }
     }
 
     pub(super) fn bits(&self) -> u64 {
@@ -114,7 +129,7 @@ impl Filter {
         options.set(Options::NONSCALING, plan.expansion == 0);
         // The errors of the layers are a half, a quarter and so on, so their sum stays within it.
         let error = if plan.expansion == 0 { plan.error } else { plan.error / 2.0 };
-        let layers = vec![Layer::new(plan.capacity, error, options, MOST_BYTES)?];
+        let layers = vec![Layer::new(Size::of(plan.capacity, error, options, MOST_BYTES)?)];
         Ok(Filter { layers, options, expansion: plan.expansion })
     }
 
@@ -153,14 +168,45 @@ impl Filter {
         if last.items < last.capacity {
             return Ok(None);
         }
+        let size = self.size_after(last.capacity, last.error, self.layers.len(), self.bytes())?;
+        Ok(Some(Layer::new(size)))
+    }
+
+    /// The layer after one with this capacity and error, given the layers and bytes so far.
+    fn size_after(
+        &self,
+        capacity: u64,
+        error: f64,
+        layers: usize,
+        bytes: u64,
+    ) -> Result<Size, NoRoom> {
         if self.options.contains(Options::NONSCALING) {
             return Err(NoRoom::Full);
         }
-        let capacity = last.capacity.checked_mul(self.expansion.into());
-        let capacity = capacity.filter(|&it| it > 0 && self.layers.len() < MOST_LAYERS);
-        let room = MOST_BYTES.saturating_sub(self.bytes());
-        Layer::new(capacity.ok_or(NoRoom::TooLarge)?, last.error / 2.0, self.options, room)
-            .map(Some)
+        let capacity = capacity.checked_mul(self.expansion.into());
+        let capacity = capacity.filter(|&it| it > 0 && layers < MOST_LAYERS);
+        let room = MOST_BYTES.saturating_sub(bytes);
+        Size::of(capacity.ok_or(NoRoom::TooLarge)?, error / 2.0, self.options, room)
+    }
+
+    /// The bytes of the layers that so many new items would add.
+    pub(super) fn growth(&self, items: usize) -> usize {
+        let last = self.layers.last().expect("there is a layer");
+        let mut left = (items as u64).saturating_sub(last.capacity.saturating_sub(last.items));
+        let mut capacity = last.capacity;
+        let mut error = last.error;
+        let mut layers = self.layers.len();
+        let mut added = 0;
+        while left > 0
+            && let Ok(next) = self.size_after(capacity, error, layers, self.bytes() + added)
+        {
+            left = left.saturating_sub(next.capacity);
+            capacity = next.capacity;
+            error = next.error;
+            layers += 1;
+            added += next.bytes;
+        }
+        added as usize
     }
 
     /// Adds an item that it does not contain. `next` is the result of [`Filter::next_layer`].

@@ -52,6 +52,10 @@ impl DataType for Filter {
         self.layers.capacity() * size_of::<Layer>() + self.bytes() as usize
     }
 
+    fn unshare(&mut self) {
+        self.layers.iter_mut().for_each(|layer| layer.bitmap.unshare());
+    }
+
     fn save(&self, put: &mut dyn FnMut(Item<'_>)) {
         format::save(self, put);
     }

@@ -1,7 +1,8 @@
 //! Commands that reply with values.
 
 use super::reply::{Format, Room, each};
-use super::{BY_SIZE, JSON, NO_PATH, READ, limits, path_at, read, select, wrong_arity};
+use super::{BY_SIZE, JSON, NO_PATH, READ, path_at, read, select, wrong_arity};
+use super::{limits_for, memory_limits};
 use crate::table::command::Command;
 use crate::types::modules::keys;
 use crate::{Args, Cx, Db, Done, Fail};
@@ -72,7 +73,7 @@ impl<'a> Request<'a> {
 }
 
 fn get(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    let (request, limits) = (Request::parse(args, cx.reply)?, limits(cx));
+    let request = Request::parse(args, cx.reply)?;
     let Some(held) = read(db, db.key(args.at(1), 0))? else {
         cx.reply.null();
         return Ok(());
@@ -80,14 +81,22 @@ fn get(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     held.with(|document| match (&request.paths[..], request.format) {
         ([path], Format::Text) => {
             let path = Path::parse(path)?;
+            let limits =
+                &if request.style.is_compact() { limits_for(cx, &path) } else { memory_limits(cx) };
             let matches = select(&path, document, limits)?;
             if path.is_legacy() && matches.is_empty() {
                 return Err(NO_PATH);
             }
-            reply_text(cx.reply, Room::of(cx.reply), &request.style, &path, &matches)
+            let room = Room::of(cx.reply).beside(&matches, limits.memory(document));
+            reply_text(cx.reply, room, &request.style, &path, &matches)
         }
-        (_, Format::Text) => reply_by_path(cx.reply, &request, document, limits),
-        _ => reply_expanded(cx.reply, &request, document, limits),
+        (_, format) => {
+            let limits = &memory_limits(cx);
+            match format {
+                Format::Text => reply_by_path(cx.reply, &request, document, limits),
+                _ => reply_expanded(cx.reply, &request, document, limits),
+            }
+        }
     })
 }
 
@@ -108,7 +117,10 @@ fn reply_text(
     path: &Path<'_>,
     matches: &Matches<'_>,
 ) -> Done {
-    room.expect(reply, if path.is_legacy() { &[] } else { matches })?;
+    match path.is_legacy() {
+        true => room.expect(reply, &matches[..1], style, 0)?,
+        false => room.expect(reply, matches, style, 1)?,
+    }
     room.text(reply, style, |writer| write(writer, path.is_legacy(), matches))
 }
 
@@ -129,7 +141,7 @@ fn reply_by_path(
     if is_legacy && members.iter().any(|(_, matches)| matches.is_empty()) {
         return Err(NO_PATH);
     }
-    Room::of(reply).text(reply, &request.style, |writer| {
+    Room::of(reply).within(work.bytes_left()).text(reply, &request.style, |writer| {
         writer.object(members.into_iter(), |writer, matches| write(writer, is_legacy, &matches))
     })
 }
@@ -145,7 +157,8 @@ fn reply_expanded(
     reply.array(request.paths.len());
     for text in &request.paths {
         let matches = Path::parse(text)?.select(whole, &mut work)?;
-        room.expect(reply, &matches)?;
+        let room = room.within(work.bytes_left());
+        room.expect(reply, &matches, &Style::default(), 0)?;
         each(reply, matches.iter().map(Some), |reply, it| {
             room.value(reply, it.node, request.format, &request.style)
         })?;
@@ -154,8 +167,10 @@ fn reply_expanded(
 }
 
 fn mget(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    let (last, limits, room) =
-        (args.len() - 1, &limits(cx).shared_by(args.len() - 2), Room::of(cx.reply));
+    let last = args.len() - 1;
+    let limits = &memory_limits(cx).shared_by(args.len() - 2);
+    let room = Room::of(cx.reply);
+    let mut memory = 0;
     // As in Redis, a malformed path finds nothing, and a key of another type counts as missing.
     let path = path_at(args, last).ok();
     cx.reply.array(last - 1);
@@ -170,7 +185,8 @@ fn mget(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
                 cx.reply.null();
                 return Ok(());
             }
-            reply_text(cx.reply, room, &Style::default(), path, &matches)
+            memory = limits.memory(document).max(memory);
+            reply_text(cx.reply, room.beside(&matches, memory), &Style::default(), path, &matches)
         })?;
     }
     Ok(())
@@ -181,13 +197,15 @@ fn resp(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         cx.reply.null();
         return Ok(());
     };
-    let (path, room) = (path_at(args, 2)?, Room::of(cx.reply));
+    let path = path_at(args, 2)?;
+    let limits = &limits_for(cx, &path);
     held.with(|document| {
-        let matches = select(&path, document, limits(cx))?;
+        let matches = select(&path, document, limits)?;
+        let room = Room::of(cx.reply).beside(&matches, limits.memory(document));
         if path.is_legacy() {
             return room.resp(cx.reply, matches.first().ok_or(NO_PATH)?.node);
         }
-        room.expect(cx.reply, &matches)?;
+        room.expect(cx.reply, &matches, &Style::default(), 0)?;
         each(cx.reply, matches.iter().map(Some), |reply, it| room.resp(reply, it.node))
     })
 }

@@ -2,7 +2,7 @@
 
 use super::reply::{Room, count, each};
 use super::{BY_PATH, BY_SIZE, JSON, NO_ARRAY, NO_KEY, NO_OBJECT, NO_PATH, NOT_A_STRING, READ};
-use super::{error, integer, limits, nearest, path_at, read, select, wrong_arity};
+use super::{error, integer, limits, limits_for, nearest, path_at, read, select, wrong_arity};
 use crate::table::command::{Command, Handler, KeyUse};
 use crate::table::container::container;
 use crate::{Args, Cx, Db, Done, Fail};
@@ -65,7 +65,8 @@ fn inspect(
     fits: fn(Shape<'_>) -> bool,
     mut look: impl FnMut(&mut Reply, Node<'_>) -> Done,
 ) -> Done {
-    let (path, limits) = (path_at(args, 2)?, limits(cx));
+    let path = path_at(args, 2)?;
+    let limits = &limits_for(cx, &path);
     let miss = |reply: &mut Reply, fail: Option<Fail>| {
         reply.null();
         fail.map_or(Ok(()), Err)
@@ -77,7 +78,11 @@ fn inspect(
         let matches = select(&path, document, limits)?;
         let mut fitting = matches.iter().map(|it| fits(it.node.shape()).then_some(it.node));
         if !path.is_legacy() {
-            return each(cx.reply, fitting, look);
+            let room = Room::of(cx.reply).beside(&matches, limits.memory(document));
+            return each(cx.reply, fitting, |reply, node| {
+                look(reply, node)?;
+                Ok(room.check(reply)?)
+            });
         }
         match fitting.next() {
             Some(Some(node)) => look(cx.reply, node),
@@ -181,7 +186,8 @@ fn help(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
 }
 
 fn memory(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    let (path, limits) = (path_at(args, 3)?, limits(cx));
+    let path = path_at(args, 3)?;
+    let limits = &limits_for(cx, &path);
     let sizes = |document: &Document| {
         let matches = select(&path, document, limits)?;
         Ok::<Vec<_>, Fail>(matches.iter().map(|it| it.node.memory()).collect())

@@ -12,7 +12,7 @@ mod scalars;
 mod set;
 
 use super::keys::{self, Held};
-use super::{DataType, Items, ModuleDialect, Registered, Text, dialect};
+use super::{DataType, Items, ModuleDialect, Registered, Text, dialect, memory};
 use crate::keys::db::Key;
 use crate::table::command::{Command, Family, Flags, Group};
 use crate::{Args, Cx, Db, EventClass, Fail};
@@ -51,7 +51,10 @@ const fn error(text: &'static str) -> Fail {
 
 impl From<Error> for Fail {
     fn from(error: Error) -> Fail {
-        Fail::text(format!("ERR {error}"))
+        match error {
+            Error::Memory => memory::OOM,
+            _ => Fail::text(format!("ERR {error}")),
+        }
     }
 }
 
@@ -92,6 +95,10 @@ impl DataType for Document {
         self.node().memory()
     }
 
+    fn unshare(&mut self) {
+        Document::unshare(self);
+    }
+
     fn save(&self, put: &mut dyn FnMut(Item<'_>)) {
         let len = self.node().text_bound();
         if len <= 2 * PIECE {
@@ -123,6 +130,20 @@ impl DataType for Document {
 
 fn limits(cx: &Cx<'_>) -> &'static Limits {
     if cx.session.is_primary { &Limits::STORED } else { &Limits::CLIENT }
+}
+
+/// The limits for a command that can need far more memory than its request and its document.
+fn memory_limits(cx: &Cx<'_>) -> Limits {
+    match memory::allowance(cx) {
+        Some(memory::Allowance { scratch, growth }) => Limits { scratch, growth, ..*limits(cx) },
+        None => *limits(cx),
+    }
+}
+
+/// The limits for a command whose memory depends on the number of a path's matches.
+#[inline]
+fn limits_for(cx: &Cx<'_>, path: &Path<'_>) -> Limits {
+    if path.is_singular() { *limits(cx) } else { memory_limits(cx) }
 }
 
 /// Redis' words, behind the code that all other commands have.
@@ -205,7 +226,7 @@ fn update<'c, R>(
     event: &'static str,
     plan: impl FnMut(Node<'_>) -> Planned<'c, R>,
 ) -> Result<SmallVec<[Option<R>; 1]>, Fail> {
-    let limits = limits(cx);
+    let limits = &limits_for(cx, path);
     let Some(mut held) = find(db, db.key(key, 0))? else {
         if !may_be_empty_at_primary(cx) {
             return Err(NO_KEY);

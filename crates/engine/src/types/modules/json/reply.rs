@@ -36,32 +36,62 @@ impl Format {
     }
 }
 
-/// Limits the size of a command's reply. It holds the length that the buffer may reach.
+/// Limits the size of a command's reply.
 #[derive(Clone, Copy)]
-pub(super) struct Room(usize);
+pub(super) struct Room {
+    /// The length of the buffer before the reply.
+    start: usize,
+    /// The length that the buffer may reach.
+    end: usize,
+}
 
 impl Room {
     #[inline]
     pub(super) fn of(reply: &Reply) -> Room {
-        Room(reply.buf.len() + REPLY_BYTES_MAX)
+        Room { start: reply.buf.len(), end: reply.buf.len() + REPLY_BYTES_MAX }
+    }
+
+    /// The room if the whole reply must fit into so many bytes of memory.
+    #[inline]
+    pub(super) fn within(self, memory: usize) -> Room {
+        Room { end: self.start + memory.min(REPLY_BYTES_MAX), ..self }
+    }
+
+    /// The room if the reply shares that memory with matches.
+    #[inline]
+    pub(super) fn beside(self, matches: &[Match<'_>], memory: usize) -> Room {
+        self.within(memory.saturating_sub(matches.iter().map(Match::memory).sum()))
+    }
+
+    fn exceeded(self) -> Error {
+        if self.end - self.start < REPLY_BYTES_MAX { Error::Memory } else { Error::Reply }
     }
 
     #[inline]
     pub(super) fn check(self, reply: &Reply) -> Result<(), Error> {
-        if reply.buf.len() > self.0 { Err(Error::Reply) } else { Ok(()) }
+        if reply.buf.len() > self.end { Err(self.exceeded()) } else { Ok(()) }
     }
 
-    /// Refuses matches whose text is too long, before any of it is written.
+    /// Refuses matches whose text is too long, before any of it is written. `level` is their
+    /// indentation.
     #[inline]
-    pub(super) fn expect(self, reply: &Reply, matches: &[Match<'_>]) -> Result<(), Error> {
-        let fits = |len: fn(Node<'_>) -> usize| {
-            let add =
-                |sum: usize, it: &Match<'_>| Some(sum + len(it.node)).filter(|&n| n <= self.0);
+    pub(super) fn expect(
+        self,
+        reply: &Reply,
+        matches: &[Match<'_>],
+        style: &Style<'_>,
+        level: usize,
+    ) -> Result<(), Error> {
+        let fits = |len: &dyn Fn(Node<'_>) -> usize| {
+            let add = |sum: usize, it: &Match<'_>| {
+                sum.checked_add(len(it.node)).filter(|&n| n <= self.end)
+            };
             matches.iter().try_fold(reply.buf.len(), add).is_some()
         };
-        let is_short =
-            matches.len() < 2 || fits(|node| node.text_bound()) || fits(|node| node.text_len());
-        if is_short { self.check(reply) } else { Err(Error::Reply) }
+        let is_short = matches.len() < 2 && style.is_compact()
+            || fits(&|node| style.text_bound(node))
+            || fits(&|node| node.text_len().saturating_add(style.white_space_len(node, level)));
+        if is_short { self.check(reply) } else { Err(self.exceeded()) }
     }
 
     /// Replies with the text that `write` makes, as a bulk string.
@@ -75,7 +105,7 @@ impl Room {
         // The header gets room for one digit. The text moves if its length has more.
         reply.buf.extend_from_slice(b"$0\r\n");
         let start = reply.buf.len();
-        write(&mut Writer::new(&mut reply.buf, style, self.0))?;
+        write(&mut Writer::new(&mut reply.buf, style, self.end)).map_err(|_| self.exceeded())?;
         let end = reply.buf.len();
         let mut digits = itoa::Buffer::new();
         let digits = digits.format(end - start).as_bytes();

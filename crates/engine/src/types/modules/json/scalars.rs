@@ -2,10 +2,11 @@
 
 use super::reply::{self, Room, count, each, results};
 use super::{BY_PATH, BY_SIZE, GROW, JSON, NOT_A_STRING, error, limits, path_at, update};
+use super::{NO_KEY, commit, find, limits_for, note_change};
 use crate::table::command::{Command, Flags, Handler};
-use crate::{Args, Cx, Db, Done};
+use crate::{Args, Cx, Db, Done, Fail};
 use std::borrow::Cow;
-use tessera_json::{Change, Document, Operation, Path, Shape, Style};
+use tessera_json::{Change, Document, Operation, Path, Scalars, Shape, Style, replace_scalars};
 use tessera_resp::Protocol;
 
 const fn arithmetic(name: &'static str, handler: Handler, summary: &'static str) -> Command {
@@ -37,8 +38,21 @@ pub(super) const STRAPPEND: Command = Command::new("json.strappend", -3, strappe
     .keys(1, 1, 1)
     .doc(JSON, "1.0.0", BY_SIZE, "Appends to JSON strings.", "key [path] value");
 
-fn replace(shape: Shape<'_>) -> Option<Change<'static>> {
-    Some(Change::Replace(Cow::Owned(Document::of(shape))))
+/// Replaces the numbers or booleans that a path selects in the first key, and returns the new ones.
+fn replace(
+    db: &mut Db<'_, '_>,
+    cx: &mut Cx<'_>,
+    (key, path): (&[u8], &Path<'_>),
+    event: &'static str,
+    plan: impl Fn(Shape<'_>) -> Result<Option<Shape<'static>>, Fail>,
+) -> Result<Scalars, Fail> {
+    let limits = &limits_for(cx, path);
+    let mut held = find(db, db.key(key, 0))?.ok_or(NO_KEY)?;
+    let (pending, results) = held.with(|document| replace_scalars(document, path, limits, plan))?;
+    if commit(&mut held, pending) {
+        note_change(cx, event, key);
+    }
+    Ok(results)
 }
 
 fn calculate(
@@ -51,36 +65,39 @@ fn calculate(
     let path = path_at(args, 2)?;
     // As in Redis, a bad operand is an error only once a number is found.
     let operand = Document::parse(args.at(3), limits(cx), None);
-    let numbers = update(db, cx, (args.at(1), &path), event, |node| {
-        let Shape::Number(old) = node.shape() else { return Ok((None, None)) };
+    let new = replace(db, cx, (args.at(1), &path), event, |shape| {
+        let Shape::Number(old) = shape else { return Ok(None) };
         let Shape::Number(operand) = operand.as_ref().map_err(Clone::clone)?.node().shape() else {
             return Err(error("ERR bad input number"));
         };
-        let new = old.apply(operation, operand)?;
-        Ok((replace(Shape::Number(new)), Some(new)))
+        Ok(Some(Shape::Number(old.apply(operation, operand)?)))
     })?;
+    let numbers = || {
+        new.iter().map(|shape| if let Shape::Number(number) = shape { Some(number) } else { None })
+    };
     if cx.reply.protocol == Protocol::Resp3 {
-        return each(cx.reply, numbers, |reply, number| {
+        return each(cx.reply, numbers(), |reply, number| {
             reply::number(reply, number);
             Ok(())
         });
     }
-    let last = numbers.iter().flatten().last();
+    let last = if path.is_legacy() { numbers().flatten().last() } else { None };
     if path.is_legacy() && last.is_none() {
         return Err(error("ERR Path does not exist or does not contains a number"));
     }
     Room::of(cx.reply).text(cx.reply, &Style::default(), |writer| match path.is_legacy() {
-        true => writer.number(last.copied()),
-        false => writer.array(numbers.iter().copied(), |writer, number| writer.number(number)),
+        true => writer.number(last),
+        false => writer.array(numbers(), |writer, number| writer.number(number)),
     })
 }
 
 fn toggle(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let path = path_at(args, 2)?;
-    let values = update(db, cx, (args.at(1), &path), "json.toggle", |node| match node.shape() {
-        Shape::Bool(old) => Ok((replace(Shape::Bool(!old)), Some(!old))),
-        _ => Ok((None, None)),
+    let new = replace(db, cx, (args.at(1), &path), "json.toggle", |shape| match shape {
+        Shape::Bool(old) => Ok(Some(Shape::Bool(!old))),
+        _ => Ok(None),
     })?;
+    let values = new.iter().map(|shape| if let Shape::Bool(it) = shape { Some(it) } else { None });
     let none = error("ERR Path does not exist or not a bool");
     results(cx.reply, &path, values, none, |reply, value| {
         match path.is_legacy() {
@@ -102,8 +119,8 @@ fn strappend(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         match suffix.as_ref().map_err(Clone::clone)?.node().shape() {
             Shape::String([]) => Ok((None, Some(old.len()))),
             Shape::String(suffix) => {
-                let new = [old, suffix].concat();
-                Ok((replace(Shape::String(&new)), Some(new.len())))
+                let new = Cow::Owned(Document::of_strings(old, suffix));
+                Ok((Some(Change::Replace(new)), Some(old.len() + suffix.len())))
             }
             _ => Err(NOT_A_STRING),
         }

@@ -2,7 +2,7 @@
 
 use super::reply::count;
 use super::{BY_SIZE, GROW, JSON, NO_KEY, commit, error, find, limits, note_change, path_at};
-use super::{may_be_empty_at_primary, select, wrong_arity};
+use super::{limits_for, may_be_empty_at_primary, memory_limits, select, wrong_arity};
 use crate::table::command::{Command, Flags, KeyUse};
 use crate::types::modules::{ModuleDialect, check_replicas, dialect, keys};
 use crate::{Args, Cx, Db, Done, Fail};
@@ -113,7 +113,9 @@ fn refilled(cx: &Cx<'_>, path: &Path<'_>, value: &Document) -> Result<Document, 
 /// Puts a value at the path of the first key, and replies.
 #[inline]
 fn put(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>, value: Document, mode: Mode) -> Done {
-    let (key, path, limits) = (db.key(args.at(1), 0), path_at(args, 2)?, limits(cx));
+    let key = db.key(args.at(1), 0);
+    let path = path_at(args, 2)?;
+    let limits = &limits_for(cx, &path);
     let mut new = None;
     let is_changed = match find(db, key)? {
         Some(_) if path.is_root() && mode == Mode::IfMissing => false,
@@ -208,7 +210,8 @@ fn mset(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         return Err(wrong_arity("json.mset"));
     }
     let count = args.len() / 3;
-    let (limits, mut room) = (&limits(cx).shared_by(count), limits(cx).text_len);
+    let limits = &mut memory_limits(cx).shared_by(count);
+    let mut room = limits.text_len;
     let mut copies = BTreeMap::<&[u8], Option<Document>>::new();
     let mut changed = Vec::with_capacity(count);
     for ordinal in 0..count {
@@ -226,7 +229,9 @@ fn mset(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
                 Ok(Some(pending)) => {
                     // All documents together may grow by as much as one may have.
                     let before = document.node().text_len();
+                    let memory = document.node().memory() + value.node().memory();
                     pending.apply(document);
+                    limits.note_growth(document.node().memory().saturating_sub(memory));
                     let growth = document.node().text_len().saturating_sub(before);
                     room = room.checked_sub(growth).ok_or(tessera_json::Error::Size)?;
                 }
@@ -265,7 +270,8 @@ fn mset(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
 
 fn del(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let Some(mut held) = find(db, db.key(args.at(1), 0))? else { return count(cx.reply, 0) };
-    let (path, limits) = (path_at(args, 2)?, limits(cx));
+    let path = path_at(args, 2)?;
+    let limits = &limits_for(cx, &path);
     let mut deleted = 1;
     if !path.is_root() {
         let (pending, results) = held.with(|document| {
@@ -309,7 +315,8 @@ fn clear(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     if args.len() > 3 {
         return Err(wrong_arity("json.clear"));
     }
-    let (path, limits) = (path_at(args, 2)?, limits(cx));
+    let path = path_at(args, 2)?;
+    let limits = &limits_for(cx, &path);
     let mut held = find(db, db.key(args.at(1), 0))?.ok_or(NO_KEY)?;
     let (pending, results) = held.with(|document| {
         let mut matches = select(&path, document, limits)?;

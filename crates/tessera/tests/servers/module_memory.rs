@@ -1,0 +1,156 @@
+//! JSON and Bloom filters stay within `maxmemory`, and are saved and moved without a second copy.
+
+use crate::common::primaries::join;
+use crate::common::server::{Server, start};
+use crate::common::wire::Reply;
+use crate::slot_migrations::{CLUSTER, migrate};
+use crate::slot_pieces::peak;
+
+const MIB: usize = 1 << 20;
+const FLAGS: [&str; 4] = ["--enable-debug-command", "yes", "--save", ""];
+/// The bytes of the filter that [`fill`] makes.
+const FILTER: usize = 39 * MIB;
+
+fn used(server: &Server) -> usize {
+    server.wire().info("memory", "used_memory").parse().expect("a number")
+}
+
+fn leave_room(server: &Server, bytes: usize) {
+    server.run_all(&[&format!("CONFIG SET maxmemory {}", used(server) + bytes)]);
+}
+
+fn array(value: &str, count: usize) -> String {
+    format!("[{}]", vec![value; count].join(","))
+}
+
+fn string(len: usize) -> String {
+    format!("\"{}\"", "x".repeat(len))
+}
+
+/// Makes a large filter with two layers and a large document, both in slot 0.
+fn fill(server: &Server) {
+    let items: Vec<_> = (0..1000).map(|item| item.to_string()).collect();
+    server.run_all(&[
+        "CONFIG SET maxmemory 1gb",
+        &format!("BF.INSERT {{06S}}f CAPACITY 800 EXPANSION 32768 ITEMS {}", items.join(" ")),
+        &format!("JSON.SET {{06S}}d $ {}", array(&string(100_000), 11)),
+        "PEXPIREAT {06S}f 4102444800000",
+        "PEXPIREAT {06S}d 4102444800000",
+    ]);
+}
+
+fn digest(server: &Server) -> String {
+    server.say("DEBUG DIGEST").text()
+}
+
+#[test]
+fn commands_that_would_multiply_memory_are_refused_and_change_nothing() {
+    let (_temp, server) = start(&FLAGS);
+    let long = string(20_000);
+    let items: Vec<_> = (0..1100).map(|item| item.to_string()).collect();
+    let items = items.join(" ");
+    server.run_all(&[
+        &format!("JSON.SET arrays $ {}", array("[]", 2000)),
+        &format!("JSON.SET strings $ {}", array("\"\"", 2000)),
+        &format!("JSON.SET deep $ {}{}", "[".repeat(100), "]".repeat(100)),
+        &format!("JSON.SET named $ [{{{long}:1}}]"),
+        "BF.RESERVE f 0.0001 1000 EXPANSION 32768",
+    ]);
+    let before = digest(&server);
+    let peak_before = peak(&server);
+    let repeated = format!("${}", array("0", 2000));
+    let paths: Vec<_> = (1..2000).map(|end| format!("$[:{end}]")).collect();
+    for line in [
+        format!("JSON.SET arrays $[*] {long}"),
+        format!("JSON.MSET new $ 1 arrays $[*] {long}"),
+        format!("JSON.MERGE arrays $[*] {{\"a\":{long}}}"),
+        format!("JSON.ARRAPPEND arrays $[*] {long}"),
+        format!("JSON.ARRINSERT arrays $[*] 0 {long}"),
+        format!("JSON.STRAPPEND strings $[*] {}", string(4000)),
+        format!("JSON.GET arrays INDENT {long}"),
+        format!("JSON.GET named {}", paths.join(" ")),
+        format!("JSON.MGET {}$", "named ".repeat(2000)),
+        format!("JSON.RESP named {repeated}"),
+        format!("JSON.OBJKEYS named {repeated}"),
+        "JSON.TYPE deep $..*..*..*".to_owned(),
+        format!("BF.MADD f {items}"),
+        format!("BF.INSERT new CAPACITY 1000 EXPANSION 32768 ITEMS {items}"),
+    ] {
+        leave_room(&server, MIB);
+        assert!(server.say(&line).is_error("OOM command not allowed"), "{line:.40}");
+    }
+    assert_eq!(digest(&server), before);
+    let growth = peak(&server) - peak_before;
+    assert!(growth < 38 * MIB, "{growth}");
+}
+
+#[test]
+fn a_filter_counts_from_its_creation_and_replicas_refuse_nothing() {
+    let (_first, primary) = start(&FLAGS);
+    let (_second, replica) = start(&[&FLAGS[..], &["--maxmemory", "1"]].concat());
+    replica.follow(&primary);
+    leave_room(&primary, 21 * MIB);
+    primary.run_all(&[
+        "BF.RESERVE f 0.01 5000000",
+        "COPY f copy",
+        &format!("JSON.SET d $ {}", array("0", 100)),
+        &format!("JSON.SET d $[*] {}", string(30_000)),
+    ]);
+    let mut wire = primary.wire();
+    let Reply::Bulk(payload) = wire.say("DUMP f") else { panic!("no payload") };
+    let first = wire.say("BF.SCANDUMP f 0");
+    let Reply::Bulk(header) = &first.array()[1] else { panic!("no header") };
+    assert!(wire.say("BF.RESERVE new 0.01 6000000").is_error("OOM"));
+    leave_room(&primary, 2 * MIB);
+    assert!(wire.say("COPY f new").is_error("OOM"));
+    assert!(wire.ask(&[&b"RESTORE"[..], b"new", b"0", &payload]).is_error("OOM"));
+    assert!(wire.ask(&[&b"BF.LOADCHUNK"[..], b"new", b"1", header]).is_error("OOM"));
+    assert_eq!(wire.say("BF.ADD f item").integer(), 1);
+    assert_eq!(wire.say("WAIT 1 0").integer(), 1);
+    assert_eq!(digest(&replica), digest(&primary));
+}
+
+#[test]
+fn a_full_cache_serves_ordinary_commands_and_changes_many_numbers() {
+    let (_temp, server) = start(&["--maxmemory-policy", "volatile-lru"]);
+    server.run_all(&[&format!("JSON.SET d $ {}", array("1", 100_000))]);
+    leave_room(&server, 4 * MIB);
+    for key in 0..20 {
+        server.run_all(&[&format!("SETEX {key} 1000 {}", string(400_000))]);
+    }
+    assert_ne!(server.wire().info("stats", "evicted_keys"), "0");
+    server.run_all(&["JSON.GET d INDENT __", "JSON.SET d $[:9] 1", "BF.RESERVE f 0.01 500000"]);
+    assert!(server.say("JSON.NUMINCRBY d $[*] 1").text() == array("2", 100_000));
+    assert_eq!(server.say("JSON.NUMINCRBY d $[1,0,1] 1").text(), "[3,3,4]");
+}
+
+#[test]
+fn files_are_written_and_read_without_a_second_copy() {
+    let (_temp, mut server) = start(&[&FLAGS[..], &["--aof-use-rdb-preamble", "no"]].concat());
+    fill(&server);
+    let most = peak(&server) + FILTER * 2 / 3;
+    let before = digest(&server);
+    server.run_all(&["SAVE", "BGREWRITEAOF"]);
+    server.await_info("aof_rewrite_in_progress", "0");
+    assert!(peak(&server) < most, "saving: {} of {most}", peak(&server));
+    for appendonly in ["no", "yes"] {
+        server.kill();
+        server.restart_with(&["--appendonly", appendonly]);
+        assert_eq!(digest(&server), before);
+        assert!(peak(&server) < most, "loading: {} of {most}", peak(&server));
+    }
+}
+
+#[test]
+fn a_slot_migration_sends_a_filter_in_chunks() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let flags = [&CLUSTER[..], &FLAGS].concat();
+    let [source, target] = [(); 2].map(|()| Server::tessera(temp.path(), &flags));
+    join(&[&source, &target]);
+    fill(&source);
+    let most = peak(&source) + FILTER * 2 / 3;
+    let before = digest(&source);
+    migrate(source.port, target.port, (0, 0));
+    assert!(peak(&source) < most, "{} of {most}", peak(&source));
+    assert_eq!(digest(&target), before);
+}
