@@ -4,8 +4,10 @@
 //! copies, and copies a part before it changes it.
 
 use crate::capture::{Part, Remains};
+use crate::defrag::{Cursor, Defrag};
 use crate::hasher::HashCode;
 use crate::{Collection, Kind};
+use std::alloc::Layout;
 use std::any::Any;
 use std::borrow::Cow;
 use std::fmt::{self, Debug};
@@ -211,6 +213,8 @@ pub trait ModuleValue: Any + Debug + Send + Sync {
     fn copy(&self) -> Module;
     /// Copies every part that it shares, so that it takes all of [`ModuleValue::memory`].
     fn unshare(&mut self) {}
+    /// As [`Collection::defrag`], for the parts that no copy shares. The cursor's phase is taken.
+    fn defrag(&mut self, cursor: &mut Cursor, defrag: &mut Defrag) -> bool;
     /// Shows its items in RDB.
     fn save(&self, put: &mut dyn FnMut(Item<'_>));
     /// Short commands that build it under a key, if its type has such commands.
@@ -367,6 +371,16 @@ unsafe impl Collection for Module {
 
     fn fit(&mut self) {}
 
+    fn defrag(&mut self, cursor: &mut Cursor, defrag: &mut Defrag) -> bool {
+        // A snapshot knows a captured value by its address.
+        if std::mem::replace(&mut cursor.phase, 1) == 0 && self.is_capturable() {
+            let layout = Layout::for_value(self.holder());
+            // SAFETY: the holder came from a box with this layout, and this is its only owner.
+            self.0 = unsafe { defrag.block(self.0, layout) };
+        }
+        self.holder_mut().value.defrag(cursor, defrag)
+    }
+
     fn is_capturable(&self) -> bool {
         self.holder().captured.is_none()
     }
@@ -426,6 +440,11 @@ mod tests {
             self.0.iter().for_each(|&number| put(Item::Unsigned(number)));
         }
 
+        fn defrag(&mut self, _: &mut Cursor, defrag: &mut Defrag) -> bool {
+            defrag.vec(&mut self.0);
+            false
+        }
+
         fn prefetch(&self) {}
     }
 
@@ -445,10 +464,17 @@ mod tests {
     }
 
     #[test]
-    fn a_capture_shows_the_value_as_it_was() {
+    fn a_capture_shows_the_value_as_it_was_and_keeps_its_address() {
         let before = Module::census();
         let mut module = Module::new(Numbers(vec![1]));
+        let moves = |module: &mut Module| {
+            let address = module.0;
+            assert!(!module.defrag(&mut Cursor::default(), &mut Defrag::new(|_| true)));
+            module.0 != address
+        };
+        assert!(moves(&mut module));
         module.begin_capture();
+        assert!(!moves(&mut module));
         module.get_mut::<Numbers>().expect("its type").0.push(2);
         let mut shown = None;
         module.capture_step(0, &mut |part| {

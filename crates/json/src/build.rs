@@ -106,8 +106,7 @@ impl Builder {
 
     #[cold]
     fn take_values(&mut self, open: &mut Open) -> Box<Large> {
-        let empty = || Box::new(Large::of(false, 0, std::iter::empty()));
-        let mut large = open.spilled.take().unwrap_or_else(empty);
+        let mut large = open.spilled.take().unwrap_or_default();
         self.run(open).for_each(|(name, value)| large.push(name, value));
         self.bytes.truncate(open.start + HEADER);
         self.links.truncate(open.links);

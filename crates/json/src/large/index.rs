@@ -17,7 +17,7 @@ const EMPTY: u32 = u32::MAX;
 
 #[derive(Clone)]
 pub(super) struct Index {
-    blocks: Vec<Arc<Vec<u32>>>,
+    pub(super) blocks: Vec<Arc<Vec<u32>>>,
     slots: usize,
     used: usize,
     hasher: RandomState,

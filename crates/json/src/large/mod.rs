@@ -6,6 +6,7 @@
 //!
 //! Copies share the pages. The first edit after a copy duplicates the list of pages, and one page.
 
+mod defrag;
 mod edit;
 mod index;
 
@@ -21,7 +22,7 @@ const UNINDEXED_MAX: usize = 128;
 /// The bytes of a shared allocation's counter.
 const COUNTER: usize = size_of::<usize>();
 
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(crate) struct Large {
     is_object: bool,
     pages: Vec<Page>,

@@ -2,7 +2,8 @@
 
 use crate::{change, parse, text};
 use std::borrow::Cow;
-use tessera_json::{Change, Error, Limits};
+use tessera_collections::defrag::{Cursor, Defrag};
+use tessera_json::{Change, Document, Error, Limits};
 
 fn list(count: usize, item: impl Fn(usize) -> String) -> String {
     (0..count).map(item).collect::<Vec<_>>().join(",")
@@ -62,4 +63,40 @@ fn the_deepest_document_needs_little_stack() {
         assert_eq!(text(copy.node()), given);
     };
     std::thread::Builder::new().stack_size(512 << 10).spawn(run).unwrap().join().unwrap();
+}
+
+/// Moves every allocation that may be moved. Returns their number in each step.
+fn defragment(document: &mut Document, mut cursor: Cursor, budget: usize) -> Vec<u64> {
+    let mut steps = Vec::new();
+    loop {
+        let mut defrag = Defrag::new(|_| true);
+        defrag.set_budget(budget);
+        let more = document.defrag(&mut cursor, &mut defrag);
+        steps.push(defrag.hits);
+        if !more {
+            return steps;
+        }
+    }
+}
+
+#[test]
+fn defragmentation_moves_each_unshared_allocation_once_in_short_steps() {
+    let members = list(2000, |at| format!(r#""field{at}":{at}"#));
+    let given = format!(r#"[{{{members}}},"{}",[{}]]"#, "x".repeat(2000), list(900, record));
+    let mut document = parse(&given);
+    let [all] = defragment(&mut document, Cursor::default(), usize::MAX)[..] else { panic!() };
+    let steps = defragment(&mut document, Cursor::default(), 1);
+    assert!(all > 100 && steps.iter().all(|&hits| hits < 16), "{steps:?}");
+    assert_eq!(steps.iter().sum::<u64>(), all);
+
+    let mut copy = document.clone();
+    assert_eq!(defragment(&mut document, Cursor::default(), 1), [0]);
+    copy.unshare();
+    assert_eq!(defragment(&mut document, Cursor::default(), usize::MAX), [all]);
+
+    for path in [vec![usize::MAX], vec![0; 20], vec![0, 0, 1, 7, usize::MAX]] {
+        defragment(&mut document, Cursor { path, limit: 999, ..Cursor::default() }, 1);
+    }
+    assert_eq!(text(document.node()), given);
+    assert!(document.node().is_same(copy.node()));
 }

@@ -46,7 +46,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("tls", &["config"]),
     ("http", &[]),
     ("collections", &[]),
-    ("json", &[]),
+    ("json", &["collections"]),
     ("store", &["slot", "collections"]),
     ("rdb", &["slot", "collections"]),
     ("dataset", &["slot", "config", "collections", "store", "rdb"]),

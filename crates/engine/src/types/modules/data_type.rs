@@ -2,6 +2,7 @@
 
 use crate::table::command::{Command, Family};
 use std::fmt::Debug;
+use tessera_collections::defrag::{Cursor, Defrag};
 use tessera_collections::module::{Item, Loader, LongText, Module, ModuleId, ModuleValue, Rebuild};
 
 /// A type of values.
@@ -24,6 +25,9 @@ pub(crate) trait DataType: Clone + Debug + Send + Sync + 'static {
 
     /// Copies every part that it shares, so that it takes all of [`DataType::memory`].
     fn unshare(&mut self);
+
+    /// As [`ModuleValue::defrag`].
+    fn defrag(&mut self, cursor: &mut Cursor, defrag: &mut Defrag) -> bool;
 
     /// Shows its items in RDB, fewer than 65,536. DEBUG DIGEST hashes them too, so equal values
     /// have equal items. This runs under the slot's lock, so a large value shows [`Item::Long`].
@@ -120,6 +124,10 @@ impl<T: DataType> ModuleValue for Stored<T> {
 
     fn unshare(&mut self) {
         self.0.unshare();
+    }
+
+    fn defrag(&mut self, cursor: &mut Cursor, defrag: &mut Defrag) -> bool {
+        self.0.defrag(cursor, defrag)
     }
 
     fn copy(&self) -> Module {

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::sync::Arc;
+use tessera_collections::defrag::Defrag;
 use tessera_collections::module::{Item, LongText, PIECE};
 
 /// The bytes of a block. Loading uses the pieces of a file as blocks, without copying them.
@@ -63,6 +64,27 @@ impl Bitmap {
         for block in blocks {
             Arc::make_mut(block);
         }
+    }
+
+    /// Defragments a block unless it is shared. Returns whether another one follows.
+    pub(super) fn defrag_block(&mut self, at: usize, defrag: &mut Defrag) -> bool {
+        let blocks = match self {
+            Bitmap::Small(bytes) => {
+                defrag.slice(bytes);
+                return false;
+            }
+            Bitmap::Large(blocks, _) => blocks,
+        };
+        if at == 0 {
+            defrag.slice(blocks);
+        }
+        let Some(block) = blocks.get_mut(at) else { return false };
+        if Arc::strong_count(block) > 1 {
+            defrag.charge(1);
+        } else if defrag.wants(block.as_ptr(), block.len()) {
+            *block = block[..].into();
+        }
+        at + 1 < blocks.len()
     }
 
     /// Its bytes.

@@ -241,6 +241,8 @@ impl Filter {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::types::modules::DataType;
+    use tessera_collections::defrag::{Cursor, Defrag};
 
     fn add(filter: &mut Filter, item: &[u8]) -> Result<(), NoRoom> {
         let probe = filter.probe(item);
@@ -264,6 +266,25 @@ mod tests {
             println!("{plan:?}: {rate}");
             assert!(rate > 0.0 && rate <= error, "{rate} with {plan:?}");
         }
+    }
+
+    #[test]
+    fn defragmentation_moves_all_but_shared_blocks() {
+        let mut filter =
+            Filter::new(Plan { error: 0.01, capacity: 10, expansion: 10_000 }).unwrap();
+        (0..100u8).for_each(|item| add(&mut filter, &[item]).unwrap());
+        let hits_and_steps = |filter: &mut Filter| {
+            let mut defrag = Defrag::new(|_| true);
+            let mut cursor = Cursor::default();
+            defrag.set_budget(0);
+            let steps = (1..99).find(|_| !filter.defrag(&mut cursor, &mut defrag));
+            (defrag.hits, steps)
+        };
+        // The layers, a small bitmap, the list of blocks, and three blocks.
+        assert_eq!(hits_and_steps(&mut filter), (6, Some(4)));
+        let _copy = filter.clone();
+        assert_eq!(hits_and_steps(&mut filter), (3, Some(4)));
+        assert!((0..100u8).all(|item| filter.may_have(&[item])));
     }
 
     #[test]

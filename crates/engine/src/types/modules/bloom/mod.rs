@@ -13,6 +13,7 @@ pub use format::{header, of_header};
 use super::{DataType, Items, Registered};
 use crate::table::command::{Command, Family, Flags, Group};
 use filter::Layer;
+use tessera_collections::defrag::{Cursor, Defrag};
 use tessera_collections::module::{Item, Rebuild};
 use tessera_collections::table::prefetch;
 
@@ -54,6 +55,26 @@ impl DataType for Filter {
 
     fn unshare(&mut self) {
         self.layers.iter_mut().for_each(|layer| layer.bitmap.unshare());
+    }
+
+    /// The cursor's index is the layer, and its path holds the block.
+    fn defrag(&mut self, cursor: &mut Cursor, defrag: &mut Defrag) -> bool {
+        if cursor.path.is_empty() {
+            defrag.vec(&mut self.layers);
+            cursor.path.push(0);
+        }
+        while let Some(layer) = self.layers.get_mut(cursor.index) {
+            if layer.bitmap.defrag_block(cursor.path[0], defrag) {
+                cursor.path[0] += 1;
+            } else {
+                cursor.path[0] = 0;
+                cursor.index += 1;
+            }
+            if defrag.is_spent() {
+                break;
+            }
+        }
+        cursor.index < self.layers.len()
     }
 
     fn save(&self, put: &mut dyn FnMut(Item<'_>)) {

@@ -18,6 +18,7 @@ use crate::table::command::{Command, Family, Flags, Group};
 use crate::{Args, Cx, Db, EventClass, Fail};
 use smallvec::SmallVec;
 use std::borrow::Cow;
+use tessera_collections::defrag::{Cursor, Defrag};
 use tessera_collections::module::{Item, LongText, PIECE};
 use tessera_collections::table::prefetch_start;
 use tessera_json::{Change, Document, Error, Limits, Matches, Node, Path, Pending, Shape, prepare};
@@ -97,6 +98,10 @@ impl DataType for Document {
 
     fn unshare(&mut self) {
         Document::unshare(self);
+    }
+
+    fn defrag(&mut self, cursor: &mut Cursor, defrag: &mut Defrag) -> bool {
+        Document::defrag(self, cursor, defrag)
     }
 
     fn save(&self, put: &mut dyn FnMut(Item<'_>)) {
