@@ -2,19 +2,20 @@
 //!
 //! `compare` starts two servers in turn and sets their figures side by side; `families` does so for
 //! every family of commands and `memory` for every type. `growth` loads millions of keys and looks
-//! for a slow command. `lru` compares hit rates under `maxmemory`. `saving`, `appendfsync` and
+//! for a slow command. `cache` compares servers at `maxmemory`. `saving`, `appendfsync` and
 //! `loading` measure the data on disk, `staleness` and `applying` replicas, `durable` the price of
 //! durable writes, `proxy` that of the proxy port, `moving` a cluster whose slots move, `bus` a
 //! large cluster. `matrix` has all sizes of strings, and `scaling` the engine on several threads.
 //! This folder's README.md says how to read the figures.
 //!
-//! The load itself is made by `tessera_cli::load`, as in `tessera bench`. Deliberately not here:
-//! any shortcut for our own server. Both sides get the same bytes.
+//! Except in `cache`, the load is made by `tessera_cli::load`, as in `tessera bench`. Deliberately
+//! not here: any shortcut for our own server. Both sides get the same bytes.
 
 pub mod appendfsync;
 pub mod applying;
 pub mod awake;
 pub mod bus;
+pub mod cache;
 mod chart;
 pub mod compare;
 pub mod durable;
@@ -22,7 +23,6 @@ pub mod families;
 pub mod growth;
 pub mod listeners;
 pub mod loading;
-pub mod lru;
 pub mod matrix;
 pub mod moving;
 pub mod proxy;

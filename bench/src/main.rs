@@ -9,7 +9,7 @@ use clap::{Args, Parser, Subcommand};
 use tessera_bench::server::{self, Program};
 use tessera_bench::workload::Workload;
 use tessera_bench::{
-    appendfsync, applying, bus, compare, durable, families, growth, loading, lru, matrix, moving,
+    appendfsync, applying, bus, cache, compare, durable, families, growth, loading, matrix, moving,
     proxy, saving, scaling, staleness,
 };
 
@@ -32,8 +32,9 @@ enum Command {
     Memory(FamiliesArgs),
     /// Load many keys into an empty server and report the slowest command.
     Growth(GrowthArgs),
-    /// Compare how well two servers choose what to evict.
-    Lru(LruArgs),
+    /// Compare the speed, hit rate and resident memory of full caches.
+    #[command(alias = "lru")]
+    Cache(CacheArgs),
     /// Compare what clients notice while two servers save, rewrite and synchronise.
     Saving(DiskArgs),
     /// Compare writes a second with the append-only file on two servers.
@@ -69,7 +70,7 @@ struct Servers {
     /// Our server: a path. A program called `tessera` is started as `tessera server`.
     #[arg(long)]
     server: PathBuf,
-    /// The server to compare with: any Redis-compatible program. --matrix takes several.
+    /// The server to compare with: any Redis-compatible program. `cache` and --matrix take several.
     #[arg(long)]
     peer: Vec<PathBuf>,
     /// Another argument for our server, such as --server-arg=--io-threads --server-arg=1.
@@ -101,9 +102,15 @@ impl Servers {
         self.peer.first().map(|path| program(path, &self.peer_arg))
     }
 
+    /// Our server, then all peers.
+    fn all(&self) -> Vec<Program> {
+        let peers = self.peer.iter().map(|path| program(path, &self.peer_arg));
+        std::iter::once(self.ours()).chain(peers).collect()
+    }
+
     /// Pins this thread as asked; the core for the servers.
     fn pin(&self) -> Result<Option<usize>> {
-        ensure!(self.peer.len() < 2, "only compare --matrix takes several peers");
+        ensure!(self.peer.len() < 2, "only cache and compare --matrix take several peers");
         self.pin_load()
     }
 
@@ -203,30 +210,40 @@ struct GrowthArgs {
 }
 
 #[derive(Args)]
-struct LruArgs {
+struct CacheArgs {
     #[command(flatten)]
     servers: Servers,
     /// Values of maxmemory-policy.
-    #[arg(long, value_delimiter = ',', default_value = "allkeys-lru,allkeys-lfu")]
+    #[arg(long, value_delimiter = ',', default_value = "allkeys-lru,allkeys-lfu,volatile-ttl")]
     policies: Vec<String>,
-    /// How many different keys.
-    #[arg(short = 'r', long, default_value_t = 200_000)]
-    keys: u64,
-    /// How many of them fit.
-    #[arg(long, default_value_t = 20_000)]
-    capacity: u64,
-    /// How many reads.
-    #[arg(short = 'n', long, default_value_t = 1_000_000)]
-    requests: u64,
-    /// Reads a second.
-    #[arg(long, default_value_t = 50_000.0)]
-    rate: f64,
+    /// Only cases with one of these in their names: read/POLICY, replica/POLICY, write/POLICY,
+    /// expire.
+    #[arg(long, value_delimiter = ',')]
+    only: Vec<String>,
+    /// Adjust each server's maxmemory until it has this much resident memory.
+    #[arg(long, value_name = "MIB", default_value_t = 128)]
+    resident: u32,
+    /// Give all servers this maxmemory instead.
+    #[arg(long, value_name = "MIB", conflicts_with = "resident")]
+    maxmemory: Option<u32>,
+    /// How many different keys are read [default: 16,384 for each MiB]
+    #[arg(short = 'r', long)]
+    keys: Option<u64>,
     /// The exponent of Zipf's law.
-    #[arg(long, default_value_t = 0.9)]
+    #[arg(long, default_value_t = 0.99)]
     skew: f64,
-    /// Bytes of a value.
-    #[arg(short = 'd', long, default_value_t = 200)]
-    value_size: usize,
+    /// How many requests are measured in each case.
+    #[arg(short = 'n', long, default_value_t = 800_000)]
+    requests: u64,
+    /// How often each case is measured.
+    #[arg(long, default_value_t = 1)]
+    rounds: usize,
+    /// Connections.
+    #[arg(short = 'c', long, default_value_t = 50)]
+    connections: usize,
+    /// Commands that a connection sends at once.
+    #[arg(short = 'P', long, default_value_t = 16)]
+    pipeline: usize,
 }
 
 #[derive(Args)]
@@ -362,7 +379,7 @@ fn main() -> Result<()> {
         Command::Families(args) => families::run(&families_plan(args)?),
         Command::Memory(args) => families::run_memory(&families_plan(args)?),
         Command::Growth(args) => run_growth(&args),
-        Command::Lru(args) => run_lru(args),
+        Command::Cache(args) => run_cache(args),
         Command::Saving(args) => run_saving(&args),
         Command::Appendfsync(args) => run_appendfsync(args),
         Command::Loading(args) => loading::run(&loading::Plan {
@@ -429,9 +446,8 @@ fn run_matrix(args: CompareArgs, cases: matrix::Cases) -> Result<()> {
     let servers = &args.servers;
     ensure!(!servers.peer.is_empty(), "--peer says what to compare with");
     ensure!(args.shape.connections > 0, "there must be connections");
-    let peers = servers.peer.iter().map(|path| program(path, &servers.peer_arg));
     matrix::run(&matrix::Plan {
-        programs: std::iter::once(servers.ours()).chain(peers).collect(),
+        programs: servers.all(),
         cores: servers.pin_load()?.map(|server_core| [server_core, servers.load_core]),
         cases,
         only: args.only,
@@ -477,19 +493,31 @@ fn run_growth(args: &GrowthArgs) -> Result<()> {
     })
 }
 
-fn run_lru(args: LruArgs) -> Result<()> {
-    let server_core = args.servers.pin()?;
-    lru::run(&lru::Plan {
-        programs: std::iter::once(args.servers.ours()).chain(args.servers.peer()).collect(),
+fn run_cache(args: CacheArgs) -> Result<()> {
+    ensure!(args.pipeline > 0, "a pipeline has at least one command");
+    ensure!(args.requests > 0 && args.connections > 0, "there must be requests and connections");
+    ensure!((0.0..=10.0).contains(&args.skew), "the skew must be between 0 and 10");
+    let memory = match args.maxmemory {
+        Some(mib) => cache::Memory::Maxmemory(u64::from(mib) << 20),
+        None => cache::Memory::Resident(u64::from(args.resident) << 20),
+    };
+    ensure!(memory.bytes() > 0, "a cache needs memory");
+    let servers = &args.servers;
+    cache::run(&cache::Plan {
+        programs: servers.all(),
         policies: args.policies,
-        keys: args.keys,
-        capacity: args.capacity,
-        requests: args.requests,
-        rate: args.rate,
+        only: args.only,
+        memory,
+        keys: args.keys.unwrap_or(memory.bytes() / 64),
         skew: args.skew,
-        value_size: args.value_size,
-        server_core,
-    })
+        requests: args.requests,
+        rounds: args.rounds.max(1),
+        connections: args.connections,
+        pipeline: args.pipeline,
+        cluster: servers.cluster,
+        cores: servers.pin_load()?.map(|server_core| [server_core, servers.load_core]),
+    })?;
+    Ok(())
 }
 
 fn run_saving(args: &DiskArgs) -> Result<()> {

@@ -25,6 +25,10 @@ const UNDER_WAY: usize = 256 * MB;
 const MANY: u64 = 10;
 /// A case is lost below this ratio to the faster peer.
 const LOST: f64 = 0.95;
+/// SET of new keys at `maxmemory`. Fewer than half of the preloaded keys fit.
+const FULL_CACHE: Case = Case { is_full: true, ..Case::new(Command::Set, 200, 1_000_000, 16) };
+/// A key space so large that practically every random key is new.
+const NEW_KEYS: u64 = 1_000_000_000_000;
 
 /// The cases to measure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -69,6 +73,7 @@ enum Command {
 struct Case {
     size: usize,
     keys: u64,
+    is_full: bool,
     has_replica: bool,
     command: Command,
     is_zipf: bool,
@@ -77,7 +82,7 @@ struct Case {
 
 impl Case {
     const fn new(command: Command, size: usize, keys: u64, pipeline: usize) -> Case {
-        Case { size, keys, has_replica: false, command, is_zipf: false, pipeline }
+        Case { size, keys, is_full: false, has_replica: false, command, is_zipf: false, pipeline }
     }
 
     fn name(&self) -> String {
@@ -88,12 +93,13 @@ impl Case {
             _ => format!("{} B", self.size),
         };
         let keys = match self.keys {
-            1_000_000.. => format!("{} M", self.keys / 1_000_000),
-            keys => format!("{} k", keys / 1000),
+            _ if self.is_full => "full cache".to_owned(),
+            1_000_000.. => format!("{} M keys", self.keys / 1_000_000),
+            keys => format!("{} k keys", keys / 1000),
         };
         let zipf = if self.is_zipf { ", Zipf" } else { "" };
         let replica = if self.has_replica { ", replica" } else { "" };
-        format!("{command} {size}, {keys} keys, P={}{zipf}{replica}", self.pipeline)
+        format!("{command} {size}, {keys}, P={}{zipf}{replica}", self.pipeline)
     }
 
     fn load(&self, connections: usize) -> Load {
@@ -105,7 +111,7 @@ impl Case {
             }
             Command::Hgetall => format!("HGETALL hash:{{{}}}", self.keys / MANY),
         };
-        let space = self.keys;
+        let space = if self.is_full { NEW_KEYS } else { self.keys };
         Load {
             templates: vec![Template::parse(&text).expect("its places are good")],
             connections: connections.min(UNDER_WAY / (self.size * self.pipeline)),
@@ -143,6 +149,7 @@ fn named() -> Vec<Case> {
         Case { has_replica: true, ..Case::new(Command::Set, 64 * KB, few, 1) },
         Case::new(Command::Mget, KB, few, 1),
         Case::new(Command::Hgetall, KB, few, 1),
+        FULL_CACHE,
     ]);
     cases
 }
@@ -176,7 +183,9 @@ pub fn run(plan: &Plan) -> Result<()> {
     let names: Vec<&str> = plan.programs.iter().map(|program| program.name.as_str()).collect();
     let mut table = Table::new(&[&["case"], &names[..], &["to the faster peer"]].concat());
     let mut rows = Vec::new();
-    for same_data in cases.chunk_by(|a, b| (a.size, a.keys) == (b.size, b.keys)) {
+    for same_data in
+        cases.chunk_by(|a, b| (a.size, a.keys, a.is_full) == (b.size, b.keys, b.is_full))
+    {
         let start = |program| start(plan, program, same_data);
         let servers = plan.programs.iter().map(start).collect::<Result<Vec<_>>>()?;
         let mut replicas = Vec::new();
@@ -211,11 +220,18 @@ fn start(plan: &Plan, program: &Program, cases: &[Case]) -> Result<Server> {
     // A replica shares its core with the load, and may fall far behind.
     server.client()?.command(&["CONFIG", "SET", "client-output-buffer-limit", "replica 0 0 0"])?;
     server.say("CONFIG SET repl-diskless-sync-delay 0")?;
-    let Case { size, keys, .. } = cases[0];
+    let Case { size, keys, is_full, .. } = cases[0];
+    if is_full {
+        server.say("CONFIG SET maxmemory-policy allkeys-lru maxmemory 100mb")?;
+    }
     let mut fill = Case::new(Command::Set, size, keys, 16).load(plan.connections);
     fill.order = Order::Once { space: keys };
     load::run(std::slice::from_ref(server.node()), &fill)?;
-    ensure!(server.keys()? == keys, "{} has lost keys", program.name);
+    if is_full {
+        ensure!(server.keys()? < keys, "{} has not evicted keys", program.name);
+    } else {
+        ensure!(server.keys()? == keys, "{} has lost keys", program.name);
+    }
     if cases.iter().any(|case| case.command == Command::Hgetall) {
         let text = format!("HSET hash:{{n/{MANY}}} field:{{n%{MANY}}} {{x{size}}}");
         fill.templates = vec![Template::parse(&text)?];
@@ -227,8 +243,9 @@ fn start(plan: &Plan, program: &Program, cases: &[Case]) -> Result<Server> {
 /// The commands per CPU second of each server, and the ratio of ours to each peer's.
 fn measure(plan: &Plan, servers: &[Server], case: &Case) -> Result<(Vec<f64>, Vec<f64>)> {
     let mut rounds = Vec::new();
-    for seed in 0..plan.rounds as u64 {
-        let load = Load { seed, ..case.load(plan.connections) };
+    for round in 0..plan.rounds as u64 {
+        // Connections vary the seed's low bits, so rounds that did the same would repeat keys.
+        let load = Load { seed: round << 16, ..case.load(plan.connections) };
         let sides: Vec<_> = servers.iter().map(|server| (server, &load)).collect();
         let samples = measure_each(&sides, plan.duration)?;
         rounds.push(samples.iter().map(|sample| sample.per_cpu_second).collect::<Vec<_>>());
@@ -259,6 +276,7 @@ mod tests {
             has("SET 16 B, 10 M keys, P=64, Zipf, replica") && has("MGET 1 KB, 1 M keys, P=16")
         );
         assert!(has("GET 1 MB, 1 k keys, P=16") && !has("GET 4 KB, 1 M keys, P=1"));
+        assert!(has("SET 200 B, full cache, P=16"));
         assert!(all.iter().all(|case| case.load(50).connections >= 16));
     }
 }

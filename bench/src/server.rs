@@ -1,6 +1,6 @@
 //! A server under test: started alone on its core, asked for its memory and its CPU time.
 
-use std::net::TcpListener;
+use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -25,6 +25,13 @@ pub struct Program {
     pub path: PathBuf,
     /// Arguments beyond those that every server gets.
     pub extra: Vec<String>,
+}
+
+impl Program {
+    /// Whether it is memcached, which only the cache benchmark can drive.
+    pub(crate) fn is_memcached(&self) -> bool {
+        self.path.file_name().is_some_and(|name| name == "memcached")
+    }
 }
 
 /// How long a server may take to load its data.
@@ -85,6 +92,21 @@ impl Server {
         let program = Program { name: "twemproxy".into(), path: path.into(), extra: Vec::new() };
         let mut server = Server { process, node: load::single(&address)?, program, core, dir };
         server.await_ready(TIMEOUT).context("twemproxy")?;
+        Ok(server)
+    }
+
+    /// Starts memcached with one worker thread. It gets none of the other peers' arguments.
+    pub(crate) fn start_memcached(program: &Program, core: Option<usize>) -> Result<Server> {
+        let dir = TempDir::new()?;
+        let port = free_port(false)?.to_string();
+        let node = load::single(&format!("127.0.0.1:{port}"))?;
+        let mut command = Command::new(&program.path);
+        // Memcached requires `-u` when root starts it, and ignores it otherwise.
+        command.args(["-l", "127.0.0.1", "-p", &port, "-t", "1", "-u", "nobody"]);
+        let process = on_core(core, || command.stdin(Stdio::null()).spawn())?
+            .with_context(|| format!("cannot start {}", program.path.display()))?;
+        let server = Server { process, node, program: program.clone(), core, dir };
+        eventually(|| Ok(TcpStream::connect(server.node.address).map(drop)?))?;
         Ok(server)
     }
 
@@ -222,6 +244,14 @@ impl Server {
     pub fn used_memory(&self) -> Result<u64> {
         let value = self.client()?.info_field("memory", "used_memory")?;
         value.context("INFO says no used_memory")?.parse().context("used_memory is no number")
+    }
+
+    /// Its resident memory according to the kernel, in bytes.
+    pub(crate) fn resident_memory(&self) -> Result<u64> {
+        let path = format!("/proc/{}/statm", self.process.id());
+        let statm = std::fs::read_to_string(&path).with_context(|| path.clone())?;
+        let pages: u64 = statm.split(' ').nth(1).unwrap_or_default().parse().context(path)?;
+        Ok(pages * rustix::param::page_size() as u64)
     }
 
     /// How many keys it holds.
