@@ -37,6 +37,7 @@ fuzz!(
     peer_messages,
     peer_replies,
     config_text,
+    cgroup_files,
     hyperloglogs,
     json_texts,
     json_cbor,

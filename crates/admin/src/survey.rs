@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use tessera_client::{Reply, info_field};
+use tessera_config::cgroup::MemoryLimit;
 use tessera_slot::{Slot, SlotSet};
 
 use crate::checkup::Checkup;
@@ -39,6 +40,8 @@ pub struct NodeStatus {
     pub memory_limit: i64,
     /// The eviction policy that applies at that limit.
     pub policy: String,
+    /// The memory limit of its cgroup; `None`: it has none, or does not report it.
+    pub cgroup_limit: Option<MemoryLimit>,
     /// Commands a second.
     pub rate: i64,
     /// Its replication offset, in bytes.
@@ -323,11 +326,13 @@ fn read(info: &str, now: i64) -> NodeStatus {
     let keys = keys.and_then(|line| line.split(',').next()?.parse().ok());
     let is_replica = info_field(info, "role") == Some("slave");
     let clock = number("server_time_usec") / 1000;
+    let cgroup_limit = number("cgroup_memory_limit");
     NodeStatus {
         keys: keys.unwrap_or(0),
         memory: number("used_memory"),
         memory_limit: number("maxmemory"),
         policy: text("maxmemory_policy"),
+        cgroup_limit: (cgroup_limit > 0).then_some(MemoryLimit(cgroup_limit as u64)),
         rate: number("instantaneous_ops_per_sec"),
         offset: number(if is_replica { "slave_repl_offset" } else { "master_repl_offset" }),
         is_linked: info_field(info, "master_link_status") == Some("up"),
@@ -360,6 +365,9 @@ mod tests {
         );
         assert_eq!((status.version.as_str(), status.clock), ("valkey 9.1.0", 1000));
         assert!(status.is_linked);
+        assert_eq!(status.cgroup_limit, None);
+        assert_eq!(read("cgroup_memory_limit:0\r\n", 0).cgroup_limit, None);
+        assert_eq!(read("cgroup_memory_limit:9\r\n", 0).cgroup_limit, Some(MemoryLimit(9)));
         assert_eq!(read("redis_version:6.2.0\r\n", 4000).clock, 0);
     }
 }

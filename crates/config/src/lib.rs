@@ -10,6 +10,7 @@
 //! out; the caller reads files, gives a closure for `include`, and applies what has changed.
 
 mod args;
+pub mod cgroup;
 mod command_line;
 mod glob;
 mod parse;

@@ -3,6 +3,7 @@
 mod aof;
 mod bloom;
 mod bus;
+mod cgroup;
 mod commit;
 mod config;
 mod dashboard;
@@ -26,6 +27,7 @@ mod users;
 pub use aof::{aof_files, aof_manifests};
 pub use bloom::bloom_headers;
 pub use bus::{bus_packets, compact_bus_packets};
+pub use cgroup::cgroup_files;
 pub use commit::commit_messages;
 pub use config::config_text;
 pub use dashboard::dashboard_inputs;

@@ -3,6 +3,7 @@
 mod checkup;
 mod durable;
 mod handover;
+mod memory;
 mod outage;
 mod placement;
 mod shared_settings;
@@ -61,7 +62,8 @@ pub fn examine(survey: &Survey) -> Vec<Finding> {
     placement::examine(survey, &mut find);
     durable::examine(survey, &mut find);
     checkup::examine(survey, &mut find);
-    settings(survey, &mut find);
+    memory::examine(survey, &mut find);
+    versions(survey, &mut find);
     shared_settings::examine(survey, &mut find);
     findings.sort_by_key(|finding| !finding.is_urgent);
     findings
@@ -201,30 +203,7 @@ fn replicas(survey: &Survey, find: &mut Find<'_>) {
     }
 }
 
-fn settings(survey: &Survey, find: &mut Find<'_>) {
-    let data_nodes = survey.nodes.iter().filter(|node| !node.is_arbiter());
-    let without = data_nodes.clone().filter(|node| node.memory_limit == 0);
-    let is_all = without.clone().count() == data_nodes.count();
-    let without = places(without);
-    if !without.is_empty() {
-        find(
-            false,
-            format!("No memory limit on {}", if is_all { "any node" } else { &without }),
-            "Set maxmemory: the system kills a process that takes too much.",
-        );
-    }
-    let full = survey.nodes.iter().filter(|node| {
-        let is_tight = node.memory as f64 > node.memory_limit as f64 * 0.9;
-        node.memory_limit > 0 && is_tight && node.policy == "noeviction"
-    });
-    let full = places(full);
-    if !full.is_empty() {
-        find(
-            true,
-            format!("Memory is nearly full on {full}"),
-            "Writes will be refused. Raise maxmemory, evict (maxmemory-policy), or add nodes.",
-        );
-    }
+fn versions(survey: &Survey, find: &mut Find<'_>) {
     let versions: BTreeSet<&str> = survey.nodes.iter().map(|node| node.version.as_str()).collect();
     if versions.len() > 1 {
         let versions: Vec<&str> = versions.into_iter().collect();

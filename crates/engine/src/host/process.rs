@@ -108,6 +108,8 @@ pub struct HostStatus {
     pub resident: Option<u64>,
     /// Memory of the machine, bytes.
     pub total_memory: u64,
+    /// Memory limit of the process's cgroup, bytes; 0: none.
+    pub cgroup_memory_limit: u64,
     /// Processor time of the process.
     pub cpu: CpuTime,
     /// Processor time of its children.

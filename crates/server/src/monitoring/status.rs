@@ -19,6 +19,7 @@ pub(crate) fn status(server: &Server) -> HostStatus {
         waiting_clients: server.parked_clients(),
         resident: crate::system::resident(),
         total_memory: memory.totalram as u64 * u64::from(memory.mem_unit),
+        cgroup_memory_limit: crate::system::cgroup::memory_limit().map_or(0, |limit| limit.0),
         cpu: cpu_time(UsageWho::RUSAGE_SELF),
         cpu_children: cpu_time(UsageWho::RUSAGE_CHILDREN),
         cpu_thread: cpu_time(UsageWho::RUSAGE_THREAD),

@@ -338,7 +338,10 @@ impl Change {
             Effect::Backlog => {
                 engine.log.set_backlog_limit(config.replication.repl_backlog_size.0);
             }
-            Effect::MemoryLimit => warn_of_low_limit(config.memory.maxmemory.0, engine.memory().0),
+            Effect::MemoryLimit => {
+                warn_of_low_limit(config.memory.maxmemory.0, engine.memory().0);
+                crate::system::cgroup::check_maxmemory(config);
+            }
             Effect::ReadOnly => {
                 if engine.mode().intersects(Mode::REPLICA) {
                     engine.set_mode(Mode::READ_ONLY, config.replication.replica_read_only);

@@ -436,6 +436,7 @@ fn announce(config: &Config, warnings: &[String], file: Option<&Path>) {
         ),
     }
     warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    crate::system::cgroup::check_maxmemory(config);
     for port in [config.proxy.port, config.proxy.tls_port].into_iter().filter(|&port| port != 0) {
         tracing::info!("The whole cluster is served as one server on port {port}");
     }

@@ -2,6 +2,7 @@
 //!
 //! Nothing here knows the server.
 
+pub(crate) mod cgroup;
 pub(crate) mod crash;
 pub(crate) mod descriptors;
 pub(crate) mod logging;

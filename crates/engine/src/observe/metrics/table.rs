@@ -118,6 +118,10 @@ pub(crate) const MEMORY: Metrics = &[
     })
     .exported("total_system_memory_bytes")
     .for_people(),
+    Metric::bytes("cgroup_memory_limit", "The cgroup's limit in bytes, or 0.", |source| {
+        Whole(source.status.cgroup_memory_limit)
+    })
+    .exported("cgroup_memory_limit_bytes"),
     Metric::bytes("used_memory_lua", "Bytes used by EVAL interpreters.", |source| {
         Whole(source.sum(|stats| &stats.lua_memory))
     })

@@ -1,0 +1,79 @@
+//! Nodes whose `maxmemory` is unset, too high for their cgroup, or nearly reached.
+
+use std::collections::BTreeMap;
+
+use super::{Find, places};
+use crate::survey::{NodeStatus, Survey};
+
+pub(super) fn examine(survey: &Survey, find: &mut Find<'_>) {
+    // Nodes with equal cgroup limits need the same value, so they share a finding.
+    let mut by_limit: BTreeMap<_, Vec<&NodeStatus>> = BTreeMap::new();
+    for node in survey.nodes.iter().filter(|node| !node.is_arbiter()) {
+        by_limit.entry(node.cgroup_limit).or_default().push(node);
+    }
+    for (limit, nodes) in &by_limit {
+        let detail = limit.map(|limit| format!(". {}", limit.describe())).unwrap_or_default();
+        let (unset, set): (Vec<&NodeStatus>, Vec<&NodeStatus>) =
+            nodes.iter().partition(|node| node.memory_limit == 0);
+        if !unset.is_empty() {
+            let is_all = set.is_empty() && by_limit.len() == 1;
+            let unset = if is_all { "any node".to_owned() } else { places(unset.into_iter()) };
+            find(
+                false,
+                format!("No memory limit on {unset}{detail}"),
+                "Set maxmemory: the system kills a process that takes too much.",
+            );
+        }
+        let Some(limit) = limit else { continue };
+        let high = places(set.into_iter().filter(|node| !limit.allows(node.memory_limit as u64)));
+        if !high.is_empty() {
+            find(
+                false,
+                format!("maxmemory is too high on {high}{detail}"),
+                "Lower maxmemory or raise the cgroup's limit, or the kernel may kill a full node.",
+            );
+        }
+    }
+    nearly_full(survey, find);
+}
+
+fn nearly_full(survey: &Survey, find: &mut Find<'_>) {
+    let full = survey.nodes.iter().filter(|node| {
+        let is_tight = node.memory as f64 > node.memory_limit as f64 * 0.9;
+        node.memory_limit > 0 && is_tight && node.policy == "noeviction"
+    });
+    let full = places(full);
+    if !full.is_empty() {
+        find(
+            true,
+            format!("Memory is nearly full on {full}"),
+            "Writes will be refused. Raise maxmemory, evict (maxmemory-policy), or add nodes.",
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tessera_config::cgroup::MemoryLimit;
+
+    use crate::doctor::examine;
+    use crate::doctor::tests::healthy;
+
+    #[test]
+    fn findings_name_the_value_that_the_cgroup_allows() {
+        let mut survey = healthy();
+        for (node, maxmemory) in survey.nodes.iter_mut().zip([0, 793, 794, 2000, 0]) {
+            node.cgroup_limit = Some(MemoryLimit(1 << 30));
+            node.memory_limit = maxmemory << 20;
+        }
+        survey.nodes[4].cgroup_limit = None;
+        let found: Vec<String> = examine(&survey).into_iter().map(|it| it.what).collect();
+        let detail = "The cgroup's memory limit of 1024 MiB allows at most maxmemory 793mb";
+        let expected = [
+            "No memory limit on 10.0.0.4:7000".to_owned(),
+            format!("No memory limit on 10.0.0.0:7000. {detail}"),
+            format!("maxmemory is too high on 10.0.0.2:7000, 10.0.0.3:7000. {detail}"),
+        ];
+        assert_eq!(found, expected);
+    }
+}

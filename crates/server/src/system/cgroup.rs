@@ -1,0 +1,145 @@
+//! The memory limit of the process's cgroup, and the warning about a `maxmemory` that exceeds it.
+
+use parking_lot::Mutex;
+use std::path::Path;
+use std::time::{Duration, Instant};
+use tessera_config::Config;
+use tessera_config::cgroup::MemoryLimit;
+
+/// A running container can be resized, but reading the files for every INFO would be slow.
+const CACHED_FOR: Duration = Duration::from_secs(5);
+
+/// The limit, or `None` if there is none or the machine has less memory than it allows.
+pub(crate) fn memory_limit() -> Option<MemoryLimit> {
+    static CACHE: Mutex<Option<(Instant, Option<MemoryLimit>)>> = Mutex::new(None);
+    let cached = *CACHE.lock();
+    if let Some((read_at, limit)) = cached
+        && read_at.elapsed() < CACHED_FOR
+    {
+        return limit;
+    }
+    let limit = current_limit();
+    *CACHE.lock() = Some((Instant::now(), limit));
+    limit
+}
+
+/// Logs a warning if `maxmemory` would not keep the process within its limit.
+pub(crate) fn check_maxmemory(config: &Config) {
+    if let Some(warning) = current_limit().and_then(|limit| warning(config, limit)) {
+        tracing::warn!("{warning}");
+    }
+}
+
+fn current_limit() -> Option<MemoryLimit> {
+    let machine = rustix::system::sysinfo();
+    let total = machine.totalram as u64 * u64::from(machine.mem_unit);
+    read_limit(Path::new("/")).filter(|limit| limit.0 <= total)
+}
+
+fn read_limit(root: &Path) -> Option<MemoryLimit> {
+    MemoryLimit::find(|path| {
+        let bytes = std::fs::read(root.join(path.strip_prefix("/").ok()?)).ok()?;
+        // Unrelated mounts may have names that are not UTF-8.
+        Some(String::from_utf8_lossy(&bytes).into_owned())
+    })
+}
+
+fn warning(config: &Config, limit: MemoryLimit) -> Option<String> {
+    let maxmemory = config.memory.maxmemory.0;
+    let is_arbiter = config.cluster.enabled && config.cluster.arbiter;
+    if config.sentinel.is_some() || is_arbiter || limit.allows(maxmemory) {
+        return None;
+    }
+    let problem = if maxmemory == 0 { "not set" } else { "too high" };
+    Some(format!(
+        "WARNING: maxmemory is {problem}, so the kernel may kill this server when it fills up. {}.",
+        limit.describe()
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tessera_config::value::Bytes;
+
+    const V1: &str = "36 27 0:32 / /cg/cpu rw - cgroup cgroup rw,cpu\n\
+                      37 27 0:33 / /cg/unified rw - cgroup2 cgroup2 rw\n\
+                      38 27 0:34 / /cg rw shared:9 - cgroup cgroup rw,blkio,memory\n";
+    const V2: &str = "20 1 8:1 / / rw - ext4 /dev/sda1 rw\n\
+                      30 20 0:26 / /cg rw shared:4 - cgroup2 cgroup2 rw,nsdelegate\n";
+
+    /// The limit that is found in a directory with these files.
+    fn found(groups: &str, mounts: &str, files: &[(&str, &str)]) -> Option<u64> {
+        let root = tempfile::tempdir().expect("a directory");
+        let of_process = [("proc/self/cgroup", groups), ("proc/self/mountinfo", mounts)];
+        for (name, text) in of_process.iter().chain(files) {
+            let path = root.path().join(name);
+            std::fs::create_dir_all(path.parent().expect("a parent")).expect("it is writable");
+            std::fs::write(path, format!("{text}\n")).expect("it is writable");
+        }
+        read_limit(root.path()).map(|limit| limit.0)
+    }
+
+    #[test]
+    fn version_2_has_the_lowest_limit_among_the_ancestors() {
+        let files = [
+            ("cg/a/memory.max", "300"),
+            ("cg/a/b:c/memory.max", "max"),
+            ("cg/a/b:c/d/memory.max", "500"),
+            ("cg/a/e/memory.max", "100"),
+            ("cg/f/memory.max", "max"),
+        ];
+        assert_eq!(found("0::/a/b:c/d", V2, &files), Some(300));
+        assert_eq!(found("0::/a/e/no-controller", V2, &files), Some(100));
+        assert_eq!(found("0::/f", V2, &files), None);
+        assert_eq!(found("0::/a", "", &files), None);
+    }
+
+    #[test]
+    fn version_1_has_the_hierarchical_limit() {
+        let groups = "0::/\n5:cpu:/other\n4:blkio,memory:/a";
+        let own = ("cg/a/memory.limit_in_bytes", "500");
+        let stat = ("cg/a/memory.stat", "rss 1\nhierarchical_memory_limit 300");
+        let unlimited = ("cg/a/memory.stat", "hierarchical_memory_limit 9223372036854771712");
+        assert_eq!(found(groups, V1, &[own, stat]), Some(300));
+        assert_eq!(found(groups, V1, &[own]), Some(500));
+        assert_eq!(found(groups, V1, &[unlimited]), None);
+    }
+
+    #[test]
+    fn a_container_finds_its_limit_with_and_without_a_namespace() {
+        let files = [("cg/memory.max", "200"), ("cg/memory.limit_in_bytes", "100")];
+        assert_eq!(found("0::/", V2, &files), Some(200));
+        assert_eq!(found("4:memory:/", V1, &files), Some(100));
+        assert_eq!(found("0::/../outside", V2, &files), None);
+
+        let subtree = |mounts: &str| mounts.replace(" / /cg ", r" /pods/a\134x2db /cg ");
+        assert_eq!(found(r"0::/pods/a\x2db/inner", &subtree(V2), &files), Some(200));
+        assert_eq!(found(r"4:memory:/pods/a\x2db", &subtree(V1), &files), Some(100));
+        assert_eq!(found(r"0::/pods/a\x2dbc", &subtree(V2), &files), None);
+    }
+
+    #[test]
+    fn the_warning_names_a_value_that_ends_it() {
+        let warned = |maxmemory: u64, limit: u64| {
+            let mut config = Config::default();
+            config.memory.maxmemory = Bytes(maxmemory << 20);
+            warning(&config, MemoryLimit(limit << 20)).unwrap_or_default()
+        };
+        assert!(warned(0, 1024).contains("is not set"));
+        assert!(warned(794, 1024).contains("is too high"));
+        assert!(warned(794, 1024).ends_with("of 1024 MiB allows at most maxmemory 793mb."));
+        assert_eq!(warned(793, 1024), "");
+        assert!(warned(1, 32).ends_with("leaves no room for data."));
+    }
+
+    #[test]
+    fn nodes_without_data_are_not_warned() {
+        let mut arbiter = Config::default();
+        arbiter.cluster.enabled = true;
+        arbiter.cluster.arbiter = true;
+        for config in [arbiter, Config::for_sentinel()] {
+            assert_eq!(warning(&config, MemoryLimit(1 << 30)), None);
+        }
+    }
+}
