@@ -202,7 +202,7 @@ pub(crate) fn splice(bytes: &mut Vec<u8>, range: Range<usize>, parts: &[&[u8]]) 
     }
 }
 
-/// Gives spare room back. It copies, since mimalloc does not shrink a block by less than half.
+/// Gives spare room back. It copies, since a block that shrinks a little stays as it is.
 pub(crate) fn fit(bytes: &mut Vec<u8>) {
     if bytes.capacity() > bytes.len() + bytes.len() / 8 + 16 {
         *bytes = bytes.as_slice().to_vec();

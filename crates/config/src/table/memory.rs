@@ -87,7 +87,7 @@ family! {
         active_defrag_threshold_lower: u32 = 10,
             "active-defrag-threshold-lower", integer(0, 1000).effective();
         /// Percentage of waste at which it works hardest.
-        active_defrag_threshold_upper: u32 = 100,
+        active_defrag_threshold_upper: u32 = 25,
             "active-defrag-threshold-upper", integer(0, 1000).effective();
         /// Least CPU for defragmentation, in per cent.
         active_defrag_cycle_min: u32 = 1,

@@ -72,7 +72,7 @@ impl Class {
     }
 }
 
-/// The number of whole steps from `base` to `value`. Both `base` and `per_doubling` are powers of 2.
+/// The number of whole steps from `base` to `value`. `base` and `per_doubling` are powers of 2.
 #[inline]
 const fn steps_above(base: usize, value: usize, per_doubling: usize) -> usize {
     let doublings = (value.ilog2() - base.ilog2()) as usize;

@@ -2,7 +2,7 @@
 //!
 //! | size of a block | where it comes from |
 //! | --- | --- |
-//! | up to 64 KiB | a [`span`] of its size [`class`], through a [`bin`] and the thread's [`cache`] |
+//! | up to 64 KiB | a [`span`] of its size [`class`], through a [`bin`] and a [`cache`] |
 //! | up to 8 MiB | mimalloc, or the thread's [`recycled`] blocks |
 //! | larger | [`mapped`] by itself, so that it grows without being copied |
 //!

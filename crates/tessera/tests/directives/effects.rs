@@ -40,6 +40,8 @@ const DUPLICATES: &str = "a_message_is_a_duplicate_until_it_is_forgotten";
 const SLOW: &str = "single_slow_commands_are_logged_among_quick_ones";
 const LARGE: &str = "large_requests_and_answers_are_logged";
 const IN_EVICTION: &str = "crates/engine/tests/eviction.rs";
+const IN_CACHE: &str = "crates/tessera/tests/servers/full_cache.rs";
+const IN_DEFRAG: &str = "crates/server/src/background/defrag.rs";
 const IN_CORE: &str = "crates/cluster/tests/core/commands.rs";
 const IN_TLS: &str = "crates/tessera/tests/servers/tls.rs";
 const IN_TLS_NODES: &str = "crates/tessera/tests/servers/tls_nodes.rs";
@@ -168,6 +170,14 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
         "active-expire-effort",
         By("crates/server/src/background/expire.rs", "hz_and_effort_set_the_pace"),
     ),
+    ("activedefrag", By(IN_CACHE, "memory_of_all_types_comes_back_during_a_snapshot")),
+    ("active-defrag-ignore-bytes", By(IN_DEFRAG, "the_effort_rises_between_the_thresholds")),
+    ("active-defrag-threshold-lower", By(IN_DEFRAG, "the_effort_rises_between_the_thresholds")),
+    ("active-defrag-threshold-upper", By(IN_DEFRAG, "the_effort_rises_between_the_thresholds")),
+    ("active-defrag-cycle-min", By(IN_DEFRAG, "the_effort_rises_between_the_thresholds")),
+    ("active-defrag-cycle-max", By(IN_DEFRAG, "the_effort_rises_between_the_thresholds")),
+    ("active-defrag-cycle-us", Unseen("how long a cycle takes, in microseconds")),
+    ("active-defrag-max-scan-fields", Unseen("how long a slot is locked, in microseconds")),
     ("lfu-log-factor", Running(lfu_log_factor)),
     ("lfu-decay-time", By(IN_EVICTION, "frequencies_are_shown_under_lfu_and_idle_times_otherwise")),
     ("lazyfree-lazy-eviction", By(IN_EVICTION, "replicas_and_listeners_are_told")),

@@ -23,6 +23,8 @@ fn counters() -> impl Iterator<Item = (&'static str, bool)> {
     let is_of_cluster =
         |name: &str| name == "sync_uncommitted_replies" || name.starts_with("proxy_");
     let counters = counters.filter(move |metric| !is_of_cluster(metric.name));
+    // These need much data. `full_cache.rs` moves and resets them.
+    let counters = counters.filter(|metric| !metric.name.contains("active_defrag"));
     counters.map(|metric| (metric.name, metric.resets))
 }
 

@@ -20,6 +20,7 @@ mod failover;
 mod faults;
 mod files;
 mod firewall;
+mod full_cache;
 mod full_sync;
 mod gauges;
 mod hostile;

@@ -167,15 +167,6 @@ pub(crate) const MEMORY: Metrics = &[
     })
     .exported("memory_max_bytes")
     .for_people(),
-    Metric::gauge(
-        "allocator_frag_ratio",
-        "Ratio of used and fragmented to used bytes.",
-        |source| Part(1.0 + tessera_store::fragmented_memory() as f64 / used(source).max(1) as f64),
-    )
-    .unit(Unit::Ratio),
-    Metric::bytes("allocator_frag_bytes", "Free bytes among blocks in use.", |_| {
-        Whole(tessera_store::fragmented_memory() as u64)
-    }),
     Metric::gauge("mem_fragmentation_ratio", "Ratio of resident to used bytes.", |source| {
         Part(resident(source) as f64 / used(source).max(1) as f64)
     })

@@ -149,13 +149,14 @@ fn memory(db: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
     lines.add("used_memory_dataset_perc", share(data, since_startup));
     lines.add("maxmemory_policy", directive(source, "maxmemory-policy"));
     lines.add("mem_allocator", "mimalloc");
-    // The allocator's pages are not counted. All that is resident and not in use shows as its RSS.
+    let active = used + tessera_store::fragmented_memory() as u64;
+    // All other resident memory shows as the allocator's.
     let resident = source.status.resident.unwrap_or(used);
-    lines.add("allocator_active", used);
+    lines.add("allocator_active", active);
     lines.add("allocator_resident", resident);
     for (name, whole, part) in [
-        ("allocator_frag", used, used),
-        ("allocator_rss", resident, used),
+        ("allocator_frag", active, used),
+        ("allocator_rss", resident, active),
         ("rss_overhead", resident, resident),
     ] {
         lines

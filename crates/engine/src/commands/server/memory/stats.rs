@@ -1,7 +1,7 @@
 //! MEMORY STATS, DOCTOR and MALLOC-STATS: where the memory is.
 //!
 //! The fields are those of Valkey 8.1. Some have no subject here, since there are no scripts yet, a
-//! table is never rehashed, and mimalloc does not tell how its pages are filled: those have the
+//! table is never rehashed, and only INFO reports fragmentation: those have the
 //! value that stands for nothing.
 
 use crate::observe::overhead::{DbOverhead, databases};

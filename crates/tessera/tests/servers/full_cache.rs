@@ -1,0 +1,126 @@
+//! A full cache stays within `maxmemory`, and memory returns to the system.
+
+use crate::common::eventually;
+use crate::common::server::{Server, start};
+
+const MIB: u64 = 1 << 20;
+const FLAGS: [&str; 6] = ["--enable-debug-command", "yes", "--save", "", "--io-threads", "2"];
+
+fn number(server: &Server, field: &str) -> u64 {
+    server.wire().info("everything", field).parse().expect("a number")
+}
+
+fn wait_until(server: &Server, what: &str, holds: impl Fn() -> bool) {
+    eventually(what, || if holds() { Ok(()) } else { Err(server.say("INFO memory").text()) });
+}
+
+fn eval(server: &Server, script: &str) {
+    let reply = server.wire().ask(&["EVAL", script, "0"]);
+    assert!(!reply.is_error(""), "{reply:?}");
+}
+
+/// A server that is full of small keys, whose eviction always runs out of time. Also its limit.
+fn full_server() -> (tempfile::TempDir, Server, u64) {
+    let (temp, server) = start(&FLAGS);
+    server.run_all(&["DEBUG POPULATE 60000 old 300"]);
+    let limit = number(&server, "used_memory");
+    server.run_all(&[
+        "CONFIG SET maxmemory-policy allkeys-lru maxmemory-eviction-tenacity 0",
+        &format!("CONFIG SET maxmemory {limit}"),
+    ]);
+    (temp, server, limit)
+}
+
+#[test]
+fn writers_wait_for_eviction() {
+    let (_temp, server, limit) = full_server();
+    let write = |writer: usize| {
+        const SCRIPT: &str = "return redis.call('SETRANGE', KEYS[1], 100000, 'x')";
+        let mut wire = server.wire();
+        for round in 0..40 {
+            let key = format!("new:{writer}:{round}");
+            let reply = match writer {
+                0 => wire.ask(&["SETRANGE", &key, "100000", "x"]),
+                1 => wire.ask(&["EVAL", SCRIPT, "1", &key]),
+                _ => {
+                    wire.say("MULTI");
+                    wire.ask(&["EVAL", SCRIPT, "1", &key]);
+                    wire.say("EXEC")
+                }
+            };
+            assert!(!reply.is_error(""), "{reply:?}");
+            let used: u64 = wire.info("memory", "used_memory").parse().expect("a number");
+            assert!(used <= limit + limit / 20, "{used} of {limit}");
+        }
+    };
+    std::thread::scope(|scope| (0..3).for_each(|writer| drop(scope.spawn(move || write(writer)))));
+    assert!(number(&server, "evicted_keys") > 10_000);
+}
+
+#[test]
+fn a_lower_limit_is_reached_without_writes() {
+    let (_temp, server, limit) = full_server();
+    server.run_all(&[&format!("CONFIG SET maxmemory {}", limit / 3)]);
+    wait_until(&server, "the limit holds", || {
+        number(&server, "used_memory") <= limit / 3 + limit / 60
+    });
+    assert!(number(&server, "evicted_keys") < 55_000);
+}
+
+#[test]
+fn memory_of_all_types_comes_back_during_a_snapshot() {
+    // Given: the keys and elements of every type lie among seven times as many deleted keys.
+    let (_temp, server) = start(&FLAGS);
+    server.run_all(&["CONFIG SET activedefrag no active-defrag-ignore-bytes 1mb"]);
+    eval(
+        &server,
+        "for i = 1, 600 do
+            local text = i .. string.rep('x', 2000)
+            redis.call('SET', 's' .. i, text)
+            redis.call('RPUSH', 'l' .. i, text)
+            redis.call('XADD', 'x' .. i, '1-1', 'f', text)
+            redis.call('JSON.SET', 'j' .. i, '$', cjson.encode(text))
+            redis.call('HSET', 'hash', i, text)
+            redis.call('SADD', 'set', text)
+            redis.call('ZADD', 'zset', i, text)
+            for gap = 1, 49 do redis.call('SET', gap .. ':' .. i, text) end
+        end",
+    );
+    eval(
+        &server,
+        "for i = 1, 600 do for gap = 1, 49 do redis.call('DEL', gap .. ':' .. i) end end",
+    );
+    let digest = server.say("DEBUG DIGEST").text();
+    let resident = number(&server, "used_memory_rss");
+    assert!(number(&server, "allocator_frag_bytes") > 50 * MIB);
+    assert_eq!(number(&server, "active_defrag_hits"), 0);
+
+    server.run_all(&[
+        "CONFIG SET rdb-key-save-delay 20000",
+        "BGSAVE",
+        "CONFIG SET activedefrag yes",
+    ]);
+    wait_until(&server, "memory is back", || {
+        number(&server, "allocator_frag_bytes") < 5 * MIB
+            && number(&server, "used_memory_rss") < resident - 40 * MIB
+    });
+    assert_eq!(number(&server, "rdb_bgsave_in_progress"), 1);
+    server.run_all(&["CONFIG SET rdb-key-save-delay 0 activedefrag no"]);
+    wait_until(&server, "both have ended", || {
+        number(&server, "rdb_bgsave_in_progress") + number(&server, "active_defrag_running") == 0
+    });
+    assert_eq!(server.say("DEBUG DIGEST").text(), digest);
+    server.run_all(&["DEBUG RELOAD NOSAVE"]);
+    assert_eq!(server.say("DEBUG DIGEST").text(), digest);
+
+    let counters = [
+        "active_defrag_hits",
+        "active_defrag_misses",
+        "active_defrag_key_hits",
+        "active_defrag_key_misses",
+        "total_active_defrag_time",
+    ];
+    assert!(!counters.map(|name| number(&server, name)).contains(&0));
+    server.run_all(&["CONFIG RESETSTAT"]);
+    assert_eq!(counters.map(|name| number(&server, name)), [0; 5]);
+}
