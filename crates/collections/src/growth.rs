@@ -13,9 +13,9 @@ thread_local! {
 
 /// Bytes above which values are worth to be fitted: the sizes of smaller blocks are close to one
 /// another.
-pub const FITTED_ABOVE: usize = 256;
+pub(crate) const FITTED_ABOVE: usize = 256;
 /// Bytes up to which there are fitted blocks.
-pub const FITTED_UP_TO: usize = 8192;
+pub(crate) const FITTED_UP_TO: usize = 8192;
 
 /// An allocation has got `bytes`, more than before, and was perhaps moved.
 #[inline]

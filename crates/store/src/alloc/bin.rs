@@ -47,15 +47,21 @@ pub(super) struct Bin {
     class: Class,
     spans: MutexGuard<'static, Spans>,
     /// This comes after the guard, so that it is dropped once the bin is unlocked.
-    emptied: Emptied,
+    deferred: Deferred,
 }
 
-/// Empty spans, which go back to the system when this is dropped.
-struct Emptied(List);
+/// Work that must not run under a bin's lock, and is done when this is dropped.
+struct Deferred {
+    /// Spans that go back to the system.
+    emptied: List,
+    /// The panic for this allocates, perhaps from the same bin.
+    is_freed_twice: bool,
+}
 
-impl Drop for Emptied {
+impl Drop for Deferred {
     fn drop(&mut self) {
-        while let Some(span) = self.0.pop() {
+        assert!(!self.is_freed_twice, "a block is freed only once");
+        while let Some(span) = self.emptied.pop() {
             span.header().resident.set(0);
             // SAFETY: the span is empty, and has just left its only list.
             unsafe { span.release() };
@@ -87,14 +93,15 @@ pub(super) fn purge(keep: usize) {
             && let Some(span) = bin.spans.kept.pop()
         {
             KEPT.fetch_sub(1, Relaxed);
-            bin.emptied.0.push(span);
+            bin.deferred.emptied.push(span);
         }
     }
 }
 
 impl Bin {
     pub(super) fn lock(class: Class) -> Bin {
-        Bin { class, spans: lock(&BINS[class.index()]), emptied: Emptied(List::EMPTY) }
+        let deferred = Deferred { emptied: List::EMPTY, is_freed_twice: false };
+        Bin { class, spans: lock(&BINS[class.index()]), deferred }
     }
 
     /// Locks the bin of a span, if the span has both used and free blocks.
@@ -203,8 +210,8 @@ impl Bin {
     pub(super) unsafe fn give(&mut self, block: *mut u8) {
         let number = ((block.addr() % SPAN) as u32 / self.class.size() as u32) as usize;
         let Some(span) = Span::at(block).filter(|&span| !self.is_free(span, number)) else {
-            // It was freed twice. A panic would allocate, perhaps from this bin.
-            std::process::abort();
+            self.deferred.is_freed_twice = true;
+            return;
         };
         self.flip(span, number);
         let header = span.header();
@@ -232,7 +239,7 @@ impl Bin {
             KEPT.fetch_add(1, Relaxed);
             self.spans.kept.push(span);
         } else {
-            self.emptied.0.push(span);
+            self.deferred.emptied.push(span);
         }
     }
 

@@ -126,6 +126,7 @@ fn time_limit(tenacity: u32) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::keys::evict::Eviction;
 
     #[test]
     fn tenacity_grants_time() {
