@@ -222,7 +222,7 @@ mod tests {
     fn the_clock_follows_the_policy() {
         let clock = AccessClock::default();
         let now = Millis(1_700_000_000_000);
-        assert_eq!((clock.fresh(now), clock.used(3, 7)), (1_700_000_000, 7));
+        assert_eq!((clock.fresh(now), clock.used(3, 7)), ((1_700_000_000u64 * 16) as u32, 7));
         clock.set(Some(LFU));
         assert_eq!(clock.lfu(), Some(LFU));
         let fresh = clock.fresh(now);

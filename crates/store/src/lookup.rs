@@ -291,7 +291,9 @@ impl Found<'_, '_> {
         let stand_in = Entry::new(b"", NewValue::Integer(0), None, 0);
         let old = std::mem::replace(&mut *entry, stand_in);
         let (key, access, epoch) = (old.key().to_vec(), old.access(), old.epoch());
+        let is_noted = old.is_noted();
         let mut new = Entry::new(&key, NewValue::Owned(old.into_value()), expiry, access);
+        new.set_noted(is_noted);
         new.set_epoch(epoch);
         *entry = new;
     }

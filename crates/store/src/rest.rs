@@ -12,6 +12,7 @@
 //! that happens to look the same by these is fitted in place of the one that was meant, which does
 //! no harm.
 
+use crate::entry::Entry;
 use crate::hash::KeyHash;
 use crate::keyspace::Keyspace;
 use crate::slot::SlotGuard;
@@ -146,7 +147,8 @@ impl SlotGuard<'_> {
     fn fit_rested(&mut self, db: usize, hash: KeyHash, extent: u32) -> Option<u32> {
         self.data.table(db)?;
         let databases = self.keyspace.databases();
-        let mut entry = self.data.table_mut(db, databases).probable_mut(hash.code)?;
+        let mut entry =
+            self.data.table_mut(db, databases).probable_mut(hash.code, Entry::is_noted)?;
         let now = entry.extent()? as u32;
         if now != extent {
             return Some(now);

@@ -648,9 +648,14 @@ impl<T: Item> Table<T> {
         self.for_matching(hash, Word::is_item).map(Word::item)
     }
 
-    /// As [`Table::probable`], but in the whole chain, and to be changed.
-    pub fn probable_mut(&mut self, hash: HashCode) -> Option<RefMut<'_, T>> {
-        let is_wanted = |word: &Word<T>| word.is_item() && word.tag() == hash.tag();
+    /// As [`Table::probable`], but among the `wanted` items of the whole chain, and to be changed.
+    pub fn probable_mut(
+        &mut self,
+        hash: HashCode,
+        wanted: impl Fn(&T) -> bool,
+    ) -> Option<RefMut<'_, T>> {
+        let is_wanted =
+            |word: &Word<T>| word.is_item() && word.tag() == hash.tag() && wanted(&word.item());
         if self.is_few() {
             let mut words = Self::few_mut(&mut self.buckets, self.len).iter_mut();
             return Some(words.find(|word| is_wanted(word))?.item_mut(&mut self.counts));

@@ -10,9 +10,8 @@ use tessera_config::Config;
 use tessera_slot::{Millis, Slot};
 use tessera_store::{SharedGuard, WaitBudget};
 
-/// Choices after which the time is looked at again, and those after which the memory is.
-const BETWEEN_CLOCK_READINGS: u64 = 16;
-const BETWEEN_MEMORY_READINGS: u64 = 128;
+/// Choices after which time and memory are looked at again.
+const BETWEEN_LOOKS: u64 = 16;
 
 /// The context of a cycle. No slot is locked.
 #[derive(Clone, Copy)]
@@ -51,12 +50,12 @@ impl Cycle<'_> {
                 }
             }
             choices += 1;
-            // Other threads may be evicting for the same bytes.
-            let looks = choices.is_multiple_of(BETWEEN_MEMORY_READINGS);
+            // Other threads may evict too, and a tracked key frees more than its entry.
+            let looks = choices.is_multiple_of(BETWEEN_LOOKS);
             if freed >= wanted || looks && usage::of(engine, config).to_evict() == 0 {
                 break Room::Enough;
             }
-            if choices.is_multiple_of(BETWEEN_CLOCK_READINGS) && elapsed() > limit {
+            if looks && elapsed() > limit {
                 break Room::Running;
             }
         };
