@@ -236,6 +236,6 @@ mod tests {
         let counter = LFU.frequency(often, now);
         assert!((25..100).contains(&counter), "{counter} after ten thousand uses");
         clock.set(None);
-        assert_eq!(clock.fresh(now), 1_700_000_000);
+        assert_eq!(clock.fresh(now), (1_700_000_000u64 * 16) as u32);
     }
 }

@@ -81,7 +81,7 @@ family! {
         /// Defragment memory while running.
         activedefrag: bool = true, "activedefrag", FLAG.effective();
         /// Bytes of waste below which there is no defragmentation.
-        active_defrag_ignore_bytes: Bytes = Bytes::mib(8),
+        active_defrag_ignore_bytes: Bytes = Bytes::mib(4),
             "active-defrag-ignore-bytes", bytes(1, SIZE_MAX).effective();
         /// Percentage of waste at which defragmentation begins.
         active_defrag_threshold_lower: u32 = 10,

@@ -353,6 +353,11 @@ impl Conn {
         self.input.is_much()
     }
 
+    /// Whether much input waits, or has been announced.
+    pub(super) fn has_large_request(&self) -> bool {
+        self.input.is_much() || self.input.expects_much()
+    }
+
     /// Bytes of input which wait.
     pub(crate) fn input_bytes(&self) -> usize {
         self.input.pending()

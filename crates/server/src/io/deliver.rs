@@ -123,19 +123,21 @@ impl IoThread {
 
     /// Evicts keys before a batch is run, where there is a limit. A client gets their invalidation
     /// before the replies of the batch.
-    pub(super) fn make_room(&mut self) {
+    pub(super) fn make_room(&mut self) -> tessera_engine::Room {
         let config = &self.settings.config;
-        if config.memory.maxmemory.0 != 0 && !self.is_admin() {
-            let engine = &self.server.engine;
-            tessera_engine::make_room(
-                engine,
-                &mut engine.keyspace.enter(self.index),
-                self.index,
-                self.clock.now,
-                config,
-            );
-            self.deliver();
+        if config.memory.maxmemory.0 == 0 || self.is_admin() {
+            return tessera_engine::Room::Enough;
         }
+        let engine = &self.server.engine;
+        let room = tessera_engine::make_room(
+            engine,
+            &mut engine.keyspace.enter(self.index),
+            self.index,
+            self.clock.now,
+            config,
+        );
+        self.deliver();
+        room
     }
 
     /// Whether messages have come since this iteration delivered some: then the next one must not

@@ -181,6 +181,11 @@ impl Input {
         }
     }
 
+    /// Whether the unfinished request has announced much more than a kept buffer holds.
+    pub(super) fn expects_much(&self) -> bool {
+        self.missing > KEEP_BUFFER
+    }
+
     /// Whether there may be more to parse.
     pub(super) fn has_more(&self) -> bool {
         self.wrong.is_none() && self.parsed < self.bytes().len()

@@ -24,7 +24,7 @@ use rustix::time::Timespec;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_config::Config;
-use tessera_engine::{ClientInfo, Limits, Mail, Park, Session, client_memory_limit};
+use tessera_engine::{ClientInfo, Limits, Mail, Park, Room, Session, client_memory_limit};
 use tessera_slot::Millis;
 
 /// Events taken from epoll at a time.
@@ -157,6 +157,11 @@ pub(super) struct Budget {
     pub(super) passed_over: Vec<ConnId>,
     /// Bytes of large requests that may still be read in this iteration.
     read: usize,
+    /// A large request waits for eviction. Further ones stay in their sockets, or they would pile
+    /// up in the place of all keys.
+    lacks_memory: bool,
+    /// A large request has begun in this iteration.
+    has_begun_large: bool,
     /// Steps of TLS handshakes that may still be made in this iteration.
     pub(super) handshakes: u32,
     /// Loop iterations in which not all could be read.
@@ -263,6 +268,8 @@ impl IoThread {
             events.rotate_left(first);
         }
         self.budget.read = READ_BUDGET;
+        self.budget.has_begun_large = false;
+        self.budget.lacks_memory = self.has_large_waiting_writer();
         self.budget.handshakes = self.settings.config.network.max_new_tls_connections_per_cycle;
         for event in events.iter() {
             self.on_event(event.data.u64(), event.flags);
@@ -403,15 +410,42 @@ impl IoThread {
         let is_throttled = self.conns.get_mut(index).is_some_and(|it| it.state == State::Throttled);
         if is_throttled && flags.intersects(EventFlags::HUP | EventFlags::ERR) {
             self.close(index);
-        } else if flags.intersects(EventFlags::IN | EventFlags::HUP | EventFlags::ERR) {
+        } else if flags.intersects(EventFlags::IN | EventFlags::HUP | EventFlags::ERR)
+            && !self.postpones_input(index)
+        {
             self.on_input(index);
         }
+    }
+
+    /// Whether a client's large request stays in its socket for now, because eviction is behind.
+    fn postpones_input(&mut self, index: ConnId) -> bool {
+        let Some(conn) = self.conns.get_mut(index) else { return false };
+        if !conn.has_large_request() || conn.session.is_link() {
+            return false;
+        }
+        // The next read may allocate room for all of the request.
+        let is_beginning = !conn.has_much_input();
+        if self.budget.lacks_memory || !is_beginning {
+            return self.budget.lacks_memory;
+        }
+        // If much is buffered, requests must end faster than they begin.
+        let limit = self.settings.config.memory.maxmemory.0 as usize;
+        let is_much_buffered = limit != 0 && self.server.engine.clients.memory() > limit / 64;
+        if std::mem::replace(&mut self.budget.has_begun_large, true) && is_much_buffered {
+            return true;
+        }
+        let before = self.server.engine.log.offset();
+        let room = self.make_room();
+        if self.server.engine.log.offset() != before {
+            self.server.wake_senders(self.index);
+        }
+        room == Room::Running
     }
 
     fn on_input(&mut self, index: ConnId) {
         let Some(conn) = self.conns.get_mut(index) else { return };
         // Without this limit the queue would grow without bound. epoll reports unread bytes again.
-        let is_large = conn.has_much_input();
+        let is_large = conn.has_large_request();
         if matches!(conn.state, State::Resting | State::Throttled)
             || is_large && self.budget.read == 0
         {

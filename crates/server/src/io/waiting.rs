@@ -265,6 +265,15 @@ impl IoThread {
         waits.into_iter().flatten().min()
     }
 
+    /// Whether a client with much input waits for eviction.
+    pub(super) fn has_large_waiting_writer(&mut self) -> bool {
+        self.waiting.parked.iter().any(|&index| {
+            self.conns.get_mut(index).is_some_and(|conn| {
+                matches!(conn.state, State::Waiting(Park::Memory { .. })) && conn.has_much_input()
+            })
+        })
+    }
+
     /// The clients that wait for something else than keys.
     pub(super) fn parked_count(&self) -> usize {
         self.waiting.count() + self.spare.holding.count()

@@ -2,6 +2,9 @@
 
 use crate::common::eventually;
 use crate::common::server::{Server, start};
+use crate::common::wire::command;
+use std::io::Write;
+use std::net::TcpStream;
 
 const MIB: u64 = 1 << 20;
 const FLAGS: [&str; 6] = ["--enable-debug-command", "yes", "--save", "", "--io-threads", "2"];
@@ -55,6 +58,19 @@ fn writers_wait_for_eviction() {
     };
     std::thread::scope(|scope| (0..3).for_each(|writer| drop(scope.spawn(move || write(writer)))));
     assert!(number(&server, "evicted_keys") > 10_000);
+}
+
+#[test]
+fn writers_that_give_up_do_not_empty_the_cache() {
+    let (_temp, server, limit) = full_server();
+    let value = "x".repeat(MIB as usize);
+    for round in 0..2 * limit / MIB {
+        let mut socket = TcpStream::connect(("127.0.0.1", server.port)).expect("it listens");
+        socket.write_all(&command(&["SET", &format!("new:{round}"), &value])).expect("it reads");
+    }
+    wait_until(&server, "all writers are gone", || number(&server, "connected_clients") == 1);
+    assert_eq!(number(&server, "total_error_replies"), 0);
+    assert!(number(&server, "used_memory") > limit / 2);
 }
 
 #[test]

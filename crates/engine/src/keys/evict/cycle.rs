@@ -85,14 +85,21 @@ impl Cycle<'_> {
             return None;
         }
         self.notify(victim.at.db(), slot, entry.key());
-        let bytes = found.evict() as u64;
+        let length = entry.shared().map_or(0, |string| string.len());
+        let bytes = found.evict();
         if is_marked {
             let mut news = Vec::new();
             expire::settle_apart(engine, &mut guard, &mut news);
             drop(guard);
             engine.serve_news(global, self.thread, self.now, news);
+        } else {
+            drop(guard);
         }
-        Some(bytes)
+        if bytes < length {
+            // The log may still have the string, and must now count it as its own.
+            engine.log.trim();
+        }
+        Some(bytes.max(length) as u64)
     }
 
     /// Counts an evicted key, and tells replicas and subscribers. Its slot is locked.
