@@ -15,6 +15,7 @@ use tessera_slot::{SLOT_COUNT, Slot};
 /// The slots in a group.
 const GROUP: usize = 64;
 const GROUPS: usize = SLOT_COUNT / GROUP;
+const USUAL_DATABASES: usize = 16;
 
 /// How many keys there are.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -45,17 +46,17 @@ pub(crate) struct Counts {
     groups: Mutex<Vec<Vec<Counted>>>,
 }
 
-impl Default for Counts {
-    fn default() -> Counts {
+impl Counts {
+    pub(crate) fn new(databases: usize) -> Counts {
+        // If the first count allocated these, INFO could cause evictions.
+        let sums = vec![Counted::default(); databases.min(USUAL_DATABASES)];
         Counts {
             slots: (0..SLOT_COUNT).map(|_| AtomicU64::new(0)).collect(),
             is_valid: Box::new([const { AtomicBool::new(false) }; GROUPS]),
-            groups: Mutex::new(vec![vec![Counted::default()]; GROUPS]),
+            groups: Mutex::new(vec![sums; GROUPS]),
         }
     }
-}
 
-impl Counts {
     /// Notes that a slot was locked, and so may change.
     #[inline]
     pub(crate) fn invalidate(&self, slot: Slot) {

@@ -104,7 +104,7 @@ impl Keyspace {
             is_closed: AtomicBool::new(false),
             wanted_states: WantedStates::default(),
             last_state: Mutex::default(),
-            counts: Counts::default(),
+            counts: Counts::new(options.databases),
             hasher,
             seed: options.seed,
             placement: options.placement,
