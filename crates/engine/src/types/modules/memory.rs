@@ -6,7 +6,7 @@
 use crate::keys::evict::uncounted_memory;
 use crate::{Cx, Done, Fail, Mode};
 use std::borrow::Cow;
-use tessera_config::table::memory::MaxmemoryPolicy as Policy;
+
 use tessera_store::used_memory;
 
 pub(super) const OOM: Fail =
@@ -16,10 +16,8 @@ pub(super) const OOM: Fail =
 pub(super) const GROWTH_MIN: usize = 1 << 20;
 /// The bytes that any command may use while it runs.
 const SCRATCH_MIN: usize = 4 << 20;
-/// The margin for memory that comes back, as a divisor of `maxmemory`.
-const TEMPORARY_MARGIN: usize = 4;
-/// The margin for growth where there may be nothing to evict.
-const LASTING_MARGIN: usize = 20;
+/// The margin, as a divisor of `maxmemory`.
+const MARGIN: usize = 20;
 
 /// The bytes that a command may allocate.
 pub(super) struct Allowance {
@@ -33,13 +31,11 @@ pub(super) fn has_limit(cx: &Cx<'_>) -> bool {
     cx.config.memory.maxmemory.0 != 0
 }
 
-/// Whether `maxmemory` can refuse the command. Replayed writes and the parts of a cross-shard
-/// transaction have been accepted already.
+/// Whether `maxmemory` can refuse the command. Replayed writes and the effects of a run on copies
+/// have been accepted already.
 #[inline]
 pub(super) fn may_refuse(cx: &Cx<'_>) -> bool {
-    has_limit(cx)
-        && !cx.session.follows()
-        && cx.session.remote.as_ref().is_none_or(|remote| remote.ending.is_none())
+    has_limit(cx) && !cx.session.follows()
 }
 
 /// The command's allowance, or `None` if it is unlimited. This reads the counters of all threads,
@@ -54,16 +50,12 @@ pub(super) fn allowance(cx: &Cx<'_>) -> Option<Allowance> {
         // A replica may stay above its limit, and must serve the same reads as a full primary.
         used = used.min(limit);
     }
-    let room = |margin: usize| limit.saturating_add(limit / margin).saturating_sub(used);
-    let evicts_any_key = matches!(
-        cx.config.memory.maxmemory_policy,
-        Policy::AllkeysLru | Policy::AllkeysLfu | Policy::AllkeysLrm | Policy::AllkeysRandom
-    );
-    let growth = room(if evicts_any_key { TEMPORARY_MARGIN } else { LASTING_MARGIN });
-    Some(Allowance {
-        scratch: room(TEMPORARY_MARGIN).max(SCRATCH_MIN),
-        growth: growth.min(limit).max(GROWTH_MIN),
-    })
+    if cx.session.is_on_copies() {
+        // The keys' owners cannot refuse the effects, and may be full although this node is not.
+        used = used.max(limit);
+    }
+    let room = limit.saturating_add(limit / MARGIN).saturating_sub(used);
+    Some(Allowance { scratch: room.max(SCRATCH_MIN), growth: room.min(limit).max(GROWTH_MIN) })
 }
 
 /// Fails unless the command may add so many bytes to the data.

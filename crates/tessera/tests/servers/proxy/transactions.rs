@@ -144,3 +144,15 @@ fn a_slow_script_holds_up_no_other_client() {
     });
     assert_has(&read(&mut slow), "killed");
 }
+
+#[test]
+fn a_transaction_across_shards_cannot_allocate_beyond_maxmemory() {
+    let shards = Shards::start("--maxmemory 60mb");
+    let mut client = shards.client(0);
+    // Each filter takes 39 MiB.
+    assert_eq!(run(&mut client, "MULTI; INCR b; BF.RESERVE a 0.01 30000000; EXEC"), "[1 OK]");
+    assert_has(&run(&mut client, "MULTI; INCR b; BF.RESERVE {a}2 0.01 30000000; EXEC"), "[2 OOM");
+    let script = "redis.call('BF.RESERVE',KEYS[2],0.01,30000000)";
+    assert_has(&run(&mut client, &format!("EVAL {script} 2 b {{a}}2")), "OOM");
+    assert_eq!(run(&mut client, "EXISTS {a}2"), "0");
+}
