@@ -21,7 +21,12 @@ pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// Resident memory of the process, bytes.
 pub(crate) fn resident() -> Option<u64> {
-    let statm = std::fs::read_to_string("/proc/self/statm").ok()?;
+    // Opening the file costs INFO more than reading it.
+    static STATM: std::sync::OnceLock<Option<std::fs::File>> = std::sync::OnceLock::new();
+    let file = STATM.get_or_init(|| std::fs::File::open("/proc/self/statm").ok()).as_ref()?;
+    let mut bytes = [0; 128];
+    let len = rustix::io::pread(file, &mut bytes, 0).ok()?;
+    let statm = str::from_utf8(&bytes[..len]).ok()?;
     let pages: u64 = statm.split_whitespace().nth(1)?.parse().ok()?;
     Some(pages * rustix::param::page_size() as u64)
 }

@@ -9,6 +9,10 @@ use crate::table::command::{Categories, Command};
 use crate::wait::deferred::Task;
 use crate::{Args, Cx, Db, Done, Flags, MetricValue, Metrics};
 use sections::SECTIONS;
+use std::fmt::{Display, Write};
+
+/// Room for the default sections.
+const USUAL_BYTES: usize = 8 << 10;
 
 pub(super) const INFO: Command = Command::new("info", -1, info)
     .flags(ALWAYS.union(Flags::WALKS))
@@ -27,24 +31,25 @@ struct Section {
     lines: fn(&mut Db<'_, '_>, &Source<'_>, &mut Lines),
 }
 
-/// Names and values, in order.
+/// The text of a section: a line for each name and its value.
 #[derive(Default)]
-struct Lines(Vec<(String, String)>);
+struct Lines(String);
 
 impl Lines {
-    fn add(&mut self, name: impl Into<String>, value: impl ToString) {
-        self.0.push((name.into(), value.to_string()));
+    fn add(&mut self, name: impl AsRef<str>, value: impl Display) {
+        self.0.push_str(name.as_ref());
+        self.0.push(':');
+        let _ = write!(self.0, "{value}");
+        self.0.push_str("\r\n");
     }
 
-    /// Appends the lines to `text` as a section.
-    fn append_to(self, text: &mut String, heading: &str) {
+    /// Moves the lines to `text` as a section.
+    fn append_to(&mut self, text: &mut String, heading: &str) {
         if !text.is_empty() {
             text.push_str("\r\n");
         }
-        text.push_str(&format!("# {heading}\r\n"));
-        for (name, value) in self.0 {
-            text.push_str(&format!("{name}:{value}\r\n"));
-        }
+        text.extend(["# ", heading, "\r\n", &self.0]);
+        self.0.clear();
     }
 
     /// Has a section say what one primary outside a cluster would: for the proxy port.
@@ -62,15 +67,15 @@ impl Lines {
             .iter()
             .any(|prefix| name.starts_with(prefix))
         };
-        self.0.retain(|(name, _)| {
-            section != "cluster_info" && !(section == "replication" && is_of_replica(name))
-        });
-        for (name, value) in &mut self.0 {
-            match name.as_str() {
-                "redis_mode" | "server_mode" => "standalone".clone_into(value),
-                "cluster_enabled" => "0".clone_into(value),
-                "role" => "master".clone_into(value),
-                _ => {}
+        let all = std::mem::take(&mut self.0);
+        for (name, value) in all.split("\r\n").filter_map(|line| line.split_once(':')) {
+            match (section, name) {
+                ("cluster_info", _) => {}
+                ("replication", _) if is_of_replica(name) => {}
+                (_, "redis_mode" | "server_mode") => self.add(name, "standalone"),
+                (_, "cluster_enabled") => self.add(name, 0),
+                (_, "role") => self.add(name, "master"),
+                _ => self.add(name, value),
             }
         }
     }
@@ -78,13 +83,18 @@ impl Lines {
     /// Adds these metrics.
     fn metrics(&mut self, metrics: Metrics, source: &Source<'_>) {
         for metric in metrics {
-            let value = metric.read(source);
-            if value == MetricValue::Nothing {
-                continue;
-            }
-            self.add(metric.name, value);
-            if let (true, MetricValue::Whole(bytes)) = (metric.for_people, value) {
-                self.add(format!("{}_human", metric.name), sections::human(bytes));
+            match metric.read(source) {
+                MetricValue::Nothing => {}
+                MetricValue::Whole(number) => {
+                    self.0.push_str(metric.name);
+                    self.0.push(':');
+                    self.0.push_str(itoa::Buffer::new().format(number));
+                    self.0.push_str("\r\n");
+                    if metric.for_people {
+                        self.0.extend([metric.name, "_human:", &sections::human(number), "\r\n"]);
+                    }
+                }
+                value => self.add(metric.name, value),
             }
         }
     }
@@ -106,10 +116,10 @@ fn info(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let wanted = wanted(args);
     let status = cx.engine.host().status();
     let source = Source::new(cx.engine, &status, cx.config, cx.now);
-    let mut text = String::new();
+    let mut text = String::with_capacity(USUAL_BYTES);
+    let mut lines = Lines(String::with_capacity(USUAL_BYTES / 2));
     let is_sentinel = cx.config.sentinel.is_some();
     for section in SECTIONS.iter().filter(|it| wanted(it) && sections::exists(it, is_sentinel)) {
-        let mut lines = Lines::default();
         (section.lines)(db, &source, &mut lines);
         if cx.session.is_proxied() || cx.session.remote.is_some() {
             lines.show_one_server(section.name);

@@ -108,6 +108,7 @@ fn fields(all: &Overhead) -> Vec<(String, Field<'_>)> {
     ];
     let databases = all.databases.iter().map(|of| (format!("db.{}", of.index), Database(of)));
     let tables = all.databases.iter().map(|of| of.tables).sum();
+    let active = all.used + tessera_store::fragmented_memory() as u64;
     let whole = [
         ("overhead.db.hashtable.lut", Bytes(tables)),
         ("overhead.db.hashtable.rehashing", Bytes(0)),
@@ -119,13 +120,13 @@ fn fields(all: &Overhead) -> Vec<(String, Field<'_>)> {
         ("dataset.percentage", share(all.dataset(), all.used - all.startup)),
         ("peak.percentage", share(all.used, all.peak)),
         ("allocator.allocated", Bytes(all.used)),
-        ("allocator.active", Bytes(all.resident)),
+        ("allocator.active", Bytes(active)),
         ("allocator.resident", Bytes(all.resident)),
         ("allocator.muzzy", Bytes(0)),
-        ("allocator-fragmentation.ratio", Share(1.0)),
-        ("allocator-fragmentation.bytes", Bytes(0)),
-        ("allocator-rss.ratio", Share(1.0)),
-        ("allocator-rss.bytes", Bytes(0)),
+        ("allocator-fragmentation.ratio", Share(active as f64 / all.used.max(1) as f64)),
+        ("allocator-fragmentation.bytes", Bytes(active - all.used)),
+        ("allocator-rss.ratio", Share(all.resident as f64 / active.max(1) as f64)),
+        ("allocator-rss.bytes", Difference(all.resident as i64 - active as i64)),
         ("rss-overhead.ratio", Share(1.0)),
         ("rss-overhead.bytes", Bytes(0)),
         ("fragmentation", Share(all.fragmentation())),
