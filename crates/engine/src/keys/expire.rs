@@ -7,6 +7,7 @@
 use super::db::Observers;
 use super::{fields, replica_keys};
 use crate::observe::ttl::TtlSum;
+use crate::table::args::OwnedArgs;
 use crate::{Engine, Mode};
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_slot::{Millis, SLOT_COUNT, Slot};
@@ -47,6 +48,8 @@ impl ExpireCursor {
 pub struct Expired {
     /// Keys, and fields of hashes, removed.
     pub removed: u64,
+    /// The expiring keys that were looked at.
+    pub seen: u64,
     /// Whether the walk came to its end; else the time was up, or few keys had expired.
     pub complete: bool,
     /// Whether there was anything that expires, now or later.
@@ -85,13 +88,13 @@ pub fn expire_cycle(
         let keeps_keys = Mode::WRITES_PAUSED.union(Mode::KEEPS_EXPIRED);
         let is_paused = mode.intersects(keeps_keys) || engine.pause_end(now).is_some();
         if !engine.debug.active_expiry.load(Relaxed) || is_paused {
-            return Expired { removed, complete: true, any: true };
+            return Expired { removed, seen, complete: true, any: true };
         }
         if mode.intersects(Mode::REPLICA) {
             drop(global);
             engine.observed.ttls.end_round();
             removed += replica_keys::expire_replica_keys(engine, thread, now);
-            return Expired { removed, complete: true, any: true };
+            return Expired { removed, seen, complete: true, any: true };
         }
         engine.keys.replica.clear();
         // Whoever sends a hidden slot's keys deletes those whose time has come, too.
@@ -101,15 +104,15 @@ pub fn expire_cycle(
             any = true;
             seen += std::mem::take(&mut cursor.seen);
             if !time_left() || !is_worthwhile(seen, removed) {
-                return Expired { removed, complete: false, any };
+                return Expired { removed, seen, complete: false, any };
             }
         }
         if cursor.next_slot() {
             engine.observed.ttls.end_round();
-            return Expired { removed, complete: true, any };
+            return Expired { removed, seen, complete: true, any };
         }
         if cursor.slot.is_multiple_of(SLOTS_UNASKED) && !time_left() {
-            return Expired { removed, complete: false, any };
+            return Expired { removed, seen, complete: false, any };
         }
     }
 }
@@ -145,26 +148,30 @@ fn expire_step(
     let mut databases = cursor.db..guard.databases();
     let db = databases.find(|&db| guard.expiring(db) > 0)?;
     let from = if db == cursor.db { cursor.bucket } else { 0 };
-    let mut due: Vec<Vec<u8>> = Vec::new();
+    let mut due = OwnedArgs::default();
     let mut living = TtlSum::default();
     let next = guard.expiring_keys(db, from, BUCKETS, |entry| match entry.expiry() {
-        Some(at) if at <= now => due.push(entry.key().to_vec()),
+        Some(at) if at <= now => due.push(entry.key()),
         Some(at) => living.add(at.since(now)),
         None => {}
     });
-    due.retain(|key| !engine.transactions.holds(guard.slot(), key));
-    if !due.is_empty() {
+    let mut removed = 0;
+    if due.args().get(0).is_some() {
         let observers = engine.observers(engine.stats.thread(thread), &engine.config());
-        due.retain(|key| remove_expired(engine, &mut guard, observers, db, key));
+        for key in due.args().from(0) {
+            if !engine.transactions.holds(guard.slot(), key) {
+                removed += u64::from(remove_expired(engine, &mut guard, observers, db, key));
+            }
+        }
     }
-    cursor.seen += living.keys() + due.len() as u64;
+    cursor.seen += living.keys() + removed;
     let mut news = Vec::new();
     settle_apart(engine, &mut guard, &mut news);
     drop(guard);
     engine.observed.ttls.note(db, living);
     engine.serve_news(global, thread, now, news);
     (cursor.db, cursor.bucket) = if next == 0 { (db + 1, 0) } else { (db, next) };
-    Some(due.len() as u64)
+    Some(removed)
 }
 
 /// Ends a change that no command has made. `news` gets the keys that clients wait for.

@@ -12,6 +12,10 @@ use tessera_engine::{ExpireCursor, Expired, Room};
 /// in Redis.
 const SHARE: u64 = 25;
 const SHARE_PER_EFFORT: u64 = 2;
+/// While more than one in `BEHIND` keys has expired, pauses are `HURRY` times shorter. Otherwise
+/// several I/O threads could write keys faster than they are removed.
+const BEHIND: u64 = 3;
+const HURRY: u64 = 8;
 /// The share of its period for which values may be fitted, in percent: after a load of small values
 /// there is work for a while.
 const FITTING_SHARE: u64 = 20;
@@ -121,8 +125,10 @@ pub(crate) fn run(server: &Server, thread: usize) {
             server.wake_senders(usize::MAX);
         }
         let is_idle = expired.complete && expired.removed == 0 && !is_growing && !has_timed;
+        let is_behind = !expired.complete && expired.removed * BEHIND > expired.seen;
         pause = match room {
             Room::Running => 0,
+            _ if is_behind => pace.period.div_ceil(HURRY),
             _ if is_idle => pace.idle,
             _ => pace.period,
         };
