@@ -124,6 +124,11 @@ impl Span {
             let flags = MprotectFlags::READ | MprotectFlags::WRITE;
             // SAFETY: these addresses are reserved, and not used yet.
             unsafe { mprotect(span.start().cast(), STEP, flags) }.ok()?;
+            if pool.made > 0 {
+                // `disable-thp` overrides this advice.
+                // SAFETY: the advice does not change any content.
+                let _ = unsafe { madvise(span.start().cast(), STEP, Advice::LinuxHugepage) };
+            }
         }
         pool.made += 1;
         Some(span)
