@@ -25,6 +25,8 @@ use tessera_store::SharedBytes;
 /// How much output is sent before the iteration ends, if the peer takes it: a part of the
 /// second-level cache.
 const MUCH_OUTPUT: usize = 256 << 10;
+/// Shared strings take neither cache nor new memory, so their writes are this many times larger.
+const SHARED_DISCOUNT: usize = 4;
 /// So much output does not count against a client: elsewhere every client has a buffer of this
 /// size, which its limit is not about.
 const SMALL_OUTPUT: usize = 16 << 10;
@@ -128,7 +130,13 @@ impl Output {
     /// cached memory then serves for what follows.
     #[inline]
     pub(super) fn is_much(&self) -> bool {
-        self.reply.buf.len() + self.shared.kept() >= self.much_output
+        self.weight() >= self.much_output
+    }
+
+    /// The bytes that count toward [`MUCH_OUTPUT`].
+    #[inline]
+    fn weight(&self) -> usize {
+        self.reply.buf.len() + self.shared.kept() / SHARED_DISCOUNT
     }
 
     /// Closes a gate behind what was written so far: what follows stays until it is opened.
@@ -256,7 +264,7 @@ impl Output {
 
     /// Why some output stays unsent.
     fn stop(&mut self, sending: Sending, info: &ClientInfo) -> Sending {
-        self.much_output = self.reply.buf.len() + self.shared.kept() + MUCH_OUTPUT;
+        self.much_output = self.weight() + MUCH_OUTPUT;
         self.note(info);
         sending
     }
