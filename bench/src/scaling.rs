@@ -17,6 +17,8 @@ use tessera_store::WaitBudget;
 use crate::compare::median;
 
 const BATCH: usize = 32;
+/// The requests that one client has in a batch.
+const PIPELINE: usize = 16;
 /// A request: three letters, a key of 16 bytes, and a value of 64.
 const SPANS: [Span; 3] =
     [Span { start: 0, len: 3 }, Span { start: 3, len: 16 }, Span { start: 19, len: 64 }];
@@ -111,6 +113,7 @@ impl Work<'_> {
             if self.is_write { (b"SET", &SPANS[..]) } else { (b"GET", &SPANS[..2]) };
         let mut requests = [[b'x'; 83]; BATCH];
         let (mut hashes, mut slots, mut done) = (Vec::new(), Vec::new(), 0);
+        let mut encoded = Vec::new();
         while goes_on(done) {
             let prepared = requests.each_mut().map(|request| {
                 request[..3].copy_from_slice(name);
@@ -118,21 +121,39 @@ impl Work<'_> {
                 engine.prepare(Args::new(request, spans))
             });
             engine.keyspace.prefetch_entries(prepared.iter().filter_map(|it| it.first));
-            let (mut global, budget) = (None, WaitBudget::unlimited());
+            let mut global = Some(engine.keyspace.enter(thread));
+            let budget = WaitBudget::unlimited();
             let mut iteration =
                 Iteration::apart(thread, Millis(0), &config, &budget, &mut hashes, &mut slots);
             reply.buf.clear();
-            for (request, prepared) in requests.iter().zip(prepared) {
-                let args = Args::new(request, spans);
-                engine.execute(
-                    &mut global,
-                    &mut iteration,
+            let call = |at: usize| (&prepared[at], Args::new(&requests[at], spans));
+            let mut at = 0;
+            while at < BATCH
+                && let Some(entered) = &global
+            {
+                let pipeline = (at..(at + 1).next_multiple_of(PIPELINE)).map(call);
+                let count = engine.execute_pipeline(
+                    entered,
+                    &iteration,
                     &mut session,
-                    prepared,
-                    args,
+                    pipeline,
                     &mut reply,
+                    &mut encoded,
                 );
+                if count == 0 {
+                    let (&prepared, args) = call(at);
+                    engine.execute(
+                        &mut global,
+                        &mut iteration,
+                        &mut session,
+                        prepared,
+                        args,
+                        &mut reply,
+                    );
+                }
+                at += count.max(1);
             }
+            assert_eq!(at, BATCH);
             drop(global);
             assert!(reply.buf.starts_with(if self.is_write { b"+OK" } else { b"$64" }));
             done += BATCH as u64;

@@ -61,6 +61,12 @@ impl<'a> Appender<'a> {
         self.shared(db, [(commands.into(), all)]);
     }
 
+    /// As [`Appender::encoded`], for commands that are too short for a chunk of their own.
+    pub(crate) fn copied(&mut self, db: u32, commands: &[u8]) {
+        self.select(db);
+        self.inner.put(commands);
+    }
+
     /// As [`Appender::encoded`], for commands that lie in ranges of several buffers.
     pub(crate) fn shared(
         &mut self,

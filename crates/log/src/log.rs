@@ -138,6 +138,14 @@ impl Log {
         self.append(|to| to.encoded(db, encoded))
     }
 
+    /// Adds small writes that [`encode_command`] has encoded. The log is active.
+    #[inline]
+    pub fn append_encoded(&self, db: u32, commands: &[u8]) -> Offset {
+        let fill = |space: &mut [u8]| space.copy_from_slice(commands);
+        let end = self.shared.tail.append(&self.shared.inner, (db, commands.len()), fill);
+        end.map_or_else(|| self.append(|to| to.copied(db, commands)), Offset)
+    }
+
     /// As [`Log::append_command`]. If `string` is one of the arguments, it is not copied.
     pub fn append_sharing(&self, db: u32, args: &[&[u8]], string: &SharedBytes) -> Offset {
         match encode_around(args, string).filter(|_| !is_for_nodes(args)) {

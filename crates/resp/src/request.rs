@@ -183,6 +183,11 @@ impl RequestParser {
         if self.args_left > 0 { self.pos } else { 0 }
     }
 
+    /// The whole arguments of an unfinished command.
+    pub fn parsed_args(&self) -> &[Span] {
+        &self.spans
+    }
+
     /// The line of the inline command that [`RequestParser::next`] has just split or refused, as it
     /// was: splitting overwrites it. A caller that wants to parse it again puts these bytes back to
     /// the start of `buf`.

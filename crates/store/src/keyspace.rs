@@ -563,9 +563,9 @@ impl<'k> SharedGuard<'k> {
         guard
     }
 
-    /// Locks one slot if it is free.
-    #[inline]
-    pub fn try_lock<'w>(&'w mut self, slot: Slot) -> Option<SlotGuard<'w>> {
+    /// Locks one slot if it is free. This never waits, so the thread may hold others in any order.
+    #[inline(always)]
+    pub fn try_lock(&self, slot: Slot) -> Option<SlotGuard<'_>> {
         SlotGuard::try_new(self.keyspace, slot)
     }
 

@@ -10,7 +10,7 @@ use crate::marks::Change;
 use crate::slot::SlotGuard;
 use std::ops::Range;
 use tessera_collections::growth::take_grown;
-use tessera_collections::table::{Place, Ref, RefMut, Table};
+use tessera_collections::table::{Place, Ref, RefMut, Table, prefetch_start};
 use tessera_collections::{Collection, Kind};
 use tessera_slot::Millis;
 
@@ -323,6 +323,8 @@ impl Found<'_, '_> {
     /// is freed in the background, or when a snapshot has shown it; what its table gives back is
     /// counted only if that happens at once.
     pub fn evict(self) -> usize {
+        // A new entry is about to be written to its block.
+        prefetch_start(std::ptr::without_provenance(self.entry().address() + 64));
         let later = bytes_later(&self.entry());
         let before = taken_by_thread();
         let kept = self.remove_to_free() as usize;

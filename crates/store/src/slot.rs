@@ -123,7 +123,7 @@ impl SlotHint {
 
 impl SlotCell {
     /// As [`Table::prefetch_item`] in database 0, if the slot is free just now.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn prefetch_entry(&self, hash: KeyHash) -> bool {
         self.data.try_lock().is_some_and(|data| data.first.prefetch_item(hash.code))
     }
@@ -212,6 +212,19 @@ impl SlotCell {
 }
 
 impl SlotData {
+    #[cold]
+    fn take_wanted_state(&mut self, keyspace: &Keyspace, slot: Slot) {
+        let wanted = keyspace.wanted_states();
+        self.hear_all(wanted.hears_all());
+        if let Some(state) = wanted.take(slot) {
+            self.set_state(keyspace, state);
+        }
+    }
+
+    fn set_state(&mut self, keyspace: &Keyspace, state: SlotState) {
+        self.state = (state != SlotState::Served).then(|| keyspace.share_state(state));
+    }
+
     #[inline]
     pub(crate) fn table(&self, db: usize) -> Option<&Table<Entry>> {
         if db == 0 { Some(&self.first) } else { self.rare.as_ref()?.others.get(db - 1) }
@@ -376,23 +389,13 @@ impl<'k> SlotGuard<'k> {
     }
 
     /// Whoever has a slot locked gives it the state that is wanted of it.
-    #[inline]
-    fn of(keyspace: &'k Keyspace, slot: Slot, data: MutexGuard<'k, SlotData>) -> SlotGuard<'k> {
-        let mut guard = SlotGuard { keyspace, number: slot.number().into(), data };
+    #[inline(always)]
+    fn of(keyspace: &'k Keyspace, slot: Slot, mut data: MutexGuard<'k, SlotData>) -> SlotGuard<'k> {
         keyspace.counts().invalidate(slot);
         if keyspace.wanted_states().any() {
-            guard.take_wanted_state();
+            data.take_wanted_state(keyspace, slot);
         }
-        guard
-    }
-
-    #[cold]
-    fn take_wanted_state(&mut self) {
-        let wanted = self.keyspace.wanted_states();
-        self.data.hear_all(wanted.hears_all());
-        if let Some(state) = wanted.take(self.slot()) {
-            self.set_state(state);
-        }
+        SlotGuard { keyspace, number: slot.number().into(), data }
     }
 
     /// The slot's number.
@@ -408,7 +411,7 @@ impl<'k> SlotGuard<'k> {
 
     /// Changes what this node may do with the slot's keys.
     pub fn set_state(&mut self, state: SlotState) {
-        self.data.state = (state != SlotState::Served).then(|| self.keyspace.share_state(state));
+        self.data.set_state(self.keyspace, state);
     }
 
     /// The databases that may have keys here are those below this number.

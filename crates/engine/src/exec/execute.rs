@@ -192,7 +192,8 @@ impl Engine {
             );
         }
         if let Some(global) = global
-            && plain::answer(self, global, iteration, session, (prepared, args), reply).is_some()
+            && plain::answer_one(self, global, iteration, session, (prepared, args), reply)
+                .is_some()
         {
             return Outcome::Next;
         }
@@ -572,6 +573,14 @@ impl Engine {
         Ok(Locks::Many(global.lock_many_within(iteration.slots, iteration.wait_budget)?))
     }
 
+    /// Whether a request that begins with these arguments waits if eviction is behind.
+    pub fn may_take_memory(&self, args: Args<'_>) -> bool {
+        args.get(0).and_then(|_| self.find(args)).is_some_and(|(command, _)| {
+            (command.flags.contains(Flags::DENYOOM) || command.role.is_script())
+                && self.waits_for_memory(command, args)
+        })
+    }
+
     /// Whether a command waits for eviction. A script that is known only to read does not.
     #[cold]
     fn waits_for_memory(&self, command: &Command, args: Args<'_>) -> bool {
@@ -686,7 +695,7 @@ impl Engine {
 
 /// Counts a call for its command, and for its client.
 #[inline(always)]
-pub(super) fn count_call(counters: &CommandStats, session: &Session, outcome: Outcome) {
+fn count_call(counters: &CommandStats, session: &Session, outcome: Outcome) {
     match outcome {
         // A blocked call counts when it ends (`blocking/cancel.rs`).
         Outcome::Wait(Park::Blocked { .. }) => {}

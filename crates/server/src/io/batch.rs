@@ -45,6 +45,12 @@ impl Request {
         self.start + self.len
     }
 
+    /// The call for the command logs, without its duration. `reply` is the length of its reply.
+    pub(super) fn finished<'a>(&self, args: Args<'a>, reply: usize) -> FinishedCall<'a> {
+        let index = self.prepared.index;
+        FinishedCall { index, args, nanos: 0, request: self.len, reply, is_nested: false }
+    }
+
     /// Leaves the request for the server to carry out after the batch.
     pub(super) fn leave_to_replication(&self, conn: &mut Conn) {
         conn.executed(self.end());
@@ -89,6 +95,11 @@ pub(super) struct Batch {
     tracked: Vec<KeyHash>,
     /// A client of the batch gets messages or invalidations among its replies.
     has_listeners: bool,
+    /// Room for the writes of a pipeline, as the log gets them.
+    pub(super) encoded: Vec<u8>,
+    /// The requests before this position run one by one.
+    pub(super) alone_until: usize,
+
     /// The commands that are being timed.
     pub(super) row: Row,
 }
@@ -99,6 +110,7 @@ impl Batch {
         self.requests.clear();
         self.tracked.clear();
         self.has_listeners = false;
+        self.alone_until = 0;
         if self.spans.capacity() > KEEP_SPANS {
             self.spans = Vec::new();
         }
@@ -196,7 +208,7 @@ impl Lists {
 
 /// Whether a client's next request of the batch runs. CLIENT KILL earlier in the batch counts.
 #[inline]
-fn may_run(conn: &&mut Conn) -> bool {
+pub(super) fn may_run(conn: &&mut Conn) -> bool {
     conn.may_run() && !conn.info().killed.load(Relaxed)
 }
 
@@ -277,15 +289,19 @@ impl IoThread {
         let stopwatch = self.stopwatch();
         let hooks = Hooks { others: None, stopwatch: &stopwatch };
         let (mut run, mut at, mut last) = (0, 0, 0);
-        loop {
-            let Batch { requests, spans, hashes, slots, row, .. } = &mut self.batch;
-            let Some(request) = requests.get(at) else { break };
-            if row.ends_before(&request.prepared) {
-                let next = request.prepared;
-                self.end_row(&stopwatch, last);
-                self.begin_row(&next);
+
+        while let Some(request) = self.batch.requests.get(at) {
+            if self.batch.row.ends_before(&request.prepared) {
+                self.next_row(&stopwatch, last, request.prepared);
+            }
+            if self.batch.begins_pipeline(at)
+                && let count @ 1.. = self.run_pipeline(engine, &mut global, &hooks, at)
+            {
+                (run, at, last) = (run + count as u64, at + count, at + count - 1);
                 continue;
             }
+            let Batch { requests, spans, hashes, slots, row, .. } = &mut self.batch;
+            let request = &requests[at];
             at += 1;
             let Some(conn) = self.conns.get_mut(request.conn).filter(may_run) else { continue };
             conn.begin_reply(engine, &mut self.spare);
@@ -308,17 +324,16 @@ impl IoThread {
                 hashes,
                 slots,
             };
-            let (prepared, before) = (request.prepared, reply.buf.len());
+            let before = reply.buf.len();
             let outcome =
-                engine.execute(&mut global, &mut iteration, session, prepared, args, reply);
+                engine.execute(&mut global, &mut iteration, session, request.prepared, args, reply);
             run += 1;
             // The difference wraps if replies are off.
             let written = reply.buf.len().wrapping_sub(before) + session.shared.bytes();
             charge(engine, &iteration, session, (request.len, written), outcome);
             let is_single = row.times(request.len) || written >= stopwatch.limits.reply;
             if is_single || !matches!(outcome, Outcome::Next) {
-                let (index, request, reply) = (prepared.index, request.len, written);
-                let call = FinishedCall { index, args, nanos: 0, request, reply, is_nested: false };
+                let call = request.finished(args, written);
                 conn.pending_call = finish(engine, &iteration, row, session, outcome, call);
             }
             conn.take_shared();
@@ -345,7 +360,7 @@ impl IoThread {
     /// share of the iteration rests; one that is over its limit is closed at the end of the
     /// iteration.
     #[cold]
-    fn send_much(&mut self, index: ConnId, global: &mut Option<SharedGuard<'_>>) {
+    pub(super) fn send_much(&mut self, index: ConnId, global: &mut Option<SharedGuard<'_>>) {
         let Some(conn) = self.conns.get_mut(index) else { return };
         let is_over = conn.is_over_limit(&self.settings.config, self.clock.steady);
         if !is_over {

@@ -272,6 +272,12 @@ impl Conn {
         (args, &mut self.session, &mut self.output.reply)
     }
 
+    /// As [`Conn::parts`], for several requests.
+    #[inline]
+    pub(super) fn input_and_replies(&mut self) -> (&Input, &mut Session, &mut Reply) {
+        (&self.input, &mut self.session, &mut self.output.reply)
+    }
+
     /// Takes the strings for the gaps that a command has left in its reply.
     #[inline]
     pub(super) fn take_shared(&mut self) {
@@ -356,6 +362,11 @@ impl Conn {
     /// Whether much input waits, or has been announced.
     pub(super) fn has_large_request(&self) -> bool {
         self.input.is_much() || self.input.expects_much()
+    }
+
+    /// Whether the unfinished request will have to wait if eviction is behind.
+    pub(super) fn is_sending_write(&self, engine: &Engine) -> bool {
+        engine.may_take_memory(self.input.unfinished())
     }
 
     /// Bytes of input which wait.

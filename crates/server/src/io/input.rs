@@ -11,7 +11,7 @@
 use super::spare::{KEEP_BUFFER, Spare};
 use crate::net::socket::{ClientSocket, Received};
 use std::sync::atomic::Ordering::Relaxed;
-use tessera_engine::ClientInfo;
+use tessera_engine::{Args, ClientInfo};
 use tessera_resp::{ArgRange, Limits, ProtocolError, RequestParser, Span, Step};
 use tessera_store::SharedBytes;
 
@@ -184,6 +184,11 @@ impl Input {
     /// Whether the unfinished request has announced much more than a kept buffer holds.
     pub(super) fn expects_much(&self) -> bool {
         self.missing > KEEP_BUFFER
+    }
+
+    /// The arguments of the unfinished request that have arrived.
+    pub(super) fn unfinished(&self) -> Args<'_> {
+        Args::new(&self.bytes()[self.parsed..], self.parser.parsed_args())
     }
 
     /// Whether there may be more to parse.

@@ -27,6 +27,7 @@ mod long;
 mod mailbox;
 mod malformed;
 mod output;
+mod pipeline;
 mod proxy;
 mod shared;
 mod spare;

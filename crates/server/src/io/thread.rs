@@ -417,10 +417,10 @@ impl IoThread {
         }
     }
 
-    /// Whether a client's large request stays in its socket for now, because eviction is behind.
+    /// Whether a client's large write stays in its socket for now, because eviction is behind.
     fn postpones_input(&mut self, index: ConnId) -> bool {
         let Some(conn) = self.conns.get_mut(index) else { return false };
-        if !conn.has_large_request() || conn.session.is_link() {
+        if !conn.has_large_request() || !conn.is_sending_write(&self.server.engine) {
             return false;
         }
         // The next read may allocate room for all of the request.

@@ -45,21 +45,17 @@ impl IoThread {
         let Some(request) = self.batch.requests.get(last) else { return };
         let Some(conn) = self.conns.get_mut(request.conn) else { return };
         let (bytes, session, _) = conn.parts(request.start, request.len);
-        let call = FinishedCall {
-            index: request.prepared.index,
-            args: tessera_engine::Args::new(bytes, request.args.of(&self.batch.spans)),
-            nanos,
-            request: request.len,
-            reply: 0,
-            is_nested: false,
-        };
+        let args = tessera_engine::Args::new(bytes, request.args.of(&self.batch.spans));
+        let call = FinishedCall { nanos, ..request.finished(args, 0) };
         engine.log_call(&session.info, &self.settings.config, self.clock.now, &call);
     }
 
-    /// Another command is next: its time begins.
-    pub(super) fn begin_row(&mut self, next: &Prepared) {
+    /// Ends the row whose last request is at `last`, and begins one for another command.
+    pub(super) fn next_row(&mut self, stopwatch: &Stopwatch, last: usize, next: Prepared) {
+        self.end_row(stopwatch, last);
+
         let stats = self.server.engine.stats.thread(self.index);
-        self.batch.row.begin(next, &self.settings.limits, stats);
+        self.batch.row.begin(&next, &self.settings.limits, stats);
     }
 
     /// A client that has waited is answered, in so many bytes.

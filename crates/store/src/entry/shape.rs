@@ -68,6 +68,7 @@ impl Form {
     }
 
     /// The form within the type.
+    #[inline]
     pub(super) fn within(self) -> u8 {
         self.0 & 7
     }
@@ -136,6 +137,7 @@ impl Shape {
         block_size(self.value_offset() + self.value_len)
     }
 
+    #[inline]
     pub(super) fn layout(self) -> Layout {
         Layout::from_size_align(self.size(), 8).expect("key and value are below 4 GiB each")
     }

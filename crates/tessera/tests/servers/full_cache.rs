@@ -1,8 +1,10 @@
 //! A full cache stays within `maxmemory`, and memory returns to the system.
 
 use crate::common::eventually;
+use crate::common::primaries::join;
 use crate::common::server::{Server, start};
 use crate::common::wire::command;
+use crate::slot_migrations::{CLUSTER, migrate};
 use std::io::Write;
 use std::net::TcpStream;
 
@@ -17,8 +19,8 @@ fn wait_until(server: &Server, what: &str, holds: impl Fn() -> bool) {
     eventually(what, || if holds() { Ok(()) } else { Err(server.say("INFO memory").text()) });
 }
 
-fn eval(server: &Server, script: &str) {
-    let reply = server.wire().ask(&["EVAL", script, "0"]);
+fn eval(server: &Server, tag: &str, script: &str) {
+    let reply = server.wire().ask(&["EVAL", script, "1", tag]);
     assert!(!reply.is_error(""), "{reply:?}");
 }
 
@@ -74,6 +76,27 @@ fn writers_that_give_up_do_not_empty_the_cache() {
 }
 
 #[test]
+fn large_reads_do_not_wait_for_eviction() {
+    // Given: a script has locked the only key that may be evicted, and a large write waits for it.
+    let (_temp, server) = start(&["--io-threads", "1", "--maxmemory-policy", "volatile-lru"]);
+    let limit = number(&server, "used_memory") + 10 * MIB;
+    server.run_all(&[
+        &format!("CONFIG SET maxmemory {limit} busy-reply-threshold 0"),
+        "SET k v EX 1000",
+    ]);
+    let mut script = server.wire();
+    let endless = "redis.call('SETRANGE', KEYS[1], 20000000, 'x') while true do end";
+    script.send(&command(&["EVAL", endless, "1", "k"])).expect("it reads");
+    wait_until(&server, "memory is short", || number(&server, "used_memory") > limit);
+    let mut writer = server.wire();
+    writer.send(&command(&["SET", "new", &"x".repeat(100_000)])).expect("it reads");
+
+    assert_eq!(server.wire().ask(&["EXISTS", &"x".repeat(MIB as usize)]).integer(), 0);
+    assert_eq!(server.say("EXISTS new").integer(), 0);
+    assert_eq!(number(&server, "total_error_replies"), 0);
+}
+
+#[test]
 fn a_lower_limit_is_reached_without_writes() {
     let (_temp, server, limit) = full_server();
     server.run_all(&[&format!("CONFIG SET maxmemory {}", limit / 3)]);
@@ -83,29 +106,60 @@ fn a_lower_limit_is_reached_without_writes() {
     assert!(number(&server, "evicted_keys") < 55_000);
 }
 
-#[test]
-fn memory_of_all_types_comes_back_during_a_snapshot() {
-    // Given: the keys and elements of every type lie among seven times as many deleted keys.
-    let (_temp, server) = start(&FLAGS);
+/// Leaves keys and elements of every type among seven times as many deleted keys.
+fn fragment(server: &Server, tag: &str) {
     server.run_all(&["CONFIG SET activedefrag no active-defrag-ignore-bytes 1mb"]);
     eval(
-        &server,
+        server,
+        tag,
         "for i = 1, 600 do
             local text = i .. string.rep('x', 2000)
-            redis.call('SET', 's' .. i, text)
-            redis.call('RPUSH', 'l' .. i, text)
-            redis.call('XADD', 'x' .. i, '1-1', 'f', text)
-            redis.call('JSON.SET', 'j' .. i, '$', cjson.encode(text))
-            redis.call('HSET', 'hash', i, text)
-            redis.call('SADD', 'set', text)
-            redis.call('ZADD', 'zset', i, text)
-            for gap = 1, 49 do redis.call('SET', gap .. ':' .. i, text) end
+            redis.call('SET', KEYS[1] .. 's' .. i, text)
+            redis.call('RPUSH', KEYS[1] .. 'l' .. i, text)
+            redis.call('XADD', KEYS[1] .. 'x' .. i, '1-1', 'f', text)
+            redis.call('JSON.SET', KEYS[1] .. 'j' .. i, '$', cjson.encode(text))
+            redis.call('HSET', KEYS[1] .. 'hash', i, text)
+            redis.call('SADD', KEYS[1] .. 'set', text)
+            redis.call('ZADD', KEYS[1] .. 'zset', i, text)
+            for gap = 1, 49 do redis.call('SET', KEYS[1] .. gap .. ':' .. i, text) end
         end",
     );
     eval(
-        &server,
-        "for i = 1, 600 do for gap = 1, 49 do redis.call('DEL', gap .. ':' .. i) end end",
+        server,
+        tag,
+        "for i = 1, 600 do
+             for gap = 1, 49 do redis.call('DEL', KEYS[1] .. gap .. ':' .. i) end
+         end",
     );
+}
+
+#[test]
+fn memory_comes_back_during_a_slot_migration() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let flags = [&CLUSTER[..], &FLAGS].concat();
+    let [source, target] = [(); 2].map(|()| Server::tessera(temp.path(), &flags));
+    join(&[&source, &target]);
+    fragment(&source, "{06S}");
+    let digest = source.say("DEBUG DIGEST").text();
+    assert!(number(&source, "allocator_frag_bytes") > 50 * MIB);
+    source.run_all(&["CONFIG SET rdb-key-save-delay 20000"]);
+
+    std::thread::scope(|scope| {
+        let migration = scope.spawn(|| migrate(source.port, target.port, (0, 0)));
+        let is_moving = || !source.say("CLUSTER GETSLOTMIGRATIONS").array().is_empty();
+        wait_until(&source, "the slot moves", is_moving);
+        source.run_all(&["CONFIG SET activedefrag yes"]);
+        wait_until(&source, "memory is back", || number(&source, "allocator_frag_bytes") < 5 * MIB);
+        assert!(!migration.is_finished());
+        source.run_all(&["CONFIG SET rdb-key-save-delay 0"]);
+    });
+    assert_eq!(target.say("DEBUG DIGEST").text(), digest);
+}
+
+#[test]
+fn memory_of_all_types_comes_back_during_a_snapshot() {
+    let (_temp, server) = start(&FLAGS);
+    fragment(&server, "");
     let digest = server.say("DEBUG DIGEST").text();
     let resident = number(&server, "used_memory_rss");
     assert!(number(&server, "allocator_frag_bytes") > 50 * MIB);

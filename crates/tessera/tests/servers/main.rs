@@ -35,6 +35,7 @@ mod observing;
 mod order;
 mod packaging;
 mod persistence;
+mod pipelines;
 mod planned_failover;
 mod proxy;
 mod pubsub;

@@ -171,6 +171,13 @@ pub fn make_room_in_background(engine: &Engine, thread: usize, now: Millis) -> R
     room
 }
 
+/// Whether the thread may go on writing without another look at the memory in use.
+#[inline]
+pub(crate) fn has_known_room(engine: &Engine, iteration: &Iteration<'_>) -> bool {
+    iteration.config.memory.maxmemory.0 == 0
+        || taken_by_thread() <= engine.keys.eviction.thread(iteration.thread).ceiling.load(Relaxed)
+}
+
 /// Makes room for a command that may take memory; for EXEC its commands decide. After
 /// [`Room::Running`] the command has to wait, and after [`Room::None`] it is refused.
 #[inline]
@@ -182,7 +189,7 @@ pub(crate) fn room_for<'k>(
     command: &Command,
 ) -> Room {
     let Iteration { thread, now, config, .. } = *iteration;
-    if config.memory.maxmemory.0 == 0 {
+    if has_known_room(engine, iteration) {
         return Room::Enough;
     }
     let flags = match &session.transaction {
@@ -195,9 +202,7 @@ pub(crate) fn room_for<'k>(
         return Room::Enough;
     }
     let own = engine.keys.eviction.thread(thread);
-    if taken_by_thread() <= own.ceiling.load(Relaxed) {
-        return Room::Enough;
-    }
+
     let global = global.get_or_insert_with(|| engine.keyspace.enter(thread));
     let room = enforce_limit(Cycle { engine, thread, now, config }, global, own.has_time(now));
     match room {

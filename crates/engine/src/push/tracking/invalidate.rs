@@ -112,7 +112,7 @@ impl Engine {
                 break;
             }
             *cursor = cursor.wrapping_add(1);
-            let mut global = self.keyspace.enter(thread);
+            let global = self.keyspace.enter(thread);
             if let Some(mut guard) = global.try_lock(Slot::from_low_bits(*cursor)) {
                 guard.untrack(over, &mut given_up);
             }
