@@ -25,7 +25,8 @@ use tessera_store::SharedBytes;
 /// How much output is sent before the iteration ends, if the peer takes it: a part of the
 /// second-level cache.
 const MUCH_OUTPUT: usize = 256 << 10;
-/// Shared strings take neither cache nor new memory, so their writes are this many times larger.
+/// Shared strings take neither cache nor new memory, so a client that keeps up gets them in writes
+/// that are this many times larger.
 const SHARED_DISCOUNT: usize = 4;
 /// So much output does not count against a client: elsewhere every client has a buffer of this
 /// size, which its limit is not about.
@@ -58,6 +59,8 @@ pub(crate) struct Output {
     much_output: usize,
     /// The client has taken something since this was last asked.
     has_taken: bool,
+    /// The socket has taken much output at once, and no output has had to wait since.
+    keeps_up: bool,
 }
 
 impl Default for Output {
@@ -76,6 +79,7 @@ impl Default for Output {
             excess: Excess::default(),
             much_output: MUCH_OUTPUT,
             has_taken: false,
+            keeps_up: false,
         }
     }
 }
@@ -136,7 +140,8 @@ impl Output {
     /// The bytes that count toward [`MUCH_OUTPUT`].
     #[inline]
     fn weight(&self) -> usize {
-        self.reply.buf.len() + self.shared.kept() / SHARED_DISCOUNT
+        let shared = self.shared.kept();
+        self.reply.buf.len() + if self.keeps_up { shared / SHARED_DISCOUNT } else { shared }
     }
 
     /// Closes a gate behind what was written so far: what follows stays until it is opened.
@@ -264,6 +269,7 @@ impl Output {
 
     /// Why some output stays unsent.
     fn stop(&mut self, sending: Sending, info: &ClientInfo) -> Sending {
+        self.keeps_up = false;
         self.much_output = self.weight() + MUCH_OUTPUT;
         self.note(info);
         sending
@@ -277,6 +283,7 @@ impl Output {
         };
         self.gone += bytes as u64;
         self.has_taken = true;
+        self.keeps_up |= bytes >= MUCH_OUTPUT;
         // Only the connection's thread counts, so no atomic addition is needed.
         info.activity
             .total_out
