@@ -7,6 +7,7 @@ pub(crate) mod expire;
 pub(crate) mod fields;
 pub(crate) mod replica_keys;
 pub(crate) mod slot_offsets;
+pub(crate) mod time_form;
 pub(crate) mod typed;
 
 /// The state of eviction, and of expiry on a writable replica.

@@ -1,9 +1,9 @@
 //! EXPIRE and its relatives: when a key's time comes.
 
 use super::{GENERIC, WRITE_FAST};
+use crate::keys::time_form::TimeForm;
 use crate::table::command::{Command, KeyUse};
 use crate::table::values::integer;
-use crate::types::string::expiry_options::TimeForm;
 use crate::{Args, Cx, Db, Done, EventClass, Fail};
 use std::ops::Range;
 use tessera_slot::Millis;

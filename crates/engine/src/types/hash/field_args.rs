@@ -1,8 +1,8 @@
 //! `FIELDS numfields field ...`, as the commands about single fields' expiry have it.
 
+use crate::keys::time_form::TimeForm;
 use crate::table::args::OwnedArgs;
 use crate::table::values::integer;
-use crate::types::string::expiry_options::TimeForm;
 use crate::{Args, Done, Fail};
 use tessera_slot::Millis;
 

@@ -1,9 +1,10 @@
 //! SET with all its options, and its older forms.
 
 use super::compare::Comparison;
-use super::expiry_options::{ExpiryOption, TimeForm};
+use super::expiry_options::ExpiryOption;
 use super::{OVERWRITE, STRING, WRITE, WRITE_FAST, reply_string, string_of};
 use crate::exec::context::PlainSet;
+use crate::keys::time_form::TimeForm;
 use crate::table::command::{Command, KeyUse};
 use crate::{Args, Cx, Db, Done, EventClass, Fail};
 use tessera_slot::Millis;
