@@ -352,6 +352,14 @@ impl Log {
         });
     }
 
+    /// Ensures that the log counts at most `tolerance` bytes of the keys' strings as its own.
+    pub fn recount(&self, tolerance: u64) {
+        let mut inner = self.shared.lock();
+        if inner.newly_shared > tolerance {
+            inner.recount();
+        }
+    }
+
     /// Bytes of memory that the log takes, with those that are dropped but not freed yet.
     pub fn bytes(&self) -> u64 {
         let inner = self.shared.lock();

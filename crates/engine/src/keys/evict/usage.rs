@@ -11,6 +11,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use tessera_config::Config;
 use tessera_store::used_memory;
 
+/// Values of up to this part of the limit may be taken for the memory of the log that shares them.
+/// Telling them apart means visiting all of its chunks.
+const MISTAKEN_PART: u64 = 200;
+
 /// The counted memory compared with the limit, in bytes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Usage {
@@ -33,6 +37,9 @@ pub(super) fn of(engine: &Engine, config: &Config) -> Usage {
     let limit = config.memory.maxmemory.0;
     if let Some(left) = limit.checked_sub(used_memory() as u64) {
         return Usage { left, excess: 0, discarded: 0 };
+    }
+    if engine.log.is_active() {
+        engine.log.recount(limit / MISTAKEN_PART);
     }
     // The memory that does not count is read before the memory in use: if it were freed in
     // between, it would seem to count, and keys would be evicted for it.
