@@ -1,5 +1,6 @@
 //! The thread that returns memory to the system: active defragmentation, and purging.
 
+use super::purge::PURGE_PERIOD;
 use crate::server::Server;
 use crate::system::{resident, time};
 use std::time::{Duration, Instant};
@@ -8,7 +9,6 @@ use tessera_store::{DefragPass, Moved, fragmented_memory, give_back_freed, used_
 
 /// How often fragmentation is looked at, milliseconds.
 const PERIOD: u64 = 250;
-const PURGE_PERIOD: Duration = Duration::from_secs(1);
 /// The longest pause after passes that gained little, because values could not move.
 const LONGEST_BACKOFF: Duration = Duration::from_secs(30);
 

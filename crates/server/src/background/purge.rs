@@ -5,7 +5,10 @@
 //! A purge visits each of a thread's large blocks, so it runs only when much seems to be free.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
 
+/// How often a background thread purges its own heap.
+pub(crate) const PURGE_PERIOD: Duration = Duration::from_secs(1);
 /// Threads purge when so many resident bytes are unaccounted for, and this part of the others.
 const LEAST_BYTES: u64 = 8 << 20;
 const PART: u64 = 16;

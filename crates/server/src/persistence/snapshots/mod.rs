@@ -19,11 +19,12 @@ pub(crate) use progress::Progress;
 pub(crate) use sink::Moment;
 pub(crate) use spool::{KeptFile, Spool, Spooled};
 
+use crate::background::purge::PURGE_PERIOD;
 use crate::io::Mailbox;
 use crate::server::random_id;
 use file::FileSink;
 use job::{Extent, Job, Keyless, begin_payload};
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use sink::{Nobody, Sink, SpoolSink, StallLimit};
 use std::path::Path;
 use std::sync::Arc;
@@ -192,7 +193,12 @@ impl SnapshotService {
                 Err(Some(wait)) => {
                     self.wanted.wait_for(&mut waiting, wait.min(LOOK_EVERY));
                 }
-                Err(None) => self.wanted.wait(&mut waiting),
+                Err(None) => {
+                    if self.wanted.wait_for(&mut waiting, PURGE_PERIOD).timed_out() {
+                        // Buffers that their readers have freed are still in this thread's heap.
+                        MutexGuard::unlocked(&mut waiting, tessera_store::give_back_freed);
+                    }
+                }
             }
         }
     }
