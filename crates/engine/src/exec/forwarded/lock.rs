@@ -9,12 +9,13 @@ use crate::peer::wire::{
 };
 use crate::table::command::Flags;
 use crate::{Engine, Mode, Session};
+use tessera_collections::AnyCollection;
 use tessera_collections::table::Item;
 use tessera_config::Glob;
 use tessera_dataset::Payload;
 use tessera_rdb::{Compression, Options, Version};
 use tessera_slot::{Slot, SlotState};
-use tessera_store::AllSlots;
+use tessera_store::{AllSlots, Entry};
 
 /// The elements from which the size of a collection is estimated.
 const SAMPLES: usize = 16;
@@ -204,6 +205,18 @@ fn matching(db: &mut Db<'_, '_>, patterns: &[Name], most: usize) -> Result<Vec<N
     Ok(found)
 }
 
+/// A low estimate of the bytes in the copy of a value.
+fn least_copy_size(entry: &Entry) -> u64 {
+    match entry.any_collection().as_deref() {
+        Some(AnyCollection::Module(module)) => {
+            let mut bytes = 0;
+            module.value().save(&mut |item| bytes += item.text_len() as u64);
+            bytes
+        }
+        _ => entry.memory(SAMPLES) as u64 / OVERHEAD,
+    }
+}
+
 /// The copy of a locked key, whose bytes are taken from `room`.
 fn copy(
     engine: &Engine,
@@ -218,7 +231,7 @@ fn copy(
     let mut copy = KeyCopy { name: name.clone(), payload: Default::default(), expiry: None };
     if let Some(found) = db.peek(key) {
         let entry = found.entry();
-        if entry.memory(SAMPLES) as u64 / OVERHEAD > *room {
+        if least_copy_size(&entry) > *room {
             return Err(too_large());
         }
         let version = if entry.is_aging() { Version::V12 } else { Version::V11 };
