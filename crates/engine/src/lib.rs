@@ -57,7 +57,7 @@ pub use host::{
 };
 pub use keys::KeyRemoval;
 pub use keys::db::{Db, Key, deletion};
-pub use keys::evict::{Room, make_room, make_room_in_background};
+pub use keys::evict::{Room, admits_writers, make_room, make_room_in_background};
 pub use keys::expire::{ExpireCursor, Expired, expire_cycle};
 pub use keys::replica_keys::ReplicaKeys;
 pub use keys::typed::FoundAs;

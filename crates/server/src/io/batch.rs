@@ -289,7 +289,6 @@ impl IoThread {
         let stopwatch = self.stopwatch();
         let hooks = Hooks { others: None, stopwatch: &stopwatch };
         let (mut run, mut at, mut last) = (0, 0, 0);
-
         while let Some(request) = self.batch.requests.get(at) {
             if self.batch.row.ends_before(&request.prepared) {
                 self.next_row(&stopwatch, last, request.prepared);
@@ -305,8 +304,8 @@ impl IoThread {
             at += 1;
             let Some(conn) = self.conns.get_mut(request.conn).filter(may_run) else { continue };
             conn.begin_reply(engine, &mut self.spare);
+            run += 1;
             if request.prepared.yields() && conn.session.runs_now(&request.prepared) {
-                run += 1;
                 if self.run_long(server, &mut global, at - 1, &stopwatch) {
                     continue;
                 }
@@ -327,7 +326,6 @@ impl IoThread {
             let before = reply.buf.len();
             let outcome =
                 engine.execute(&mut global, &mut iteration, session, request.prepared, args, reply);
-            run += 1;
             // The difference wraps if replies are off.
             let written = reply.buf.len().wrapping_sub(before) + session.shared.bytes();
             charge(engine, &iteration, session, (request.len, written), outcome);

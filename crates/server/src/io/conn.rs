@@ -364,6 +364,11 @@ impl Conn {
         self.input.is_much() || self.input.expects_much()
     }
 
+    /// See [`Input::large_size`].
+    pub(super) fn large_input(&self) -> Option<usize> {
+        self.input.large_size()
+    }
+
     /// Whether the unfinished request will have to wait if eviction is behind.
     pub(super) fn is_sending_write(&self, engine: &Engine) -> bool {
         engine.may_take_memory(self.input.unfinished())

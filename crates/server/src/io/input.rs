@@ -186,6 +186,11 @@ impl Input {
         self.missing > KEEP_BUFFER
     }
 
+    /// The bytes that wait or have been announced, if they are as many as a large argument has.
+    pub(super) fn large_size(&self) -> Option<usize> {
+        Some(self.bytes().len() - self.done + self.missing).filter(|&bytes| bytes >= LARGE)
+    }
+
     /// The arguments of the unfinished request that have arrived.
     pub(super) fn unfinished(&self) -> Args<'_> {
         Args::new(&self.bytes()[self.parsed..], self.parser.parsed_args())

@@ -21,6 +21,7 @@ mod handshake;
 mod held;
 mod import;
 mod input;
+mod large_writes;
 mod linger;
 mod links;
 mod long;

@@ -7,7 +7,7 @@ use tessera_store::SharedGuard;
 
 /// Requests below this size run together with their neighbours in a pipeline.
 const SMALL_REQUEST: usize = 2048;
-/// So many requests run one by one after a pipeline could not run together.
+/// The number of requests that run one by one after a pipeline could not run together.
 const RETRY_PIPELINE: usize = 8;
 
 impl Batch {

@@ -5,6 +5,7 @@ use super::batch::Batch;
 use super::conn::{Conn, Flushed, State};
 use super::conns::{ConnId, Conns};
 use super::held::Holding;
+use super::large_writes::LargeWrites;
 use super::linger::Lingering;
 use super::long::LongCommands;
 use super::mailbox::{Mailbox, Message};
@@ -24,7 +25,7 @@ use rustix::time::Timespec;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_config::Config;
-use tessera_engine::{ClientInfo, Limits, Mail, Park, Room, Session, client_memory_limit};
+use tessera_engine::{ClientInfo, Limits, Mail, Park, Session, client_memory_limit};
 use tessera_slot::Millis;
 
 /// Events taken from epoll at a time.
@@ -57,6 +58,7 @@ pub(crate) struct IoThread {
     pub(super) lists: Lists,
     pub(super) waiting: Waiting,
     pub(super) budget: Budget,
+    pub(super) large_writes: LargeWrites,
     pub(super) batch: Batch,
     pub(super) long: LongCommands,
     /// Connections that are closed in one direction.
@@ -157,11 +159,6 @@ pub(super) struct Budget {
     pub(super) passed_over: Vec<ConnId>,
     /// Bytes of large requests that may still be read in this iteration.
     read: usize,
-    /// A large request waits for eviction. Further ones stay in their sockets, or they would pile
-    /// up in the place of all keys.
-    lacks_memory: bool,
-    /// A large request has begun in this iteration.
-    has_begun_large: bool,
     /// Steps of TLS handshakes that may still be made in this iteration.
     pub(super) handshakes: u32,
     /// Loop iterations in which not all could be read.
@@ -215,6 +212,7 @@ impl IoThread {
             lingering,
             spare,
             pace: Pace::default(),
+            large_writes: LargeWrites::default(),
             coordinator: None,
         };
         thread.listen(Transport::Tcp, listeners)?;
@@ -268,8 +266,7 @@ impl IoThread {
             events.rotate_left(first);
         }
         self.budget.read = READ_BUDGET;
-        self.budget.has_begun_large = false;
-        self.budget.lacks_memory = self.has_large_waiting_writer();
+        self.review_large_writes();
         self.budget.handshakes = self.settings.config.network.max_new_tls_connections_per_cycle;
         for event in events.iter() {
             self.on_event(event.data.u64(), event.flags);
@@ -415,31 +412,6 @@ impl IoThread {
         {
             self.on_input(index);
         }
-    }
-
-    /// Whether a client's large write stays in its socket for now, because eviction is behind.
-    fn postpones_input(&mut self, index: ConnId) -> bool {
-        let Some(conn) = self.conns.get_mut(index) else { return false };
-        if !conn.has_large_request() || !conn.is_sending_write(&self.server.engine) {
-            return false;
-        }
-        // The next read may allocate room for all of the request.
-        let is_beginning = !conn.has_much_input();
-        if self.budget.lacks_memory || !is_beginning {
-            return self.budget.lacks_memory;
-        }
-        // If much is buffered, requests must end faster than they begin.
-        let limit = self.settings.config.memory.maxmemory.0 as usize;
-        let is_much_buffered = limit != 0 && self.server.engine.clients.memory() > limit / 64;
-        if std::mem::replace(&mut self.budget.has_begun_large, true) && is_much_buffered {
-            return true;
-        }
-        let before = self.server.engine.log.offset();
-        let room = self.make_room();
-        if self.server.engine.log.offset() != before {
-            self.server.wake_senders(self.index);
-        }
-        room == Room::Running
     }
 
     fn on_input(&mut self, index: ConnId) {

@@ -31,7 +31,7 @@ const DEMOTED: &str =
 /// Connections that wait for something.
 pub(super) struct Waiting {
     /// For something that the thread looks at, or for another thread.
-    parked: Vec<ConnId>,
+    pub(super) parked: Vec<ConnId>,
     /// The clients that wait for replicas.
     gates: Gates,
     /// Not for ever, only until their timeout.
@@ -263,15 +263,6 @@ impl IoThread {
             });
         waits[3] = retries.min();
         waits.into_iter().flatten().min()
-    }
-
-    /// Whether a client with much input waits for eviction.
-    pub(super) fn has_large_waiting_writer(&mut self) -> bool {
-        self.waiting.parked.iter().any(|&index| {
-            self.conns.get_mut(index).is_some_and(|conn| {
-                matches!(conn.state, State::Waiting(Park::Memory { .. })) && conn.has_much_input()
-            })
-        })
     }
 
     /// The clients that wait for something else than keys.

@@ -5,6 +5,7 @@ use crate::common::primaries::join;
 use crate::common::server::{Server, start};
 use crate::common::wire::command;
 use crate::slot_migrations::{CLUSTER, migrate};
+use rustix::process::Signal;
 use std::io::Write;
 use std::net::TcpStream;
 
@@ -73,6 +74,50 @@ fn writers_that_give_up_do_not_empty_the_cache() {
     wait_until(&server, "all writers are gone", || number(&server, "connected_clients") == 1);
     assert_eq!(number(&server, "total_error_replies"), 0);
     assert!(number(&server, "used_memory") > limit / 2);
+}
+
+#[test]
+fn a_burst_of_large_writes_does_not_empty_the_cache() {
+    let (_temp, server) =
+        start(&["--io-threads", "1", "--maxmemory", "40mb", "--maxmemory-policy", "allkeys-lru"]);
+    let value = "x".repeat(4 * MIB as usize);
+    let requests = (0..40).map(|key| command(&["SET", &key.to_string(), &value]));
+    let requests: Vec<_> = requests.map(|request| (server.wire(), request)).collect();
+    std::thread::scope(|scope| {
+        for (mut wire, request) in requests {
+            scope.spawn(move || {
+                wire.send(&request).expect("it reads");
+                assert_eq!(wire.say("PING").text(), "OK");
+            });
+        }
+    });
+    assert!(server.say("DBSIZE").integer() > 0);
+}
+
+#[test]
+fn a_stalled_large_write_does_not_block_others() {
+    let (_temp, server) = start(&["--io-threads", "1", "--maxmemory", "20mb"]);
+    let value = "x".repeat(2 * MIB as usize);
+    let mut stalled = server.wire();
+    stalled.send(&command(&["SET", "stalled", &value])[..100_000]).expect("it reads");
+    wait_until(&server, "it is read", || number(&server, "total_net_input_bytes") > 100_000);
+    assert_eq!(server.wire().ask(&["SET", "other", &value]).text(), "OK");
+}
+
+#[test]
+fn values_that_a_replica_has_yet_to_read_count_toward_the_limit() {
+    let (_temp, server, limit) = full_server();
+    let (_replica_temp, replica) = start(&FLAGS);
+    server.run_all(&["CONFIG SET repl-backlog-size 16kb repl-diskless-sync-delay 0"]);
+    replica.follow(&server);
+    replica.signal(Signal::STOP);
+    let (mut wire, value) = (server.wire(), "x".repeat(MIB as usize));
+    for written in 1..limit / MIB - 5 {
+        assert_eq!(wire.ask(&["SET", &written.to_string(), &value]).text(), "OK");
+        let small_keys = (wire.say("DBSIZE").integer() as u64).saturating_sub(written);
+        let stored = written * MIB + small_keys * 300;
+        assert!(stored <= limit + limit / 20, "{stored} of {limit}");
+    }
 }
 
 #[test]

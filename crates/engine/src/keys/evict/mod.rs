@@ -171,6 +171,11 @@ pub fn make_room_in_background(engine: &Engine, thread: usize, now: Millis) -> R
     room
 }
 
+/// Whether the thread's last attempt to make room has left an allowance for its writers.
+pub fn admits_writers(engine: &Engine, thread: usize) -> bool {
+    engine.keys.eviction.thread(thread).ceiling.load(Relaxed) != i64::MIN
+}
+
 /// Whether the thread may go on writing without another look at the memory in use.
 #[inline]
 pub(crate) fn has_known_room(engine: &Engine, iteration: &Iteration<'_>) -> bool {
@@ -206,7 +211,7 @@ pub(crate) fn room_for<'k>(
     let global = global.get_or_insert_with(|| engine.keyspace.enter(thread));
     let room = enforce_limit(Cycle { engine, thread, now, config }, global, own.has_time(now));
     match room {
-        Room::Running if own.ceiling.load(Relaxed) == i64::MIN => room,
+        Room::Running if !admits_writers(engine, thread) => room,
         Room::None if may_be_refused => room,
         _ => Room::Enough,
     }
