@@ -95,8 +95,21 @@ unsafe fn take_large(layout: Layout) -> *mut u8 {
     if is_mapped(layout) {
         return take_mapped(layout);
     }
+    if let Some(block) = recycled::take(layout) {
+        return counted(block);
+    }
+    collect_before(layout.size());
     // SAFETY: the caller's promises are mimalloc's.
-    counted(recycled::take(layout).unwrap_or_else(|| unsafe { MiMalloc.alloc(layout) }))
+    counted(unsafe { MiMalloc.alloc(layout) })
+}
+
+/// Takes back the blocks that other threads have freed. mimalloc does so at every hundredth
+/// allocation, which is too late if a hundred blocks of this size are a tenth of the memory in use.
+fn collect_before(size: usize) {
+    if size >= 1 << 20 && size >= used_memory() / 1000 {
+        // SAFETY: allowed at any time; it touches the calling thread's own heap.
+        unsafe { libmimalloc_sys::mi_collect(false) };
+    }
 }
 
 /// A mapped block, counted; null if there is none. Its bytes are zeros.
@@ -158,6 +171,7 @@ unsafe impl GlobalAlloc for CountingAlloc {
         if is_mapped(layout) {
             return take_mapped(layout);
         }
+        collect_before(layout.size());
         // SAFETY: the caller's promises are mimalloc's.
         counted(unsafe { MiMalloc.alloc_zeroed(layout) })
     }
