@@ -12,8 +12,11 @@ use tessera_slot::Millis;
 
 /// The writes that all threads are reading may take this part of the limit.
 const PART: usize = 32;
-/// A write that takes longer to arrive no longer holds up others, in milliseconds.
-const PATIENCE: u64 = 100;
+/// A write that arrives more slowly no longer holds up others, in bytes per millisecond.
+const SLOW_RATE: usize = 20_000;
+/// The bounds of the time that a write gets at that rate, in milliseconds.
+const LEAST_PATIENCE: u64 = 100;
+const MOST_PATIENCE: u64 = 1000;
 
 /// A write that is being read.
 struct Admitted {
@@ -42,7 +45,8 @@ impl IoThread {
             }
             let bytes = conns.get_mut(write.conn).and_then(|conn| conn.large_input());
             write.bytes = bytes.unwrap_or(0);
-            bytes.is_some() && now.since(write.since) < PATIENCE
+            let patience = ((write.bytes / SLOW_RATE) as u64).clamp(LEAST_PATIENCE, MOST_PATIENCE);
+            bytes.is_some() && now.since(write.since) < patience
         });
         writes.bytes = writes.admitted.iter().map(|write| write.bytes).sum();
         writes.lacks_memory = self.waiting.parked.iter().any(|&index| {
