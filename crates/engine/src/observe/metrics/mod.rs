@@ -17,6 +17,7 @@ mod table;
 
 use super::slot_use;
 use crate::client::registry::ClientKind;
+use crate::keys::evict;
 use crate::observe::stats::ThreadStats;
 use crate::{Engine, Health, HostStatus, Replication};
 pub(crate) use durable::DURABLE;
@@ -125,6 +126,10 @@ pub(crate) struct Source<'a> {
     pub(crate) status: &'a HostStatus,
     pub(crate) config: &'a Config,
     pub(crate) now: Millis,
+    /// Bytes in use and their peak, read before the report itself takes any.
+    pub(crate) memory: (u64, u64),
+    /// The bytes that `maxmemory` ignored at that moment.
+    uncounted_memory: u64,
     clients: OnceCell<ClientSums>,
     replication: OnceCell<Replication>,
     overhead: OnceCell<u64>,
@@ -149,8 +154,17 @@ impl<'a> Source<'a> {
         config: &'a Config,
         now: Millis,
     ) -> Source<'a> {
-        let (clients, replication) = (OnceCell::new(), OnceCell::new());
-        Source { engine, status, config, now, clients, replication, overhead: OnceCell::new() }
+        Source {
+            engine,
+            status,
+            config,
+            now,
+            memory: engine.memory(),
+            uncounted_memory: evict::uncounted_memory(engine),
+            clients: OnceCell::new(),
+            replication: OnceCell::new(),
+            overhead: OnceCell::new(),
+        }
     }
 
     /// The state of replication, which is asked for once.
@@ -168,7 +182,7 @@ impl<'a> Source<'a> {
                 + engine.scripting.functions.libraries().bytes();
             let keys = engine.observed.key_overhead.bytes();
             let all = engine.memory.startup + engine.log.bytes() + buffers + code + keys;
-            all.min(engine.memory().0)
+            all.min(self.memory.0)
         })
     }
 

@@ -1,7 +1,6 @@
 //! The sections of INFO but `stats`: the metrics of each, in order.
 
 use super::{Metric, MetricValue, Metrics, Source, Unit};
-use crate::keys::evict;
 use crate::{Mode, PersistenceStatus};
 use MetricValue::{Nothing, Part, Signed, Time, Whole};
 use Unit::{Bytes, Seconds};
@@ -75,7 +74,7 @@ pub(crate) const CLIENTS: Metrics = &[
 
 /// Bytes in use.
 fn used(source: &Source<'_>) -> u64 {
-    source.engine.memory().0
+    source.memory.0
 }
 
 /// Resident bytes.
@@ -96,11 +95,9 @@ pub(crate) const MEMORY: Metrics = &[
     Metric::bytes("used_memory_rss", "Resident bytes.", |source| Whole(resident(source)))
         .exported("memory_used_rss_bytes")
         .for_people(),
-    Metric::bytes("used_memory_peak", "Peak bytes in use.", |source| {
-        Whole(source.engine.memory().1)
-    })
-    .exported("memory_used_peak_bytes")
-    .for_people(),
+    Metric::bytes("used_memory_peak", "Peak bytes in use.", |source| Whole(source.memory.1))
+        .exported("memory_used_peak_bytes")
+        .for_people(),
     Metric::bytes("used_memory_overhead", "Bytes of overhead.", |source| Whole(source.overhead()))
         .exported("memory_used_overhead_bytes"),
     Metric::bytes("used_memory_startup", "Bytes in use at startup.", |source| {
@@ -177,7 +174,7 @@ pub(crate) const MEMORY: Metrics = &[
     Metric::bytes(
         "mem_not_counted_for_evict",
         "Replication, snapshot and migration bytes that eviction ignores.",
-        |source| Whole(evict::uncounted_memory(source.engine)),
+        |source| Whole(source.uncounted_memory),
     )
     .exported("mem_not_counted_for_eviction_bytes"),
     Metric::bytes("mem_replication_backlog", "Bytes of replication backlog.", |source| {

@@ -138,7 +138,7 @@ pub(super) fn human(bytes: u64) -> String {
 }
 
 fn memory(db: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
-    let (used, peak) = source.engine.memory();
+    let (used, peak) = source.memory;
     let wait_budget = db.wait_budget;
     overhead::survey_overhead(source.engine, db.global(), wait_budget, source.now);
     let data = used.saturating_sub(source.overhead());
