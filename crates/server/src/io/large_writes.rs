@@ -35,6 +35,12 @@ pub(super) struct LargeWrites {
     lacks_memory: bool,
 }
 
+impl LargeWrites {
+    fn is_admitted(&self, conn: ConnId) -> bool {
+        self.admitted.iter().any(|write| write.conn == conn)
+    }
+}
+
 impl IoThread {
     /// Forgets the writes that have run, or are slow. To be called before an iteration reads.
     pub(super) fn review_large_writes(&mut self) {
@@ -52,7 +58,7 @@ impl IoThread {
         writes.lacks_memory = self.waiting.parked.iter().any(|&index| {
             conns.get_mut(index).is_some_and(|conn| {
                 matches!(conn.state, State::Waiting(Park::Memory { .. }))
-                    && conn.large_input().is_some()
+                    && (conn.has_much_input() || writes.is_admitted(index))
             })
         });
     }
@@ -69,7 +75,7 @@ impl IoThread {
         if writes.lacks_memory {
             return true;
         }
-        if conn.has_much_input() || writes.admitted.iter().any(|write| write.conn == index) {
+        if conn.has_much_input() || writes.is_admitted(index) {
             return false;
         }
         let share = limit / PART / self.server.io_threads;
