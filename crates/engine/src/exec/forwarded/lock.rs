@@ -205,15 +205,16 @@ fn matching(db: &mut Db<'_, '_>, patterns: &[Name], most: usize) -> Result<Vec<N
     Ok(found)
 }
 
-/// A low estimate of the bytes in the copy of a value.
-fn least_copy_size(entry: &Entry) -> u64 {
+/// Whether the copy of a value would clearly have more than `room` bytes.
+fn exceeds(entry: &Entry, room: u64) -> bool {
+    let memory = entry.memory(SAMPLES) as u64;
     match entry.any_collection().as_deref() {
-        Some(AnyCollection::Module(module)) => {
+        Some(AnyCollection::Module(module)) if memory > room => {
             let mut bytes = 0;
             module.value().save(&mut |item| bytes += item.text_len() as u64);
-            bytes
+            bytes > room
         }
-        _ => entry.memory(SAMPLES) as u64 / OVERHEAD,
+        _ => memory / OVERHEAD > room,
     }
 }
 
@@ -231,7 +232,7 @@ fn copy(
     let mut copy = KeyCopy { name: name.clone(), payload: Default::default(), expiry: None };
     if let Some(found) = db.peek(key) {
         let entry = found.entry();
-        if least_copy_size(&entry) > *room {
+        if exceeds(&entry, *room) {
             return Err(too_large());
         }
         let version = if entry.is_aging() { Version::V12 } else { Version::V11 };
