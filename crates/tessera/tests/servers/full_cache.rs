@@ -3,7 +3,7 @@
 use crate::common::eventually;
 use crate::common::primaries::join;
 use crate::common::server::{Server, start};
-use crate::common::wire::command;
+use crate::common::wire::{Wire, command};
 use crate::slot_migrations::{CLUSTER, migrate};
 use rustix::process::Signal;
 use std::io::Write;
@@ -120,19 +120,56 @@ fn values_that_a_replica_has_yet_to_read_count_toward_the_limit() {
     }
 }
 
-#[test]
-fn large_reads_do_not_wait_for_eviction() {
-    // Given: a script has locked the only key that may be evicted, and a large write waits for it.
-    let (_temp, server) = start(&["--io-threads", "1", "--maxmemory-policy", "volatile-lru"]);
-    let limit = number(&server, "used_memory") + 10 * MIB;
+/// Exceeds the limit with a script that never unlocks the only key that may be evicted. Returns the
+/// script's connection.
+fn block_eviction(server: &Server) -> Wire {
+    let limit = number(server, "used_memory") + 10 * MIB;
     server.run_all(&[
-        &format!("CONFIG SET maxmemory {limit} busy-reply-threshold 0"),
+        "CONFIG SET maxmemory-policy volatile-lru busy-reply-threshold 0",
+        &format!("CONFIG SET maxmemory {limit}"),
         "SET k v EX 1000",
     ]);
     let mut script = server.wire();
     let endless = "redis.call('SETRANGE', KEYS[1], 20000000, 'x') while true do end";
     script.send(&command(&["EVAL", endless, "1", "k"])).expect("it reads");
-    wait_until(&server, "memory is short", || number(&server, "used_memory") > limit);
+    wait_until(server, "memory is short", || number(server, "used_memory") > limit);
+    script
+}
+
+/// Sends bytes, and waits until the server has read them.
+fn send_until_read(server: &Server, wire: &mut Wire, bytes: &[u8]) {
+    let read = || number(server, "total_net_input_bytes") as usize;
+    let mut expected = read() + bytes.len();
+    wire.send(bytes).expect("it reads");
+    eventually("the input is read", || {
+        expected += command(&["INFO", "everything"]).len();
+        match expected.saturating_sub(read()) {
+            0 => Ok(()),
+            unread => Err(format!("{unread} bytes are unread")),
+        }
+    });
+}
+
+#[test]
+fn a_waiting_pipeline_does_not_stop_the_reading_of_a_large_write() {
+    let (_temp, server) = start(&["--io-threads", "1"]);
+    let (mut writer, mut pipeline) = (server.wire(), server.wire());
+    let request = command(&["SET", "large", &"x".repeat(4 * MIB as usize)]);
+    let (first, rest) = request.split_at(2 * MIB as usize);
+    send_until_read(&server, &mut writer, first);
+    let _script = block_eviction(&server);
+    // Together they have the size of a large write.
+    let small_writes = command(&["SET", "small", &"x".repeat(20_000)]).repeat(2);
+    send_until_read(&server, &mut pipeline, &small_writes);
+
+    send_until_read(&server, &mut writer, &rest[..10_000]);
+    assert_eq!(server.say("EXISTS small").integer(), 0);
+}
+
+#[test]
+fn large_reads_do_not_wait_for_eviction() {
+    let (_temp, server) = start(&["--io-threads", "1"]);
+    let _script = block_eviction(&server);
     let mut writer = server.wire();
     writer.send(&command(&["SET", "new", &"x".repeat(100_000)])).expect("it reads");
 
