@@ -11,6 +11,13 @@ pub(super) fn owns(sim: &Simulation, host: HostId, slot: Slot) -> bool {
     sim.cluster(host).is_some_and(|node| node.claims().slots.contains(slot))
 }
 
+/// Only the latest term counts, since a deposed primary may still claim a slot that has moved.
+fn shard_owns(sim: &Simulation, members: &[HostId], slot: Slot) -> bool {
+    let term = |host| sim.cluster(host).map(|node| node.sync_status().term);
+    let latest = members.iter().filter_map(|&host| term(host)).max();
+    members.iter().any(|&host| term(host) == latest && owns(sim, host, slot))
+}
+
 /// A slot that moves key by key.
 pub(super) struct Move {
     pub(super) slot: Slot,
@@ -21,8 +28,7 @@ pub(super) struct Move {
 impl Move {
     /// The move of a slot to any other shard. `None`: it is not clear which shard owns the slot.
     pub(super) fn of(sim: &mut Simulation, slot: Slot, setup: Setup) -> Option<Move> {
-        let is_owner =
-            |shard: &usize| setup.members(sim, *shard).iter().any(|&it| owns(sim, it, slot));
+        let is_owner = |shard: &usize| shard_owns(sim, &setup.members(sim, *shard), slot);
         let owners: Vec<usize> = (0..setup.shards).filter(is_owner).collect();
         let [from] = owners[..] else { return None };
         let distance = 1 + sim.rng.below(setup.shards as u64 - 1) as usize;
