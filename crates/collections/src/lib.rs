@@ -28,6 +28,7 @@ mod shared;
 pub mod sorted_set;
 mod stream;
 pub mod table;
+pub mod undo;
 
 pub use collection::{AGING, AnyCollection, Collection, Kind};
 pub use double::{

@@ -120,7 +120,7 @@ pub fn prepare<'c, R, E: From<Error>>(
 
 impl Change<'_> {
     /// The values that it brings.
-    fn values(&self) -> &[Document] {
+    pub(crate) fn values(&self) -> &[Document] {
         match self {
             Change::Replace(value) => std::slice::from_ref(value),
             Change::Merge(value) | Change::Add(_, value) => std::slice::from_ref(value),

@@ -11,6 +11,7 @@ mod build;
 mod cbor;
 mod change;
 mod document;
+mod inverse;
 mod large;
 mod limits;
 mod node;
@@ -24,6 +25,7 @@ mod write;
 
 pub use change::{Change, Pending, prepare};
 pub use document::Document;
+pub use inverse::Inverse;
 pub use limits::{Error, Limits, REPLY_BYTES_MAX, Work};
 pub use node::{Entries, Node, Shape};
 pub use number::{Digits, Number, Operation, Precision};

@@ -6,12 +6,13 @@
 //! later is left alone until then.
 
 use super::field::Field;
-use super::{Expiry, FieldRef};
+use super::{Expiry, FieldRef, Hash};
 use crate::Element;
 use crate::capture::{Part, Remains};
 use crate::defrag::{Cursor, Defrag};
 use crate::hasher::{HashCode, hasher};
 use crate::table::{Elements, Ref, Table};
+use crate::undo;
 
 /// The fields of a large hash.
 pub struct Fields {
@@ -52,6 +53,15 @@ pub(super) fn seen(field: Ref<'_, Field>) -> FieldRef<'_> {
 #[inline]
 pub(super) fn is_expired(field: &Field, as_of: u64) -> bool {
     field.expiry().is_some_and(|at| at <= as_of)
+}
+
+/// The inverse of a change or removal of this field.
+fn restoring(field: &Field) -> impl FnOnce(&mut Hash) + use<> {
+    let old = field.clone();
+    move |hash| {
+        let expiry = old.expiry().map_or(Expiry::Never, Expiry::At);
+        hash.unpack().set(old.name(), old.value(), expiry, 0);
+    }
 }
 
 impl Fields {
@@ -95,9 +105,18 @@ impl Fields {
     pub(super) fn set(&mut self, name: &[u8], value: &[u8], expiry: Expiry, as_of: u64) -> bool {
         let hash = hasher().hash(name);
         let Some(mut field) = self.table.get_mut(name, hash) else {
+            if undo::is_on() {
+                let name = name.to_vec();
+                undo::record(name.len() + value.len(), move |hash: &mut Hash| {
+                    hash.unpack().remove_if(&name, |_| true);
+                });
+            }
             self.insert(hash, Field::new(name, value, expiry.or_kept(None)));
             return true;
         };
+        if undo::is_on() {
+            undo::record(name.len() + value.len(), restoring(&field));
+        }
         let is_expired = is_expired(&field, as_of);
         let kept = if is_expired { None } else { field.expiry() };
         let expiry = expiry.or_kept(kept);
@@ -121,6 +140,13 @@ impl Fields {
     /// Sets or removes the expiry of a field that is there.
     pub(super) fn set_expiry(&mut self, name: &[u8], expiry: Option<u64>) {
         if let Some(mut field) = self.table.get_mut(name, hasher().hash(name)) {
+            if undo::is_on() {
+                let name = name.to_vec();
+                let old = field.expiry();
+                undo::record(name.len(), move |hash: &mut Hash| {
+                    hash.unpack().set_expiry(&name, old)
+                });
+            }
             field.set_expiry(expiry);
         }
         self.note(expiry);
@@ -143,7 +169,11 @@ impl Fields {
             if !goes(&self.table.item(place)) {
                 return false;
             }
-            self.table.remove(place, hash, |_| ());
+            self.table.remove(place, hash, |field| {
+                if undo::is_on() {
+                    undo::record_removal(restoring(field));
+                }
+            });
         }
         if self.table.bucket_count() < buckets {
             // Fields may have moved to a bucket that the sweep has passed: it knows no more than

@@ -103,6 +103,14 @@ impl CapturableSpine {
         self.spine.remove(at).0
     }
 
+    /// As [`CapturableSpine::remove_known`], but the caller gets the node.
+    pub(super) fn take_known(&mut self, at: Place, start: usize) -> (Node, Option<Place>) {
+        if self.is_captured() {
+            self.keep(at, start);
+        }
+        self.spine.remove(at)
+    }
+
     /// Adds a node as the first.
     pub(super) fn push_front(&mut self, node: Node) {
         self.note(0);

@@ -24,6 +24,7 @@ use crate::defrag::{Cursor, Defrag};
 use crate::hasher::HashCode;
 use crate::listpack::{Element, Listpack};
 use crate::table::prefetch;
+use crate::undo;
 use std::ops::ControlFlow;
 use std::ptr::NonNull;
 
@@ -91,7 +92,13 @@ impl List {
                 End::Left => texts.for_each(|text| listpack.push_front(text)),
                 End::Right => texts.for_each(|text| listpack.push(text)),
             },
-            List::Quick(list) => texts.for_each(|text| list.push(end, text, limits)),
+            List::Quick(list) => {
+                if undo::is_on() {
+                    let start = if end == End::Left { 0 } else { list.len() };
+                    Quicklist::record_added(start, count, bytes, limits);
+                }
+                texts.for_each(|text| list.push(end, text, limits));
+            }
         }
     }
 
@@ -114,7 +121,16 @@ impl List {
                 listpack.remove(at);
                 Some(shown)
             }
-            List::Quick(list) => list.pop(end, limits, show),
+            List::Quick(list) => {
+                let len = list.len();
+                list.pop(end, limits, |element| {
+                    if undo::is_on() {
+                        let index = if end == End::Left { 0 } else { len - 1 };
+                        Quicklist::record_removed(index, element, limits);
+                    }
+                    show(element)
+                })
+            }
         }
     }
 
@@ -263,6 +279,9 @@ impl List {
             && let Some((bytes, count)) = list.only_listpack()
             && limits.is_small(bytes, count, shrinks)
         {
+            if undo::is_on() {
+                undo::record_whole(bytes, || List::Quick(list.clone()).into());
+            }
             *self = List::Packed(std::mem::take(&mut **list).into_listpack());
         }
     }

@@ -10,6 +10,7 @@
 //! they have changed, a list follows node by node, as it is used.
 
 mod insert;
+mod inverses;
 
 use super::capturable_spine::CapturableSpine;
 pub(super) use super::node::NodeRef;
@@ -19,6 +20,7 @@ use super::{Direction, End, ListLimits};
 use crate::capture::{Part, Remains};
 use crate::defrag::{Cursor, Defrag};
 use crate::listpack::{Element, Listpack};
+use crate::undo;
 use std::ops::ControlFlow;
 
 /// The bytes that an element adds to a listpack beside its text, at most, in the sense of
@@ -204,9 +206,16 @@ impl Quicklist {
         while let Some(at) = next.filter(|_| left > 0) {
             let here = self.spine.get(at).count();
             let part = left.min(here - offset);
-            next = if part == here {
+            next = if part == here && undo::is_on() {
+                let (node, next) = self.spine.take_known(at, start);
+                Quicklist::record_node(start, node, limits);
+                next
+            } else if part == here {
                 self.spine.remove_known(at, start)
             } else {
+                if undo::is_on() {
+                    self.record_cut(start, part, limits);
+                }
                 let first = start - offset;
                 self.spine.edit_known(at, first, |node| remove_from(node, offset, part));
                 self.pack_again(at, limits);
@@ -275,12 +284,20 @@ impl Quicklist {
         most: usize,
         limits: ListLimits,
     ) -> (usize, bool) {
-        match self.spine.get(at).read(&mut Unpacked::default()) {
-            NodeRef::Plain(own) => return (usize::from(own == text), own == text),
-            NodeRef::Packed(listpack) if listpack.find(listpack.first(), text, 0).is_none() => {
-                return (0, false);
-            }
-            NodeRef::Packed(_) => {}
+        let mut unpacked = Unpacked::default();
+        let node = self.spine.get(at).read(&mut unpacked);
+        let has_text = match node {
+            NodeRef::Plain(own) => own == text,
+            NodeRef::Packed(listpack) => listpack.find(listpack.first(), text, 0).is_some(),
+        };
+        if !has_text {
+            return (0, false);
+        }
+        if undo::is_on() {
+            Quicklist::record_equal(node, start, text, direction, most, limits);
+        }
+        if let NodeRef::Plain(_) = node {
+            return (1, true);
         }
         let gone = self.spine.edit_known(at, start, |node| {
             node.edit(|listpack, count| {

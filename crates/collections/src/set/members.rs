@@ -1,9 +1,11 @@
 //! The table of a large set, and its members.
 
+use super::{Probe, Set};
 use crate::capture::{Part, Remains};
 use crate::defrag::{Cursor, Defrag};
 use crate::hasher::{HashCode, hasher};
 use crate::table::{self, Elements, Item, Place, Ref};
+use crate::undo;
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
 use std::ptr::NonNull;
 
@@ -120,6 +122,18 @@ unsafe impl Item for Member {
     }
 }
 
+/// Records the inverse of a member's removal, if one is needed.
+#[inline]
+fn on_removed(member: &Member, hash: HashCode) {
+    if undo::is_on() {
+        let member = member.clone();
+        undo::record_removal(move |set: &mut Set| {
+            let Set::Table(members) = set else { unreachable!("a table stays one") };
+            members.0.insert(hash, member);
+        });
+    }
+}
+
 /// The members of a large set.
 #[derive(Default)]
 pub struct Members(Elements<Member>);
@@ -152,12 +166,18 @@ impl Members {
     #[inline]
     pub fn insert_new(&mut self, text: &[u8], hash: HashCode) {
         debug_assert!(!self.contains(text, hash));
+        if undo::is_on() {
+            let added = Member::new(text);
+            undo::record(text.len(), move |set: &mut Set| {
+                set.remove(&mut Probe::text_of(added.text()));
+            });
+        }
         self.0.insert(hash, Member::new(text));
     }
 
     /// Removes a member; whether it was one.
     pub fn remove(&mut self, text: &[u8], hash: HashCode) -> bool {
-        self.0.take(text, hash, |_| ()).is_some()
+        self.0.take(text, hash, |member| on_removed(member, hash)).is_some()
     }
 
     /// All members, in no particular order.
@@ -185,7 +205,10 @@ impl Members {
         // SAFETY: the place was just found, and with it the member whose hash this is.
         unsafe {
             let hash = hasher().hash(self.0.item(place).text());
-            Some(self.0.remove(place, hash, |member| see(member.text())))
+            Some(self.0.remove(place, hash, |member| {
+                on_removed(member, hash);
+                see(member.text())
+            }))
         }
     }
 

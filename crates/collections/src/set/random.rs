@@ -3,6 +3,7 @@
 use super::{Limits, Probe, Set};
 use crate::collection::Collection;
 use crate::listpack::{Element, Listpack};
+use crate::undo;
 use std::collections::HashSet;
 
 /// If more than one member in so many is wanted, all are walked through. Otherwise members are
@@ -154,6 +155,10 @@ impl Set {
         let mut chosen = match self {
             // Members that a capture still needs would go with the old table.
             Set::Table(members) if remakes && !members.is_captured() => {
+                if undo::is_on() {
+                    // Nearly all members go, so the copy takes their place in memory.
+                    undo::record_whole(0, || self.clone().into());
+                }
                 let staying = self.split_off(remaining, limits, random);
                 let going = std::mem::replace(self, staying);
                 return going.iter().for_each(see);

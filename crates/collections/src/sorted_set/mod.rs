@@ -27,6 +27,7 @@ use crate::defrag::{Cursor, Defrag};
 use crate::hasher::{HashCode, hasher};
 use crate::listpack::{Corrupt, Digits, Element, Listpack, Position};
 use crate::set::Probe;
+use crate::undo;
 use std::ops::Range;
 use std::ptr::NonNull;
 
@@ -168,7 +169,15 @@ impl SortedSet {
         let hash = seat.hash.unwrap_or_else(|| hasher().hash(member));
         match seat.score {
             Some(_) => tree.set_score(member, hash, score),
-            None => tree.insert(member, hash, score),
+            None => {
+                if undo::is_on() {
+                    let added = member.to_vec();
+                    undo::record(added.len(), move |set: &mut SortedSet| {
+                        set.tree().remove(&added, hash);
+                    });
+                }
+                tree.insert(member, hash, score);
+            }
         }
     }
 

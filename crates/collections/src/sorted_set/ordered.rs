@@ -3,6 +3,7 @@
 //! The one place that sees both: a member enters the tree after the table, and leaves it before. So
 //! every link in the tree leads to a member that lives and has the score by which it was placed.
 
+use super::SortedSet;
 use super::capture::Capture;
 use super::link::Link;
 use super::member::Member;
@@ -12,6 +13,7 @@ use crate::capture::{Part, Remains};
 use crate::defrag::{Cursor, Defrag};
 use crate::hasher::{HashCode, hasher};
 use crate::table::{Table, prefetch};
+use crate::undo;
 use std::cmp::Ordering;
 use std::ops::Range;
 
@@ -40,7 +42,8 @@ impl Ordered {
         self.table.get(member, hash).map(|found| found.score())
     }
 
-    /// Adds a member that is not there.
+    /// Adds a member that is not there. The caller records the inverse, because a capture adds to
+    /// its own set with this too.
     pub(super) fn insert(&mut self, member: &[u8], hash: HashCode, score: f64) {
         if let Some(capture) = &mut self.capture {
             capture.on_added(member, hash, score);
@@ -60,6 +63,13 @@ impl Ordered {
         if let Some(capture) = &mut self.capture {
             capture.keep_old(&found, hash);
             capture.on_added(member, hash, score);
+        }
+        if undo::is_on() {
+            let member = member.to_vec();
+            let old = found.score();
+            undo::record(member.len(), move |set: &mut SortedSet| {
+                set.tree().set_score(&member, hash, old)
+            });
         }
         // SAFETY: the old link leaves the tree before the score changes; the new one is compared
         // only afterwards, but for `try_replace`, which is given the new score.
@@ -82,15 +92,21 @@ impl Ordered {
         // SAFETY: the member leaves the table below.
         self.tree.remove(unsafe { Link::to(&found) });
         let taken = self.table.take(member, hash, hasher())?;
-        self.on_removed(&taken, hash);
-        Some(taken.score())
+        let score = taken.score();
+        self.on_removed(taken, hash);
+        Some(score)
     }
 
-    /// Notifies the capture of a member that has left the table.
+    /// Notifies the capture and the undo log of a member that has left the table.
     #[inline]
-    fn on_removed(&mut self, member: &Member, hash: HashCode) {
+    fn on_removed(&mut self, member: Member, hash: HashCode) {
         if let Some(capture) = &mut self.capture {
-            capture.keep_old(member, hash);
+            capture.keep_old(&member, hash);
+        }
+        if undo::is_on() {
+            undo::record_removal(move |set: &mut SortedSet| {
+                set.tree().insert(member.text(), hash, member.score());
+            });
         }
     }
 
@@ -140,7 +156,7 @@ impl Ordered {
                 let member = link.text();
                 // The text is read until the member is found, and the member freed afterwards.
                 let taken = self.table.take(member, hash, hasher());
-                self.on_removed(&taken.expect("table and tree have the same members"), hash);
+                self.on_removed(taken.expect("table and tree have the same members"), hash);
             }
         }
     }

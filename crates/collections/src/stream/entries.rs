@@ -1,11 +1,12 @@
 //! The entries of a stream: adding, removing, trimming, and what is remembered of those that were
 //! there.
 
-use super::MAX_STREAM_COUNT;
 use super::id::StreamId;
 use super::node::{Node, Place};
 use super::nodes::{At, Nodes};
 use super::range::{Range, RangeBack};
+use super::{MAX_STREAM_COUNT, Stream};
+use crate::undo;
 
 /// How large nodes may become.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -89,6 +90,7 @@ impl Entries {
         added: Option<u64>,
         max_deleted: Option<StreamId>,
     ) {
+        self.record_counters();
         self.last_id = last;
         self.added = added.unwrap_or(self.added);
         self.max_deleted_id = max_deleted.unwrap_or(self.max_deleted_id);
@@ -149,6 +151,18 @@ impl Entries {
             self.fit();
             self.nodes.push(node);
         }
+        self.record_counters();
+        if undo::is_on() {
+            undo::record(bytes, move |stream: &mut Stream| {
+                let nodes = &mut stream.entries.nodes;
+                let last = nodes.last().expect("it has the entry");
+                if is_added {
+                    nodes.change(last).remove_last();
+                } else {
+                    nodes.remove(last);
+                }
+            });
+        }
         self.len += 1;
         self.added = (self.added + 1).min(MAX_STREAM_COUNT);
         self.last_id = id;
@@ -158,6 +172,18 @@ impl Entries {
         Ok(())
     }
 
+    /// Records the length and the history before they change, if an inverse is needed.
+    #[inline]
+    fn record_counters(&self) {
+        if undo::is_on() {
+            let Entries { nodes: _, len, last_id, first_id, max_deleted_id, added } = *self;
+            undo::record(0, move |stream: &mut Stream| {
+                let nodes = std::mem::take(&mut stream.entries.nodes);
+                stream.entries = Entries { nodes, len, last_id, first_id, max_deleted_id, added };
+            });
+        }
+    }
+
     /// Gives up the last node's room to grow; those before it have none.
     pub(super) fn fit(&mut self) {
         self.nodes.fit_last();
@@ -165,6 +191,7 @@ impl Entries {
 
     /// Deletes entries; gives how many of them were there.
     pub fn delete(&mut self, ids: &[StreamId]) -> u64 {
+        self.record_counters();
         let (before, mut of_first) = (self.len, false);
         for &id in ids {
             if self.delete_one(id) {
@@ -192,6 +219,14 @@ impl Entries {
         if count == self.nodes.get(at).live() {
             self.nodes.remove(at);
         } else if count > 0 {
+            if undo::is_on() {
+                let ids = self.nodes.get(at).ids_at(places);
+                undo::record_removal(move |stream: &mut Stream| {
+                    let nodes = &mut stream.entries.nodes;
+                    let at = nodes.seek(ids[0]).expect("the node has stayed");
+                    nodes.change(at).undelete(&ids);
+                });
+            }
             self.nodes.change(at).delete(places);
         }
         self.len -= count;
@@ -206,6 +241,7 @@ impl Entries {
     /// Removes entries from the front. If `whole_nodes`, then only as many as can go by removing
     /// whole nodes, and at most `limit` (0: any number). Gives how many are gone.
     pub fn trim(&mut self, keep: Keep, whole_nodes: bool, limit: u64) -> u64 {
+        self.record_counters();
         let before = self.len;
         while let Some(at) = self.nodes.first() {
             if matches!(keep, Keep::Last(count) if self.len <= count) {

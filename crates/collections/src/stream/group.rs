@@ -1,6 +1,7 @@
 //! Consumer groups: the entries that each consumer was given and has not acknowledged yet.
 
 mod defrag;
+mod inverses;
 
 pub(super) use defrag::GroupCursor;
 
@@ -10,6 +11,7 @@ use super::entries::Entries;
 use super::group_capture::{Frozen, GroupCapture};
 use super::id::StreamId;
 use super::map::{Map, Range};
+use crate::undo;
 use std::ops::RangeBounds;
 
 /// The name of the consumer that holds the entries which others have released (XNACK). Clients do
@@ -163,6 +165,9 @@ impl Group {
         if self.capture.is_there() {
             self.keep_consumer(id);
         }
+        if undo::is_on() {
+            self.record_times(id);
+        }
         self.slot_mut(id)
     }
 
@@ -212,6 +217,9 @@ impl Group {
                 ConsumerId(self.consumers.len() as u32 - 1)
             }
         };
+        if undo::is_on() {
+            Group::record_created(name.clone());
+        }
         self.names.insert(name, id);
         (id, true)
     }
@@ -226,6 +234,9 @@ impl Group {
         for &id in consumer.pending.keys() {
             let old = self.pending.remove(&id);
             self.keep(id, old);
+        }
+        if undo::is_on() {
+            Group::record_deleted(id, &consumer);
         }
         Some(consumer.pending.len())
     }
@@ -297,6 +308,9 @@ impl Group {
     /// old state, and the order by time follows.
     #[inline]
     fn keep(&mut self, id: StreamId, old: Option<Pending>) {
+        if undo::is_on() {
+            self.record_pending(id, old);
+        }
         if let Some(by_time) = &mut self.by_time {
             if let Some(old) = old {
                 by_time.remove(&(old.time, id));

@@ -5,12 +5,14 @@
 //! walk comes to it. One that goes before it was shown is put aside as a whole, and shown from
 //! there. A group of the same name that is made later is another one, and not captured.
 
+use super::Stream;
 use super::capture::{Captured, Step};
 use super::group::{Group, GroupCursor};
 use super::group_capture::GroupCapture;
 use super::map::{self, Iter, KeyWalk, Rebuild};
 use super::walk::Walk;
 use crate::defrag::Defrag;
+use crate::undo;
 use std::collections::BTreeSet;
 use std::fmt::{self, Debug};
 use std::ops::Deref;
@@ -50,6 +52,10 @@ impl GroupsCapture {
             group.begin_capture();
         }
     }
+}
+
+fn record_removed(name: Box<[u8]>, group: Group) {
+    undo::record_removal(|stream: &mut Stream| drop(stream.groups.insert(name, group)));
 }
 
 impl Deref for Groups {
@@ -92,6 +98,9 @@ impl Groups {
         if let Some(capture) = capture.get_mut() {
             capture.before_change(name, group);
         }
+        if undo::is_on() {
+            group.record_counters(name);
+        }
         Some(group)
     }
 
@@ -107,6 +116,13 @@ impl Groups {
             assert!(!map.contains_key(&name), "a capture is lost");
             capture.walk.keep(&name, || None);
         }
+        if undo::is_on() {
+            debug_assert!(!map.contains_key(&name), "commands do not replace groups");
+            let name = name.clone();
+            undo::record(name.len(), move |stream: &mut Stream| {
+                stream.groups.remove(&name);
+            });
+        }
         map.insert(name, group)
     }
 
@@ -115,9 +131,14 @@ impl Groups {
         let Some(body) = &mut self.0 else { return false };
         let Some((name, mut group)) = body.map.remove_entry(name) else { return false };
         if let Some(capture) = body.capture.get_mut() {
+            if undo::is_on() {
+                record_removed(name.clone(), group.clone());
+            }
             capture.before_change(&name, &mut group);
             capture.captured.remove(&name);
             capture.walk.keep(&name, || Some(group));
+        } else if undo::is_on() {
+            record_removed(name, group);
         }
         self.fit();
         true

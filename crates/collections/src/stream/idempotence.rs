@@ -9,6 +9,8 @@ pub(super) use defrag::IdempotenceCursor;
 
 use super::id::StreamId;
 use super::map::Map;
+use super::{Stream, StreamBody};
+use crate::undo;
 use std::collections::VecDeque;
 use std::ops::{Bound, RangeInclusive};
 use std::sync::Arc;
@@ -49,10 +51,61 @@ impl Producer {
         self.order.iter().map(|message| (&**message, self.entries[message]))
     }
 
-    fn forget_oldest(&mut self) {
-        if let Some(message) = self.order.pop_front() {
-            self.entries.remove(&message);
+    /// Drops the oldest record of this producer, whose name is `name`.
+    fn forget_oldest(&mut self, name: &[u8]) {
+        if let Some(message) = self.order.pop_front()
+            && let Some(entry) = self.entries.remove(&message)
+            && undo::is_on()
+        {
+            record_inverse(name, 0, move |producer| producer.put_back(0, message, entry));
         }
+    }
+
+    fn put_back(&mut self, at: usize, message: Arc<[u8]>, entry: StreamId) {
+        self.order.insert(at, Arc::clone(&message));
+        self.entries.insert(message, entry);
+    }
+}
+
+fn records_of(stream: &mut Stream) -> &mut Idempotence {
+    Arc::make_mut(stream.idempotence.as_mut().expect("later changes are undone"))
+}
+
+/// Records the inverse of a change of one producer, which exists only while it has records.
+fn record_inverse(name: &[u8], bytes: usize, inverse: impl FnOnce(&mut Producer) + Send + 'static) {
+    let name: Arc<[u8]> = name.into();
+    undo::record(name.len() + bytes, move |stream| {
+        let producers = &mut records_of(stream).producers;
+        let producer = producers.entry(Arc::clone(&name)).or_default();
+        inverse(producer);
+        if producer.order.is_empty() {
+            producers.remove(&name);
+        }
+    });
+}
+
+impl StreamBody {
+    /// Applies [`Idempotence::merge`], and frees some records that are too old at `now` (Unix ms).
+    pub fn merge_idempotence(&mut self, change: &Idempotence, now: u64) {
+        if self.idempotence.as_ref().is_none_or(|known| known.retention != change.retention) {
+            let old = self.idempotence.replace(Arc::new(change.without_records()));
+            if undo::is_on() {
+                undo::record(0, |stream: &mut Stream| stream.idempotence = old);
+            }
+        }
+        let known = Arc::make_mut(self.idempotence.as_mut().expect("it was just set"));
+        if undo::is_on() {
+            let Idempotence { added, duplicates, .. } = *known;
+            let swept = known.swept.clone();
+            undo::record(0, move |stream| {
+                let known = records_of(stream);
+                known.added = added;
+                known.duplicates = duplicates;
+                known.swept = swept;
+            });
+        }
+        known.merge(change);
+        known.sweep(now);
     }
 }
 
@@ -94,15 +147,26 @@ impl Idempotence {
     }
 
     /// Remembers the entry that a message has become. The producer's oldest record makes room.
-    pub fn record(&mut self, producer: &[u8], message: &[u8], entry: StreamId) {
-        let producer = self.producers.entry(producer.into()).or_default();
+    pub fn record(&mut self, name: &[u8], message: &[u8], entry: StreamId) {
+        let producer = self.producers.entry(name.into()).or_default();
         let message: Arc<[u8]> = message.into();
-        if producer.entries.insert(Arc::clone(&message), entry).is_some() {
-            producer.order.retain(|known| *known != message);
+        let old = producer.entries.insert(Arc::clone(&message), entry).and_then(|old| {
+            let at = producer.order.iter().position(|known| *known == message)?;
+            producer.order.remove(at);
+            Some((at, old))
+        });
+        if undo::is_on() {
+            record_inverse(name, message.len(), move |producer| {
+                let message = producer.order.pop_back().expect("it was recorded last");
+                producer.entries.remove(&message);
+                if let Some((at, entry)) = old {
+                    producer.put_back(at, message, entry);
+                }
+            });
         }
         producer.order.push_back(message);
         if producer.order.len() as u64 > self.retention.records {
-            producer.forget_oldest();
+            producer.forget_oldest(name);
         }
     }
 
@@ -126,7 +190,7 @@ impl Idempotence {
             let mut rest = self.producers.range_mut((behind, Bound::Unbounded));
             let Some((name, producer)) = rest.next() else { continue };
             while producer.records().next().is_some_and(|(_, id)| !self.retention.holds(id, now)) {
-                producer.forget_oldest();
+                producer.forget_oldest(name);
             }
             let name = Arc::clone(name);
             if producer.order.is_empty() {

@@ -215,6 +215,44 @@ impl Node {
         self.set_count(1, deleted);
     }
 
+    /// The ids of entries that were found.
+    pub(super) fn ids_at(&self, entries: &[Place]) -> Vec<StreamId> {
+        let head = self.head();
+        let read =
+            |&(at, _): &Place| Node::read(self.first, &head, &mut self.listpack.iter_from(at));
+        entries.iter().filter_map(read).map(|raw| raw.entry.id).collect()
+    }
+
+    /// The inverse of [`Node::delete`]. The ids are in ascending order.
+    pub(super) fn undelete(&mut self, ids: &[StreamId]) {
+        let head = self.head();
+        let mut iter = head.entries.clone();
+        let mut places = Vec::with_capacity(ids.len());
+        while let Some(&id) = ids.get(places.len())
+            && let Some(at) = iter.place()
+        {
+            let raw = Node::read(self.first, &head, &mut iter).expect("there is a position");
+            if raw.entry.id == id {
+                places.push((at, raw.flags));
+            }
+        }
+        let live = head.live + places.len() as u64;
+        let deleted = head.deleted - places.len() as u64;
+        for (at, flags) in places {
+            self.listpack.replace_integer(at, flags & !DELETED);
+        }
+        self.set_count(0, live);
+        self.set_count(1, deleted);
+    }
+
+    /// The inverse of [`Node::append`].
+    pub(super) fn remove_last(&mut self) {
+        let start = self.listpack.last().and_then(|end| self.start_of(end));
+        let start = start.expect("an entry was appended");
+        self.listpack.remove_range(start, self.listpack.iter_from(start).count());
+        self.set_count(0, self.live() - 1);
+    }
+
     /// The id of the first entry, deleted or not.
     pub(super) fn first_id(&self) -> StreamId {
         let head = self.head();

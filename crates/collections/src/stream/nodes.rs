@@ -1,10 +1,12 @@
 //! The nodes in the order of their ids: an array of arrays, so that adding at the end and taking
 //! from the front cost the same however many there are, and a search is two binary searches.
 
+use super::Stream;
 use super::capture::{Captured, EntriesCapture};
 use super::id::StreamId;
 use super::node::Node;
 use crate::defrag::{Countdown, Defrag};
+use crate::undo;
 use std::collections::VecDeque;
 
 /// Nodes in a chunk, at most: what taking one from the middle may move.
@@ -135,7 +137,12 @@ impl Nodes {
         self.len -= 1;
         let chunk = &mut self.chunks[at.chunk];
         let node = chunk.remove(at.node).expect("the place of a node");
-        if let Some(capture) = self.capture.get_mut() {
+        if undo::is_on() {
+            if let Some(capture) = self.capture.get_mut() {
+                capture.nodes.keep(&node.first, || Some(node.listpack.clone()));
+            }
+            undo::record_removal(|stream: &mut Stream| stream.entries.nodes.put_back(node));
+        } else if let Some(capture) = self.capture.get_mut() {
             capture.nodes.keep(&node.first, || Some(node.listpack));
         }
         if chunk.is_empty() {
@@ -144,6 +151,22 @@ impl Nodes {
             // The last one grows again.
             let chunk = &mut self.chunks[at.chunk];
             chunk.shrink_to(chunk.len() * 2);
+        }
+    }
+
+    /// The inverse of [`Nodes::remove`].
+    fn put_back(&mut self, node: Node) {
+        let next = self.seek(node.first).map_or(self.first(), |before| self.next(before));
+        let Some(at) = next else { return self.push(node) };
+        self.len += 1;
+        if let Some(capture) = self.capture.get_mut() {
+            capture.nodes.keep(&node.first, || None);
+        }
+        let chunk = &mut self.chunks[at.chunk];
+        chunk.insert(at.node, node);
+        if chunk.len() > CHUNK {
+            let upper = chunk.split_off(CHUNK / 2);
+            self.chunks.insert(at.chunk + 1, upper);
         }
     }
 

@@ -6,6 +6,7 @@ use crate::list::node::Node;
 use crate::list::spine::Place;
 use crate::list::{End, ListLimits, Side};
 use crate::listpack::Listpack;
+use crate::undo;
 
 impl Quicklist {
     /// Adds an element before or behind number `index`.
@@ -17,6 +18,14 @@ impl Quicklist {
         limits: ListLimits,
     ) {
         let Some((at, offset)) = self.spine.seek(index) else { return };
+        if undo::is_on() {
+            Quicklist::record_added(
+                index + usize::from(side == Side::After),
+                1,
+                text.len(),
+                limits,
+            );
+        }
         self.insert_at(at, offset, side, text, limits);
         self.settle(limits);
     }
@@ -93,6 +102,9 @@ impl Quicklist {
     /// Replaces element number `index`.
     pub(in crate::list) fn set(&mut self, index: usize, text: &[u8], limits: ListLimits) {
         let Some((at, offset)) = self.spine.seek(index) else { return };
+        if undo::is_on() {
+            self.record_replaced(index, text.len(), limits);
+        }
         let node = self.spine.get(at);
         let (is_plain, is_large) = (node.is_plain(), limits.is_large(text.len()));
         if is_plain && is_large {
