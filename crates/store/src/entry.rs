@@ -6,6 +6,7 @@ mod shape;
 
 use crate::growth;
 use crate::hash::KeyHash;
+use crate::journal::Journal;
 use crate::rest::Rest;
 use crate::snapshot::LARGE;
 use shape::{EDITED, Form, HAS_EXPIRY, Header, MAX_EMBEDDED, NOTED, POINTER, Shape, WIDE};
@@ -134,6 +135,8 @@ pub struct CollectionMut<'a, T: Collection> {
     rest: &'a Rest,
     hash: KeyHash,
     db: usize,
+    /// The journal for which inverses are being recorded.
+    journal: Option<&'a mut Journal>,
 }
 
 impl<T: Collection> Deref for CollectionMut<'_, T> {
@@ -159,11 +162,13 @@ impl<'a, T: Collection> CollectionMut<'a, T> {
         rest: &'a Rest,
         hash: KeyHash,
         db: usize,
+        mut journal: Option<&'a mut Journal>,
     ) -> Option<CollectionMut<'a, T>> {
         // SAFETY: the borrow that `collection` gives is this one's second owner; the drop below
         // makes it the only one.
         let collection = unsafe { entry.alias::<T>()? };
-        Some(CollectionMut { collection, entry, rest, hash, db })
+        journal.take_if(|journal| !journal.before_elements(db, hash, &entry));
+        Some(CollectionMut { collection, entry, rest, hash, db, journal })
     }
 }
 
@@ -178,6 +183,9 @@ impl<T: Collection> Drop for CollectionMut<'_, T> {
         let (form, pointer) = unsafe { ManuallyDrop::take(&mut self.collection) }.into_parts();
         self.entry.header_mut().form = Form::of(T::KIND, form);
         self.entry.set_pointer(pointer);
+        if let Some(journal) = &mut self.journal {
+            journal.after_elements(&self.entry);
+        }
     }
 }
 

@@ -24,6 +24,7 @@ mod growth;
 mod hash;
 mod held;
 mod hidden;
+mod journal;
 mod keyspace;
 mod lookup;
 mod marks;
@@ -50,6 +51,7 @@ pub use entry::{CollectionMut, CollectionRef, Entry, NewValue, StringRef, Value}
 pub use growth::make_room;
 pub use hash::{KeyHash, MemberHash};
 pub use held::assert_unlocked;
+pub use journal::{Journal, LockedSlots};
 pub use keyspace::{
     AllSlots, ExclusiveGuard, Flushed, Interrupted, Keyspace, KeyspaceOptions, Placement,
     SharedGuard,

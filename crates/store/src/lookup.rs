@@ -1,13 +1,15 @@
 //! The result of a lookup, and what can be done with it. All changes of entries go through here, so
-//! that a running snapshot always gets to see the old one first.
+//! that a running snapshot always gets to see the old one first, and a journal misses nothing.
 
 use crate::alloc::taken_by_thread;
 use crate::discard::bytes_later;
 use crate::entry::{CollectionMut, CollectionRef, Entry, NewValue, StringRef, Value};
 use crate::growth;
 use crate::hash::KeyHash;
+use crate::journal::Journal;
 use crate::marks::Change;
 use crate::slot::SlotGuard;
+use smallvec::SmallVec;
 use std::ops::Range;
 use tessera_collections::growth::take_grown;
 use tessera_collections::table::{Place, Ref, RefMut, Table, prefetch_start};
@@ -28,6 +30,7 @@ pub struct Found<'g, 'k> {
     db: usize,
     hash: KeyHash,
     place: Place<Entry>,
+    journal: Option<&'g mut Journal>,
 }
 
 /// The place of a key that is not there.
@@ -36,6 +39,7 @@ pub struct Vacant<'g, 'k, 'key> {
     db: usize,
     key: &'key [u8],
     hash: KeyHash,
+    journal: Option<&'g mut Journal>,
 }
 
 impl<'g, 'k, 'key> Lookup<'g, 'k, 'key> {
@@ -48,8 +52,17 @@ impl<'g, 'k, 'key> Lookup<'g, 'k, 'key> {
         place: Option<Place<Entry>>,
     ) -> Self {
         match place {
-            Some(place) => Lookup::Found(Found { guard, db, hash, place }),
-            None => Lookup::Vacant(Vacant { guard, db, key, hash }),
+            Some(place) => Lookup::Found(Found { guard, db, hash, place, journal: None }),
+            None => Lookup::Vacant(Vacant { guard, db, key, hash, journal: None }),
+        }
+    }
+
+    /// Records all changes that are made through it in a journal, if there is one.
+    #[inline(always)]
+    pub fn with_journal(self, journal: Option<&'g mut Journal>) -> Self {
+        match self {
+            Lookup::Found(found) => Lookup::Found(Found { journal, ..found }),
+            Lookup::Vacant(vacant) => Lookup::Vacant(Vacant { journal, ..vacant }),
         }
     }
 }
@@ -68,15 +81,15 @@ impl<'g, 'k> Found<'g, 'k> {
         // SAFETY: the place was just found.
         let code = guard.hasher().hash(unsafe { table.item(place) }.key());
         let hash = KeyHash { slot: guard.slot(), code };
-        Some(Found { guard, db, hash, place })
+        Some(Found { guard, db, hash, place, journal: None })
     }
 
     /// Removes the entry and frees it; the place of its key is left, which `key` repeats.
     pub fn vacate<'key>(mut self, key: &'key [u8]) -> Vacant<'g, 'k, 'key> {
         self.preserve();
         let entry = self.take();
-        self.guard.keyspace.let_go(entry);
-        Vacant { guard: self.guard, db: self.db, key, hash: self.hash }
+        self.let_go(entry);
+        Vacant { guard: self.guard, db: self.db, key, hash: self.hash, journal: self.journal }
     }
 }
 
@@ -99,6 +112,33 @@ impl Found<'_, '_> {
         let place = self.place;
         // SAFETY: as in `entry`.
         unsafe { self.table().item_mut(place) }
+    }
+
+    /// Shows the entry to the journal, if there is one.
+    #[inline]
+    fn record<R>(
+        &mut self,
+        see: impl FnOnce(&mut Journal, usize, KeyHash, &Entry) -> R,
+    ) -> Option<R> {
+        let journal = self.journal.as_deref_mut()?;
+        let table = self.guard.data.table(self.db).expect("it has this entry");
+        // SAFETY: as in `entry`.
+        let entry = unsafe { table.item(self.place) };
+        Some(see(journal, self.db, self.hash, &entry))
+    }
+
+    /// Frees the key's former entry, unless the journal needs it. Returns about how many bytes of
+    /// it a snapshot keeps.
+    #[inline]
+    fn let_go(&mut self, old: Entry) -> u64 {
+        let keyspace = self.guard.keyspace;
+        if let Some(journal) = &mut self.journal
+            && let Some(key) = journal.unsaved(self.db, self.hash, old.key())
+        {
+            journal.save(key, Some(keyspace.snapshots().large().put_aside(old)));
+            return 0;
+        }
+        keyspace.let_go(old)
     }
 
     /// The type of the value.
@@ -132,8 +172,11 @@ impl Found<'_, '_> {
             return None;
         }
         self.preserve();
-        let (rest, hash, db) = (self.guard.keyspace.rest(), self.hash, self.db);
-        CollectionMut::of(self.entry_mut(), rest, hash, db)
+        let keyspace = self.guard.keyspace;
+        let table = self.guard.data.table_mut(self.db, keyspace.databases());
+        // SAFETY: as in `entry`.
+        let entry = unsafe { table.item_mut(self.place) };
+        CollectionMut::of(entry, keyspace.rest(), self.hash, self.db, self.journal.as_deref_mut())
     }
 
     /// The expiry time, Unix ms.
@@ -200,9 +243,10 @@ impl Found<'_, '_> {
         self.on_new_value();
         self.on_expiry(expiry);
         let (db, hash, keyspace) = (self.db, self.hash, self.guard.keyspace);
+        let unsaved = self.record(|journal, db, hash, old| journal.unsaved(db, hash, old.key()));
         let mut entry = self.entry_mut();
         let access = keyspace.used_access(entry.access(), fresh);
-        if entry.try_replace(&value, expiry) {
+        if unsaved.flatten().is_none() && entry.try_replace(&value, expiry) {
             entry.set_access(access);
             return;
         }
@@ -212,7 +256,7 @@ impl Found<'_, '_> {
         let old = std::mem::replace(&mut *entry, new);
         keyspace.snapshots().on_value_placed(db, hash, &entry);
         drop(entry);
-        keyspace.let_go(old);
+        self.let_go(old);
     }
 
     /// A key may get an expiry.
@@ -228,6 +272,7 @@ impl Found<'_, '_> {
         self.preserve();
         self.on_new_value();
         self.on_expiry(expiry);
+        self.record(Journal::before_expiry);
         let mut entry = self.entry_mut();
         if entry.expiry().is_some() == expiry.is_some() {
             entry.set_expiry_in_place(expiry);
@@ -251,8 +296,12 @@ impl Found<'_, '_> {
         let large = self.guard.keyspace.snapshots().large();
         if self.entry_mut().editable().is_none() {
             self.copy_string();
-        } else if !large.is_empty() {
-            large.before_edit(&self.entry(), ranges.into_iter());
+        } else if !large.is_empty() || self.journal.is_some() {
+            let ranges: SmallVec<[_; 2]> = ranges.into_iter().collect();
+            self.record(|journal, db, hash, entry| journal.before_text(db, hash, entry, &ranges));
+            if !large.is_empty() {
+                large.before_edit(&self.entry(), ranges.into_iter());
+            }
         }
         let mut entry = self.entry_mut();
         let bytes = entry.editable().expect("just made so");
@@ -270,7 +319,6 @@ impl Found<'_, '_> {
     /// the old one.
     #[cold]
     fn copy_string(&mut self) {
-        let keyspace = self.guard.keyspace;
         let mut entry = self.entry_mut();
         let bytes = match entry.string().expect("the caller knows it is a string") {
             StringRef::Integer(number) => number.to_string().into_bytes(),
@@ -281,7 +329,7 @@ impl Found<'_, '_> {
         new.set_epoch(entry.epoch());
         let old = std::mem::replace(&mut *entry, new);
         drop(entry);
-        keyspace.let_go(old);
+        self.let_go(old);
     }
 
     /// Puts a new entry with this expiry in place of this one.
@@ -298,8 +346,10 @@ impl Found<'_, '_> {
         *entry = new;
     }
 
-    /// Removes the entry and gives its value and expiry.
+    /// Removes the entry and gives its value and expiry. With a journal, both must go to the next
+    /// key that is created.
     pub fn remove(mut self) -> (Value, Option<Millis>) {
+        self.record(|journal, db, hash, entry| journal.on_taken(db, hash, entry.key()));
         self.preserve();
         let entry = self.take();
         let expiry = entry.expiry();
@@ -316,7 +366,7 @@ impl Found<'_, '_> {
     fn remove_to_free(mut self) -> u64 {
         self.preserve();
         let entry = self.take();
-        self.guard.keyspace.let_go(entry)
+        self.let_go(entry)
     }
 
     /// Removes the entry and frees it. About how many bytes that has given back, or will where it
@@ -368,7 +418,10 @@ impl<'g, 'k> Vacant<'g, 'k, '_> {
     /// Adds an entry, to go on with it.
     #[inline]
     pub fn fill(self, value: NewValue<'_>, expiry: Option<Millis>, access: u32) -> Found<'g, 'k> {
-        let Vacant { guard, db, key, hash } = self;
+        let Vacant { guard, db, key, hash, mut journal } = self;
+        if let Some(journal) = &mut journal {
+            journal.on_created(db, hash, key);
+        }
         let keyspace = guard.keyspace;
         if expiry.is_some() {
             keyspace.none_expires().refute();
@@ -386,6 +439,6 @@ impl<'g, 'k> Vacant<'g, 'k, '_> {
         if guard.data.is_marked() {
             guard.on_change(db, key, Change::New);
         }
-        Found { guard, db, hash, place }
+        Found { guard, db, hash, place, journal }
     }
 }

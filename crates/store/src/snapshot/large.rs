@@ -9,7 +9,7 @@
 //!
 //! The walk finds the value by the key that it has now. So a command that moves it says so
 //! ([`LargeValues::moved`]), and one that is about to free it gives it to the list instead
-//! ([`LargeValues::keep`]).
+//! ([`LargeValues::keep`]). One that may be rolled back shares it with the list ([`Aside`]).
 //!
 //! Deliberately not here: when the walk goes on with a large value (the parent), and how parts are
 //! written.
@@ -17,7 +17,7 @@
 use crate::discard::SAMPLES;
 use crate::entry::{Entry, StringRef};
 use crate::hash::KeyHash;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
@@ -84,10 +84,37 @@ impl LargeHead {
     }
 }
 
+/// An entry that the walk and a journal share. It is locked after a slot, and before the list.
+pub(super) type SharedEntry = Arc<Mutex<Option<Entry>>>;
+
+/// An entry that has left the keyspace, and may come back.
+pub(crate) enum Aside {
+    Own(Entry),
+    /// Its value is captured, and the walk goes on showing it.
+    Shared(SharedEntry),
+}
+
+impl Aside {
+    /// Hands the entry to `place`, which puts it into the keyspace or lets go of it.
+    #[inline]
+    pub(crate) fn take(self, place: impl FnOnce(Entry)) {
+        match self {
+            Aside::Own(entry) => place(entry),
+            Aside::Shared(shared) => {
+                // The walk waits until the list knows the new place.
+                let mut locked = shared.lock();
+                place(locked.take().expect("only the journal takes it"));
+            }
+        }
+    }
+}
+
 enum Place {
     Slot(Address),
     /// It has left the keyspace.
     Kept(Entry),
+    /// A journal has it.
+    Aside(SharedEntry),
     /// The walk has taken what was kept.
     Taken,
 }
@@ -107,7 +134,7 @@ impl Large {
     fn slot(&self) -> Option<Slot> {
         match &self.place {
             Place::Slot(address) => Some(address.hash.slot),
-            Place::Kept(_) | Place::Taken => None,
+            Place::Kept(_) | Place::Aside(_) | Place::Taken => None,
         }
     }
 }
@@ -228,7 +255,31 @@ impl LargeValues {
         Ok(bytes)
     }
 
-    fn has(&self, value: usize) -> bool {
+    /// Prepares an entry that leaves the keyspace for a journal.
+    #[inline]
+    pub(crate) fn put_aside(&self, entry: Entry) -> Aside {
+        if self.is_empty() { Aside::Own(entry) } else { self.share_captured(entry) }
+    }
+
+    #[cold]
+    fn share_captured(&self, entry: Entry) -> Aside {
+        let Some(address) = entry.value_address().filter(|&value| self.has(value)) else {
+            return Aside::Own(entry);
+        };
+        let shared = Arc::new(Mutex::new(Some(entry)));
+        self.values.write().put(address, Place::Aside(Arc::clone(&shared)));
+        Aside::Shared(shared)
+    }
+
+    /// The entry of a value that a journal has.
+    pub(super) fn aside(&self, value: usize) -> Option<SharedEntry> {
+        match &self.values.read().by_address.get(&value)?.place {
+            Place::Aside(shared) => Some(Arc::clone(shared)),
+            Place::Slot(_) | Place::Kept(_) | Place::Taken => None,
+        }
+    }
+
+    pub(super) fn has(&self, value: usize) -> bool {
         self.values.read().by_address.contains_key(&value)
     }
 
@@ -300,19 +351,19 @@ impl LargeValues {
     pub(super) fn address_of(&self, value: usize) -> Option<Address> {
         match &self.values.read().by_address.get(&value)?.place {
             Place::Slot(address) => Some(address.clone()),
-            Place::Kept(_) | Place::Taken => None,
+            Place::Kept(_) | Place::Aside(_) | Place::Taken => None,
         }
     }
 
     /// Takes a value that has left the keyspace.
     pub(super) fn take_kept(&self, value: usize) -> Option<Entry> {
         let mut values = self.values.write();
-        if values.by_address.get(&value)?.slot().is_some() {
+        if !matches!(values.by_address.get(&value)?.place, Place::Kept(_)) {
             return None;
         }
         match values.put(value, Place::Taken)? {
             Place::Kept(entry) => Some(entry),
-            Place::Slot(_) | Place::Taken => None,
+            Place::Slot(_) | Place::Aside(_) | Place::Taken => None,
         }
     }
 
@@ -354,11 +405,19 @@ impl LargeValues {
 pub(super) struct LeftValues(BTreeMap<usize, Large>);
 
 impl LeftValues {
+    /// The entries that journals have.
+    pub(super) fn aside(&self) -> impl Iterator<Item = &SharedEntry> {
+        self.0.values().filter_map(|large| match &large.place {
+            Place::Aside(shared) => Some(shared),
+            Place::Slot(_) | Place::Kept(_) | Place::Taken => None,
+        })
+    }
+
     /// The values that are in slots, with their addresses.
     pub(super) fn in_slots(&self) -> impl Iterator<Item = (usize, &Address)> {
         self.0.iter().filter_map(|(&value, large)| match &large.place {
             Place::Slot(address) => Some((value, address)),
-            Place::Kept(_) | Place::Taken => None,
+            Place::Kept(_) | Place::Aside(_) | Place::Taken => None,
         })
     }
 }

@@ -34,7 +34,7 @@ use tessera_slot::{Slot, SlotSet};
 
 pub(crate) use large::LARGE;
 pub use large::LargeHead;
-pub(crate) use large::is_large;
+pub(crate) use large::{Aside, is_large};
 
 /// Set in `Snapshots::state` while a snapshot is under way; the low eight bits are the epoch.
 const ACTIVE: u32 = 1 << 8;
@@ -373,11 +373,15 @@ impl Snapshot {
         }
         let remains = if let Some(entry) = &mut showing.kept {
             show_parts(large, value, entry, self.groups_first, see)
+        } else if let Some(shared) = large.aside(value) {
+            match &mut *shared.lock() {
+                Some(entry) => show_parts(large, value, entry, self.groups_first, see),
+                None => return Some(true),
+            }
         } else {
             let Some(address) = large.address_of(value) else {
-                // It has been kept since; or else it is nowhere, which cannot be mended.
-                showing.kept = large.take_kept(value);
-                return Some(showing.kept.is_some());
+                // It has left its slot since; or else it is nowhere, which cannot be fixed.
+                return Some(large.has(value));
             };
             let Some(mut guard) = global.lock_or_yield(address.hash.slot()) else {
                 return Some(true);
@@ -525,7 +529,10 @@ impl Snapshot {
             is_it.then(|| entry.edit_collection(AnyCollection::end_capture))?
         };
         let left = self.keyspace.snapshots().large.drain();
-        let remains = left.in_slots().filter_map(end).collect();
+        let aside = left.aside().filter_map(|shared| {
+            shared.lock().as_mut()?.edit_collection(AnyCollection::end_capture)
+        });
+        let remains = left.in_slots().filter_map(end).chain(aside).collect();
         (left, remains)
     }
 }
