@@ -69,11 +69,8 @@ pub struct Session {
     pub(crate) transaction: Option<Box<crate::exec::transaction::Transaction>>,
     /// See [`Session::take_failed_in_exec`].
     pub(crate) failed_in_exec: Vec<(usize, crate::NotApplied)>,
-    /// The undo log of the transaction that is running, if it has one.
-    pub(crate) undo: Option<Box<crate::script::UndoLog>>,
-    /// The command was rolled back. It runs again with the iteration, or an undo log of so many
-    /// bytes.
-    pub(crate) undo_needs: usize,
+    /// The command was rolled back, and needs the write token to run again.
+    pub(crate) was_rolled_back: bool,
     /// Keys of WATCH.
     pub(crate) watched:
         BTreeMap<crate::wait::blocking::ReadyKey, crate::exec::transaction::Watched>,
@@ -145,8 +142,7 @@ impl Session {
             shared: SharedReply::default(),
             transaction: None,
             failed_in_exec: Vec::new(),
-            undo: None,
-            undo_needs: 0,
+            was_rolled_back: false,
             watched: BTreeMap::new(),
             subscriptions: None,
             tracking: None,

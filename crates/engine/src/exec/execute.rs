@@ -374,6 +374,7 @@ impl Engine {
             changed: Vec::new(),
             retired: Vec::new(),
             batch: None,
+            undo: None,
         }
     }
 
@@ -677,7 +678,7 @@ impl Engine {
     ) -> Outcome {
         let stats = self.stats.thread(iteration.thread);
         session.is_shown_to_monitors = false;
-        session.undo_needs = 0;
+        session.was_rolled_back = false;
         if let Some(index) = index {
             crate::observe::stats::bump(&stats.by_command[index as usize].rejected, 1);
         }

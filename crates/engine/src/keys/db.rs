@@ -1,6 +1,7 @@
 //! The keys of a command, while their slots are locked.
 
 use crate::keys::atomic_batch::AtomicBatch;
+use crate::keys::undo::Undo;
 use crate::observe::stats::ThreadStats;
 use crate::push::events::{EventClass, Notifier};
 use tessera_collections::Kind;
@@ -171,6 +172,8 @@ pub struct Db<'w, 'k> {
     pub(crate) retired: Vec<Box<[u8]>>,
     /// In a transaction: what the log is to get of it.
     pub(crate) batch: Option<Box<AtomicBatch>>,
+    /// While this is set, every change of a key records its inverse here.
+    pub(crate) undo: Option<Box<Undo>>,
 }
 
 /// The receivers of events that no command has asked for: expired keys, reads that found nothing.
@@ -311,10 +314,11 @@ impl<'w, 'k> Db<'w, 'k> {
     where
         'k: 'g,
     {
+        debug_assert!(self.undo.is_none() || self.batch.is_some(), "tentative writes need a batch");
         let (now, mode) = (self.now, self.expired);
         let guard = self.locks.guard(key.hash.slot());
         let is_marked = guard.is_marked();
-        match guard.lookup(db, key.bytes, key.hash) {
+        match guard.lookup(db, key.bytes, key.hash).with_journal(Undo::journal(&mut self.undo)) {
             Lookup::Found(found)
                 if mode != ExpiredKeys::Show && found.expiry().is_some_and(|at| at <= now) =>
             {
@@ -412,7 +416,8 @@ impl<'w, 'k> Db<'w, 'k> {
     where
         'k: 'g,
     {
-        match self.locks.guard(key.hash.slot()).lookup(self.index, key.bytes, key.hash) {
+        let lookup = self.locks.guard(key.hash.slot()).lookup(self.index, key.bytes, key.hash);
+        match lookup.with_journal(Undo::journal(&mut self.undo)) {
             Lookup::Found(found) => Some(found),
             _ => None,
         }
@@ -443,7 +448,8 @@ impl<'w, 'k> Db<'w, 'k> {
         };
         // One that somebody has locked by now is left to others.
         let Some(mut guard) = global.try_lock(hash.slot()) else { return };
-        if let Lookup::Found(found) = guard.lookup(db, key, hash)
+        if let Lookup::Found(found) =
+            guard.lookup(db, key, hash).with_journal(Undo::journal(&mut self.undo))
             && found.expiry().is_some_and(|at| at <= now)
             && !self.observers.transactions.holds(hash.slot(), key)
         {

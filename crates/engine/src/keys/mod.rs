@@ -9,6 +9,7 @@ pub(crate) mod replica_keys;
 pub(crate) mod slot_offsets;
 pub(crate) mod time_form;
 pub(crate) mod typed;
+pub(crate) mod undo;
 
 /// The state of eviction, and of expiry on a writable replica.
 pub struct KeyRemoval {

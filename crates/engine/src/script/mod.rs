@@ -17,7 +17,7 @@ pub(crate) mod functions;
 pub(crate) mod reach;
 mod run;
 pub(crate) mod slow;
-mod undo;
+pub(crate) mod undo;
 pub(crate) mod worker;
 
 pub use cache::Scripts;
@@ -27,7 +27,6 @@ pub(crate) use functions::RestorePolicy;
 pub use functions::{Functions, StagedLibraries};
 pub(crate) use reach::{Reach, ReachingGuard};
 pub(crate) use run::{Mode, call, declared_keys, eval, load};
-pub(crate) use undo::UndoLog;
 
 /// The scripts and the function libraries.
 #[derive(Default)]

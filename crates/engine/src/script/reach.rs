@@ -182,7 +182,7 @@ pub(crate) fn admit_reach<'e>(
         return Err(Busy::GLOBAL);
     }
     // A transaction that can use an undo log does not wait in vain for a slow script.
-    if reach == Reach::Unknown && slow::slow_obstacle(engine, db.thread).is_some() {
+    if reach == Reach::Unknown && slow::has_token_elsewhere(engine, db.thread) {
         return Err(busy_token(engine, slot));
     }
     let write_token =

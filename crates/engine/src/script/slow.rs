@@ -12,10 +12,6 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering::Relaxed};
 use tessera_slot::Slot;
 use tessera_store::Busy;
 
-/// The bytes that large undo logs may copy for each microsecond that a slow script has run. Without
-/// this limit, repeated copies would take the threads' time from the script and from all clients.
-const COPY_RATE: usize = 128;
-
 const UNDECIDED: u8 = 0;
 const HAS_WRITTEN: u8 = 1;
 const KILLED: u8 = 2;
@@ -34,8 +30,6 @@ pub(crate) struct Slow {
     /// The number of its thread.
     thread: usize,
     has_token: AtomicBool,
-    /// The bytes that undo logs were granted in order to pass it.
-    granted: AtomicUsize,
     /// [`UNDECIDED`], until it writes or is killed. Only one of the two can happen.
     fate: AtomicU8,
     /// It holds more than the slots of its keys.
@@ -73,7 +67,6 @@ impl Slow {
             is_from_primary,
             thread,
             has_token: AtomicBool::new(false),
-            granted: AtomicUsize::new(0),
             fate: AtomicU8::new(if has_written { HAS_WRITTEN } else { UNDECIDED }),
             holds_all: AtomicBool::new(false),
             slots: Mutex::default(),
@@ -108,13 +101,6 @@ impl Slow {
     /// Records that the script has the write token. It keeps the write token to its end.
     pub(super) fn note_token(&self) {
         self.has_token.store(true, Relaxed);
-    }
-
-    /// Takes `bytes` from the budget of large undo logs. False: it has too few at the time `now`.
-    pub(super) fn grant(&self, bytes: usize, now: u64) -> bool {
-        let earned = (now.saturating_sub(self.begun) as usize).saturating_mul(COPY_RATE);
-        let add = |granted: usize| granted.checked_add(bytes).filter(|&sum| sum <= earned);
-        self.granted.fetch_update(Relaxed, Relaxed, add).is_ok()
     }
 
     pub(super) fn is_killed(&self) -> bool {
@@ -188,18 +174,11 @@ impl SlowScripts {
     }
 }
 
-/// The slow script that keeps a thread from the write token. It has the write token, or the
-/// thread has interrupted it.
-pub(super) fn slow_obstacle(engine: &Engine, thread: usize) -> Option<Arc<Slow>> {
+/// Whether a slow script of another thread has the write token.
+pub(super) fn has_token_elsewhere(engine: &Engine, thread: usize) -> bool {
     let slow = &engine.scripting.scripts.slow;
-    if slow.count.load(Relaxed) == 0 {
-        return None;
-    }
-    let is_obstacle = |script: &&Arc<Slow>| match script.thread == thread {
-        true => engine.keyspace.is_interrupted(thread),
-        false => script.has_token.load(Relaxed),
-    };
-    slow.running.lock().iter().find(is_obstacle).cloned()
+    let has_token = |script: &Arc<Slow>| script.thread != thread && script.has_token.load(Relaxed);
+    slow.count.load(Relaxed) > 0 && slow.running.lock().iter().any(has_token)
 }
 
 /// The reply to whoever needs this, if a script has held it for longer than

@@ -42,3 +42,4 @@ mod strings;
 mod threads;
 mod tracking;
 mod transactions;
+mod undo;

@@ -4,6 +4,7 @@
 
 mod host;
 pub mod reply;
+pub mod tentative;
 
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, Mutex};

@@ -91,10 +91,8 @@ fn a_transaction_passes_unless_a_command_could_not_be_undone() {
 #[test]
 fn a_large_value_passes() {
     while_token_is_held(|_, wire| {
-        wire.say("SETRANGE a 2999999 x");
-        assert_eq!(wire.ask(&opaque("append a x")).integer(), 3_000_001);
-        // These use up the budget, and wait for more.
-        wire.say("CONFIG SET busy-reply-threshold 0");
+        wire.say("SETRANGE a 69999999 x");
+        assert_eq!(wire.ask(&opaque("append a x")).integer(), 70_000_001);
         for run in 1..=10 {
             queue(wire, "INCR b,APPEND a x", "incr b");
             assert_eq!(wire.say("EXEC").array()[2].integer(), 2 * run);
@@ -105,9 +103,11 @@ fn a_large_value_passes() {
 #[test]
 fn a_script_that_has_waited_with_declared_keys_passes_later() {
     while_token_is_held(|_, wire| {
-        wire.say("SETRANGE a 69999999 x");
-        assert!(wire.ask(&opaque("incr b,append a x")).is_error("BUSY"));
-        assert_eq!(wire.ask(&opaque("incr b")).integer(), 1);
+        // The messages outgrow the undo log.
+        let script = "local text = string.rep('x', 2^20) local count = redis.call(ARGV[1], KEYS[1]) \
+            for _ = 1, ARGV[2] do redis.call('publish', 'c', text) end return count";
+        assert!(wire.ask(&["EVAL", script, "1", "b", "incr", "70"]).is_error("BUSY"));
+        assert_eq!(wire.ask(&["EVAL", script, "1", "b", "incr", "1"]).integer(), 1);
     });
 }
 

@@ -7,7 +7,7 @@ use crate::exec::route::Route;
 use crate::exec::transaction::{Transaction, exec};
 use crate::keys::evict::{self, Room};
 use crate::peer::wire::{ByteBuf, Call, Caller, Detour, NOT_FREE, Origin, Response};
-use crate::script::{Reach, digest_of, reach};
+use crate::script::digest_of;
 use crate::table::command::{Command, Flags, Group, Role, ScriptBy};
 use crate::{FinishedCall, Iteration, Mode, Outcome, Park};
 use tessera_resp::Reply;
@@ -51,7 +51,7 @@ impl Serving<'_, '_, '_> {
             self.check_mode(self.engine.flags_of(command, call.args()))?;
         }
         if command.role.is_script() {
-            self.check_script(entry, call, false)?;
+            self.check_script(entry, call)?;
         }
         if yields_to_waiters(command)
             && self.engine.is_promised_to_another(self.session, call, self.iteration.now)
@@ -97,7 +97,7 @@ impl Serving<'_, '_, '_> {
         self.check_role(false)?;
         self.check_calls(calls)?;
         for call in calls {
-            self.check_script(self.entry_of(call)?, call, false)?;
+            self.check_script(self.entry_of(call)?, call)?;
         }
         let replies = match watched {
             0 => self.run_unwatched(calls, self.iteration.now)?,
@@ -230,13 +230,8 @@ impl Serving<'_, '_, '_> {
         Ok(room)
     }
 
-    /// Fails if a call's script is not known here, or needs copies and has none.
-    pub(super) fn check_script(
-        &self,
-        (command, _): Entry,
-        call: &Call,
-        has_copies: bool,
-    ) -> Result<(), Detour> {
+    /// Fails if a call's script is not known here.
+    pub(super) fn check_script(&self, (command, _): Entry, call: &Call) -> Result<(), Detour> {
         let Role::Script(by) = command.role else { return Ok(()) };
         let name = call.args().at(1);
         let scripts = &self.engine.scripting.scripts;
@@ -246,9 +241,6 @@ impl Serving<'_, '_, '_> {
         {
             return Err(Detour::NoScript(name.to_vec().into()));
         }
-        match reach::script_reach(self.engine, command, call.args()) {
-            Reach::Everything if !has_copies => Err(Detour::NeedsCopies),
-            _ => Ok(()),
-        }
+        Ok(())
     }
 }

@@ -26,7 +26,7 @@ impl Serving<'_, '_, '_> {
         self.check_role(false)?;
         self.check_calls(&calls)?;
         for call in &calls {
-            self.check_script(self.entry_of(call)?, call, true)?;
+            self.check_script(self.entry_of(call)?, call)?;
         }
         self.used(copies.iter().map(|copy| &copy.name))?;
         let (engine, begun) = (self.engine, self.engine.host().clock_us());

@@ -12,6 +12,7 @@ use crate::exec::forwarded::{end_part, record_end};
 use crate::exec::redirect::{Call, GUARDED, Holds};
 use crate::keys::db::{Db, ExpiredKeys, Hashes, Locks};
 use crate::peer::wire::Origin;
+use crate::script::undo;
 use crate::table::args::OwnedArgs;
 use crate::table::command::{Command, Flags, Group, Keys};
 use crate::wait::blocking::After;
@@ -93,7 +94,7 @@ pub(crate) fn exec<'k>(
     let counters = &engine.stats.thread(iteration.thread).by_command[index as usize];
     match ran {
         Ok(ran) => {
-            session.undo_needs = 0;
+            session.was_rolled_back = false;
             crate::observe::stats::bump(&counters.calls, 1);
             let concerns_cluster = transaction.concerns_cluster() && !session.is_primary;
             reply_to_exec(engine, iteration, session, reply, start, ran, concerns_cluster)
@@ -236,7 +237,7 @@ fn run_whole<'w>(
     mode: Mode,
 ) -> (Result<Outcome, Busy>, bool, After) {
     let (start, savepoint) = (reply.buf.len(), Savepoint::of(session));
-    if session.undo.is_none() {
+    if db.undo.is_none() {
         db.unwatch_all(session);
     }
     if mode.intersects(Mode::IN_SYNC) {
@@ -247,8 +248,8 @@ fn run_whole<'w>(
     if outcome.is_err() {
         reply.buf.truncate(start);
         scripts::roll_back(engine, db, session, savepoint, &mut after);
-    } else if let Some(undo) = session.undo.take() {
-        undo.commit(engine);
+    } else if db.undo.is_some() {
+        undo::commit(engine, db);
         db.unwatch_all(session);
     }
     let is_part = session.remote.is_some() && outcome.is_ok();
@@ -354,6 +355,10 @@ fn plan<'q>(
 
 /// Whether a command may lock any slot.
 fn needs_global(engine: &Engine, queued: &Queued, is_keyless: bool) -> bool {
+    // A forwarded script is rolled back if it does turn to all keys.
+    if queued.command.role.is_script() && matches!(queued.source, Source::Forwarded(..)) {
+        return false;
+    }
     engine.runs_alone(queued.command, queued.args())
         || is_keyless && !matches!(queued.command.group, Group::Connection | Group::PubSub)
 }
@@ -473,7 +478,7 @@ fn run_plan<'w>(
         let hashes = &iteration.hashes[keys];
         db.hashes = Hashes::Found(hashes);
         (db.index, db.touch) = (session.db, !session.no_touch);
-        let may_wait = match scripts::cover_queued(engine, db, session, queued) {
+        let may_wait = match scripts::admit_queued(engine, db, session, iteration.config, queued) {
             Ok(may_wait) => may_wait,
             Err(busy) => return (Err(busy), false, all),
         };

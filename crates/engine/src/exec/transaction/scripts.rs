@@ -1,16 +1,17 @@
 //! Transactions with scripts that may use keys which they do not declare (`script/reach.rs`).
 //!
 //! Such a transaction takes the write token before its first command. If the write token is taken,
-//! one undo log spans all its commands instead. The session has the log, and lends it to each
-//! script. If a command cannot go on, all are rolled back and EXEC runs again later.
+//! one undo log spans all its commands instead. If a command cannot go on, all are rolled back and
+//! EXEC runs again later.
 
 use super::{Queued, Transaction};
 use crate::keys::db::Locks;
 use crate::peer::wire::{Detour, TOO_MANY_BYTES};
-use crate::script::{Reach, ReachingGuard, UndoLog, reach};
+use crate::script::{Reach, ReachingGuard, reach, undo};
 use crate::table::command::{ChannelUse, Flags, Group, Keys, Role};
 use crate::wait::blocking::After;
 use crate::{Db, Engine, Session};
+use tessera_config::Config;
 use tessera_store::Busy;
 
 /// The part of a session that commands under an undo log may change.
@@ -42,8 +43,7 @@ impl Queued {
     }
 }
 
-/// Takes the write token, or gives the session an undo log, if a script of the transaction
-/// needs that.
+/// Takes the write token, or begins an undo log, if a script of the transaction needs that.
 ///
 /// # Errors
 /// The obstacle. EXEC runs again later.
@@ -65,7 +65,7 @@ pub(super) fn admit_scripts<'e>(
         return Ok(None);
     }
     if session.remote.is_some() {
-        session.undo = UndoLog::begin(engine, db, session);
+        undo::begin(engine, db, session);
         return Ok(None);
     }
     let slot = db.hashes.first().map(|hash| hash.slot());
@@ -73,35 +73,31 @@ pub(super) fn admit_scripts<'e>(
         if reach != Reach::Unknown || !transaction.queue.iter().all(Queued::can_be_undone) {
             return Err(busy);
         }
-        session.undo = Some(UndoLog::begin(engine, db, session).ok_or(busy)?);
-        Ok(None)
+        if undo::begin(engine, db, session) { Ok(None) } else { Err(busy) }
     })
 }
 
-/// Prepares the undo log for a command, if there is one. True: the command may ask to wait.
+/// Checks a command against the undo log, if there is one. True: the command may ask to wait.
 ///
 /// # Errors
 /// The obstacle. The transaction must be rolled back.
 #[inline]
-pub(super) fn cover_queued(
+pub(super) fn admit_queued(
     engine: &Engine,
-    db: &mut Db<'_, '_>,
+    db: &Db<'_, '_>,
     session: &mut Session,
+    config: &Config,
     queued: &Queued,
 ) -> Result<bool, Busy> {
-    let Some(undo) = &mut session.undo else { return Ok(false) };
-    // A script covers its commands one by one.
-    let is_script = queued.command.role.is_script();
-    let is_covered = match &mut session.remote {
-        _ if is_script => true,
-        Some(remote) => {
-            let covered = undo.cover_within_limit(db, queued.command, queued.args());
-            covered.map_err(|_| remote.leave(Detour::Refused(TOO_MANY_BYTES.to_owned()))).is_ok()
-        }
-        None => undo.cover(engine, db, queued.command, queued.args()),
-    };
-    if is_covered {
-        return Ok(is_script);
+    // A script checks its commands one by one.
+    if queued.command.role.is_script() {
+        return Ok(db.undo.is_some());
+    }
+    if undo::admits(db, session, config, queued.command) {
+        return Ok(false);
+    }
+    if let Some(remote) = &mut session.remote {
+        remote.leave(Detour::Refused(TOO_MANY_BYTES.to_owned()));
     }
     Err(reach::busy_token(engine, db.hashes.first().map(|hash| hash.slot())))
 }
@@ -115,8 +111,7 @@ pub(super) fn roll_back(
     savepoint: Savepoint,
     after: &mut After,
 ) {
-    let undo = session.undo.take().expect("only commands under an undo log are stopped");
-    undo.roll_back(db, session);
+    undo::roll_back(db, session);
     (session.db, session.lacks_memory) = (savepoint.db, savepoint.lacks_memory);
     session.is_shown_to_monitors = false;
     for (key, watched) in &mut session.watched {

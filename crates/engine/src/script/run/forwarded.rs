@@ -6,9 +6,10 @@
 
 use super::Run;
 use crate::Args;
+use crate::exec::execute::PROPAGATED;
 use crate::peer::wire::{Detour, TOO_MANY_BYTES};
-use crate::script::{Reach, UndoLog};
-use crate::table::command::{ChannelUse, Command, Flags, Role};
+use crate::script::{Reach, undo};
+use crate::table::command::{Command, Flags, Role};
 use tessera_script::Refusal;
 use tessera_slot::Slot;
 use tessera_store::Busy;
@@ -44,7 +45,7 @@ impl Run<'_, '_, '_, '_> {
         if command.flags.contains(Flags::WRITE) && self.db.hashes.is_empty() {
             return Err(self.leave(Detour::NeedsCopies));
         }
-        if Reach::known(self.about.reach) == Reach::Declared && self.undo.is_none() {
+        if Reach::known(self.about.reach) == Reach::Declared && self.db.undo.is_none() {
             return Ok(());
         }
         if engine.obstacle_of(self.db, self.cx.session, command, args).is_some() {
@@ -57,15 +58,13 @@ impl Run<'_, '_, '_, '_> {
         if self.may_be_at_source(command, args) {
             return Err(self.leave(Detour::NeedsCopies));
         }
-        let has_effect =
-            command.flags.contains(Flags::WRITE) || command.channels == ChannelUse::Publish;
-        if has_effect && self.undo.is_none() {
-            self.undo = UndoLog::begin(engine, self.db, self.cx.session);
+        if command.flags.intersects(PROPAGATED) && self.db.undo.is_none() {
+            undo::begin(engine, self.db, self.cx.session);
         }
-        match self.undo.as_mut().map(|undo| undo.cover_within_limit(self.db, command, args)) {
-            Some(Err(_)) => Err(self.leave(Detour::Refused(TOO_MANY_BYTES.to_owned()))),
-            Some(Ok(())) | None => Ok(()),
+        if !undo::admits(self.db, self.cx.session, self.cx.config, command) {
+            return Err(self.leave(Detour::Refused(TOO_MANY_BYTES.to_owned())));
         }
+        Ok(())
     }
 
     /// Ends the run, which is rolled back. The coordinator is told why.

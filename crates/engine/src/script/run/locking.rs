@@ -4,9 +4,9 @@ use super::{ENDED, Run};
 use crate::exec::execute::PROPAGATED;
 use crate::keys::db::Locks;
 use crate::script::reach::{Reach, ReachingGuard};
-use crate::script::{UndoLog, reach};
+use crate::script::{reach, undo};
 use crate::table::command::Command;
-use crate::{Args, Cx, Db, Fail, Mode};
+use crate::{Cx, Db, Fail, Mode};
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_script::{Caller, Control, Refusal};
 use tessera_slot::Slot;
@@ -28,7 +28,7 @@ pub(super) fn admit_early<'c>(
 ) -> Result<Option<ReachingGuard<'c>>, Busy> {
     // A transaction was admitted as a whole.
     if !cx.may_block
-        || cx.session.undo.is_some()
+        || db.undo.is_some()
         || cx.session.remote.is_some()
         || matches!(db.locks, Locks::All(_))
     {
@@ -48,13 +48,13 @@ pub(super) fn admit_early<'c>(
 impl Run<'_, '_, '_, '_> {
     /// Whether the run can be dropped and begun anew without anybody noticing.
     fn may_run_again(&self) -> bool {
-        self.undo.is_some() || !self.has_changed && !self.has_published && self.cx.may_block
+        self.db.undo.is_some() || !self.has_changed && !self.has_published && self.cx.may_block
     }
 
     /// Ends the run, since it cannot have what it needs. It runs again later if it may.
     #[cold]
     pub(super) fn give_up(&mut self, busy: Busy) -> Refusal {
-        if self.undo.is_some() && self.has_reached {
+        if self.db.undo.is_some() && self.has_reached && self.cx.session.remote.is_none() {
             // Later runs take the write token first, so they are not undone again.
             Reach::Slots.note(self.about.reach);
         }
@@ -69,37 +69,32 @@ impl Run<'_, '_, '_, '_> {
     }
 
     /// Prepares for a command whose slots are locked. A command with an effect needs the write
-    /// token, or its keys in the undo log.
-    pub(super) fn admit(&mut self, command: &Command, args: Args<'_>) -> Result<(), Refusal> {
-        if self.undo.is_none() {
+    /// token, or an undo log.
+    pub(super) fn admit(&mut self, command: &Command) -> Result<(), Refusal> {
+        if self.db.undo.is_none() {
             // A run after a rollback asks at once, so it does not repeat its reads with each try.
-            let asks = command.flags.intersects(PROPAGATED) || self.cx.session.undo_needs > 0;
+            let asks = command.flags.intersects(PROPAGATED) || self.cx.session.was_rolled_back;
             if !asks || self.reaching.is_some() || !self.may_run_again() {
                 return Ok(());
             }
             self.need_token_or_undo()?;
         }
-        let Some(undo) = &mut self.undo else { return Ok(()) };
-        if undo.cover_within_limit(self.db, command, args).is_ok() {
+        if undo::admits(self.db, self.cx.session, self.cx.config, command) {
             return Ok(());
         }
-        // The write token is cheaper than a larger log.
-        let Err(busy) = self.take_token() else { return Ok(()) };
-        let engine = self.cx.engine;
-        match self.undo.as_mut().is_some_and(|undo| undo.cover(engine, self.db, command, args)) {
-            true => Ok(()),
-            false => Err(self.give_up(busy)),
-        }
+        self.take_token().map_err(|busy| self.give_up(busy))
     }
 
     /// Takes the write token if it is free, or begins an undo log, or ends the run.
     fn need_token_or_undo(&mut self) -> Result<(), Refusal> {
         let engine = self.cx.engine;
-        if engine.scripting.scripts.reaching.is_taken() && self.begin_undo() {
+        if engine.scripting.scripts.reaching.is_taken()
+            && undo::begin(engine, self.db, self.cx.session)
+        {
             return Ok(());
         }
         let Err(busy) = self.take_token() else { return Ok(()) };
-        if self.begin_undo() {
+        if undo::begin(engine, self.db, self.cx.session) {
             return Ok(());
         }
         if self.has_reached && !engine.mode().intersects(Mode::CLUSTER) {
@@ -108,23 +103,15 @@ impl Run<'_, '_, '_, '_> {
         Err(self.give_up(busy))
     }
 
-    /// Begins an undo log. False: the run cannot have one.
-    fn begin_undo(&mut self) -> bool {
-        self.undo = UndoLog::begin(self.cx.engine, self.db, self.cx.session);
-        self.undo.is_some()
-    }
-
-    /// Commits the undo log or rolls it back. A transaction gets its log back, and does that later.
-    #[cold]
+    /// Commits the undo log or rolls it back. A transaction does that later.
     pub(super) fn end_undo(&mut self) {
-        let Some(undo) = self.undo.take() else { return };
         self.has_changed &= self.ended.is_none();
         if !self.begins_batch {
-            self.cx.session.undo = Some(undo);
-        } else if self.ended.is_some() {
-            undo.roll_back(self.db, self.cx.session);
-        } else {
-            undo.commit(self.cx.engine);
+            return;
+        }
+        match self.ended {
+            Some(_) => undo::roll_back(self.db, self.cx.session),
+            None => undo::commit(self.cx.engine, self.db),
         }
     }
 
@@ -138,9 +125,7 @@ impl Run<'_, '_, '_, '_> {
             return Err(reach::busy_token(engine, slot));
         }
         self.reaching = reach::admit_reach(engine, Reach::known(self.about.reach), self.db, slot)?;
-        if let Some(undo) = self.undo.take() {
-            undo.commit(engine);
-        }
+        undo::commit(engine, self.db);
         Ok(())
     }
 
@@ -150,7 +135,7 @@ impl Run<'_, '_, '_, '_> {
             Reach::Everything.note(self.about.reach);
             self.cx.engine.scripting.scripts.has_walkers.store(true, Relaxed);
         }
-        if self.undo.is_some() {
+        if self.db.undo.is_some() {
             self.take_token().map_err(|busy| self.give_up(busy))?;
         }
         // There a background thread may wait for this script's slots without releasing the global

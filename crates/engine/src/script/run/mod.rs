@@ -6,7 +6,7 @@ mod locking;
 use super::reach::{Reach, ReachingGuard};
 use super::slow::{Description, Slow};
 use super::worker::Worker;
-use super::{Digest, UndoLog, digest_of, slow};
+use super::{Digest, digest_of, slow};
 use crate::client::acl::{Context, DeniedCall, access};
 use crate::exec::context::Propagate;
 use crate::exec::execute::{Called, PROPAGATED};
@@ -89,9 +89,6 @@ struct Run<'r, 'w, 'k, 'c> {
     own_name: usize,
     /// The write token, if this run has taken it.
     reaching: Option<ReachingGuard<'c>>,
-    /// All its effects can be undone by this. It has no write token then. A transaction only lends
-    /// it.
-    undo: Option<Box<UndoLog>>,
     /// Why the run was ended, whatever the script has made of it.
     ended: Option<Fail>,
     /// When others ran last, by the monotonic clock, microseconds; 0: not yet.
@@ -271,7 +268,6 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
         }
         Ok(Run {
             home: cx.session.db,
-            undo: cx.session.undo.take(),
             outer: std::mem::replace(
                 &mut db.hashes,
                 Hashes::Own(std::mem::take(&mut spare.hashes)),
@@ -303,11 +299,11 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
     /// # Errors
     /// Why the run was ended, if it was.
     fn end(mut self, spare: &mut Spare) -> Done {
-        if self.undo.is_some() {
+        if self.db.undo.is_some() {
             self.end_undo();
         }
         if self.ended.is_none() {
-            self.cx.session.undo_needs = 0;
+            self.cx.session.was_rolled_back = false;
         }
         // A run that gives way is repeated, and counts then. A slow one may have been killed.
         if self.ended.is_none() || self.slow.is_some() {
@@ -402,8 +398,8 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
         let engine = self.cx.engine;
         self.place_keys(command, args)?;
         self.db.index = self.cx.session.db;
-        if Reach::known(self.about.reach) != Reach::Declared || self.undo.is_some() {
-            self.admit(command, args)?;
+        if Reach::known(self.about.reach) != Reach::Declared || self.db.undo.is_some() {
+            self.admit(command)?;
         }
         if engine.mode().intersects(Obstacles::HOLDS_KEYS.union(Obstacles::HOLDS_SLOTS))
             && !self.cx.session.is_primary

@@ -6,6 +6,7 @@ use crate::{Cx, Db, Done, Fail, FoundAs};
 use std::marker::PhantomData;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_collections::module::Module;
+use tessera_collections::undo;
 
 const CHECKED: &str = "the type was checked when it was found";
 
@@ -29,6 +30,18 @@ impl<'g, 'k, T: DataType> Held<'g, 'k, T> {
     /// nothing looks first. The handler then calls [`Cx::changed`].
     #[inline]
     pub(super) fn edit<R>(&mut self, edit: impl FnOnce(&mut T) -> R) -> R {
+        self.edit_with_inverse(|value| {
+            if undo::is_on() {
+                record_copy(value);
+            }
+            edit(value)
+        })
+    }
+
+    /// As [`Held::edit`], but `edit` itself calls [`record_inverse`] or [`record_copy`] if
+    /// [`undo::is_on`].
+    #[inline]
+    pub(super) fn edit_with_inverse<R>(&mut self, edit: impl FnOnce(&mut T) -> R) -> R {
         edit(&mut self.0.edit().get_mut::<Stored<T>>().expect(CHECKED).0)
     }
 
@@ -36,6 +49,23 @@ impl<'g, 'k, T: DataType> Held<'g, 'k, T> {
     pub(super) fn delete(self) {
         self.0.delete();
     }
+}
+
+/// As [`undo::record`].
+pub(super) fn record_inverse<T: DataType>(
+    bytes: usize,
+    inverse: impl FnOnce(&mut T) + Send + 'static,
+) {
+    undo::record(bytes, |module: &mut Module| {
+        inverse(&mut module.get_mut::<Stored<T>>().expect(CHECKED).0);
+    });
+}
+
+/// Records a copy of a value before a change that has no inverse.
+pub(super) fn record_copy<T: DataType>(value: &T) {
+    /// A large value shares all but about this many bytes with its copy.
+    const UNSHARED: usize = 64 << 10;
+    undo::record_whole(value.memory(1).min(UNSHARED), || Module::new(Stored(value.clone())).into());
 }
 
 /// The value of a key that is to be read. Another type is [`Fail::WrongType`].

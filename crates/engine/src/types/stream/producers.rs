@@ -11,7 +11,6 @@ use crate::table::values::integer;
 use crate::{Args, Cx, Db, Done, Fail};
 use std::borrow::Cow;
 use std::ops::RangeInclusive;
-use std::sync::Arc;
 use tessera_collections::{Idempotence, MAX_STREAM_COUNT, Retention, Stream, StreamBody, StreamId};
 use xxhash_rust::xxh3::Xxh3Default;
 
@@ -143,10 +142,7 @@ pub(super) fn merge(
     change: &Idempotence,
     propagated: &mut Propagated,
 ) {
-    let known = stream.idempotence.get_or_insert_with(|| Arc::new(change.without_records()));
-    let known = Arc::make_mut(known);
-    known.merge(change);
-    known.sweep(cx.now.0);
+    stream.merge_idempotence(change, cx.now.0);
     propagated.noted(key, change);
     cx.changed(1);
 }

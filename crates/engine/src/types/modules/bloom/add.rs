@@ -211,7 +211,7 @@ fn add_item(cx: &Cx<'_>, filter: &mut Held<'_, '_, Filter>, item: &[u8]) -> Resu
     {
         layer.bitmap.unshare();
     }
-    filter.edit(|filter| filter.insert(probe, next));
+    filter.edit_with_inverse(|filter| filter.insert(probe, next));
     Ok(true)
 }
 

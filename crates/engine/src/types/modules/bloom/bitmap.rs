@@ -122,6 +122,10 @@ impl Bitmap {
         self.rest_mut((bit / 8) as usize)[0] |= 1 << (bit % 8);
     }
 
+    pub(super) fn clear(&mut self, bit: u64) {
+        self.rest_mut((bit / 8) as usize)[0] &= !(1 << (bit % 8));
+    }
+
     /// The `len` bytes from `at` on.
     pub(super) fn read(&self, at: usize, len: usize) -> Cow<'_, [u8]> {
         let blocks = match self {

@@ -3,8 +3,10 @@
 //! Sizes and the places of bits are those of Redis, so each reads the other's filters.
 
 use super::bitmap::Bitmap;
+use crate::types::modules::keys::record_inverse;
 use crate::types::murmur::{murmur32, murmur64};
 use tessera_collections::table::prefetch;
+use tessera_collections::undo;
 
 /// The most bytes of a filter's bits. The largest capacity takes half of that at an error of 1 %.
 pub(super) const MOST_BYTES: u64 = 3 << 30;
@@ -215,8 +217,19 @@ impl Filter {
         if let Some(next) = next {
             self.layers.reserve_exact(1);
             self.layers.push(next);
+            if undo::is_on() {
+                record_inverse(0, |filter: &mut Filter| drop(filter.layers.pop()));
+            }
         }
         let last = self.layers.last_mut().expect("there is a layer");
+        if undo::is_on() {
+            let new: Vec<u64> = last.places(probe).filter(|&bit| !last.bitmap.get(bit)).collect();
+            record_inverse(size_of_val(&new[..]), |filter: &mut Filter| {
+                let last = filter.layers.last_mut().expect("there is a layer");
+                new.into_iter().for_each(|bit| last.bitmap.clear(bit));
+                last.items -= 1;
+            });
+        }
         last.places(probe).for_each(|bit| last.bitmap.set(bit));
         last.items += 1;
     }

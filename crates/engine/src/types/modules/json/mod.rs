@@ -12,6 +12,7 @@ mod scalars;
 mod set;
 
 use super::keys::{self, Held};
+use super::keys::{record_copy, record_inverse};
 use super::{DataType, Items, ModuleDialect, Registered, Text, dialect, memory};
 use crate::keys::db::Key;
 use crate::table::command::{Command, Family, Flags, Group};
@@ -21,6 +22,7 @@ use std::borrow::Cow;
 use tessera_collections::defrag::{Cursor, Defrag};
 use tessera_collections::module::{Item, LongText, PIECE};
 use tessera_collections::table::prefetch_start;
+use tessera_collections::undo;
 use tessera_json::{Change, Document, Error, Limits, Matches, Node, Path, Pending, Shape, prepare};
 
 pub(super) const TYPE: Registered = Registered::of::<Document>();
@@ -209,7 +211,17 @@ fn note_change(cx: &mut Cx<'_>, event: &'static str, key: &[u8]) {
 /// Makes changes, if there are any, and says whether.
 #[inline]
 fn commit(held: &mut Held<'_, '_, Document>, pending: Option<Pending<'_>>) -> bool {
-    pending.map(|pending| held.edit(|document| pending.apply(document))).is_some()
+    let Some(pending) = pending else { return false };
+    held.edit_with_inverse(|document| {
+        if undo::is_on() {
+            match pending.inverse(document) {
+                Some(inverse) => record_inverse(inverse.bytes, |document| inverse.apply(document)),
+                None => record_copy(document),
+            }
+        }
+        pending.apply(document);
+    });
+    true
 }
 
 /// Whether the primary may have an empty document under a key that is missing here.
