@@ -426,6 +426,10 @@ fn a_script_that_cannot_go_on_is_undone_here_and_on_replicas() {
     holding.read_reply().expect("an answer");
     assert_eq!(wire.say("XPENDING stream g").array()[0].integer(), 0);
     assert_eq!(wire.say("WAIT 1 20000").integer(), 1);
+    // Two keys expired after the first write. Their removal was undone, and was not logged.
+    assert_eq!([&server, &replica].map(|node| node.say("DBSIZE").integer()), [8, 8]);
+    assert_eq!(wire.say("EXISTS old2 old3").integer(), 0);
+    assert_eq!(wire.say("WAIT 1 20000").integer(), 1);
     for node in [&server, &replica] {
         assert_eq!(node.say("DEBUG DIGEST").text(), digest);
         assert_eq!(node.say("DBSIZE").integer(), 6);
