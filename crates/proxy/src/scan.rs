@@ -2,7 +2,7 @@
 //!
 //! A cursor of SCAN names a slot, so any node can go on with it. The engine's `proxy_scan.rs` has
 //! its layout. A shard without links is walked with its own SCAN when the walk comes to its first
-//! slot. Its cursor then stands above that slot, and the highest bit is set.
+//! slot. Its cursor then stands above that slot, and [`FOREIGN`] is set.
 
 use crate::everywhere::run_at;
 use crate::link::{Lane, Unreachable};
@@ -15,7 +15,8 @@ use tessera_engine::wire::{Call, Detour};
 use tessera_slot::{NodeId, Slot};
 
 const SLOT_BITS: u32 = 14;
-const FOREIGN: u64 = 1 << 63;
+/// The highest bit of a positive `i64`, which is how many clients store a cursor.
+const FOREIGN: u64 = 1 << 62;
 /// The most steps for one reply.
 const STEPS: usize = 64;
 

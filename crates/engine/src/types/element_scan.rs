@@ -9,20 +9,39 @@
 //! let cursor = element_scan::cursor(args.at(2))?;
 //! let Some(found) = db.read_as::<Set>(key)? else { return element_scan::empty(cx.reply) };
 //! let options = Options::parse(args, 3, Scanned::Set)?;
-//! let mut page = Page::begin(cx.reply, &options);
+//! let mut page = Page::begin(cx, &options);
 //! let next = match table_of(&found) {
 //!     None => { found.for_each(|member| { page.show(member); }); 0 }
 //!     Some(table) => page.walk(cursor, |page, cursor| table.scan(cursor, |item| { page.show(item.key()); })),
 //! };
 //! page.end(next);
 //! ```
+//!
+//! The order of a table depends on the process's hash seed. A client of the proxy port does not
+//! notice that its key has changed nodes, so its cursors carry a mark of that order. A node with
+//! another order starts over.
+//!
+//! ```text
+//! cursor: mark (21) | position (32)       so that a double holds it
+//! ```
 
 use crate::commands::cluster::slot;
 use crate::table::values::integer;
-use crate::{Args, Done, Fail};
+use crate::{Args, Cx, Done, Fail};
+use std::hash::{DefaultHasher, Hasher};
 use tessera_config::Glob;
 use tessera_resp::Reply;
 use tessera_slot::Slot;
+
+const MARK_BITS: u32 = 21;
+const POSITION_BITS: u32 = 32;
+
+/// The mark of this process's order of elements. It is never 0, and does not reveal the seed.
+fn order_mark() -> u64 {
+    let mut digest = DefaultHasher::new();
+    digest.write_u64(tessera_collections::hasher::hasher().hash(b"order mark").0);
+    (digest.finish() >> (u64::BITS - MARK_BITS)).max(1)
+}
 
 /// The collection that is scanned.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -155,13 +174,16 @@ pub(crate) struct Page<'r, 'a> {
     start: usize,
     shown: usize,
     seen: usize,
+    /// The mark in the cursors of a proxy port's client.
+    mark: Option<u64>,
 }
 
 impl<'r, 'a> Page<'r, 'a> {
     /// Begins a reply.
-    pub(crate) fn begin(reply: &'r mut Reply, options: &'r Options<'a>) -> Page<'r, 'a> {
-        let start = reply.buf.len();
-        Page { reply, options, start, shown: 0, seen: 0 }
+    pub(crate) fn begin(cx: &'r mut Cx<'_>, options: &'r Options<'a>) -> Page<'r, 'a> {
+        let start = cx.reply.buf.len();
+        let mark = cx.session.remote.is_some().then(order_mark);
+        Page { reply: cx.reply, options, start, shown: 0, seen: 0, mark }
     }
 
     /// Looks at an element: whether it matches, and has been written. Its score or value goes to
@@ -197,13 +219,20 @@ impl<'r, 'a> Page<'r, 'a> {
         mut cursor: u64,
         mut step: impl FnMut(&mut Self, u64) -> u64,
     ) -> u64 {
+        if let Some(mark) = self.mark {
+            let is_same_order = cursor >> POSITION_BITS == mark;
+            cursor = if is_same_order { cursor % (1 << POSITION_BITS) } else { 0 };
+        }
         let limit = self.options.count.saturating_mul(10);
         let mut steps = 0usize;
         loop {
             cursor = step(self, cursor);
             steps += 1;
-            if cursor == 0 || self.seen >= self.options.count || steps > limit {
-                return cursor;
+            if cursor == 0 {
+                return 0;
+            }
+            if self.seen >= self.options.count || steps > limit {
+                return self.mark.map_or(cursor, |mark| mark << POSITION_BITS | cursor);
             }
         }
     }

@@ -28,7 +28,7 @@ fn hscan(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     };
     let options = Options::parse(args, 3, Scanned::Hash)?;
     let hash = found.get();
-    let mut page = Page::begin(cx.reply, &options);
+    let mut page = Page::begin(cx, &options);
     let next =
         page.walk(cursor, |page, cursor| hash.scan(cursor, as_of, |field| show(page, field)));
     page.end(next);

@@ -86,7 +86,7 @@ fn sscan(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         return element_scan::empty(cx.reply);
     };
     let options = Options::parse(args, 3, Scanned::Set)?;
-    let (set, mut page) = (found.get(), Page::begin(cx.reply, &options));
+    let (set, mut page) = (found.get(), Page::begin(cx, &options));
     let next = match &*set {
         Set::Ints(_) | Set::Packed(_) => {
             for member in set.iter() {

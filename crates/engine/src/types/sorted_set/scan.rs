@@ -28,7 +28,7 @@ fn zscan(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let options = Options::parse(args, 3, Scanned::SortedSet)?;
     let set = found.get();
     let is_packed = set.as_listpack().is_some();
-    let mut page = Page::begin(cx.reply, &options);
+    let mut page = Page::begin(cx, &options);
     let next = page.walk(cursor, |page, cursor| {
         set.scan(cursor, |member, score| {
             if !page.show(member) || !page.wants_more() {

@@ -19,7 +19,7 @@ pub(super) fn scan(client: &mut Wire, mut between: impl FnMut(usize)) -> BTreeSe
         let reply = client.say(&format!("SCAN {cursor} COUNT 50"));
         keys.extend(reply.array()[1].array().iter().map(Reply::text));
         cursor = reply.array()[0].text();
-        if cursor.parse::<u64>().unwrap() == 0 {
+        if cursor.parse::<i64>().unwrap() == 0 {
             break;
         }
         between(step);
