@@ -93,6 +93,8 @@ pub struct Session {
     pub(crate) remote: Option<Box<super::remote::Remote>>,
     /// The present command is an effect of a run on copies.
     pub(crate) applies_effect: bool,
+    /// The present command adds or removes keys that only change nodes.
+    pub(crate) migrates_keys: bool,
     /// The usage that CLUSTER SLOT-STATS has yet to count, if it is enabled.
     pub metered: crate::Metered,
     /// The public state of the client.
@@ -153,6 +155,7 @@ impl Session {
             side: None,
             remote: None,
             applies_effect: false,
+            migrates_keys: false,
             metered: Default::default(),
             info,
         }

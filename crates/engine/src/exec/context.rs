@@ -192,7 +192,8 @@ impl Cx<'_> {
     fn notifier(&self) -> Option<Notifier<'_>> {
         let asked = self.config.observe.notify_keyspace_events;
         let notifier = Notifier::new(asked, &self.engine.push.events);
-        (!asked.is_empty() && !self.session.applies_effect).then_some(notifier)
+        (!asked.is_empty() && !self.session.applies_effect)
+            .then(|| notifier.for_migration(self.session.migrates_keys))
     }
 
     /// Propagates the command although it has changed nothing.

@@ -93,6 +93,8 @@ pub struct Event<'a> {
     pub by_event: bool,
     /// The fields of a hash that it is about, if they are to be published.
     pub fields: &'a [Vec<u8>],
+    /// The key only changes nodes, so clients of the proxy port are not notified.
+    pub is_migration: bool,
 }
 
 /// The receiver of events.
@@ -117,10 +119,10 @@ pub fn publish_event(engine: &Engine, event: &Event<'_>) {
         channel
     };
     if by_key {
-        engine.publish_change(&channel("keyspace", key), name.as_bytes());
+        engine.publish_change(&channel("keyspace", key), name.as_bytes(), event.is_migration);
     }
     if by_event {
-        engine.publish_change(&channel("keyevent", name.as_bytes()), key);
+        engine.publish_change(&channel("keyevent", name.as_bytes()), key, event.is_migration);
     }
     if !event.fields.is_empty() {
         publish_fields(engine, event, channel);
@@ -135,7 +137,7 @@ fn publish_fields(engine: &Engine, event: &Event<'_>, channel: impl Fn(&str, &[u
     let counted = |text: &[u8]| [text.len().to_string().as_bytes(), b":", text].concat();
     let fields = event.fields.iter().map(|field| counted(field)).collect::<Vec<_>>().join(&b',');
     let publish = |kind: &str, of: &[&[u8]], message: &[&[u8]]| {
-        engine.publish_change(&channel(kind, &of.concat()), &message.concat());
+        engine.publish_change(&channel(kind, &of.concat()), &message.concat(), event.is_migration);
     };
     if asked.contains(KeyspaceEvents::FIELDS_BY_KEY) {
         publish("subkeyspace", &[key], &[name, b"|", &fields]);
@@ -162,11 +164,18 @@ pub(crate) type Sink = OnceLock<Arc<dyn EventSink>>;
 pub(crate) struct Notifier<'a> {
     asked: KeyspaceEvents,
     sink: &'a Sink,
+    is_migration: bool,
 }
 
 impl<'a> Notifier<'a> {
     pub(crate) fn new(asked: KeyspaceEvents, sink: &'a Sink) -> Notifier<'a> {
-        Notifier { asked, sink }
+        Notifier { asked, sink, is_migration: false }
+    }
+
+    /// Sets [`Event::is_migration`] for its events.
+    #[inline]
+    pub(crate) fn for_migration(self, is_migration: bool) -> Notifier<'a> {
+        Notifier { is_migration, ..self }
     }
 
     /// Something has happened to a key.
@@ -210,7 +219,16 @@ impl<'a> Notifier<'a> {
             && (by_key || by_event || !fields.is_empty())
             && let Some(sink) = self.sink.get()
         {
-            let event = Event { db, class, event: "", key: &[], by_key, by_event, fields: &[] };
+            let event = Event {
+                db,
+                class,
+                event: "",
+                key: &[],
+                by_key,
+                by_event,
+                fields: &[],
+                is_migration: self.is_migration,
+            };
             let held =
                 || Held::Event { event, name: name.into(), key: key.into(), fields: fields.into() };
             if !outbox::hold(held) {

@@ -176,6 +176,7 @@ fn events_of_keys_are_published_under_two_names() {
         key: b"k",
         by_key: true,
         by_event: true,
+        is_migration: false,
     };
     tessera_engine::publish_event(&other.engine, &event);
     tessera_engine::publish_event(&other.engine, &tessera_engine::Event { by_key: false, ..event });

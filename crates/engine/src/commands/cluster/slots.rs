@@ -8,7 +8,7 @@ use crate::observe::slot_use;
 use crate::push::events::EventClass;
 use crate::{Args, Cx, Db, Done, Fail, Mode};
 use std::cmp::Reverse;
-use tessera_slot::{SLOT_COUNT, Slot, SlotRange, SlotSet};
+use tessera_slot::{SLOT_COUNT, Slot, SlotRange, SlotSet, SlotState};
 use tessera_store::{Busy, ExclusiveGuard, Flushed, Lookup};
 
 /// Keys that replicas are asked to delete with one command.
@@ -82,7 +82,10 @@ fn flush_slots(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, slots: &SlotSet) -> Done {
                     (is_cluster || slots.contains(Slot::of_key(key))).then(|| key.to_vec()),
                 );
             });
+            cx.session.migrates_keys =
+                matches!(global.lock(place).state(), SlotState::Remote { .. });
             keys.iter().for_each(|key| cx.notify_in(db, EventClass::Generic, "del", key));
+            cx.session.migrates_keys = false;
             count += keys.len() as u64;
             for keys in keys.chunks(KEYS_AT_ONCE) {
                 batch.push(db, [&[verb.to_vec()], keys].concat());

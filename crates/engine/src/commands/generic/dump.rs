@@ -5,7 +5,7 @@ use crate::push::events::EventClass;
 use crate::table::command::{Categories, Command, Flags, KeyUse};
 use crate::table::values::integer;
 use crate::types::modules;
-use crate::{Args, Cx, Db, Done, Fail};
+use crate::{Args, Cx, Db, Done, Fail, Handler};
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_collections::Stream;
 use tessera_collections::table::Item;
@@ -14,7 +14,7 @@ use tessera_dataset::{
     Payload, Refused, Thresholds, left_out, neutral_payload, take_in, version_check,
 };
 use tessera_rdb::{Checksum, Compression, DumpBody, Encode, Encoder, Limits, Version};
-use tessera_slot::Millis;
+use tessera_slot::{Millis, SlotState};
 use tessera_store::{Entry, Lookup, NewValue, Value};
 
 pub(super) const DUMP: Command = Command::new("dump", 2, dump)
@@ -24,16 +24,17 @@ pub(super) const DUMP: Command = Command::new("dump", 2, dump)
     .tips(&["nondeterministic_output"])
     .doc(GENERIC, "2.6.0", "O(N) in the value's size", "Serializes a value for RESTORE.", "key");
 pub(super) const RESTORE: Command =
-    restore_command("restore", "2.6.0").flags(WRITE.union(Flags::DENYOOM));
+    restore_command("restore", "2.6.0", restore).flags(WRITE.union(Flags::DENYOOM));
 /// The command that MIGRATE of Redis sends to a node that is importing the slot.
-pub(super) const RESTORE_ASKING: Command = restore_command("restore-asking", "3.0.0")
-    .flags(WRITE.union(Flags::DENYOOM).union(Flags::ASKING));
+pub(super) const RESTORE_ASKING: Command =
+    restore_command("restore-asking", "3.0.0", restore_asking)
+        .flags(WRITE.union(Flags::DENYOOM).union(Flags::ASKING));
 
 /// The factor by which a module value may exceed its payload without a check of `maxmemory`.
 const ORDINARY_COMPRESSION: usize = 2;
 
-const fn restore_command(name: &'static str, since: &'static str) -> Command {
-    Command::new(name, -4, restore)
+const fn restore_command(name: &'static str, since: &'static str, handler: Handler) -> Command {
+    Command::new(name, -4, handler)
         .keys(1, 1, 1)
         .uses(&[KeyUse::OW_UPDATE])
         .categories(Categories::KEYSPACE.union(Categories::DANGEROUS))
@@ -144,6 +145,15 @@ fn parse(cx: &Cx<'_>, payload: &[u8]) -> Result<(Value, bool), Fail> {
 
 fn bad_format() -> Fail {
     Fail::text("ERR Bad data format")
+}
+
+fn restore_asking(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
+    // In a slot that is not being imported, the key comes from outside the cluster.
+    let slot = db.key(args.at(1), 0).hash.slot();
+    cx.session.migrates_keys = matches!(db.locks.guard(slot).state(), SlotState::Importing { .. });
+    let done = restore(db, cx, args);
+    cx.session.migrates_keys = false;
+    done
 }
 
 fn restore(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {

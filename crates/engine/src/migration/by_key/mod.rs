@@ -35,7 +35,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use tessera_collections::table::Item;
 use tessera_rdb::Version;
 use tessera_resp::Protocol;
-use tessera_slot::{Millis, Slot};
+use tessera_slot::{Millis, Slot, SlotState};
 use tessera_store::{Busy, KeyHash, WaitBudget};
 
 /// The credentials for the target server.
@@ -250,6 +250,8 @@ impl Engine {
         let hash = self.keyspace.locate(&parcel.key);
         let guard =
             global.lock_within(hash.slot(), &wait_budget).map_err(|_: Busy| Undelivered::Busy)?;
+        // A key of a slot that stays here leaves the cluster.
+        let is_migration = guard.state() != SlotState::Served;
         let mut session = Session::new(Arc::clone(&self.nobody), true);
         session.db = parcel.db;
         let mut db = self.db(&iteration, &session, mode, Locks::One(guard), Flags::WRITE);
@@ -258,7 +260,8 @@ impl Engine {
             let verb = deletion(config.memory.lazyfree_lazy_server_del);
             self.log.append_command(parcel.db as u32, &[verb, &parcel.key]);
             db.observers.stats.bump(|stats| &stats.dirty, 1);
-            db.observers.notifier.happened(parcel.db, EventClass::Generic, "del", &parcel.key);
+            let notifier = db.observers.notifier.for_migration(is_migration);
+            notifier.happened(parcel.db, EventClass::Generic, "del", &parcel.key);
         }
         let left = self.serve_after(&mut db, &iteration, &mut session, Protocol::Resp2, true, None);
         self.waits.slot_offsets.note_change(hash.slot());

@@ -191,9 +191,12 @@ impl Engine {
     }
 
     /// Publishes a keyspace event to this node's subscribers.
-    pub(crate) fn publish_change(&self, channel: &[u8], message: &[u8]) {
+    pub(crate) fn publish_change(&self, channel: &[u8], message: &[u8], is_migration: bool) {
         let published = Published { channel, message, sharded: false, kind: Kind::Event };
         self.send(published, false).expect("nobody waits");
+        if !is_migration {
+            self.relay(channel, message, false);
+        }
     }
 
     fn broadcast(&self, channel: &[u8], message: &[u8], sharded: bool, depends: Option<Offset>) {
@@ -205,9 +208,8 @@ impl Engine {
     fn send(&self, published: Published<'_>, may_wait: bool) -> Result<usize, Crowded> {
         let sent = self.push.pubsub.publish(published, may_wait)?;
         sent.wake.into_iter().for_each(|thread| self.host().wake(thread));
-        let Published { channel, message, sharded, kind } = published;
-        let is_relayed = sharded || kind == Kind::Event;
-        Ok(sent.receivers + if is_relayed { self.relay(channel, message, sharded) } else { 0 })
+        let Published { channel, message, sharded, .. } = published;
+        Ok(sent.receivers + if sharded { self.relay(channel, message, sharded) } else { 0 })
     }
 
     /// Ends the subscriptions to the shard channels whose slots are not of this shard any more. To
