@@ -40,6 +40,7 @@ pub use client::session::{ReplyMode, Session, SharedReply};
 pub use client::shared::SharedSettings;
 pub use client::shared::apply::{apply_shared, retry_shared};
 pub use client::shared::saved::SavedSettings;
+pub use commands::human_bytes;
 pub use commands::{WITHOUT_AOF, reply_to_wait};
 pub use engine::{Engine, EngineOptions};
 pub use exec::apply::{Applied, Applier, ApplyHooks, Halt, StreamCommand};

@@ -1,5 +1,5 @@
-//! INFO. The node describes itself, but the fields about keys are sums over all primaries.
-//! A primary that does not reply soon is left out.
+//! INFO. The node describes itself, but the fields about keys and memory are sums over all
+//! primaries. A primary that does not reply soon is left out.
 
 use crate::everywhere::ask;
 use crate::reply;
@@ -19,6 +19,9 @@ const SUMMED: &[&str] = &[
     "tracking_total_items",
     "tracking_total_keys",
 ];
+/// The beginnings of the summed fields of the section Memory.
+const SUMMED_MEMORY: &[&str] =
+    &["used_memory", "maxmemory", "mem_", "allocator_", "rss_overhead_", "lazyfree"];
 const KEYSPACE: &str = "# Keyspace";
 
 /// The sums of a database's line.
@@ -55,9 +58,31 @@ fn text_of(reply: &[u8]) -> String {
     String::from_utf8_lossy(body.strip_prefix(b"txt:").unwrap_or(body)).into_owned()
 }
 
-fn summed_field(line: &str) -> Option<(&str, u64)> {
-    let (name, value) = line.split_once(':').filter(|(name, _)| SUMMED.contains(name))?;
-    Some((name, value.parse().ok()?))
+fn summed_field(line: &str) -> Option<(&str, i64)> {
+    let (name, value) = line.split_once(':')?;
+    let is_summed = SUMMED.contains(&name) || SUMMED_MEMORY.iter().any(|it| name.starts_with(it));
+    is_summed.then_some((name, value.parse().ok()?))
+}
+
+/// The value of a field that is a sum, or is derived from sums.
+fn total(name: &str, sums: &BTreeMap<&str, i64>) -> Option<String> {
+    let sum = |name: &str| sums.get(name).copied();
+    let ratio = |part: i64, whole: i64| format!("{:.2}", part as f64 / whole.max(1) as f64);
+    let percent = |part: i64, whole: i64| ratio(part.saturating_mul(100), whole) + "%";
+    if let Some(bytes) = name.strip_suffix("_human") {
+        return Some(tessera_engine::human_bytes(sum(bytes)?.try_into().ok()?));
+    }
+    Some(match name {
+        "mem_fragmentation_ratio" => ratio(sum("used_memory_rss")?, sum("used_memory")?),
+        "allocator_frag_ratio" => ratio(sum("allocator_active")?, sum("allocator_allocated")?),
+        "allocator_rss_ratio" => ratio(sum("allocator_resident")?, sum("allocator_active")?),
+        "used_memory_peak_perc" => percent(sum("used_memory")?, sum("used_memory_peak")?),
+        "used_memory_dataset_perc" => {
+            let since_startup = sum("used_memory")?.saturating_sub(sum("used_memory_startup")?);
+            percent(sum("used_memory_dataset")?, since_startup)
+        }
+        _ => sum(name)?.to_string(),
+    })
 }
 
 /// The number of a line's database, and the fields behind it.
@@ -68,7 +93,7 @@ fn database_of(line: &str) -> Option<(u32, &str)> {
 
 /// The `own` text with the sums over the texts of the primaries.
 fn merge(own: &str, primaries: &[String]) -> String {
-    let (mut sums, mut databases) = (BTreeMap::<_, u64>::new(), BTreeMap::<_, Database>::new());
+    let (mut sums, mut databases) = (BTreeMap::<_, i64>::new(), BTreeMap::<_, Database>::new());
     for line in primaries.iter().flat_map(|text| text.lines()) {
         if let Some((name, value)) = summed_field(line) {
             let sum = sums.entry(name).or_default();
@@ -77,9 +102,13 @@ fn merge(own: &str, primaries: &[String]) -> String {
             databases.entry(number).or_default().add(fields);
         }
     }
+    // One shard without a limit leaves the cluster without one.
+    if primaries.iter().flat_map(|text| text.lines()).any(|line| line == "maxmemory:0") {
+        sums.insert("maxmemory", 0);
+    }
     let mut text = String::new();
     for line in own.lines().filter(|line| database_of(line).is_none()) {
-        match summed_field(line).and_then(|(name, _)| sums.get_key_value(name)) {
+        match line.split_once(':').and_then(|(name, _)| Some((name, total(name, &sums)?))) {
             Some((name, sum)) => text.push_str(&format!("{name}:{sum}\r\n")),
             None => text.push_str(&format!("{line}\r\n")),
         }
@@ -117,6 +146,17 @@ impl Database {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn ratios_and_limits_follow_from_the_sums_of_memory() {
+        let own = "used_memory_human:1B\r\nmaxmemory:7\r\nmem_fragmentation_ratio:9.00\r\n";
+        let shard = |limit| format!("used_memory:1024\nused_memory_rss:1536\nmaxmemory:{limit}");
+        for (limits, total) in [([7, 8], "maxmemory:15"), ([7, 0], "maxmemory:0")] {
+            let merged = merge(own, &limits.map(shard));
+            let wanted = ["used_memory_human:2.00K", total, "mem_fragmentation_ratio:1.50"];
+            assert_eq!(merged.lines().collect::<Vec<_>>(), wanted);
+        }
+    }
 
     #[test]
     fn fields_about_keys_are_summed_and_all_others_stay() {

@@ -25,6 +25,7 @@ pub(crate) use renamed::Renamed;
 pub use renamed::check_renamed;
 pub(crate) use server::acl::UserQuery;
 pub(crate) use server::config as server_config;
+pub use server::info::human as human_bytes;
 pub(crate) use server::info::key_sizes;
 pub(crate) use server::latency::times;
 pub use server::mode_name;

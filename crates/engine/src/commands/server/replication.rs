@@ -80,6 +80,11 @@ fn role(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
     cx.reply.array(3);
     cx.reply.bulk(b"master");
     cx.reply.integer(offset);
+    if cx.session.is_proxied() {
+        // The normal port of a replica would reply MOVED.
+        cx.reply.array(0);
+        return Ok(());
+    }
     cx.reply.array(replication.online());
     for replica in replication.replicas.iter().filter(|replica| replica.is_online) {
         cx.reply.array(3);

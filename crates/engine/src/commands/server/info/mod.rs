@@ -9,6 +9,7 @@ use crate::table::command::{Categories, Command};
 use crate::wait::deferred::Task;
 use crate::{Args, Cx, Db, Done, Flags, MetricValue, Metrics};
 use sections::SECTIONS;
+pub use sections::human;
 use std::fmt::{Display, Write};
 
 /// Room for the default sections.
@@ -61,7 +62,7 @@ impl Lines {
                 "master_link",
                 "master_last_io",
                 "master_sync",
-                "slave_",
+                "slave",
                 "replica_",
             ]
             .iter()
@@ -74,6 +75,8 @@ impl Lines {
                 ("replication", _) if is_of_replica(name) => {}
                 (_, "redis_mode" | "server_mode") => self.add(name, "standalone"),
                 (_, "cluster_enabled") => self.add(name, 0),
+                // The normal port of a replica would reply MOVED.
+                (_, "connected_slaves") => self.add(name, 0),
                 (_, "role") => self.add(name, "master"),
                 _ => self.add(name, value),
             }
@@ -91,7 +94,7 @@ impl Lines {
                     self.0.push_str(itoa::Buffer::new().format(number));
                     self.0.push_str("\r\n");
                     if metric.for_people {
-                        self.0.extend([metric.name, "_human:", &sections::human(number), "\r\n"]);
+                        self.0.extend([metric.name, "_human:", &human(number), "\r\n"]);
                     }
                 }
                 value => self.add(metric.name, value),
@@ -112,6 +115,19 @@ fn wanted(args: Args<'_>) -> impl Fn(&Section) -> bool {
     }
 }
 
+/// The address of this node's normal port, for a tool that has connected to the proxy port. The
+/// host is empty until the node has met another one.
+fn normal_address(cx: &Cx<'_>) -> Option<String> {
+    if !cx.session.is_proxied() {
+        return None;
+    }
+    let view = cx.engine.host().routing()?;
+    let node = view.myself();
+    let host = node.ip.map(|ip| ip.to_string()).unwrap_or_default();
+    let port = if cx.session.info.socket.tls { node.tls_port } else { node.port };
+    (port != 0).then(|| format!("{host}:{port}"))
+}
+
 fn info(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let wanted = wanted(args);
     let status = cx.engine.host().status();
@@ -123,6 +139,11 @@ fn info(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         (section.lines)(db, &source, &mut lines);
         if cx.session.is_proxied() || cx.session.remote.is_some() {
             lines.show_one_server(section.name);
+        }
+        if section.name == "cluster"
+            && let Some(address) = normal_address(cx)
+        {
+            lines.add("proxy_node_address", address);
         }
         lines.append_to(&mut text, section.heading);
     }

@@ -128,7 +128,7 @@ fn clients(_: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
 }
 
 /// Bytes as Redis writes them for people: `1.50M`.
-pub(super) fn human(bytes: u64) -> String {
+pub fn human(bytes: u64) -> String {
     const UNITS: [char; 6] = ['K', 'M', 'G', 'T', 'P', 'E'];
     if bytes < 1024 {
         return format!("{bytes}B");
