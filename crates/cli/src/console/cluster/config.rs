@@ -54,7 +54,7 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failur
 fn act(manager: &Manager, words: &[Vec<u8>]) -> Result<Outcome, Failure> {
     let (address, action) =
         words.split_at(if text(&words[1]).parse::<u16>().is_ok() { 2 } else { 1 });
-    let (host, port) = place(address)?;
+    let (host, port) = manager.resolve_proxy(place(address)?);
     let session = &mut manager.connect(&host, port)?;
     let action: Vec<&[u8]> = action.iter().map(Vec::as_slice).collect();
     let (command, arguments) = match action[..] {

@@ -49,7 +49,7 @@ use options::{Call, ClusterOptions};
 use report::Report;
 
 use tessera_admin::{Query, Refusal};
-use tessera_client::Reply;
+use tessera_client::{Reply, info_field};
 
 use super::options::{Options, number, text};
 use super::session::{Failure, Session};
@@ -378,6 +378,17 @@ impl Manager {
         connect(&self.connecting, host, port)
     }
 
+    /// The normal port of the node behind a proxy address. Any other address is returned as it is,
+    /// and so is one that does not reply.
+    fn resolve_proxy(&self, (host, port): (String, u16)) -> (String, u16) {
+        let mut connecting = self.connecting.clone();
+        connecting.reply_timeout = Some(REPLY_TIMEOUT);
+        connecting.connect_timeout.get_or_insert(REPLY_TIMEOUT);
+        let info =
+            connect(&connecting, &host, port).and_then(|mut it| it.ask(&["INFO", "cluster"]));
+        info.ok().and_then(|info| node_behind_proxy(&info.text()?, &host)).unwrap_or((host, port))
+    }
+
     /// All nodes of the cluster that a node belongs to.
     fn load(&mut self, words: &[Vec<u8>]) -> Result<Cluster, Failure> {
         let (host, port) = place(words)?;
@@ -505,6 +516,13 @@ impl From<Refusal> for Failure {
     fn from(refusal: Refusal) -> Failure {
         Failure::Said(refusal.to_string())
     }
+}
+
+/// The normal port that the INFO of a proxy port at `host` names. The node's own IP comes first,
+/// since `host` may be a load balancer.
+fn node_behind_proxy(info: &str, host: &str) -> Option<(String, u16)> {
+    let (ip, port) = read_place(info_field(info, "proxy_node_address")?.as_bytes())?;
+    Some((if ip.is_empty() { host.to_owned() } else { ip }, port))
 }
 
 /// Host and port, in one word or in two.

@@ -27,6 +27,9 @@ const UNHEARD_CLAIM: &[u8] = b"ERR This node has not heard the source claim";
 /// How long that ping is awaited.
 const PING_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// The refusal of a node that announces its proxy port as its normal one.
+const IS_PROXY: &str = "is a proxy port, where a normal port was announced.";
+
 /// Why a node cannot be asked.
 enum Absence {
     /// It does not reply.
@@ -35,6 +38,8 @@ enum Absence {
     Login(String),
     /// It refuses to describe itself with this error.
     Refusal(String),
+    /// The address is a proxy port. The node has this host and normal port.
+    Proxy(String, u16),
 }
 
 impl From<Failure> for Absence {
@@ -50,6 +55,7 @@ impl Absence {
             Absence::Silence(failure) => Err(failure),
             Absence::Login(why) => Err(Failure::Said(why)),
             Absence::Refusal(why) => manager.fail(&format!("[ERR] Node {host}:{port} {why}")),
+            Absence::Proxy(..) => manager.fail(&format!("[ERR] Node {host}:{port} {IS_PROXY}")),
         }
     }
 }
@@ -81,7 +87,11 @@ impl Node {
         host: &str,
         port: u16,
     ) -> Result<(Node, Vec<SeenNode>), Failure> {
-        Node::open(manager, host, port).or_else(|absence| absence.fail(manager, host, port))
+        let opened = match Node::open(manager, host, port) {
+            Err(Absence::Proxy(host, port)) => Node::open(manager, &host, port),
+            opened => opened,
+        };
+        opened.or_else(|absence| absence.fail(manager, host, port))
     }
 
     fn open(manager: &Manager, host: &str, port: u16) -> Result<(Node, Vec<SeenNode>), Absence> {
@@ -97,6 +107,9 @@ impl Node {
             Reply::Error(why) => return refused(&why),
             reply => reply.text().unwrap_or_default(),
         };
+        if let Some((host, port)) = super::node_behind_proxy(&info, host) {
+            return Err(Absence::Proxy(host, port));
+        }
         if info_field(&info, "cluster_enabled") != Some("1") {
             return refused(b"is not configured as a cluster node.");
         }
@@ -371,6 +384,7 @@ impl Cluster {
                 Err(Absence::Silence(_)) if is_absent => {}
                 Err(Absence::Silence(Failure::Said(why))) => eprintln!("{why}"),
                 Err(Absence::Silence(failure)) => eprintln!("{place}: {failure}"),
+                Err(Absence::Proxy(..)) => eprintln!("{place} {IS_PROXY}"),
                 Err(Absence::Login(why) | Absence::Refusal(why)) => {
                     if !manager.asks_failed_nodes {
                         manager.say(Tone::Bad, &format!("[ERR] Node {place} {why}"));

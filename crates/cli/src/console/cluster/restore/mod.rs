@@ -95,7 +95,7 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failur
 
 fn restore(manager: &Manager, words: &[Vec<u8>], summary: &mut Summary) -> Result<(), Error> {
     let (begun, now) = (Instant::now(), now());
-    let (host, port) = place(&words[..1])?;
+    let (host, port) = manager.resolve_proxy(place(&words[..1])?);
     let backup = Backup::find(&path(&words[1]))?;
     let mut links = Links::open(manager, host, port)?;
     manager.step(&format!("Checking {} file(s)", backup.files.len()));

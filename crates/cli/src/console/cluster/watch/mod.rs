@@ -64,6 +64,7 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failur
         [] => (manager.connecting.host.clone(), manager.connecting.port),
         words => super::place(words)?,
     };
+    let (host, port) = manager.resolve_proxy((host, port));
     let seeds = resolve(&host, port, manager.connecting.family == Some(6))
         .map_err(|error| Failure::Said(format!("[ERR] {host}: {}", reason(&error))))?;
     let ended = Arc::new(AtomicBool::new(false));
