@@ -140,17 +140,14 @@ impl<'a, 't> Attempt<'a, 't> {
         self.connect().await?;
         let Transaction { writes, is_wide, .. } = *self.transaction;
         if is_wide {
-            for node in self.nodes() {
-                let lock = self.lock_for(node, writes);
-                self.lock(node, &lock).await?;
-            }
-            self.check_coverage()?;
+            self.lock_all(writes).await?;
         }
         let plan = Plan::new(self, &copied);
         match (writes, is_wide) {
             (true, false) => self.commit_in_one_pass().await?,
             (true, true) => self.commit().await?,
-            (false, _) => self.look().await?,
+            (false, true) => self.read_all().await?,
+            (false, false) => self.look().await?,
         }
         Ok(plan.replies(self, Vec::new())?)
     }
@@ -159,8 +156,7 @@ impl<'a, 't> Attempt<'a, 't> {
     async fn look(&mut self) -> Result<(), Setback> {
         for node in self.nodes() {
             let looks = std::mem::take(&mut self.participant(node).calls);
-            let mut lock = Lock { looks, ..self.lock_for(node, false) };
-            (lock.extends, lock.is_wide) = (lock.is_wide, false);
+            let lock = Lock { looks, ..self.lock_for(node, false) };
             let granted = self.lock(node, &lock).await?;
             self.participant(node).take_replies(&granted.looks);
         }

@@ -15,6 +15,7 @@ mod commit;
 mod copies;
 pub(crate) mod guide;
 mod plan;
+mod wide;
 
 pub(crate) use commit::seek;
 pub(crate) use plan::Merge;
@@ -74,6 +75,8 @@ struct Transaction<'t> {
     retreats: u32,
     /// How often its intents have run out while it was at work.
     overruns: u32,
+    /// How often it has not got its intents on all keys in time.
+    late_attempts: u32,
     /// It has taken intents; and it has waited for keys, or begun anew.
     has_spanned: bool,
     has_conflict: bool,
@@ -117,6 +120,7 @@ impl<'t> Transaction<'t> {
             copies_all: false,
             retreats: 0,
             overruns: 0,
+            late_attempts: 0,
             has_spanned: false,
             has_conflict: false,
         }
