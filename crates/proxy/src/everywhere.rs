@@ -7,14 +7,14 @@ use crate::link::{Arrived, Lane, Unreachable};
 use crate::search::Search;
 use crate::task::{Failure, Lost, Task, Ticket, lost_link, name, owners, primaries};
 use crate::transaction::{self, Merge};
-use crate::{LinkId, reply};
+use crate::{LinkId, reply, slow_log};
 use std::collections::BTreeSet;
 use tessera_engine::Route;
 use tessera_engine::wire::{Call, Detour, Response, Verb};
 use tessera_slot::{Millis, NodeId};
 
 /// How long a node is waited for that can be left out, in milliseconds.
-const SOON: u64 = 1000;
+pub(crate) const SOON: u64 = 1000;
 /// The same for its number of subscribers.
 const COUNT_WITHIN: u64 = 250;
 
@@ -39,7 +39,7 @@ pub(crate) async fn links_to(
 }
 
 /// The nodes that have not failed, this one first.
-fn live_nodes(task: &Task) -> Vec<NodeId> {
+pub(crate) fn live_nodes(task: &Task) -> Vec<NodeId> {
     let Ok(view) = task.view() else { return Vec::new() };
     let others = view.nodes.iter().filter(|node| !node.failed && node.id != view.myself().id);
     [view.myself().id].into_iter().chain(others.map(|node| node.id)).collect()
@@ -67,6 +67,9 @@ pub(crate) async fn ask(task: &Task, nodes: &[NodeId], words: &[&[u8]]) -> Vec<V
 
 /// Runs a command of [`Route::Nodes`] or [`Route::Primaries`].
 pub(crate) async fn run(task: &Task, call: &Call, route: Route) -> Result<Vec<u8>, Failure> {
+    if call.args().is(0, "slowlog") {
+        return slow_log::run(task, call).await;
+    }
     if call.args().is(0, "pubsub") || matches!(name(call), "exists" | "kill") {
         let replies = ask_all(task, &call.args().to_vec()).await;
         return merge_answers(name(call), &replies)
@@ -82,7 +85,9 @@ pub(crate) async fn run(task: &Task, call: &Call, route: Route) -> Result<Vec<u8
         return Err(Failure::refused("CLUSTERDOWN No node replies"));
     };
     let words = call.args().to_vec();
+    let begun = task.now();
     let reply = task.reply(task.command(*first, &words)).await.map_err(|Lost| Failure::Unknown)?;
+    slow_log::note_plain(task, call, task.now().since(begun));
     if reply::is_error(&reply) {
         return Ok(reply);
     }
@@ -135,7 +140,7 @@ async fn connect(
 
 /// Fails unless the client's user may make a call at each node, since the links have all rights.
 /// Gives the links without those that can be left out and do not reply.
-async fn check_rights(
+pub(crate) async fn check_rights(
     task: &Task,
     call: &Call,
     links: Vec<(NodeId, LinkId, bool)>,

@@ -64,6 +64,8 @@ pub(crate) struct Client {
     pub(crate) is_unblocked: Option<bool>,
     pub(crate) watches: BTreeMap<Name, Watch>,
     pub(crate) interests: Interests,
+    /// The slow calls that participants have reported for its job.
+    pub(crate) timings: Vec<tessera_engine::wire::Timing>,
     /// The nodes that it has written to, each with one of the slots.
     pub(crate) written: BTreeMap<NodeId, Slot>,
     /// The links that are its own, or whose nodes keep a session for it.

@@ -17,8 +17,8 @@
 //! | `transaction/` | commands of several shards |
 //! | `blocking.rs`, `pop_queue.rs` | blocking commands |
 //! | `exec.rs` | WATCH and EXEC |
-//! | `everywhere.rs`, `info.rs`, `scan.rs`, `wait.rs` | commands about everything |
-//! | `listen.rs` | keyspace events, shard channels and invalidations |
+//! | `everywhere.rs`, `info.rs`, `scan.rs`, `slow_log.rs`, `wait.rs` | cluster-wide commands |
+//! | `listen.rs` | keyspace events, shard channels, invalidations and MONITOR |
 //! | `foreign.rs` | shards that have no links |
 //! | `recovery.rs` | transactions that have lost their coordinator |
 //! | `upkeep.rs` | periodic work; shards that join |
@@ -41,6 +41,7 @@ mod recovery;
 mod reply;
 mod scan;
 mod search;
+mod slow_log;
 mod task;
 mod transaction;
 mod upkeep;
@@ -149,11 +150,13 @@ impl Proxy {
         let client = hub.clients.entry(caller.client).or_default();
         (client.is_busy, client.lacks_room, client.is_unblocked) = (true, !has_room, None);
         client.emptied = None;
+        client.timings.clear();
         let task = Task { shared: Arc::clone(&self.shared), caller, is_restricted };
         hub.spawn(async move {
             task.await_room().await;
             task.begin_command();
-            let result = run(&task, work).await;
+            let result = run(&task, &work).await;
+            slow_log::note_job(&task, &work);
             task.hub().finish(task.caller.client, result);
         });
     }
@@ -222,18 +225,18 @@ impl Proxy {
     }
 }
 
-async fn run(task: &Task, work: Work) -> JobResult {
+async fn run(task: &Task, work: &Work) -> JobResult {
     JobResult::Replies(match work {
-        Work::Calls(calls) if route_of(&calls[0]) == Route::Keys => {
-            forward::run(task, &calls).await
-        }
+        Work::Calls(calls) if route_of(&calls[0]) == Route::Keys => forward::run(task, calls).await,
         // These are boxed, so that the task of a plain command stays small.
         Work::Calls(calls) => Box::pin(run_one(task, &calls[0])).await,
-        Work::Exec(calls) => return JobResult::Exec(Box::pin(exec::exec(task, calls)).await),
-        Work::Info(reply) => Box::pin(info::with_sums(task, reply)).await,
+        Work::Exec(calls) => {
+            return JobResult::Exec(Box::pin(exec::exec(task, calls.clone())).await);
+        }
+        Work::Info(reply) => Box::pin(info::with_sums(task, reply.clone())).await,
         Work::Listen(changes, reply) => {
-            Box::pin(listen::change(task, &changes)).await;
-            reply
+            Box::pin(listen::change(task, changes)).await;
+            reply.clone()
         }
     })
 }

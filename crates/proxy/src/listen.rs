@@ -1,15 +1,16 @@
 //! A client's interests in what arises at each primary: keyspace events, the messages of shard
 //! channels, and invalidations. Every primary is told of them, also one that takes over or joins.
+//! MONITOR concerns replicas too, since they have clients.
 
 use crate::LinkId;
-use crate::everywhere::links_to;
+use crate::everywhere::{links_to, live_nodes};
 use crate::hub::{Hub, Shared};
 use crate::link::{Lane, Unreachable};
 use crate::task::{Task, Ticket, primaries};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tessera_engine::Engine;
-use tessera_engine::wire::{ByteBuf, Caller, Interest, Note, Space, Verb};
+use tessera_engine::wire::{ByteBuf, Caller, Interest, Note, OBSERVE_VERSION, Space, Timing, Verb};
 use tessera_slot::NodeId;
 
 /// How long a client waits for a primary to take its interests, in milliseconds.
@@ -25,11 +26,12 @@ const MOST_INVALIDATIONS: usize = 10_000;
 pub(crate) struct Interests {
     subscriptions: BTreeSet<(Space, ByteBuf)>,
     tracking: Option<Interest>,
+    monitoring: Option<Interest>,
 }
 
 impl Interests {
     fn is_empty(&self) -> bool {
-        self.subscriptions.is_empty() && self.tracking.is_none()
+        self.subscriptions.is_empty() && self.tracking.is_none() && self.monitoring.is_none()
     }
 
     /// Whether the client's own writes must not invalidate its keys.
@@ -42,6 +44,8 @@ impl Interests {
         match note {
             Note::Message { of, .. } => self.subscriptions.contains(of),
             Note::Invalid(_) | Note::Wake => self.tracking.is_some(),
+            Note::Monitored(_) => self.monitoring.is_some(),
+            Note::Slow(_) => false,
         }
     }
 
@@ -53,6 +57,8 @@ impl Interests {
             }
             Interest::Track { .. } => self.tracking = Some(change.clone()),
             Interest::Untrack => self.tracking = None,
+            Interest::Monitor(_) => self.monitoring = Some(change.clone()),
+            Interest::Unmonitor => self.monitoring = None,
         }
     }
 
@@ -60,26 +66,39 @@ impl Interests {
         let subscriptions = self.subscriptions.iter().cloned();
         subscriptions
             .map(|(space, name)| Interest::Subscribe(space, name))
+            .chain(self.monitoring.clone())
             .chain(self.tracking.clone())
             .collect()
     }
 }
 
 impl Hub {
+    /// The interests that a link's version has.
+    fn understood(&self, link: LinkId, mut interests: Vec<Interest>) -> Vec<Interest> {
+        if self.links.version(link) < Some(OBSERVE_VERSION) {
+            interests.retain(|it| !matches!(it, Interest::Monitor(_) | Interest::Unmonitor));
+        }
+        interests
+    }
+
+    fn is_monitor(&self, id: u64) -> bool {
+        self.clients.get(&id).is_some_and(|client| client.interests.monitoring.is_some())
+    }
+
     /// The interests of a client, unless a link's node knows them. It does from now on.
     fn unknown_interests(&mut self, link: LinkId, id: u64) -> Option<Vec<Interest>> {
         let all = self.clients.get(&id).filter(|client| !client.interests.is_empty())?;
         if self.links.listens(link, id).is_some_and(|listens| *listens) {
             return None;
         }
-        let all = all.interests.all();
+        let all = self.understood(link, all.interests.all());
         self.keep_session(link, id, true);
         Some(all)
     }
 
     /// Acts on a note for some clients. A message is queued once for all.
     pub(crate) fn take_notes(&mut self, engine: &Engine, mut ids: Vec<u64>, note: &Note) {
-        if let Note::Message { .. } = note {
+        if let Note::Message { .. } | Note::Monitored(_) = note {
             ids.retain(|id| self.clients.get(id).is_some_and(|it| it.interests.want(note)));
             return engine.pass_on(&ids, note);
         }
@@ -102,6 +121,10 @@ impl Hub {
         }
         match note {
             Note::Wake => self.change_client(id, |client| client.is_woken = true),
+            Note::Slow(timings) => {
+                client.timings.extend(timings);
+                client.timings.truncate(Timing::MOST);
+            }
             _ if !client.interests.want(&note) => {}
             Note::Invalid(_) if client.is_busy && !client.is_blocked => {
                 client.invalidations.push(note);
@@ -121,9 +144,13 @@ impl Hub {
     }
 }
 
-/// The links to the primaries. `Hub::must_listen_anew` is set if one is missing.
-async fn links_to_primaries(task: &Task) -> Vec<LinkId> {
-    let nodes: Vec<NodeId> = task.view().map(|view| primaries(&view).collect()).unwrap_or_default();
+/// The links to the primaries, or `for_monitors` to all nodes. `Hub::must_listen_anew` is set if
+/// one is missing.
+async fn links_to_sources(task: &Task, for_monitors: bool) -> Vec<LinkId> {
+    let nodes: Vec<NodeId> = match for_monitors {
+        true => live_nodes(task),
+        false => task.view().map(|view| primaries(&view).collect()).unwrap_or_default(),
+    };
     let links = links_to(task, &nodes, Lane::Commands, task.now().plus(WITHIN)).await;
     let is_missing = |(_, link): &(_, Result<_, _>)| {
         matches!(link, Err(Unreachable::Down(_) | Unreachable::Unusable(_)))
@@ -142,16 +169,19 @@ pub(crate) async fn change(task: &Task, changes: &[Interest]) {
     });
     for link in links.unwrap_or_default() {
         if task.hub().links.listens(link, id).is_some_and(|listens| *listens) {
+            let changes = task.hub().understood(link, changes.to_vec());
             tickets.push(task.ask(link, &[], Verb::Listen(changes.into())));
         }
     }
-    for link in links_to_primaries(task).await {
+    let is_monitor = task.hub().is_monitor(id);
+    for link in links_to_sources(task, is_monitor).await {
         let all = task.hub().unknown_interests(link, id);
         tickets.extend(all.map(|all| task.ask(link, &[], Verb::Listen(all.into()))));
     }
     // A client that unsubscribes needs no confirmation.
-    let adds =
-        changes.iter().any(|it| matches!(it, Interest::Subscribe(..) | Interest::Track { .. }));
+    let adds = changes.iter().any(|it| {
+        matches!(it, Interest::Subscribe(..) | Interest::Track { .. } | Interest::Monitor(_))
+    });
     let deadline = task.now().plus(WITHIN);
     for ticket in tickets.into_iter().filter(|_| adds) {
         task.arrival(ticket, Some(deadline)).await;
@@ -160,35 +190,37 @@ pub(crate) async fn change(task: &Task, changes: &[Interest]) {
 
 async fn listen_anew(task: Task) {
     while std::mem::take(&mut task.hub().must_listen_anew) {
-        let listening = |hub: &Hub| -> Vec<u64> {
-            hub.clients
-                .iter()
-                .filter(|(_, it)| !it.interests.is_empty())
-                .map(|(id, _)| *id)
-                .collect()
-        };
-        if listening(&task.hub()).is_empty() {
+        if task.hub().clients.values().all(|client| client.interests.is_empty()) {
             break;
         }
-        for link in links_to_primaries(&task).await {
-            let mut hub = task.hub();
-            for client in listening(&hub) {
-                let Some(all) = hub.unknown_interests(link, client) else { continue };
-                let is_broadcast =
-                    matches!(all.last(), Some(Interest::Track { prefixes: Some(_), .. }));
-                hub.send_request(
-                    link,
-                    (&Caller { client, ..Caller::default() }, &[]),
-                    Verb::Listen(all.into()),
-                    None,
-                );
-                // Keys may have changed there unheard.
-                if is_broadcast {
-                    hub.take_note(&task.shared.engine, client, Note::Invalid(None));
-                }
-            }
-        }
+        send_unknown_interests(&task, false).await;
+        send_unknown_interests(&task, true).await;
         task.nap(RETRY).await;
     }
     task.hub().is_listening_anew = false;
+}
+
+/// Sends the interests of the monitors, or of all other clients, to the nodes that lack them.
+async fn send_unknown_interests(task: &Task, of_monitors: bool) {
+    let listening = |hub: &Hub| -> Vec<u64> {
+        let clients = hub.clients.iter().filter(|(_, it)| !it.interests.is_empty());
+        clients.map(|(id, _)| *id).filter(|&id| hub.is_monitor(id) == of_monitors).collect()
+    };
+    if listening(&task.hub()).is_empty() {
+        return;
+    }
+    for link in links_to_sources(task, of_monitors).await {
+        let mut hub = task.hub();
+        for client in listening(&hub) {
+            let Some(all) = hub.unknown_interests(link, client) else { continue };
+            let is_broadcast =
+                matches!(all.last(), Some(Interest::Track { prefixes: Some(_), .. }));
+            let caller = Caller { client, ..Caller::default() };
+            hub.send_request(link, (&caller, &[]), Verb::Listen(all.into()), None);
+            // Keys may have changed there unheard.
+            if is_broadcast {
+                hub.take_note(&task.shared.engine, client, Note::Invalid(None));
+            }
+        }
+    }
 }

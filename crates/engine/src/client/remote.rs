@@ -63,6 +63,8 @@ pub struct Job {
 /// A link from a coordinator.
 #[derive(Debug, Default)]
 pub(crate) struct Link {
+    /// The version of its messages.
+    pub(crate) version: u32,
     /// The sessions of clients that watch, wait or listen here, by their ids at the coordinator.
     pub(crate) kept: BTreeMap<u64, Box<Session>>,
     /// The session for all other clients.
@@ -174,6 +176,7 @@ impl Session {
     /// Makes it the session of a client of the proxy port.
     pub fn be_proxied(&mut self) {
         self.side = Some(Box::new(Side::Proxied(Proxied::default())));
+        self.info.options.is_proxied.store(true, std::sync::atomic::Ordering::Relaxed);
     }
 
     /// Whether the client is connected to the proxy port of a cluster's node.

@@ -37,7 +37,8 @@ fn hello(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         let text = "NOPERM The user of a link (primaryuser) needs all commands, keys and channels";
         return Err(Fail::text(text));
     }
-    if !u32::try_from(integer(args.at(2))?).is_ok_and(|version| VERSIONS.contains(&version)) {
+    let version = u32::try_from(integer(args.at(2))?).unwrap_or(0);
+    if !VERSIONS.contains(&version) {
         // Release 0.2.0 takes a node that says "ERR unknown" for Redis or Valkey.
         let (oldest, newest) = VERSIONS.into_inner();
         return Err(Fail::text(format!(
@@ -47,7 +48,7 @@ fn hello(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     if args.get(4) != proof_of_names(cx.config).as_deref().map(str::as_bytes) {
         return Err(Fail::text("NOPERM The nodes of a link need the same rename-command lines"));
     }
-    cx.session.side = Some(Box::new(Side::Link(Link::default())));
+    cx.session.side = Some(Box::new(Side::Link(Link { version, ..Link::default() })));
     cx.session.info.options.no_evict.store(true, Relaxed);
     cx.session.info.set_kind(crate::ClientKind::Link);
     cx.reply.integer(cx.engine.transactions.lock().epoch.cast_signed());

@@ -51,15 +51,15 @@ const NAMED: &[(Route, &str)] = &[
     (Route::Nodes, "script|load script|flush script|exists script|kill function|kill"),
     (Route::Nodes, "config|set acl|setuser acl|deluser config|rewrite acl|save"),
     (Route::Nodes, "pubsub|channels pubsub|numsub pubsub|shardchannels pubsub|shardnumsub"),
-    (Route::Nodes, "pubsub|numpat"),
+    (Route::Nodes, "pubsub|numpat slowlog|get slowlog|len slowlog|reset"),
     (Route::Nodes, "debug|set-active-expire debug|quicklist-packed-threshold"),
     (Route::Nodes, "debug|set-disable-deny-scripts debug|set-skip-checksum-validation"),
     (Route::Primaries, "debug|reload"),
     (Route::Primaries, "function|load function|delete function|flush function|restore"),
 ];
 
-/// The directives that say how data behaves, or their beginnings. CONFIG SET of these alone
-/// reaches every node.
+/// The directives that say how data and the slow log behave, or their beginnings. CONFIG SET of
+/// these alone reaches every node.
 const DATA_DIRECTIVES: &[&str] = &[
     "notify-keyspace-events",
     "maxmemory",
@@ -78,6 +78,7 @@ const DATA_DIRECTIVES: &[&str] = &[
     "zset-max-",
     "stream-node-max-",
     "lazyfree-",
+    "slowlog-",
 ];
 
 /// By index.

@@ -56,7 +56,7 @@ impl About {
 }
 
 /// A call that was logged.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub(crate) struct Entry {
     pub(crate) id: u64,
     /// When it had run, Unix seconds.
@@ -80,11 +80,11 @@ struct Entries {
 pub(crate) struct CommandLog(Mutex<Entries>);
 
 impl CommandLog {
-    /// Adds an entry, which gets the next id.
+    /// Adds an entry, which gets the next id unless its own is higher.
     pub(super) fn add(&self, about: About, config: &Observe, entry: Entry) {
         let mut entries = self.0.lock();
-        let id = entries.next_id;
-        entries.next_id += 1;
+        let id = entries.next_id.max(entry.id);
+        entries.next_id = id + 1;
         entries.list.push_front(Entry { id, ..entry });
         entries.list.truncate(about.longest(config));
     }

@@ -13,6 +13,7 @@
 //!
 //! Not here: the commands (`commands/server/`), counters (`stats.rs`).
 
+mod cluster_wide;
 pub(crate) mod command_log;
 pub(crate) mod defrag;
 pub(crate) mod histogram;
@@ -43,6 +44,8 @@ pub(crate) const REDACTED: &[u8] = b"(redacted)";
 #[derive(Default)]
 pub struct Observed {
     logs: [CommandLog; About::ALL.len()],
+    /// This node's share of the proxy port's slow log.
+    pub(crate) cluster_log: CommandLog,
     pub(crate) latency: Latency,
     pub(crate) hot_keys: HotKeys,
     pub(crate) monitors: Monitors,
@@ -225,6 +228,9 @@ impl Engine {
                 addr: client.socket.addr.clone(),
                 name: client.names.lock().name.clone(),
             };
+            if about == About::Slow {
+                self.share_slow_call(client, &config.observe, call, &entry);
+            }
             self.observed.log(about).add(about, &config.observe, entry);
         }
     }

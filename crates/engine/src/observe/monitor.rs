@@ -5,9 +5,14 @@
 //! those on one key in the order in which they ran. The lines go to the monitors' threads as
 //! messages of publishers do. A monitor that does not read is ended by its output limit; nobody
 //! waits for it.
+//!
+//! A monitor on a proxy port listens at every node over a link, its own node included.
 
+use super::cluster_wide::is_of_application;
+use crate::peer::intents::Address;
+use crate::peer::wire::{Interest, Note};
 use crate::push::outbox;
-use crate::push::outbox::Held;
+use crate::push::outbox::{Audience, Held};
 use crate::push::pubsub::{Kind, Subscribers};
 use crate::{Args, Command, Db, Engine, Flags, Mode, Outcome, Session};
 use parking_lot::Mutex;
@@ -23,6 +28,8 @@ pub(crate) struct Monitors(Mutex<Listeners>);
 #[derive(Default)]
 struct Listeners {
     clients: Subscribers,
+    /// The monitors on proxy ports.
+    relayed: Vec<Address>,
     /// Room for a line.
     line: Vec<u8>,
 }
@@ -39,20 +46,56 @@ pub(crate) enum Origin {
 
 impl Engine {
     /// The client is sent all commands from now on.
-    pub(crate) fn begin_monitoring(&self, session: &Session) {
-        if !session.info.options.monitors.swap(true, Relaxed) {
-            let mut listeners = self.observed.monitors.0.lock();
-            listeners.clients.add(session.info.thread(), session.info.subscriber());
-            self.set_mode(Mode::MONITORED, true);
+    pub(crate) fn begin_monitoring(&self, session: &mut Session) {
+        if session.info.options.monitors.swap(true, Relaxed) {
+            return;
         }
+        if session.is_proxied() {
+            let user = session.info.names.lock().user.clone();
+            return session.note_interest(|| Interest::Monitor(user.into()));
+        }
+        let mut listeners = self.observed.monitors.0.lock();
+        match session.info.via {
+            Some(address) => listeners.relayed.push(address),
+            None => {
+                listeners.clients.add(session.info.thread(), session.info.subscriber());
+            }
+        }
+        self.set_mode(Mode::MONITORED, true);
     }
 
     /// The client is sent no more commands.
-    pub(crate) fn end_monitoring(&self, session: &Session) {
-        if session.info.options.monitors.swap(false, Relaxed) {
-            let mut listeners = self.observed.monitors.0.lock();
-            listeners.clients.remove(session.info.thread(), session.info.id);
-            self.set_mode(Mode::MONITORED, !listeners.clients.is_empty());
+    pub(crate) fn end_monitoring(&self, session: &mut Session) {
+        if !session.info.options.monitors.swap(false, Relaxed) {
+            return;
+        }
+        if session.is_proxied() {
+            return session.note_interest(|| Interest::Unmonitor);
+        }
+        let mut listeners = self.observed.monitors.0.lock();
+        match session.info.via {
+            Some(address) => listeners.relayed.retain(|&other| other != address),
+            None => {
+                listeners.clients.remove(session.info.thread(), session.info.id);
+            }
+        }
+        let is_monitored = !listeners.clients.is_empty() || !listeners.relayed.is_empty();
+        self.set_mode(Mode::MONITORED, is_monitored);
+    }
+
+    /// Notifies the monitors on proxy ports of a command that the coordinator runs.
+    #[inline]
+    pub(crate) fn monitor_forwarded(
+        &self,
+        session: &Session,
+        command: &Command,
+        args: Args<'_>,
+        now: Millis,
+    ) {
+        if self.mode().intersects(Mode::MONITORED) && !command.flags.intersects(Flags::ADMIN) {
+            let write =
+                |line: &mut Vec<u8>| write_call(line, session, command, args, Origin::Client);
+            self.send_to_monitors(now, Audience { node: false, cluster: true }, write);
         }
     }
 
@@ -99,29 +142,43 @@ impl Engine {
             return;
         }
         let write = |line: &mut Vec<u8>| write_call(line, session, command, args, origin);
+        let is_original = origin == Origin::Script || is_of_application(&session.info, args);
+        let audience = Audience { node: true, cluster: is_original && !session.follows() };
         let is_held = outbox::hold(|| {
             let mut call = Vec::new();
             write(&mut call);
-            Held::Monitored { call, now }
+            Held::Monitored { call, now, audience }
         });
         if !is_held {
-            self.send_to_monitors(now, write);
+            self.send_to_monitors(now, audience, write);
         }
     }
 
     /// Sends the status reply `+<seconds>.<microseconds>`, which `write` completes.
-    pub(crate) fn send_to_monitors(&self, now: Millis, write: impl FnOnce(&mut Vec<u8>)) {
+    pub(crate) fn send_to_monitors(
+        &self,
+        now: Millis,
+        audience: Audience,
+        write: impl FnOnce(&mut Vec<u8>),
+    ) {
         let mut wake = Vec::new();
         let mut listeners = self.observed.monitors.0.lock();
-        let Listeners { clients, line } = &mut *listeners;
+        let Listeners { clients, relayed, line } = &mut *listeners;
         // Under the mutex: times only grow.
         let micros = self.host().unix_us().max(now.0 * 1000);
         line.clear();
         let _ = write!(line, "+{}.{:06}", micros / 1_000_000, micros % 1_000_000);
         write(line);
         for (thread, clients) in clients.iter() {
-            if self.push.pubsub.queue(thread).push_raw(Kind::Monitored, clients, line) {
+            if audience.node
+                && self.push.pubsub.queue(thread).push_raw(Kind::Monitored, clients, line)
+            {
                 wake.push(thread);
+            }
+        }
+        if audience.cluster {
+            for &address in &*relayed {
+                self.send_note(address, Note::Monitored(line.clone().into()));
             }
         }
         if line.capacity() > KEEP_LINE {

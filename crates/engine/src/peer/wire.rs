@@ -17,9 +17,11 @@ use tessera_config::Config;
 use tessera_slot::{NodeId, Slot};
 
 /// The version of these messages.
-pub const VERSION: u32 = 2;
+pub const VERSION: u32 = 3;
 /// The first version with [`Verb::Relay`]. A node closes a link at a request that it does not know.
 pub const RELAY_VERSION: u32 = 2;
+/// The first version with the messages for MONITOR and SLOWLOG.
+pub const OBSERVE_VERSION: u32 = 3;
 /// The versions that this release speaks. A link uses the highest that both nodes do.
 pub const VERSIONS: std::ops::RangeInclusive<u32> = 1..=VERSION;
 
@@ -182,6 +184,8 @@ pub enum Verb<'a> {
     Count(ByteBuf),
     /// Asks the node to settle a transaction for the sender: [`Response::Done`], before it tries.
     Relay(Box<Relay>),
+    /// Runs SLOWLOG on the node's share of the cluster's log: [`Response::Replies`], its reply.
+    SlowLog(Cow<'a, Call>),
 }
 
 /// A record that its coordinator has left open for too long.
@@ -341,6 +345,10 @@ pub enum Interest {
     },
     /// Ends the invalidations.
     Untrack,
+    /// MONITOR, if this user may run it at the node.
+    Monitor(ByteBuf),
+    /// Ends MONITOR.
+    Unmonitor,
 }
 
 /// A message of a participant.
@@ -368,6 +376,28 @@ pub enum Note {
     },
     /// The client is to forget these keys; `None`: all.
     Invalid(Option<Vec<ByteBuf>>),
+    /// A line of MONITOR.
+    Monitored(ByteBuf),
+    /// The slow calls of the request whose response follows.
+    Slow(Vec<Timing>),
+}
+
+/// The time of a slow call at a participant. The call may be a piece of the client's command.
+#[derive(Clone, Default, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Timing {
+    /// Microseconds.
+    pub micros: u64,
+    /// The name of its command; empty: it is the time of a whole request.
+    pub name: String,
+    /// The digest of its words.
+    pub digest: u64,
+    /// The slot of its first key.
+    pub slot: Option<Slot>,
+}
+
+impl Timing {
+    /// The most that are kept for one request, or for one job.
+    pub const MOST: usize = 4096;
 }
 
 /// The response to a request. Replies are in the client's protocol.

@@ -32,7 +32,16 @@ pub(crate) enum Held {
     /// A keyspace event. Its name, its key and its fields stand beside it.
     Event { event: Event<'static>, name: String, key: Vec<u8>, fields: Vec<Vec<u8>> },
     /// A line for MONITOR, without its time.
-    Monitored { call: Vec<u8>, now: Millis },
+    Monitored { call: Vec<u8>, now: Millis, audience: Audience },
+}
+
+/// The monitors that get a line.
+#[derive(Clone, Copy)]
+pub(crate) struct Audience {
+    /// The monitors on this node's normal port.
+    pub(crate) node: bool,
+    /// The monitors on all proxy ports.
+    pub(crate) cluster: bool,
 }
 
 impl Held {
@@ -101,8 +110,8 @@ pub(crate) fn send(engine: &Engine, depends: Option<Offset>) {
                     sink.happened(&Event { event: &name, key: &key, fields: &fields, ..event });
                 }
             }
-            Held::Monitored { call, now } => {
-                engine.send_to_monitors(now, |line| line.extend_from_slice(&call));
+            Held::Monitored { call, now, audience } => {
+                engine.send_to_monitors(now, audience, |line| line.extend_from_slice(&call));
             }
         }
     }

@@ -129,7 +129,7 @@ impl Engine {
 
     /// Sends one note for several clients of a link.
     fn send_frame(&self, to: Address, clients: Vec<u64>, note: Note) {
-        let kind = Kind::Note { is_of_write: note != Note::Wake };
+        let kind = Kind::Note { is_of_write: !matches!(note, Note::Wake | Note::Monitored(_)) };
         let (mut payload, mut frame) = (Vec::new(), Reply::default());
         wire::encode(&Frame::Note(clients, note), &mut payload);
         frame.bulk(&payload);
@@ -142,7 +142,16 @@ impl Engine {
     /// Passes a participant's note on to clients of this node's proxy port. They share a thread.
     pub fn pass_on(&self, clients: &[u64], note: &Note) {
         match note {
-            Note::Wake => {}
+            Note::Wake | Note::Slow(_) => {}
+            Note::Monitored(line) => {
+                for client in clients.iter().filter_map(|&id| self.clients.get(id)) {
+                    let to = Arc::new(vec![client.subscriber()]);
+                    if self.push.pubsub.queue(client.thread()).push_raw(Kind::Monitored, &to, line)
+                    {
+                        self.host().wake(client.thread());
+                    }
+                }
+            }
             Note::Invalid(keys) => {
                 clients.iter().for_each(|&client| self.invalidate_relayed(client, keys.as_deref()));
             }

@@ -67,6 +67,8 @@ pub struct ClientInfo {
     pub socket: ClientSocket,
     /// It has no connection of its own, and is reached over this link.
     pub(crate) via: Option<crate::peer::intents::Address>,
+    /// The slow calls that the link's next response reports.
+    pub(crate) timings: Mutex<Vec<crate::peer::wire::Timing>>,
     /// The I/O thread that owns the connection.
     thread: AtomicUsize,
     /// Whether it may change: [`FREE`], [`MOVING`] or [`PINNED`].
@@ -148,6 +150,7 @@ impl ClientInfo {
                 admin: false,
             },
             via: None,
+            timings: Mutex::default(),
             thread: thread.into(),
             mobility: AtomicU8::new(FREE),
             place: AtomicUsize::new(0),

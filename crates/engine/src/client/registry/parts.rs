@@ -89,6 +89,8 @@ pub struct ClientOptions {
     pub readonly: AtomicBool,
     /// MONITOR.
     pub monitors: AtomicBool,
+    /// It is connected to the proxy port.
+    pub(crate) is_proxied: AtomicBool,
 }
 
 /// A client's waiting for replicas (WAIT). Its own thread begins and ends it; CLIENT UNBLOCK, on

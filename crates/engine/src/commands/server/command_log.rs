@@ -1,7 +1,7 @@
 //! SLOWLOG and COMMANDLOG: calls that took long, or had much to ask or to reply.
 
 use super::{ALWAYS, SERVER};
-use crate::observe::command_log::{About, Entry};
+use crate::observe::command_log::{About, CommandLog, Entry};
 use crate::table::command::{Command, Flags};
 use crate::table::container::{container, help};
 use crate::table::values::integer;
@@ -178,8 +178,14 @@ fn slowlog_get(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     entries(cx, About::Slow, args.get(2).map_or(Ok(SHOWN), count_of)?)
 }
 
+/// The log that the client sees. Only SLOWLOG comes over a link.
+fn log<'c>(cx: &'c Cx<'_>, about: About) -> &'c CommandLog {
+    let observed = &cx.engine.observed;
+    if cx.session.remote.is_some() { &observed.cluster_log } else { observed.log(about) }
+}
+
 fn entries(cx: &mut Cx<'_>, about: About, count: usize) -> Done {
-    let entries = cx.engine.observed.log(about).newest(count);
+    let entries = log(cx, about).newest(count);
     cx.reply.array(entries.len());
     entries.iter().for_each(|entry| write(cx.reply, entry));
     Ok(())
@@ -195,12 +201,16 @@ fn write(reply: &mut Reply, entry: &Entry) {
 }
 
 fn count(cx: &mut Cx<'_>, about: About) -> Done {
-    cx.reply.integer(cx.engine.observed.log(about).len() as i64);
+    let len = log(cx, about).len();
+    cx.reply.integer(len as i64);
     Ok(())
 }
 
 fn reset(cx: &mut Cx<'_>, about: About) -> Done {
     cx.engine.observed.log(about).clear();
+    if about == About::Slow {
+        cx.engine.observed.cluster_log.clear();
+    }
     cx.reply.ok();
     Ok(())
 }

@@ -26,6 +26,7 @@ pub(super) fn forget(
     engine.leave_signalled(global, moment, session, &[]);
     engine.unwatch_all(global, session);
     tracking::untrack(engine, session);
+    engine.end_monitoring(session);
     let address = session.address();
     for (space, name) in session.remote.iter_mut().flat_map(|it| std::mem::take(&mut it.relayed)) {
         engine.push.relay.remove(space, &name, address);
@@ -104,6 +105,8 @@ impl Serving<'_, '_, '_> {
                         tracking_mode(*noloop, prefixes.as_deref()),
                     );
                 }
+                Interest::Monitor(user) => self.monitor(user),
+                Interest::Unmonitor => engine.end_monitoring(self.session),
                 Interest::Untrack => tracking::untrack(engine, self.session),
             }
         }

@@ -11,11 +11,13 @@
 //! | `commit.rs` | two-phase commit |
 //! | `workspace.rs` | runs on copies |
 //! | `interests.rs` | blocked clients, subscriptions and tracking |
+//! | `observe.rs` | MONITOR and SLOWLOG |
 //! | `placement.rs` | whether keys are here and free |
 
 mod commit;
 mod interests;
 mod lock;
+mod observe;
 pub(crate) mod placement;
 mod run;
 mod workspace;
@@ -72,7 +74,7 @@ pub(super) fn serve<'k>(
     let mut serving =
         Serving { engine, global, iteration, session: session_ref, protocol, depends: None };
     serving.remote().asking = asking.into_owned();
-    let response = serving.serve(&caller, verb).unwrap_or_else(Response::Detour);
+    let response = serving.serve_timed(&caller, verb).unwrap_or_else(Response::Detour);
     // ASK tells that keys have left.
     if let Response::Detour(Detour::Ask { .. })
     | Response::Ran { detour: Some(Detour::Ask { .. }), .. } = response
@@ -80,6 +82,7 @@ pub(super) fn serve<'k>(
         serving.depend_on_all();
     }
     link.depends = serving.depends;
+    observe::report_timings(link, &session, caller.client, reply);
     let mut payload = Vec::new();
     wire::encode(&Frame::Response(response), &mut payload);
     reply.bulk(&payload);
@@ -102,7 +105,7 @@ fn take_session(
 ) -> (Box<Session>, bool) {
     let address = Address { client: Some(client), ..link.address() };
     let (found, was_kept) = match link.side.as_deref_mut() {
-        Some(Side::Link(Link { kept, shared })) => match kept.remove(&client) {
+        Some(Side::Link(Link { kept, shared, .. })) => match kept.remove(&client) {
             Some(session) => (Some(session), true),
             None => (shared.take_if(|_| !is_kept), false),
         },
@@ -150,6 +153,7 @@ impl<'k> Serving<'_, '_, 'k> {
             Verb::Leave => Ok(self.leave()),
             Verb::Unwatch => Ok(self.unwatch()),
             Verb::Listen(changes) => Ok(self.listen(&changes)),
+            Verb::SlowLog(call) => self.slow_log(caller, &call),
             Verb::End => Ok(self.end_session()),
             Verb::Count(channel) => {
                 Ok(Response::Count(self.engine.push.pubsub.receivers(&channel, false) as u64))

@@ -7,6 +7,8 @@ mod faults;
 mod hang_ups;
 mod limits;
 mod modules;
+mod monitoring;
+mod one_server;
 mod others;
 mod security;
 mod settings;
