@@ -4,12 +4,12 @@
 //! every family of commands and `memory` for every type. `growth` loads millions of keys and looks
 //! for a slow command. `cache` compares servers at `maxmemory`. `saving`, `appendfsync` and
 //! `loading` measure the data on disk, `staleness` and `applying` replicas, `durable` the price of
-//! durable writes, `proxy` that of the proxy port, `moving` a cluster whose slots move, `bus` a
-//! large cluster. `matrix` has all sizes of strings, and `scaling` the engine on several threads.
-//! This folder's README.md says how to read the figures.
+//! durable writes, `proxy` and `proxy_sizes` that of the proxy port, `moving` a cluster whose slots
+//! move, `bus` a large cluster. `matrix` has all sizes of strings, and `scaling` the engine on
+//! several threads. This folder's README.md says how to read the figures.
 //!
-//! Except in `cache`, the load is made by `tessera_cli::load`, as in `tessera bench`. Deliberately
-//! not here: any shortcut for our own server. Both sides get the same bytes.
+//! Most load is made by `tessera_cli::load`, as in `tessera bench`. Deliberately not here: any
+//! shortcut for our own server. Both sides get the same bytes.
 
 pub mod appendfsync;
 pub mod applying;
@@ -26,6 +26,7 @@ pub mod loading;
 pub mod matrix;
 pub mod moving;
 pub mod proxy;
+pub mod proxy_sizes;
 pub mod saving;
 pub mod scaling;
 pub mod server;

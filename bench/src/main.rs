@@ -10,7 +10,7 @@ use tessera_bench::server::{self, Program};
 use tessera_bench::workload::Workload;
 use tessera_bench::{
     appendfsync, applying, bus, cache, compare, durable, families, growth, loading, matrix, moving,
-    proxy, saving, scaling, staleness,
+    proxy, proxy_sizes, saving, scaling, staleness,
 };
 
 #[derive(Parser)]
@@ -49,6 +49,8 @@ enum Command {
     Durable(ClusterArgs),
     /// Measure what the proxy port costs, beside the normal port and twemproxy.
     Proxy(ProxyArgs),
+    /// Compare the CPU time of one server and the proxy port as values and client counts grow.
+    ProxySizes(ProxySizesArgs),
     /// Move hash slots between the nodes of a cluster, and see what clients notice.
     Moving(MovingArgs),
     /// Measure the agreement, the idle traffic and the failovers of a large cluster.
@@ -293,6 +295,21 @@ struct ProxyArgs {
 }
 
 #[derive(Args)]
+struct ProxySizesArgs {
+    #[command(flatten)]
+    servers: Servers,
+    /// The program of twemproxy (nutcracker), which runs the pipeline in front of three peers.
+    #[arg(long, requires = "peer")]
+    twemproxy: Option<PathBuf>,
+    /// How many seconds each measurement takes.
+    #[arg(short = 's', long, default_value_t = 3.0)]
+    seconds: f64,
+    /// Only the cases whose names contain this text.
+    #[arg(long)]
+    only: Option<String>,
+}
+
+#[derive(Args)]
 struct MovingArgs {
     #[command(flatten)]
     servers: Servers,
@@ -396,6 +413,13 @@ fn main() -> Result<()> {
         Command::Applying(args) => run_applying(args),
         Command::Durable(args) => durable::run(&cluster_plan(&args)?),
         Command::Proxy(args) => proxy::run(&cluster_plan(&args.load)?, args.twemproxy.as_deref()),
+        Command::ProxySizes(args) => proxy_sizes::run(&proxy_sizes::Plan {
+            core: args.servers.pin()?,
+            program: args.servers.ours(),
+            twemproxy: args.twemproxy.zip(args.servers.peer()),
+            duration: seconds(args.seconds)?,
+            only: args.only.unwrap_or_default(),
+        }),
         Command::Moving(args) => run_moving(args),
         Command::Bus(args) => run_bus(&args),
     }

@@ -87,6 +87,8 @@ impl Server {
         )?;
         let mut command = Command::new(path);
         command.args(["-a", "127.0.0.1", "-s", &free_port(false)?.to_string(), "-c"]).arg(file);
+        // Debian's build would write these files to system directories.
+        command.args(["-o", "log", "-p", "pid"]).current_dir(dir.path());
         let process = on_core(core, || command.stdin(Stdio::null()).stderr(Stdio::null()).spawn())?
             .with_context(|| format!("cannot start {}", path.display()))?;
         let program = Program { name: "twemproxy".into(), path: path.into(), extra: Vec::new() };
