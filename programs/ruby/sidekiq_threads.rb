@@ -1,11 +1,11 @@
-# Sidekiq with 300 threads works off 3,000 jobs from three queues, and each runs once.
+# Sidekiq with 600 threads works off 3,000 jobs from three queues, and each runs once.
 # The program starts `sidekiq`, which loads this file for the job's class.
 
 require "sidekiq"
 require "sidekiq/api"
 
 JOBS = 3000
-THREADS = 300
+THREADS = 600
 QUEUES = %w[critical default low].freeze
 
 Redis.silence_deprecations = true
