@@ -10,13 +10,17 @@ use crate::task::{Failure, Task, lost_link, name};
 use crate::transaction::guide::{Guide, StreamArgs, ends, pop_of, stream_id};
 use crate::{LinkId, foreign, forward, pop_queue, reply};
 use std::collections::{BTreeMap, BTreeSet};
-use tessera_engine::wire::{Call, Detour, Name, Response, Verb, Want};
+use tessera_engine::wire::{Call, Detour, Name, Response, Verb, WAKE_VERSION, Want};
 use tessera_engine::{deadline_in_ms, deadline_in_seconds};
 use tessera_slot::{Millis, NodeId};
 
 /// A waiting client is queued anew after so many milliseconds. So it follows a missing key to the
 /// target of a migration.
-const RENEW: u64 = 2000;
+pub(crate) const RENEW: u64 = 2000;
+/// Nodes with [`WAKE_VERSION`] announce migrations, so renewals there only test the link. Their
+/// interval is so many milliseconds for each client of the link, up to a limit.
+const RENEW_PER_CLIENT: u64 = 200;
+const RAREST_RENEWAL: u64 = 60_000;
 /// XREADGROUP with CLAIM, which waits for the time too, tries so often.
 const CLAIM_EVERY: u64 = 50;
 /// A command waits behind other clients for at least so many milliseconds, whatever its timeout.
@@ -38,6 +42,8 @@ struct Blocked<'t> {
     /// When a pop of several keys times out behind other clients, whatever its keys have. Its
     /// client would soon hang up otherwise, and lose an element that is on its way.
     contention_deadline: Option<Millis>,
+    /// Its last look has not proved that the keys are empty.
+    is_unsure: bool,
 }
 
 pub(crate) async fn run(task: &Task, call: &Call) -> Result<Vec<u8>, Failure> {
@@ -73,6 +79,7 @@ pub(crate) async fn run(task: &Task, call: &Call) -> Result<Vec<u8>, Failure> {
         links,
         deadline: None,
         contention_deadline,
+        is_unsure: false,
     };
     let result = blocked.run(deadline, streams.is_some_and(|streams| streams.claims)).await;
     blocked.contend_until(None);
@@ -123,16 +130,23 @@ impl Blocked<'_> {
             }
             self.contend_until(limit);
             ready = loop {
-                match self.queue().await {
+                match self.queue(deadline).await {
                     Ok(ready) => break ready,
                     Err(None) => return foreign::block(task, &self.call, timed_out).await,
+                    Err(Some(Detour::Queued)) => {
+                        self.search.await_wake(task, self.deadline).await?
+                    }
                     Err(Some(detour)) => self.search.follow(task, detour).await?,
                 }
                 if self.deadline.is_some_and(|at| task.now() >= at) || self.has_given_up() {
                     return Ok(timed_out());
                 }
             };
-            (self.search, self.deadline) = (Search::default(), deadline);
+            let renewal = self.renewal();
+            self.search = Search::default();
+            if !self.is_unsure {
+                self.deadline = deadline;
+            }
             if ready.is_none() {
                 task.hub().block(task.caller.client);
             }
@@ -140,25 +154,65 @@ impl Blocked<'_> {
             let pause = match ready {
                 Some(_) => u64::from(was_ready),
                 None if claims => CLAIM_EVERY,
-                None => RENEW,
+                None => renewal,
             };
             let until = deadline.unwrap_or(Millis(u64::MAX)).min(task.now().plus(pause));
-            let is_woken = task.until_client(Some(until), |client| {
-                let is_over = client.is_gone || client.is_unblocked.is_some();
-                (std::mem::take(&mut client.is_woken) || is_over).then_some(())
-            });
-            let is_woken = is_woken.await.is_some();
+            let is_woken = self.sleep(until).await;
             let has_news = is_woken || ready.is_some() && !was_ready;
             let is_overdue = was_ready && limit.is_some_and(|at| task.now() >= at);
             if self.has_given_up()
                 || is_overdue
-                || !has_news && deadline.is_some_and(|at| task.now() >= at)
+                || !has_news && self.deadline.is_some_and(|at| task.now() >= at)
             {
                 return Ok(timed_out());
             }
             // A try whose node is lost has an unknown outcome, so it needs a reason.
             let is_signal = is_woken && self.links.len() == 1 && self.has_all_links();
             tries = ready.is_some() || claims || is_signal;
+        }
+    }
+
+    /// Waits for a signal, and returns whether one has come.
+    async fn sleep(&self, until: Millis) -> bool {
+        let is_woken = self.task.until_client(Some(until), |client| {
+            let is_woken = std::mem::take(&mut client.is_woken);
+            let must_renew = std::mem::take(&mut client.must_renew);
+            let is_over = client.is_gone || client.is_unblocked.is_some();
+            (is_woken || must_renew || is_over).then_some(is_woken)
+        });
+        is_woken.await == Some(true)
+    }
+
+    /// After how many milliseconds without a signal the client is queued again.
+    fn renewal(&self) -> u64 {
+        if self.search.is_redirected() {
+            return RENEW;
+        }
+        let links = &self.task.hub().links;
+        let interval = |&link: &LinkId| match links.version(link) >= Some(WAKE_VERSION) {
+            true => (links.sessions(link) as u64 * RENEW_PER_CLIENT).clamp(RENEW, RAREST_RENEWAL),
+            false => RENEW,
+        };
+        self.links.iter().map(interval).min().unwrap_or(RENEW)
+    }
+
+    /// The request that queues the client at the keys with these positions. It waits for intents
+    /// only if it reads streams, or has to justify a timeout.
+    fn request(
+        &self,
+        link: LinkId,
+        positions: &[usize],
+        deadline: Option<Millis>,
+    ) -> Verb<'static> {
+        let wants: Vec<_> = positions.iter().map(|&at| self.wants[at].clone()).collect();
+        let is_strict =
+            wants.iter().any(|(_, want)| matches!(want, Want::Entry(_) | Want::Group(_)))
+                || deadline.is_some_and(|at| self.task.now() >= at)
+                || self.task.hub().links.version(link) < Some(WAKE_VERSION);
+        if is_strict {
+            Verb::Await(wants.into())
+        } else {
+            Verb::Enqueue { wants: wants.into(), in_order: positions[0] == 0 }
         }
     }
 
@@ -196,22 +250,23 @@ impl Blocked<'_> {
 
     /// Queues the client at all keys. Gives the first that is worth a try now. The error `None`
     /// says that a node has no links.
-    async fn queue(&mut self) -> Result<Option<usize>, Option<Detour>> {
+    async fn queue(&mut self, deadline: Option<Millis>) -> Result<Option<usize>, Option<Detour>> {
         let (task, view) = (self.task, self.task.view()?);
         let mut by_node = BTreeMap::<NodeId, Vec<usize>>::new();
         for (at, (name, _)) in self.wants.iter().enumerate() {
             by_node.entry(self.search.node(&view, name)?).or_default().push(at);
         }
         task.with_client(|client| client.is_woken = false);
+        self.is_unsure = false;
         let mut by_node: Vec<_> = by_node.into_iter().collect();
         by_node.sort_by_key(|(_, positions)| positions[0]);
         let (mut asked, mut ready, mut detour) = (Vec::new(), None, None);
         for (node, positions) in by_node {
             match task.link(node, Lane::Commands).await {
                 Ok(link) => {
-                    let wants = positions.iter().map(|&at| self.wants[at].clone()).collect();
+                    let request = self.request(link, &positions, deadline);
                     self.links.insert(link);
-                    let ticket = task.ask(link, &self.search.asking(node), Verb::Await(wants));
+                    let ticket = task.ask(link, &self.search.asking(node), request);
                     asked.push((link, positions, ticket));
                 }
                 Err(Unreachable::Foreign) => return Err(None),
@@ -228,9 +283,11 @@ impl Blocked<'_> {
             if !is_needed(first, ready) {
                 break;
             }
-            match task.response_unless_woken(ticket, is_pop && link_number > 0, self.deadline).await
-            {
-                Some(Response::Awaiting(found)) => {
+            let can_be_woken = is_pop && link_number > 0;
+            let response = task.response_unless_woken(ticket, can_be_woken, self.deadline).await;
+            self.is_unsure |= matches!(response, Some(Response::Enqueued(_)));
+            match response {
+                Some(Response::Awaiting(found) | Response::Enqueued(found)) => {
                     for (at, (is_ready, want)) in positions.into_iter().zip(found) {
                         self.resolve(at, want);
                         ready = ready.into_iter().chain(is_ready.then_some(at)).min();

@@ -47,6 +47,10 @@ pub(crate) struct Cancellation {
 }
 
 impl Cancellation {
+    pub(crate) fn is_connected(&self) -> bool {
+        self.state == State::Connected
+    }
+
     pub(crate) fn is_cancelled(&self) -> bool {
         self.state == State::Cancelled
     }

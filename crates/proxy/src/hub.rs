@@ -60,6 +60,8 @@ pub(crate) struct Client {
     pub(crate) lacks_room: bool,
     /// Its keys may be ready.
     pub(crate) is_woken: bool,
+    /// A node at which it may be queued cannot wake it any more.
+    pub(crate) must_renew: bool,
     /// CLIENT UNBLOCK, and whether with an error.
     pub(crate) is_unblocked: Option<bool>,
     pub(crate) watches: BTreeMap<Name, Watch>,
@@ -238,6 +240,14 @@ impl Hub {
         change(client);
         if let Some(task) = client.task {
             self.wake(task);
+        }
+    }
+
+    /// Makes all waiting clients ask again.
+    pub(crate) fn renew_waits(&mut self) {
+        for client in self.clients.values_mut().filter(|client| client.is_busy) {
+            client.must_renew = true;
+            self.ready.extend(client.task);
         }
     }
 

@@ -131,6 +131,11 @@ impl Links {
         self.by_id.get(&link)?.handshake.version
     }
 
+    /// The number of clients for which a link's node keeps a session.
+    pub(crate) fn sessions(&self, link: LinkId) -> usize {
+        self.by_id.get(&link).map_or(0, |link| link.sessions.len())
+    }
+
     pub(crate) fn next_look(&self) -> Option<Millis> {
         (!self.by_id.is_empty()).then_some(self.next_look)
     }
@@ -242,7 +247,7 @@ impl Hub {
         verb: Verb<'_>,
         ticket: Option<(TaskId, u64)>,
     ) {
-        if caller.is_kept || matches!(verb, Verb::Await(_)) {
+        if caller.is_kept || matches!(verb, Verb::Await(_) | Verb::Enqueue { .. }) {
             self.keep_session(id, caller.client, false);
         }
         let mut payload = std::mem::take(&mut self.links.payload);
@@ -383,6 +388,8 @@ impl Hub {
         if lane.is_plain() {
             // It may come back as another release.
             self.links.failures.remove(&(node, false));
+        } else if handshake.is_done() {
+            self.renew_waits();
         }
         if !handshake.is_done() {
             self.effects.extend(match &why {
@@ -429,6 +436,15 @@ impl Hub {
         };
         let has_failed = |link: &Link| is_lost(&view, link.node) && !is_lost(before, link.node);
         self.close_where(engine, has_failed, "it has failed");
+        // A primary that was replaced while it was silent cannot wake its waiters.
+        let is_primary = |view: &RoutingView, node| {
+            view.node(node).is_some_and(|it| it.role == ViewRole::Primary)
+        };
+        let is_replaced =
+            |link: &Link| is_primary(before, link.node) && !is_primary(&view, link.node);
+        if self.links.by_id.values().any(is_replaced) {
+            self.renew_waits();
+        }
     }
 
     /// Closes the links that are silent, or unused, for too long.

@@ -2,17 +2,20 @@
 //! waited out for a bounded time.
 
 use crate::cancellation::Wait;
+use crate::hub::Client;
 use crate::task::{Failure, Task, home};
 use std::collections::BTreeMap;
 use tessera_cluster::RoutingView;
 use tessera_engine::Flags;
-use tessera_engine::wire::{Call, Detour, Name};
+use tessera_engine::wire::{Call, Detour, Name, RENEW_TICKET};
 use tessera_slot::{Millis, NodeId, Slot};
 
 /// The most redirections in a row that are followed without a pause.
 const HOPS: u32 = 8;
 /// The longest pause, in milliseconds. A participant keeps a waiting command's place for 50.
 const LONGEST_PAUSE: u64 = 20;
+/// A queued request is first repeated after so many milliseconds, and then ever more rarely.
+const FIRST_RENEWAL: u64 = 2000;
 
 /// Where a call can run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -76,6 +79,11 @@ impl Search {
         slots
     }
 
+    /// Whether a key was found at another node than the view shows.
+    pub(crate) fn is_redirected(&self) -> bool {
+        !self.moved.is_empty() || !self.asked.is_empty()
+    }
+
     /// A key is known to be at this node, whoever owns its slot.
     pub(crate) fn assume(&mut self, name: &Name, node: NodeId) {
         self.asked.insert(name.clone(), node);
@@ -94,6 +102,7 @@ impl Search {
     pub(crate) async fn follow(&mut self, task: &Task, detour: Detour) -> Result<(), Failure> {
         task.check_wanted()?;
         self.hops += 1;
+        let is_queued = detour == Detour::Queued;
         let wait = if matches!(detour, Detour::Down(_)) { Wait::Shard } else { Wait::Keys };
         let why = match detour {
             Detour::Refused(text) => return Err(Failure::Refused(text)),
@@ -114,13 +123,46 @@ impl Search {
             Detour::Moved { .. } | Detour::Ask { .. } | Detour::Moving => {
                 "CLUSTERDOWN The keys have not found their owner within proxy-timeout".to_owned()
             }
-            Detour::Busy | Detour::NeedsCopies | Detour::NoScript(_) | Detour::Lost => busy(),
+            Detour::Busy
+            | Detour::Queued
+            | Detour::NeedsCopies
+            | Detour::NoScript(_)
+            | Detour::Lost => busy(),
         };
         // The owners may change during the pause.
         self.moved.clear();
         self.asked.clear();
         self.hops = 0;
+        if is_queued {
+            return self.await_wake(task, None).await;
+        }
         self.pause(task, wait, why).await
+    }
+
+    /// Waits until a participant announces the turn of a queued request, at most until `limit`.
+    pub(crate) async fn await_wake(
+        &mut self,
+        task: &Task,
+        limit: Option<Millis>,
+    ) -> Result<(), Failure> {
+        let is_patient =
+            |it: &mut Client| it.cancellation.is_connected() && it.is_unblocked.is_none();
+        if task.with_client(is_patient) != Some(true) {
+            return self.pause(task, Wait::Keys, busy()).await;
+        }
+        self.begin_wait(task, Wait::Keys, busy())?;
+        let contends_until = task.with_client(|client| client.contends_until).flatten();
+        self.pause = (self.pause * 4).clamp(FIRST_RENEWAL, RENEW_TICKET);
+        let limits = [Some(task.now().plus(self.pause)), limit, self.deadline, contends_until];
+        let woken = task.until_client(limits.into_iter().flatten().min(), |client| {
+            let is_woken = std::mem::take(&mut client.is_woken);
+            let must_renew = std::mem::take(&mut client.must_renew);
+            (is_woken || must_renew || !is_patient(client)).then_some(())
+        });
+        if woken.await.is_some() {
+            self.pause = 0;
+        }
+        task.check_wanted()
     }
 
     /// Waits a little, or fails with `why` if the command's time is up.
@@ -130,6 +172,13 @@ impl Search {
         wait: Wait,
         why: String,
     ) -> Result<(), Failure> {
+        self.begin_wait(task, wait, why)?;
+        self.pause = (self.pause * 2).clamp(1, LONGEST_PAUSE);
+        task.nap(self.pause).await;
+        task.check_wanted()
+    }
+
+    fn begin_wait(&mut self, task: &Task, wait: Wait, why: String) -> Result<(), Failure> {
         task.note_wait(wait);
         let (now, timeout) = (task.now(), task.hub().timeout());
         if now >= *self.deadline.get_or_insert(now.plus(timeout)) {
@@ -139,9 +188,7 @@ impl Search {
         if wait == Wait::Keys && limit.is_some_and(|at| now >= at) {
             return Err(Failure::TimedOut);
         }
-        self.pause = (self.pause * 2).clamp(1, LONGEST_PAUSE);
-        task.nap(self.pause).await;
-        task.check_wanted()
+        Ok(())
     }
 }
 

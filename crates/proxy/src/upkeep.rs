@@ -3,6 +3,7 @@
 //! It drives the recovery of transactions (`recovery.rs`). It also gives a primary that joins the
 //! cluster what clients of the proxy port have set on the others.
 
+use crate::blocking::RENEW;
 use crate::recovery::Recovery;
 use crate::reply;
 use crate::task::{Task, owners, primaries};
@@ -21,7 +22,12 @@ const EVENTS: &[u8] = b"notify-keyspace-events";
 pub(crate) async fn run(task: Task) {
     let (mut welcomed, mut seen) = (BTreeSet::new(), None);
     let mut recovery = Recovery::default();
+    let mut next_wake = task.now();
     loop {
+        if task.now() >= next_wake {
+            next_wake = task.now().plus(RENEW);
+            task.shared.engine.wake_displaced(task.shared.thread);
+        }
         if task.shared.engine.mode().intersects(Mode::INTENTS) {
             recovery.step(&task);
         }

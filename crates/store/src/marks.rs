@@ -178,6 +178,13 @@ impl SlotGuard<'_> {
         waiters.range(at..).copied().find(|&waiter| wanted(waiter))
     }
 
+    /// The number of a key's waiters in front of this one; `None`: in front of a new one.
+    pub fn waiters_before(&self, db: usize, key: &[u8], waiter: Option<WaiterId>) -> usize {
+        let mark = self.data.marks().and_then(|marks| marks.databases.get(&db)?.get(key));
+        let is_earlier = |&other: &WaiterId| waiter.is_none_or(|waiter| other < waiter);
+        mark.map_or(0, |mark| mark.waiters.partition_point(is_earlier))
+    }
+
     /// Whether of those who wait for a key this one alone is `wanted`.
     pub fn waits_alone(
         &self,

@@ -71,6 +71,8 @@ pub struct Session {
     pub(crate) failed_in_exec: Vec<(usize, crate::NotApplied)>,
     /// The command was rolled back, and needs the write token to run again.
     pub(crate) was_rolled_back: bool,
+    /// Its command waits behind an intent. [`crate::Host::end_wait`] announces its turn.
+    pub is_queued: bool,
     /// Keys of WATCH.
     pub(crate) watched:
         BTreeMap<crate::wait::blocking::ReadyKey, crate::exec::transaction::Watched>,
@@ -145,6 +147,7 @@ impl Session {
             transaction: None,
             failed_in_exec: Vec::new(),
             was_rolled_back: false,
+            is_queued: false,
             watched: BTreeMap::new(),
             subscriptions: None,
             tracking: None,

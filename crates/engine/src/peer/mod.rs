@@ -10,6 +10,7 @@
 
 mod call;
 pub(crate) mod intents;
+mod line;
 pub(crate) mod transactions;
 pub mod wire;
 

@@ -236,7 +236,7 @@ impl Table {
         for (index, id) in self.running.iter().enumerate() {
             assert!(!self.running[..index].contains(id), "the part of {id} runs twice");
         }
-        for intent in self.queue.iter().filter(|intent| intent.stage != Stage::Waiting) {
+        for intent in self.queue.held() {
             let Owner::Transaction(id) = intent.owner else { panic!("a command holds keys") };
             let is_open = self.prepared.contains_key(&id) || self.is_running(id);
             assert!(is_open || intent.stage != Stage::Kept, "nothing will free the keys of {id}");
@@ -246,28 +246,31 @@ impl Table {
     }
 
     /// The clients whose turn may have come since this was last asked.
-    pub(crate) fn take_woken(&mut self) -> Vec<Address> {
-        std::mem::take(&mut self.queue.woken)
+    pub(crate) fn take_woken(&mut self, now: impl Fn() -> Millis) -> Vec<Address> {
+        self.queue.take_woken(now)
     }
 
     /// Whether a command may use these keys now. It gets a ticket otherwise.
     pub(crate) fn admit(&mut self, address: Address, scope: Scope, now: Millis) -> bool {
         let owner = Owner::Command(address.connection.0, address.client);
-        let (is_blocked, is_known) =
-            (self.queue.blocks(owner, &scope, now), self.queue.overlaps(owner, &scope));
-        match self.queue.get(owner) {
-            Some(ticket) if is_blocked && is_known => ticket.since = now,
-            // A script may have come further before, and waits for other keys.
-            _ if !is_blocked && !is_known => {}
-            _ => {
-                self.queue.remove(owner);
-                if is_blocked {
-                    let (stage, address) = (Stage::Waiting, Some(address));
-                    self.queue.add(Intent { owner, scope, stage, since: now, address });
-                }
-            }
+        let is_blocked = self.queue.blocks(owner, &scope, now);
+        // A script may have come further before, and have a ticket for other keys.
+        let is_known = self.queue.overlaps(owner, &scope);
+        if is_blocked && is_known && self.queue.renew(owner, now) {
+            return false;
+        }
+        if is_blocked || is_known {
+            self.queue.remove(owner);
+        }
+        if is_blocked {
+            self.queue.add(Intent::new(owner, scope, Stage::Waiting, now, Some(address)));
         }
         !is_blocked
+    }
+
+    /// Drops the ticket of a command that will not be sent again.
+    pub(crate) fn withdraw(&mut self, address: Address) {
+        self.queue.remove(Owner::Command(address.connection.0, address.client));
     }
 
     /// Asks for an intent, with the slots of its keys locked.
@@ -305,13 +308,20 @@ impl Table {
             self.passed_over = terms.must_wait.then_some(now);
         }
         let stage = if waits { Stage::Waiting } else { Stage::Granted(terms.lasts) };
-        match self.queue.get(owner) {
-            Some(intent) => (intent.stage, intent.since) = (stage, now),
-            None => {
-                self.queue.add(Intent { owner, scope, stage, since: now, address: terms.address });
-            }
+        if self.queue.stage_of(owner).is_none() {
+            self.queue.add(Intent::new(owner, scope, stage, now, terms.address));
         }
-        if waits { Grant::Waits } else { Grant::Held }
+        if waits {
+            self.queue.renew(owner, now);
+            return Grant::Waits;
+        }
+        self.queue.hold(owner, stage).expect("it has been added").since = now;
+        Grant::Held
+    }
+
+    /// Whether a transaction waits, and its client will be woken for its turn.
+    pub(crate) fn will_wake(&mut self, id: TransactionId) -> bool {
+        self.queue.get(Owner::Transaction(id)).is_some_and(|intent| intent.is_asleep())
     }
 
     /// Gives up an intent that is not prepared. True: it was held.
@@ -391,7 +401,10 @@ impl Table {
     /// This node will not decide a transaction any more.
     pub(crate) fn fence(&mut self, id: TransactionId) {
         self.epoch = self.epoch.wrapping_add(1);
-        self.release(id);
+        let owner = Owner::Transaction(id);
+        if self.queue.stage_of(owner) != Some(Stage::Kept) {
+            self.queue.dismiss(owner);
+        }
     }
 
     /// Takes a record that is in the log. `now` is `None` if another process has written it.
@@ -401,12 +414,8 @@ impl Table {
                 let (id, scope) = (prepared.part.id, &prepared.scope);
                 let (owner, stage, since) = (Owner::Transaction(id), Stage::Kept, Millis(0));
                 self.running.retain(|&running| running != id);
-                match self.queue.get(owner) {
-                    Some(intent) => intent.stage = stage,
-                    None => {
-                        let scope = scope.clone();
-                        self.queue.add(Intent { owner, scope, stage, since, address: None });
-                    }
+                if self.queue.hold(owner, stage).is_none() {
+                    self.queue.add(Intent::new(owner, scope.clone(), stage, since, None));
                 }
                 self.prepared.insert(id, (prepared, now));
             }
@@ -464,7 +473,7 @@ impl Table {
     }
 
     fn pins(&self, is_meant: impl Fn(Slot) -> bool) -> bool {
-        self.queue.iter().any(|it| it.stage != Stage::Waiting && it.scope.touches(&is_meant))
+        self.queue.held().any(|it| it.scope.touches(&is_meant))
             || self.decisions.values().any(|(decision, _)| is_meant(decision.anchor.slot))
     }
 

@@ -22,6 +22,10 @@ pub const VERSION: u32 = 3;
 pub const RELAY_VERSION: u32 = 2;
 /// The first version with the messages for MONITOR and SLOWLOG.
 pub const OBSERVE_VERSION: u32 = 3;
+/// The first version with [`Detour::Queued`] and [`Verb::Enqueue`].
+pub const WAKE_VERSION: u32 = 3;
+/// A queued request is repeated after at most so many milliseconds without a wake-up.
+pub const RENEW_TICKET: u64 = 15_000;
 /// The versions that this release speaks. A link uses the highest that both nodes do.
 pub const VERSIONS: std::ops::RangeInclusive<u32> = 1..=VERSION;
 
@@ -186,6 +190,14 @@ pub enum Verb<'a> {
     Relay(Box<Relay>),
     /// Runs SLOWLOG on the node's share of the cluster's log: [`Response::Replies`], its reply.
     SlowLog(Cow<'a, Call>),
+    /// As [`Verb::Await`], but it does not wait for intents, and a key is not worth a try if
+    /// earlier waiters will empty it. In those cases the response is [`Response::Enqueued`].
+    Enqueue {
+        /// The keys.
+        wants: Cow<'a, [(Name, Want)]>,
+        /// A try would be a [`Verb::Run`], which cannot pass earlier waiters however long a key is.
+        in_order: bool,
+    },
 }
 
 /// A record that its coordinator has left open for too long.
@@ -455,6 +467,8 @@ pub enum Response {
     Awaiting(Vec<(bool, Want)>),
     /// A number.
     Count(u64),
+    /// As [`Response::Awaiting`], but it does not prove that any key is empty.
+    Enqueued(Vec<(bool, Want)>),
 }
 
 /// The end of a transaction.
@@ -499,6 +513,8 @@ pub enum Detour {
     Changed,
     /// The client gets this error.
     Refused(String),
+    /// As [`Detour::Busy`], and [`Note::Wake`] follows when the request's turn has come.
+    Queued,
 }
 
 /// The error of a transaction beyond `proxy-max-copy-bytes`.

@@ -119,11 +119,16 @@ impl Engine {
         receivers
     }
 
-    /// Sends a note over a client's link. A client of this node only has its thread woken.
+    /// Sends a note over a client's link. A client of this node is only woken.
     pub(crate) fn send_note(&self, to: Address, note: Note) {
         match to.client {
             Some(client) => self.send_frame(to, vec![client], note),
-            None => self.host().wake(to.thread),
+            None => {
+                if let Some(client) = self.clients.get(to.connection.0) {
+                    self.host().end_wait(&client);
+                }
+                self.host().wake(to.thread);
+            }
         }
     }
 
@@ -182,7 +187,8 @@ impl Engine {
     /// Works on the table of transactions, and wakes the clients whose turn has come by that.
     pub(crate) fn with_transactions<T>(&self, work: impl FnOnce(&mut Table) -> T) -> T {
         let mut table = self.transactions.lock();
-        let (result, woken) = (work(&mut table), table.take_woken());
+        let result = work(&mut table);
+        let woken = table.take_woken(|| Millis(self.host().unix_us() / 1000));
         drop(table);
         woken.into_iter().for_each(|address| self.send_note(address, Note::Wake));
         result

@@ -58,6 +58,8 @@ pub(super) struct Attempt<'a, 't> {
     /// When its first intent was granted.
     held_since: Option<Millis>,
     has_waited: bool,
+    /// The participant of its last request for an intent will announce its turn.
+    is_queued: bool,
     /// Only the decider may end it now.
     pub(super) is_deciding: bool,
 }
@@ -94,6 +96,7 @@ impl<'a, 't> Attempt<'a, 't> {
             anchors: 0,
             held_since: None,
             has_waited: false,
+            is_queued: false,
             is_deciding: false,
         }
     }
@@ -270,6 +273,7 @@ impl<'a, 't> Attempt<'a, 't> {
         node: NodeId,
         response: Result<Response, Lost>,
     ) -> Result<Option<Granted>, Setback> {
+        self.is_queued = matches!(response, Ok(Response::Detour(Detour::Queued)));
         match response {
             Ok(Response::Locked { looks, copies, slots: (owned, anchor) }) => {
                 self.slots += owned;
@@ -279,7 +283,7 @@ impl<'a, 't> Attempt<'a, 't> {
                 }
                 Ok(Some(Granted { looks: looks.into_vec(), copies }))
             }
-            Ok(Response::Detour(Detour::Busy)) => Ok(None),
+            Ok(Response::Detour(Detour::Busy | Detour::Queued)) => Ok(None),
             Ok(Response::Detour(detour)) => Err(detour.into()),
             Ok(Response::Stale(epoch)) => {
                 let (link, mut hub) = (self.participant(node).link, self.task.hub());
@@ -302,11 +306,16 @@ impl<'a, 't> Attempt<'a, 't> {
         }
     }
 
-    /// Waits a little. The attempt ends if it has held other keys for too long meanwhile.
+    /// Waits for a next try. The attempt ends if it has held other keys for too long meanwhile.
     pub(super) async fn await_turn(&mut self, wait: Wait) -> Result<(), Setback> {
         (self.transaction.has_conflict, self.has_waited) = (true, true);
         if self.has_held_too_long() {
             return Err(Detour::Busy.into());
+        }
+        if self.is_queued {
+            let hold_time = u64::from(self.task.hub().config.proxy.max_hold_time);
+            let limit = self.held_since.map(|since| since.plus(hold_time + 1));
+            return Ok(self.transaction.search.await_wake(self.task, limit).await?);
         }
         Ok(self.transaction.search.pause(self.task, wait, busy()).await?)
     }

@@ -134,7 +134,7 @@ impl<'t> Transaction<'t> {
                 Err(Setback::Detour(detour)) => detour,
             };
             self.needs_copies |= detour == Detour::NeedsCopies;
-            self.has_conflict |= matches!(detour, Detour::Busy | Detour::Lost);
+            self.has_conflict |= matches!(detour, Detour::Busy | Detour::Queued | Detour::Lost);
             if self.has_lost_watch(&detour) {
                 break Err(Failure::Changed);
             }

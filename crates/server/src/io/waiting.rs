@@ -24,6 +24,8 @@ use tessera_store::{Busy, WaitBudget};
 pub(super) const RETRY: u64 = 1;
 /// The retry interval of a command that needs the exclusive global lock, which stops all threads.
 const RETRY_GLOBAL: u64 = 20;
+/// The same for a command behind an intent, in case it is not woken.
+const RETRY_QUEUED: u64 = 1000;
 /// The error that clients in WAIT get when their node becomes a replica.
 const DEMOTED: &str =
     "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)";
@@ -32,6 +34,10 @@ const DEMOTED: &str =
 pub(super) struct Waiting {
     /// For something that the thread looks at, or for another thread.
     pub(super) parked: Vec<ConnId>,
+    /// For their turn behind an intent, which the mailbox announces.
+    queued: BTreeSet<ConnId>,
+    /// When those renew their tickets.
+    renew_at: Millis,
     /// The clients that wait for replicas.
     gates: Gates,
     /// Not for ever, only until their timeout.
@@ -46,6 +52,8 @@ impl Default for Waiting {
     fn default() -> Waiting {
         Waiting {
             parked: Vec::new(),
+            queued: BTreeSet::new(),
+            renew_at: Millis(0),
             gates: Gates::default(),
             deadlines: BTreeSet::new(),
             retry_global_at: Millis(0),
@@ -57,7 +65,7 @@ impl Default for Waiting {
 impl Waiting {
     /// How many wait for something else than keys.
     pub(super) fn count(&self) -> usize {
-        self.parked.len() + self.gates.len()
+        self.parked.len() + self.queued.len() + self.gates.len()
     }
 
     /// When the first one is answered at the latest.
@@ -96,7 +104,9 @@ impl IoThread {
         if let Some(deadline) = deadline(park) {
             self.waiting.deadlines.insert((deadline, index));
         }
+        let is_queued = std::mem::take(&mut conn.session.is_queued);
         match park {
+            Park::Locked(_) if is_queued => _ = self.waiting.queued.insert(index),
             Park::Blocked { .. } => {}
             Park::Proxy { .. } => self.submit_job(index, park),
             Park::Acknowledged { promise, .. } => {
@@ -129,7 +139,9 @@ impl IoThread {
             | Park::Memory { .. }
             | Park::Locked(_)
             | Park::Elsewhere => {
-                self.waiting.parked.retain(|&parked| parked != index);
+                if !self.waiting.queued.remove(&index) {
+                    self.waiting.parked.retain(|&parked| parked != index);
+                }
             }
         }
     }
@@ -231,11 +243,13 @@ impl IoThread {
     }
 
     /// Replies to a client whose wait for replicas was cut. If it was answered since then and waits
-    /// anew, it goes on waiting.
+    /// anew, it goes on waiting. A command that waits behind an intent runs again.
     pub(super) fn end_cut_wait(&mut self, index: ConnId) {
         let Some(conn) = self.conns.get_mut(index) else { return };
         let (client, end) = (conn.info().id, conn.info().wait.ack_wait());
-        if conn.job.is_blocked {
+        if self.waiting.queued.contains(&index) {
+            self.complete(index, |_| {});
+        } else if conn.job.is_blocked {
             self.unblock_job(client, end);
         } else if end != AckWait::Waiting {
             self.end_wait(index);
@@ -273,10 +287,22 @@ impl IoThread {
     /// Lets clients go on whose condition has come true.
     pub(super) fn look_at_waiting(&mut self) {
         self.look_at_parked();
+        self.look_at_queued();
         self.look_at_gates();
         self.look_at_deadlines();
         if !self.lists.ready.is_empty() {
             self.run_ready();
+        }
+    }
+
+    /// Commands that wait behind intents run again now and then, to keep their tickets.
+    fn look_at_queued(&mut self) {
+        if self.waiting.queued.is_empty() || self.clock.steady < self.waiting.renew_at {
+            return;
+        }
+        self.waiting.renew_at = self.clock.steady.plus(RETRY_QUEUED);
+        for index in self.waiting.queued.clone() {
+            self.complete(index, |_| {});
         }
     }
 

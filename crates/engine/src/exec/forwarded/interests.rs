@@ -4,7 +4,7 @@
 use super::{Served, Serving};
 use crate::peer::wire::{ByteBuf, Detour, Interest, Name, Response, Want};
 use crate::push::tracking::{self, Choice};
-use crate::wait::blocking::ReadyKey;
+use crate::wait::blocking::{ReadyKey, Yields};
 use crate::{Engine, Session};
 use tessera_slot::Millis;
 use tessera_store::SharedGuard;
@@ -33,6 +33,13 @@ pub(super) fn forget(
     }
 }
 
+/// Drops the ticket of a blocked client's last try. Transactions would wait until it runs out.
+fn withdraw(engine: &Engine, session: &Session) {
+    if !engine.transactions.is_idle() {
+        engine.with_transactions(|table| table.withdraw(session.address()));
+    }
+}
+
 impl Serving<'_, '_, '_> {
     fn with_global(
         &mut self,
@@ -43,7 +50,8 @@ impl Serving<'_, '_, '_> {
         work(global, (thread, now), self.session);
     }
 
-    pub(super) fn await_keys(&mut self, wants: &[(Name, Want)]) -> Served {
+    /// Queues the client at keys. One that yields to other waiters does not wait for intents.
+    pub(super) fn await_keys(&mut self, wants: &[(Name, Want)], yields: Yields) -> Served {
         let engine = self.engine;
         self.check_role(false)?;
         let used = self.used(wants.iter().map(|(name, _)| name))?;
@@ -52,19 +60,36 @@ impl Serving<'_, '_, '_> {
         self.with_global(|global, moment, session| {
             engine.leave_signalled(global, moment, session, &wants);
         });
-        let found =
-            self.with_keys(&used, |db, session| match used.obstacle(engine, db, session) {
-                Some(obstacle) => Err(obstacle),
-                None if wants.is_empty() => Err(Detour::Lost),
-                None => Ok(engine.await_signal(db, session, wants)),
-            })?;
+        // This starts the upkeep that wakes the waiters of migrating slots.
+        engine.begin_intents();
+        let response = self.with_keys(&used, |db, session| {
+            let mut is_held = false;
+            if yields != Yields::Never && used.is_at_rest(engine, db) {
+                withdraw(engine, session);
+                for &(index, key) in &used.keys {
+                    is_held |= engine.recheck_if_held(index, key);
+                }
+            } else if let Some(obstacle) = used.obstacle(engine, db, session) {
+                return Err(obstacle);
+            }
+            if wants.is_empty() {
+                return Err(Detour::Lost);
+            }
+            let (found, has_yielded) = engine.await_signal(db, session, wants, yields);
+            Ok(if is_held || has_yielded {
+                Response::Enqueued(found)
+            } else {
+                Response::Awaiting(found)
+            })
+        })?;
         // A timeout will tell the client that the keys were empty.
         self.depend_on_all();
-        Ok(Response::Awaiting(found))
+        Ok(response)
     }
 
     pub(super) fn leave(&mut self) -> Response {
         let engine = self.engine;
+        withdraw(engine, self.session);
         self.with_global(|global, moment, session| {
             engine.leave_signalled(global, moment, session, &[])
         });

@@ -76,7 +76,12 @@ impl<'k> Serving<'_, '_, 'k> {
         if served.as_ref().is_err_and(|detour| *detour != Detour::Busy) {
             self.engine.with_transactions(|table| table.release(lock.id));
         }
-        served
+        match served {
+            Err(Detour::Busy) if self.engine.transactions.lock().will_wake(lock.id) => {
+                Err(Detour::Queued)
+            }
+            served => served,
+        }
     }
 
     fn lock_and_look(&mut self, lock: &Lock) -> Served {

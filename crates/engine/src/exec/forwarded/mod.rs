@@ -28,6 +28,7 @@ use crate::client::remote::{Link, Remote, Side};
 use crate::peer::intents::Address;
 use crate::peer::wire::{self, Caller, Detour, Frame, Request, Response, Verb};
 use crate::push::tracking;
+use crate::wait::blocking::Yields;
 use crate::{Args, ClientInfo, Engine, Fail, Iteration, Mode, Outcome, Session};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -66,7 +67,8 @@ pub(super) fn serve<'k>(
         engine.refuse(link, reply, iteration, None, fail);
         return Outcome::Close;
     };
-    let is_kept = caller.is_kept || matches!(verb, Verb::Await(_) | Verb::Listen(_));
+    let is_kept =
+        caller.is_kept || matches!(verb, Verb::Await(_) | Verb::Enqueue { .. } | Verb::Listen(_));
     let (mut session, was_kept) = take_session(engine, link, caller.client, is_kept);
     let ends = verb == Verb::End;
     let protocol = if caller.is_resp3 { Protocol::Resp3 } else { Protocol::Resp2 };
@@ -74,7 +76,7 @@ pub(super) fn serve<'k>(
     let mut serving =
         Serving { engine, global, iteration, session: session_ref, protocol, depends: None };
     serving.remote().asking = asking.into_owned();
-    let response = serving.serve_timed(&caller, verb).unwrap_or_else(Response::Detour);
+    let mut response = serving.serve_timed(&caller, verb).unwrap_or_else(Response::Detour);
     // ASK tells that keys have left.
     if let Response::Detour(Detour::Ask { .. })
     | Response::Ran { detour: Some(Detour::Ask { .. }), .. } = response
@@ -83,6 +85,12 @@ pub(super) fn serve<'k>(
     }
     link.depends = serving.depends;
     observe::report_timings(link, &session, caller.client, reply);
+    if let Response::Detour(detour) | Response::Ran { detour: Some(detour), .. } = &mut response
+        && *detour == Detour::Queued
+        && matches!(link.side.as_deref(), Some(Side::Link(it)) if it.version < wire::WAKE_VERSION)
+    {
+        *detour = Detour::Busy;
+    }
     let mut payload = Vec::new();
     wire::encode(&Frame::Response(response), &mut payload);
     reply.bulk(&payload);
@@ -125,7 +133,12 @@ impl<'k> Serving<'_, '_, 'k> {
     fn serve(&mut self, caller: &Caller, verb: Verb<'_>) -> Served {
         let needs_user = matches!(
             verb,
-            Verb::Run(_) | Verb::Exec { .. } | Verb::Lock(_) | Verb::Evaluate(_) | Verb::Await(_)
+            Verb::Run(_)
+                | Verb::Exec { .. }
+                | Verb::Lock(_)
+                | Verb::Evaluate(_)
+                | Verb::Await(_)
+                | Verb::Enqueue { .. }
         );
         let exists = self.act_for(caller);
         let differs = |rights| rights != self.engine.acl.of(self.session).digest_of_rights();
@@ -149,7 +162,9 @@ impl<'k> Serving<'_, '_, 'k> {
             Verb::Forget(id) => self.forget(id),
             Verb::Relay(relay) => Ok(self.relay(*relay)),
             Verb::Evaluate(evaluation) => self.evaluate(evaluation.into_owned()),
-            Verb::Await(wants) => self.await_keys(&wants),
+            Verb::Await(wants) => self.await_keys(&wants, Yields::Never),
+            Verb::Enqueue { wants, in_order: true } => self.await_keys(&wants, Yields::Always),
+            Verb::Enqueue { wants, .. } => self.await_keys(&wants, Yields::IfScarce),
             Verb::Leave => Ok(self.leave()),
             Verb::Unwatch => Ok(self.unwatch()),
             Verb::Listen(changes) => Ok(self.listen(&changes)),

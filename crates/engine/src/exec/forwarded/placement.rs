@@ -57,13 +57,13 @@ impl<'a> Used<'a> {
         session: &Session,
     ) -> Option<Detour> {
         let Some(remote) = &session.remote else {
-            return self.waits(engine, db, session).then_some(Detour::Busy);
+            return self.waits(engine, db, session).then_some(Detour::Queued);
         };
         let checked = self.check_slots(engine, db, &remote.asking).and_then(|()| {
             let must_stay = self.writes || engine.mode().intersects(Mode::IN_SYNC);
             self.check_holds(engine, must_stay)?;
             if self.waits(engine, db, session) {
-                return Err(Detour::Busy);
+                return Err(Detour::Queued);
             }
             self.check_presence(engine, db)
         });
@@ -80,6 +80,14 @@ impl<'a> Used<'a> {
         is_near
             && !engine.mode().intersects(Mode::REPLICA)
             && !engine.with_transactions(|it| it.admit(session.address(), self.scope(), db.now))
+    }
+
+    /// Whether this node serves all keys, and none of them is moving.
+    pub(super) fn is_at_rest(&self, engine: &Engine, db: &mut Db<'_, '_>) -> bool {
+        let mut slots = self.keys.iter().map(|(_, key)| key.hash.slot());
+        slots.all(|slot| db.locks.guard(slot).state() == SlotState::Served)
+            && self.check_slots(engine, db, &[]).is_ok()
+            && self.check_holds(engine, true).is_ok()
     }
 
     /// Fails unless this node serves all slots.
@@ -170,7 +178,10 @@ pub(crate) fn check_slot(
 pub(crate) fn wait_for(session: &mut Session, obstacle: Detour, slot: Option<Slot>) -> Fail {
     match &mut session.remote {
         Some(remote) => remote.leave(obstacle),
-        None => Busy::slot(slot.unwrap_or(Slot::MIN)).into(),
+        None => {
+            session.is_queued = obstacle == Detour::Queued;
+            Busy::slot(slot.unwrap_or(Slot::MIN)).into()
+        }
     }
 }
 

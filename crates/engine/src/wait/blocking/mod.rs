@@ -21,6 +21,7 @@ mod timeout;
 
 pub(crate) use cancel::Ending;
 pub(crate) use serve::Unserved;
+pub(crate) use signal::Yields;
 pub use timeout::{deadline_in_ms, deadline_in_seconds};
 
 use crate::keys::db::{Db, Key};
@@ -232,8 +233,10 @@ pub struct Blocking {
     deletions: AtomicUsize,
     next: AtomicU64,
     waiters: [Mutex<BTreeMap<WaiterId, Arc<Waiter>>>; SHARDS],
-    /// The waiters whose operation waits for time. A leaf.
+    /// The waiters whose operation waits for time. Only a signal's mutex is taken under it.
     timed: Mutex<BTreeMap<WaiterId, Arc<Waiter>>>,
+    /// Keys with waiters that were seen while a transaction held them, by database. A leaf.
+    held: Mutex<BTreeSet<(usize, Vec<u8>)>>,
 }
 
 /// No client stands in a queue twice. There may be many thousand keys, whose slots are locked.

@@ -143,6 +143,9 @@ impl Engine {
             let guard = db.locks.guard(key.hash.slot());
             let wanted = |id| is_there || wants_deletion(id);
             let Some(id) = guard.next_waiter(key.db, &key.bytes, last, wanted) else {
+                if guard.waiters_before(key.db, &key.bytes, None) > 0 {
+                    self.recheck_if_held(key.db, key.key());
+                }
                 return;
             };
             let attempt = match self.waits.blocking.get(id) {
@@ -378,22 +381,29 @@ impl Engine {
         self.db(iteration, &session, self.mode(), locks, Flags::WRITE)
     }
 
+    /// Returns whether a transaction holds a locked key. [`Engine::serve_timed`] then looks at it
+    /// again, since the rollback of a tentative pop wakes nobody.
+    pub(crate) fn recheck_if_held(&self, db: usize, key: Key<'_>) -> bool {
+        let is_held = self.transactions.holds(key.hash.slot(), key.bytes);
+        if is_held {
+            self.waits.blocking.held.lock().insert((db, key.bytes.to_vec()));
+        }
+        is_held
+    }
+
     /// Asks the operations that wait for time again. Whether there were any. `thread` is the number
     /// of the calling thread, which is not under the global lock.
     pub fn serve_timed(&self, thread: usize, now: Millis) -> bool {
         let waiters: Vec<Arc<Waiter>> =
             self.waits.blocking.timed.lock().values().cloned().collect();
         let keys = waiters.iter().flat_map(|waiter| &waiter.keys);
-        let keys: BTreeSet<(usize, &[u8])> = keys.map(|key| (key.db, &*key.bytes)).collect();
-        for (db, key) in keys {
-            self.serve_news(
-                &mut self.keyspace.enter(thread),
-                thread,
-                now,
-                vec![(db, key.to_vec())],
-            );
+        let mut due = std::mem::take(&mut *self.waits.blocking.held.lock());
+        due.extend(keys.map(|key| (key.db, key.bytes.to_vec())));
+        let has_due = !due.is_empty();
+        for key in due {
+            self.serve_news(&mut self.keyspace.enter(thread), thread, now, vec![key]);
         }
-        !waiters.is_empty()
+        has_due
     }
 
     /// Whether a waiter may write to a slot though no command was admitted to do so.

@@ -11,17 +11,27 @@
 use super::{Blocked, ReadyKey, Request, Served, Waiter};
 use crate::keys::db::{Db, Key};
 use crate::peer::intents::Address;
-use crate::peer::wire::{ByteBuf, Call, Name, Note, Want};
+use crate::peer::wire::{ByteBuf, Call, Note, Want};
 use crate::{Cx, Engine, Fail, Session};
 use parking_lot::Mutex;
 use std::sync::Arc;
-use tessera_collections::{List, SortedSet, Stream, StreamId};
+use std::sync::atomic::Ordering::Relaxed;
+use tessera_collections::{Collection, List, SortedSet, Stream, StreamId};
 use tessera_resp::Protocol;
-use tessera_slot::Millis;
-use tessera_store::SharedGuard;
+use tessera_slot::{Millis, SlotState};
+use tessera_store::{SharedGuard, WaiterId};
 
 /// How long a promise lasts, in milliseconds.
 const PROMISE: u64 = 250;
+
+/// When a client leaves a key to earlier waiters that are being served. The signal passes on to it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Yields {
+    Never,
+    /// If they need all its elements.
+    IfScarce,
+    Always,
+}
 
 /// The part of a waiter that is signalled. Its mutex is a leaf.
 pub(crate) struct Signal {
@@ -109,18 +119,68 @@ impl Engine {
         call: &Call,
         now: Millis,
     ) -> bool {
+        if self.waits.blocking.timed.lock().is_empty() {
+            return false;
+        }
         let own = session.signalled().map(|waiter| waiter.id);
-        let timed = self.waits.blocking.timed.lock().values().cloned().collect::<Vec<_>>();
-        let mut earlier = timed.iter().filter(|waiter| own.is_none_or(|own| waiter.id < own));
+        call.keys().iter().any(|name| self.is_promised(name.db as usize, &name.key, own, now))
+    }
+
+    /// Whether a waiter in front of `own` has a promise and waits for this key.
+    fn is_promised(&self, db: usize, key: &[u8], own: Option<WaiterId>, now: Millis) -> bool {
+        let timed = self.waits.blocking.timed.lock();
+        let mut earlier = timed.values().take_while(|waiter| own.is_none_or(|own| waiter.id < own));
         earlier.any(|waiter| {
             let sent = waiter.signal.as_ref().and_then(|signal| *signal.sent.lock());
-            let waits_for = |name: &Name| {
-                let is_it = |key: &ReadyKey| key.db == name.db as usize && *key.bytes == *name.key;
-                waiter.keys.iter().any(is_it)
-            };
             sent.is_some_and(|at| now.0.abs_diff(at.0) <= PROMISE)
-                && call.keys().iter().any(waits_for)
+                && waiter.keys.iter().any(|own| own.db == db && *own.bytes == *key)
         })
+    }
+
+    /// Whether a client leaves a key to the waiters in front of `own`.
+    fn is_claimed(
+        &self,
+        db: &mut Db<'_, '_>,
+        key: &ReadyKey,
+        want: &Want,
+        own: Option<WaiterId>,
+        yields: Yields,
+    ) -> bool {
+        if yields == Yields::Never {
+            return false;
+        }
+        let len = db.peek_hiding(key.key()).and_then(|found| match want {
+            Want::List => found.collection::<List>().map(|list| list.len()),
+            Want::SortedSet => found.collection::<SortedSet>().map(|set| set.len()),
+            Want::Entry(_) | Want::Group(_) => None,
+        });
+        let earlier = db.locks.guard(key.hash.slot()).waiters_before(key.db, &key.bytes, own);
+        len.is_some_and(|len| yields == Yields::Always || len <= earlier)
+            && self.is_promised(key.db, &key.bytes, own, db.now)
+    }
+
+    /// Wakes the signalled waiters whose missing keys may appear at another node. `thread` is the
+    /// number of the calling thread, which is not under the global lock.
+    pub fn wake_displaced(&self, thread: usize) {
+        let blocking = &self.waits.blocking;
+        if blocking.signalled.load(Relaxed) == 0 {
+            return;
+        }
+        let global = self.keyspace.enter(thread);
+        let mut may_be_elsewhere = |key: &ReadyKey| {
+            let state = global.try_lock(key.hash.slot()).map(|guard| guard.state());
+            matches!(state, Some(SlotState::Migrating { .. } | SlotState::Remote { .. }))
+        };
+        for shard in &blocking.waiters {
+            let waiters: Vec<Arc<Waiter>> = shard.lock().values().cloned().collect();
+            for waiter in waiters {
+                if let Some(signal) = &waiter.signal
+                    && waiter.keys.iter().any(&mut may_be_elsewhere)
+                {
+                    self.send_note(signal.address, Note::Wake);
+                }
+            }
+        }
     }
 
     /// While a promise is out, time alone may give its element to the next waiter.
@@ -134,14 +194,19 @@ impl Engine {
     }
 
     /// Queues a client at locked keys, or renews its signal if it stands there. Gives for each key
-    /// whether it is worth a try now, and the wish with its id filled in.
+    /// whether it is worth a try now, and the wish with its id filled in. The flag says that the
+    /// client has left a key to earlier waiters.
     pub(crate) fn await_signal(
         &self,
         db: &mut Db<'_, '_>,
         session: &mut Session,
         mut wants: Vec<(ReadyKey, Want)>,
-    ) -> Vec<(bool, Want)> {
-        let (mut found, is_new) = (Vec::new(), session.signalled().is_none());
+        yields: Yields,
+    ) -> (Vec<(bool, Want)>, bool) {
+        let own = session.signalled().map(|waiter| waiter.id);
+        let is_new = own.is_none();
+        let mut found = Vec::new();
+        let mut has_yielded = false;
         for (key, want) in &mut wants {
             db.index = key.db;
             let entry = db.peek_hiding(key.key());
@@ -153,7 +218,10 @@ impl Engine {
             // A key of another type gives the command its error, unless it waits already.
             let is_there =
                 is_new && entry.is_some() && matches!(want, Want::List | Want::SortedSet);
-            found.push((is_there || can_serve(db, key.key(), want), want.clone()));
+            let is_ready = is_there || can_serve(db, key.key(), want);
+            let is_claimed = is_ready && self.is_claimed(db, key, want, own, yields);
+            has_yielded |= is_claimed;
+            found.push((is_ready && !is_claimed, want.clone()));
         }
         if is_new {
             let wants_deletion = wants.iter().any(|(_, want)| matches!(want, Want::Group(_)));
@@ -171,7 +239,7 @@ impl Engine {
             let is_ready = found.iter().any(|(is_ready, _)| *is_ready);
             self.note_signal(&waiter, signal, is_ready.then_some(db.now));
         }
-        found
+        (found, has_yielded)
     }
 
     /// Takes a client out of its queues, unless it waits for just these `wants`. What it was

@@ -2,6 +2,7 @@
 
 mod backup;
 mod commands;
+mod contention;
 mod everything;
 mod faults;
 mod hang_ups;
@@ -79,6 +80,17 @@ impl Shards {
     /// A new client of a node's proxy port.
     fn client(&self, node: usize) -> Wire {
         Wire::connect(self.proxy_ports[node]).unwrap()
+    }
+
+    /// The commands that all nodes process during `work`. Each request of a link is one.
+    fn commands_during(&self, work: impl FnOnce()) -> u64 {
+        let of_node = |node: &Server| {
+            counter(&mut Wire::connect(node.port).unwrap(), "total_commands_processed")
+        };
+        let total = || self.nodes.iter().map(of_node).sum::<u64>();
+        let before = total();
+        work();
+        total() - before
     }
 
     /// Moves whole slots, and waits until the target serves them.

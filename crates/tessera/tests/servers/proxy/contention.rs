@@ -1,0 +1,50 @@
+//! The number of requests between nodes does not grow with the number of waiting clients.
+
+use super::{Shards, counter, read, run, send};
+use crate::common::eventually;
+use crate::common::wire::Wire;
+
+const FEW: usize = 10;
+const MANY: usize = 600;
+
+fn connect(shards: &Shards, count: usize) -> Vec<Wire> {
+    (0..count).map(|number| shards.client(number % 3)).collect()
+}
+
+#[test]
+fn a_contended_transaction_takes_no_more_requests_among_many_clients() {
+    let shards = Shards::start("--proxy-timeout 600000");
+    let lines = ["MSET a 1 b 1 c 1", "INCR a", "MULTI; INCR c; INCR b; INCR a; EXEC", "MGET a b c"];
+    let [few, many] = [FEW, MANY].map(|count| {
+        let mut clients = connect(&shards, count);
+        shards.commands_during(|| {
+            for _ in 0..MANY / count {
+                clients.iter_mut().zip(lines.iter().cycle()).for_each(|(it, line)| send(it, line));
+                for (client, line) in clients.iter_mut().zip(lines.iter().cycle()) {
+                    line.split(';').for_each(|_| assert!(!read(client).contains("BUSY")));
+                }
+            }
+        })
+    });
+    assert!(many < 3 * few / 2, "{few} commands with few clients, {many} with many");
+}
+
+#[test]
+fn idle_workers_leave_the_shards_alone_and_still_follow_a_migration() {
+    let shards = Shards::start("--io-threads 1");
+    let mut witness = shards.client(0);
+    let mut workers: Vec<Wire> = (0..MANY).map(|_| shards.client(0)).collect();
+    workers.iter_mut().for_each(|worker| send(worker, "BRPOP b c a 0"));
+    eventually("all workers wait", || match counter(&mut witness, "blocked_clients") {
+        count if count == MANY as u64 => Ok(()),
+        count => Err(count.to_string()),
+    });
+    let idle = shards.commands_during(|| assert_eq!(run(&mut witness, "BRPOP other 2.2"), "nil"));
+    assert!(idle < MANY as u64, "{idle} commands");
+
+    let [target, source] = [1, 2].map(|at| &shards.nodes[at]);
+    target.run_all(&[&format!("CLUSTER SETSLOT 15495 IMPORTING {}", super::id(source))]);
+    source.run_all(&[&format!("CLUSTER SETSLOT 15495 MIGRATING {}", super::id(target))]);
+    run(&mut witness, &format!("LPUSH a {}", "job ".repeat(MANY)));
+    workers.iter_mut().for_each(|worker| assert_eq!(read(worker), "[a job]"));
+}
