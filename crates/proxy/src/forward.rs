@@ -2,11 +2,13 @@
 //!
 //! A client's pipelined commands go in *rounds*. A round takes the next commands for one node as
 //! one request, and that node stops at the first that cannot run. So they take effect in their
-//! order. With `proxy-order relaxed` a round has a request for each node.
+//! order. With `proxy-order relaxed` a round has a request for each node. Otherwise, commands
+//! that change the node often go in batches (`transaction/batch.rs`).
 
 use crate::link::Unreachable;
 use crate::search::{Place, Search};
-use crate::task::{Failure, Lost, Task, Ticket, is_script, lost_link, writes};
+use crate::task::{Failure, LATE, Lost, Task, Ticket, is_script, lost_link, writes};
+use crate::transaction::batch;
 use crate::{everywhere, foreign, transaction};
 use std::borrow::Cow;
 use tessera_config::table::proxy::ProxyOrder;
@@ -15,6 +17,8 @@ use tessera_slot::{NodeId, Slot};
 
 /// Replies of this many bytes go to the client before further commands run.
 const MUCH_OUTPUT: usize = 256 << 10;
+/// The most calls of a round. After a detour they are sent again.
+const ROUND: usize = 128;
 
 /// The calls of a round for one node.
 struct Group {
@@ -27,7 +31,7 @@ struct Group {
 }
 
 /// Commands of one client, and their replies so far.
-struct Batch<'c> {
+struct Pipeline<'c> {
     task: &'c Task,
     calls: &'c [Call],
     search: Search,
@@ -40,23 +44,43 @@ struct Batch<'c> {
 
 /// Runs a client's commands. Gives the replies that it has not been sent yet.
 pub(crate) async fn run(task: &Task, calls: &[Call]) -> Vec<u8> {
-    let mut batch = Batch::new(task, calls);
+    let mut pipeline = Pipeline::new(task, calls);
     if calls.len() > 1 && task.hub().config.proxy.order == ProxyOrder::Relaxed {
-        batch.early.resize(calls.len(), None);
+        pipeline.early.resize(calls.len(), None);
+    }
+    let mut pace = None;
+    if calls.len() >= batch::FEWEST_CALLS && pipeline.early.is_empty() {
+        pace = task.with_client(|client| client.pace);
+        task.hub().pipelines += usize::from(pace.is_some());
     }
     let mut begun = 0;
-    while batch.next < calls.len() {
-        if batch.output.len() >= MUCH_OUTPUT {
+    while pipeline.next < calls.len() {
+        if pipeline.output.len() >= MUCH_OUTPUT {
             task.with_client(|client| client.cancellation.end_command());
-            task.output(std::mem::take(&mut batch.output)).await;
+            pipeline.flush().await;
         }
-        if batch.next > begun {
-            begun = batch.next;
+        if pipeline.next > begun {
+            begun = pipeline.next;
             task.begin_command();
         }
-        batch.round().await;
+        let rest = &calls[begun..];
+        match &mut pace {
+            Some(pace) if pace.pause > 0 => {
+                pipeline.round().await;
+                task.hub().credit.note_round();
+                pace.pause = pace.pause.saturating_sub(pipeline.next - begun);
+            }
+            Some(pace) if rest.len() >= batch::FEWEST_CALLS && task.check_wanted().is_ok() => {
+                pipeline.next += Box::pin(batch::run(task, rest, pace, &mut pipeline.output)).await;
+            }
+            _ => pipeline.round().await,
+        }
     }
-    batch.output
+    if let Some(pace) = pace {
+        task.with_client(|client| client.pace = pace);
+        task.hub().pipelines -= 1;
+    }
+    pipeline.output
 }
 
 /// Runs one command, and gives its reply.
@@ -64,9 +88,9 @@ pub(crate) async fn one(task: &Task, call: &Call) -> Vec<u8> {
     run(task, std::slice::from_ref(call)).await
 }
 
-impl<'c> Batch<'c> {
-    fn new(task: &'c Task, calls: &'c [Call]) -> Batch<'c> {
-        Batch {
+impl<'c> Pipeline<'c> {
+    fn new(task: &'c Task, calls: &'c [Call]) -> Pipeline<'c> {
+        Pipeline {
             task,
             calls,
             search: Search::default(),
@@ -90,6 +114,13 @@ impl<'c> Batch<'c> {
 
     fn fail(&mut self, at: usize, failure: &Failure) {
         self.reply(at, &self.task.reply_to(failure));
+    }
+
+    /// Sends the client the replies so far.
+    async fn flush(&mut self) {
+        if !self.output.is_empty() {
+            self.task.output(std::mem::take(&mut self.output)).await;
+        }
     }
 
     async fn round(&mut self) {
@@ -118,6 +149,11 @@ impl<'c> Batch<'c> {
         }
         for mut group in groups {
             let Some(ticket) = group.ticket.take() else { continue };
+            if !self.output.is_empty()
+                && !self.task.arrives_by(&ticket, self.task.now().plus(LATE)).await
+            {
+                self.flush().await;
+            }
             let response = self.task.response(ticket).await;
             detours.extend(self.take_response(&group, response));
         }
@@ -129,7 +165,7 @@ impl<'c> Batch<'c> {
     /// The requests of the next round; none if the next call needs several nodes.
     fn groups(&self) -> Result<Vec<Group>, Detour> {
         let (view, mut groups) = (self.task.view()?, Vec::<Group>::new());
-        for at in self.next..self.calls.len() {
+        for at in self.next..self.calls.len().min(self.next + ROUND) {
             if self.early.get(at).is_some_and(Option::is_some) {
                 continue;
             }
@@ -208,6 +244,11 @@ impl<'c> Batch<'c> {
 
     /// Acts on the detour of a call at a node.
     async fn follow(&mut self, at: usize, node: Option<NodeId>, detour: Detour) {
+        match detour {
+            Detour::Down(_) => self.flush().await,
+            Detour::Queued if self.calls.len() > 1 => self.task.hub().credit.note_wait(),
+            _ => {}
+        }
         let followed = match (&detour, node) {
             (Detour::NeedsCopies, _) => return self.span(at, true).await,
             (Detour::NoScript(digest), Some(node))

@@ -4,6 +4,7 @@ use crate::cancellation::Cancellation;
 use crate::link::{Arrived, Lane, Links};
 use crate::listen::Interests;
 use crate::pop_queue::PopQueue;
+use crate::transaction::batch::{Credit, Pace};
 use crate::{Effect, JobResult, LinkId};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -58,6 +59,7 @@ pub(crate) struct Client {
     /// When its blocking command stops waiting for keys that others hold, and finds nothing.
     pub(crate) contends_until: Option<Millis>,
     pub(crate) lacks_room: bool,
+    pub(crate) pace: Pace,
     /// Its keys may be ready.
     pub(crate) is_woken: bool,
     /// A node at which it may be queued cannot wake it any more.
@@ -91,6 +93,9 @@ pub(crate) struct Hub {
     config_version: u64,
     pub(crate) links: Links,
     pub(crate) clients: BTreeMap<u64, Client>,
+    /// The number of pipelines that are running.
+    pub(crate) pipelines: usize,
+    pub(crate) credit: Credit,
     pub(crate) effects: Vec<Effect>,
     /// Invalidations that are passed on when the driver has carried out the effects so far.
     pub(crate) released: Vec<(u64, Note)>,
@@ -125,6 +130,8 @@ impl Hub {
             config: engine.config(),
             links: Links::default(),
             clients: BTreeMap::new(),
+            pipelines: 0,
+            credit: Credit::default(),
             effects: Vec::new(),
             released: Vec::new(),
             must_listen_anew: false,
@@ -220,6 +227,10 @@ impl Hub {
             self.inboxes[task].arrived.push((ticket, arrived));
             self.wake(task);
         }
+    }
+
+    pub(crate) fn has_arrived(&self, ticket: u64) -> bool {
+        self.inboxes[self.current].arrived.iter().any(|(own, _)| *own == ticket)
     }
 
     /// The current task's reply with this ticket, if it has come.

@@ -149,6 +149,11 @@ impl Links {
         self.by_id.get_mut(&link)?.sessions.get_mut(&client)
     }
 
+    /// Whether a link owes a reply, and has been silent for so many milliseconds.
+    pub(crate) fn is_silent_for(&self, link: LinkId, time: u64, now: Millis) -> bool {
+        self.by_id.get(&link).is_some_and(|link| link.is_silent_for(time, now))
+    }
+
     pub(crate) fn is_stalled(&self, node: NodeId, lane: Lane, now: Millis) -> bool {
         let link = self.by_lane.get(&(node, lane)).map(|id| &self.by_id[id]);
         link.is_some_and(|link| link.is_silent_for(STALLED, now))

@@ -17,6 +17,8 @@ use tessera_slot::{Millis, NodeId, Slot};
 const LINK_WAIT: u64 = 100;
 /// A plain command counts as waiting after so many milliseconds without a reply.
 const HELD_BACK: u64 = 100;
+/// A pipeline's earlier commands wait so many milliseconds for the shard of a later one.
+pub(crate) const LATE: u64 = 100;
 
 /// Why a command has no reply of its own.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -280,6 +282,24 @@ impl Task {
         match arrived.await?? {
             Arrived::Response(response) => Some(response),
             _ => None,
+        }
+    }
+
+    /// Waits for the fate of a request, and returns whether it is known by the deadline.
+    pub(crate) async fn arrives_by(&self, ticket: &Ticket, deadline: Millis) -> bool {
+        self.until(Some(deadline), |hub| hub.has_arrived(ticket.0).then_some(())).await.is_some()
+    }
+
+    /// The response to a request, which counts as lost after the deadline.
+    pub(crate) async fn response_by(
+        &self,
+        ticket: Ticket,
+        deadline: Millis,
+    ) -> Result<Response, Lost> {
+        if self.arrives_by(&ticket, deadline).await {
+            self.response(ticket).await
+        } else {
+            Err(Lost)
         }
     }
 

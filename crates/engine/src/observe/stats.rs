@@ -124,6 +124,8 @@ thread_stats! {
         output_limit_disconnections,
         /// Commands of the proxy port that went to the owner of their keys.
         forwarded,
+        /// The forwarded commands that ran in batches of pipelines.
+        batched,
         /// Its transactions that spanned shards.
         transactions,
         /// The transactions among them that waited for keys, or began anew.

@@ -418,6 +418,12 @@ impl Queue {
         self.has_conflict(key, &[Kind::Held], true)
     }
 
+    /// Whether a new intent on a key would have to wait.
+    pub(super) fn is_wanted(&self, key: &[u8], is_exclusive: bool) -> bool {
+        self.has_conflict(key, &[Kind::Held], is_exclusive)
+            || self.has_conflict(key, WAITERS, is_exclusive)
+    }
+
     fn has_conflict(&self, key: &[u8], kinds: &[Kind], is_exclusive: bool) -> bool {
         let line = self.by_key.get(serde_bytes::Bytes::new(key));
         let mut lines = line.into_iter().chain([&self.wide]);

@@ -8,6 +8,7 @@
 //!
 //! Not here: the coordinator (`tessera-proxy`), and how requests are served (`exec/forwarded`).
 
+pub(crate) mod batch;
 mod call;
 pub(crate) mod intents;
 mod line;

@@ -145,6 +145,16 @@ impl Transactions {
         self.may_be_in(slot) && self.table.lock().queue.holds(key)
     }
 
+    /// How many of the first keys a new intent would get at once. Their slots are locked.
+    pub(crate) fn count_free<'k>(
+        &self,
+        keys: impl Iterator<Item = (Slot, &'k [u8])>,
+        is_exclusive: bool,
+    ) -> usize {
+        let is_wanted = |key| self.table.lock().queue.is_wanted(key, is_exclusive);
+        keys.take_while(|&(slot, key)| !(self.may_be_in(slot) && is_wanted(key))).count()
+    }
+
     /// Whether slots must stay here: an intent is held in one, or a decision is anchored there.
     pub fn pin(&self, is_meant: impl Fn(Slot) -> bool) -> bool {
         self.lock().pins(is_meant)

@@ -24,6 +24,8 @@ pub const RELAY_VERSION: u32 = 2;
 pub const OBSERVE_VERSION: u32 = 3;
 /// The first version with [`Detour::Queued`] and [`Verb::Enqueue`].
 pub const WAKE_VERSION: u32 = 3;
+/// The first version with [`Verb::Reserve`].
+pub const BATCH_VERSION: u32 = 3;
 /// A queued request is repeated after at most so many milliseconds without a wake-up.
 pub const RENEW_TICKET: u64 = 15_000;
 /// The versions that this release speaks. A link uses the highest that both nodes do.
@@ -197,6 +199,16 @@ pub enum Verb<'a> {
         wants: Cow<'a, [(Name, Want)]>,
         /// A try would be a [`Verb::Run`], which cannot pass earlier waiters however long a key is.
         in_order: bool,
+    },
+    /// Takes an intent for as many of a pipeline's calls as can run as one now:
+    /// [`Response::Count`]. After any response the intent has to be used or released.
+    Reserve {
+        /// The intent, without keys.
+        lock: Cow<'a, Lock>,
+        /// The calls.
+        calls: Cow<'a, [Call]>,
+        /// No call follows those whose replies may have so many bytes.
+        room: u32,
     },
 }
 

@@ -19,7 +19,7 @@ impl Attempt<'_, '_> {
         self.participants[&node].anchor.expect("a participant with calls has keys or slots")
     }
 
-    fn ask(&self, node: NodeId, verb: Verb<'_>) -> Ticket {
+    pub(super) fn ask(&self, node: NodeId, verb: Verb<'_>) -> Ticket {
         self.validate();
         let commits = matches!(verb, Verb::Settle { commits: true, .. });
         debug_assert_eq!(commits, self.is_deciding, "commits, and only they, follow the decision");
@@ -28,7 +28,7 @@ impl Attempt<'_, '_> {
     }
 
     /// Sends a participant its part: to be prepared, or to be decided if it is the last of `nodes`.
-    fn ask_part(&self, node: NodeId, nodes: &[NodeId]) -> Result<Ticket, Failure> {
+    pub(super) fn ask_part(&self, node: NodeId, nodes: &[NodeId]) -> Result<Ticket, Failure> {
         self.task.check_wanted()?;
         let (participant, (&decider, others)) =
             (&self.participants[&node], nodes.split_last().expect("this one is among them"));
@@ -96,7 +96,7 @@ impl Attempt<'_, '_> {
     }
 
     /// Goes on from the decider's response. It is the last of `nodes`, and the others are prepared.
-    async fn finish(
+    pub(super) async fn finish(
         &mut self,
         nodes: &[NodeId],
         mut response: Result<Response, Lost>,
@@ -172,7 +172,7 @@ impl Attempt<'_, '_> {
     }
 }
 
-fn confirmed(response: Result<Response, Lost>) -> Result<(), Detour> {
+pub(super) fn confirmed(response: Result<Response, Lost>) -> Result<(), Detour> {
     match response {
         Ok(Response::Done) => Ok(()),
         Ok(Response::Detour(detour)) => Err(detour),

@@ -7,10 +7,12 @@
 //! | calls | how | file |
 //! | --- | --- | --- |
 //! | of one node each, or MGET, MSET, DEL and their like | each node runs its pieces | `plan.rs` |
+//! | of a pipeline | the same, without waiting for keys | `batch.rs` |
 //! | LMOVE, SMOVE, the pops of several keys, XREADGROUP | a look, then such pieces | `guide.rs` |
 //! | scripts and all others | a run on copies, then its effects | `copies.rs` |
 
 mod attempt;
+pub(crate) mod batch;
 mod commit;
 mod copies;
 pub(crate) mod guide;

@@ -19,7 +19,7 @@ use tessera_proxy::{Effect, JobResult, Proxy};
 use tessera_resp::Span;
 
 /// The most further commands of a job, and the most bytes of them.
-const JOINED: usize = 127;
+const JOINED: usize = 1023;
 const JOINED_BYTES: usize = 256 << 10;
 /// A client with a job is not read from while so many bytes of its commands wait.
 const MUCH_INPUT: usize = 128 << 10;

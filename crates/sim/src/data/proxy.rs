@@ -11,6 +11,7 @@ use crate::net::{HostId, PROXY_LINKS, host_at};
 use crate::simulation::{Happening, Simulation};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use tessera_cluster::{Event, LinkId};
 use tessera_engine::{Args, Engine, Mail, Park};
 use tessera_proxy::{Effect, JobResult, Proxy};
@@ -94,7 +95,10 @@ impl Node {
         self.advance_coordinator(ctx);
         while let Some(coordinator) = &mut self.coordinator {
             let mut effects = Vec::new();
+            let batched = || self.engine.stats.thread(0).batched.load(Relaxed);
+            let before = batched();
             coordinator.proxy.poll(&mut effects);
+            ctx.oracle.counts.batched += batched() - before;
             if effects.is_empty() {
                 return self.deliver_notes(ctx);
             }
@@ -123,7 +127,15 @@ impl Node {
                 links.remove(&link_of(link));
                 ctx.out.push(Output::Close { link: link_of(link) });
             }
-            Effect::Output { .. } => unreachable!("no reply here is so long"),
+            Effect::Output { client, bytes } => {
+                proxy.resume(client);
+                let Some(&link) = self.conns.keys().find(|it| number_of(**it) == client) else {
+                    return;
+                };
+                let mut reply = Reply::default();
+                reply.buf = bytes;
+                self.send_reply(link, reply, ctx);
+            }
             Effect::Blocked(_) | Effect::Delayed(_) => {}
             Effect::Recovery(_) => ctx.oracle.counts.recovery_steps += 1,
             Effect::Done { client, result } => {

@@ -11,6 +11,8 @@ use super::{Anomaly, GROUP, KeyId, QUEUES, Step, Transaction, Value};
 const APPENDS: usize = 32;
 /// About so many elements go round in the first group of queues.
 const CIRCLING: usize = 3;
+/// The proxy port runs a pipeline of so many commands as a batch.
+const LONG_PIPELINE: usize = 20;
 /// A final read takes so many strings.
 const FINAL_KEYS: usize = 64;
 
@@ -80,7 +82,9 @@ impl Workload {
                     69..84 => Form::Watch,
                     _ => Form::Pipeline,
                 };
-                let strings = (0..2 + below(3)).map(|_| below(self.strings.len())).collect();
+                let is_long = form == Form::Pipeline && below(2) == 0;
+                let count = if is_long { LONG_PIPELINE } else { 2 + below(3) };
+                let strings = (0..count).map(|_| below(self.strings.len())).collect();
                 (form, self.steps_on(strings, form, below))
             }
             (Port::Cluster, _) => {

@@ -137,7 +137,7 @@ impl<'k> Serving<'_, '_, 'k> {
 
 /// Takes the intent of a request, whose slots are locked. Gives the node's epoch if the request
 /// names another.
-fn acquire(
+pub(super) fn acquire(
     engine: &Engine,
     db: &mut Db<'_, '_>,
     session: &Session,

@@ -8,6 +8,7 @@
 //! | --- | --- |
 //! | `run.rs` | commands and transactions of this shard alone |
 //! | `lock.rs` | intents, and copies of their keys |
+//! | `reserve.rs` | intents for the batches of pipelines |
 //! | `commit.rs` | two-phase commit |
 //! | `workspace.rs` | runs on copies |
 //! | `interests.rs` | blocked clients, subscriptions and tracking |
@@ -19,6 +20,7 @@ mod interests;
 mod lock;
 mod observe;
 pub(crate) mod placement;
+mod reserve;
 mod run;
 mod workspace;
 
@@ -136,6 +138,7 @@ impl<'k> Serving<'_, '_, 'k> {
             Verb::Run(_)
                 | Verb::Exec { .. }
                 | Verb::Lock(_)
+                | Verb::Reserve { .. }
                 | Verb::Evaluate(_)
                 | Verb::Await(_)
                 | Verb::Enqueue { .. }
@@ -154,6 +157,7 @@ impl<'k> Serving<'_, '_, 'k> {
             Verb::Run(calls) => Ok(self.run(&calls, caller)),
             Verb::Exec { calls, watched } => self.exec(&calls, watched),
             Verb::Lock(lock) => self.lock(&lock),
+            Verb::Reserve { lock, calls, room } => self.reserve(&lock, &calls, room as usize),
             Verb::Prepare { part, decider } => self.prepare(part.into_owned(), decider),
             Verb::Decide { part, prepared } => self.decide(part.into_owned(), prepared),
             Verb::Settle { id, anchor, commits } => self.settle(id, anchor, commits),

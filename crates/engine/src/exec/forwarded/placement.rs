@@ -15,7 +15,7 @@ pub(crate) struct Used<'a> {
     /// Each with its database.
     pub(super) keys: Vec<(usize, Key<'a>)>,
     /// The slots of shard channels.
-    channels: Vec<Slot>,
+    pub(super) channels: Vec<Slot>,
     /// Any other key too.
     pub(super) is_wide: bool,
     pub(super) writes: bool,

@@ -15,6 +15,12 @@ pub(crate) const PROXY: Metrics = &[
         sum(source, |stats| &stats.forwarded)
     })
     .exported("proxy_forwarded_commands_total"),
+    Metric::counter(
+        "proxy_batched_commands",
+        "Pipelined commands that ran in batches.",
+        |source| sum(source, |stats| &stats.batched),
+    )
+    .exported("proxy_batched_commands_total"),
     Metric::counter("proxy_transactions", "Cross-shard transactions.", |source| {
         sum(source, |stats| &stats.transactions)
     })

@@ -102,6 +102,8 @@ pub struct Counts {
     pub acknowledged: u64,
     /// Acknowledged transactions that write, with keys of several shards.
     pub spanning: u64,
+    /// Pipelined commands that have run in batches.
+    pub batched: u64,
     /// Logged steps in the recovery of transactions that were in doubt.
     pub recovery_steps: u64,
     /// Operations that were refused.

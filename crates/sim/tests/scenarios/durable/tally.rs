@@ -9,6 +9,7 @@ pub(super) struct Tally {
     kept: u64,
     acknowledged: u64,
     pub(super) spanning: u64,
+    pub(super) batched: u64,
     promotions: u64,
     moves: u64,
     marks: Marks,
@@ -21,6 +22,7 @@ impl Tally {
         self.kept += u64::from(is_kept);
         self.acknowledged += counts.acknowledged;
         self.spanning += counts.spanning;
+        self.batched += counts.batched;
         self.promotions += counts.promotions;
         self.moves += counts.claimed;
         self.marks.add(&sim.marks);
@@ -35,12 +37,12 @@ impl Tally {
 
 impl std::fmt::Display for Tally {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Tally { runs, kept, acknowledged, spanning, promotions, moves, marks } = self;
+        let Tally { runs, kept, acknowledged, spanning, batched, promotions, moves, marks } = self;
         write!(
             f,
             "{runs} seeds passed, {kept} with a copy of every shard left: {acknowledged} \
-             operations, {spanning} commits across shards, {promotions} promotions, {moves} \
-             moves\n{marks}"
+             operations, {spanning} commits across shards, {batched} batched commands, \
+             {promotions} promotions, {moves} moves\n{marks}"
         )
     }
 }

@@ -85,6 +85,7 @@ fn more_seeds_under_faults() {
     let tally = run_seeds(&Vec::from_iter(FEW..DEFAULT_SEEDS));
     tally.must_have_reached_every_path();
     assert!(tally.spanning > 20 * tally.runs);
+    assert!(tally.batched > 10 * tally.runs);
 }
 
 /// A whole cluster whose clients have worked for a while.

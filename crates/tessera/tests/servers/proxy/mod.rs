@@ -11,6 +11,7 @@ mod modules;
 mod monitoring;
 mod one_server;
 mod others;
+mod pipelines;
 mod security;
 mod settings;
 mod transactions;

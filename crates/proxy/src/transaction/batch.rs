@@ -1,0 +1,262 @@
+//! Consecutive commands of a pipeline that run as one transaction, a *batch*.
+//!
+//! This keeps their order, and takes four round trips however often the shard changes.
+//! A batch never waits for keys. Each participant reserves the keys of the calls that it can run
+//! now, and the batch ends before the first call that is left out. That call then runs on its own.
+
+use super::attempt::Attempt;
+use super::commit::confirmed;
+use super::{Setback, Transaction};
+use crate::LinkId;
+use crate::link::Lane;
+use crate::search::{Place, Search};
+use crate::task::{Failure, LATE, Task, home, lost_link};
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use tessera_cluster::RoutingView;
+use tessera_engine::wire::{BATCH_VERSION, Call, Detour, Lock, Response, Verb};
+use tessera_slot::{NodeId, Slot};
+
+/// A batch sends each participant so many requests.
+const REQUESTS: usize = 3;
+/// Fewer calls take fewer requests one by one.
+pub(crate) const FEWEST_CALLS: usize = 2 * REQUESTS;
+/// The bytes of a batch's replies, beside the last reply of each participant.
+const REPLY_BYTES: usize = 1 << 20;
+/// The smallest limit on the calls of a batch.
+const LEAST_WINDOW: usize = 96;
+/// After a failed batch so many calls run one by one. Further failures double that, so often.
+const BACKOFF: usize = 16;
+const DOUBLINGS: u32 = 8;
+
+/// A thread with so many pipelines is *crowded*. Its rounds share system calls, and are cheap.
+const CROWD: usize = 8;
+/// A batch then costs as much as so many rounds for each participant.
+const CROWDED_ROUNDS: usize = 12;
+
+/// Limits what a crowded thread loses by conflicts between batches. Its unit is a small part of a
+/// round, and no batch begins while it is negative.
+#[derive(Default, Debug)]
+pub(crate) struct Credit(i64);
+
+impl Credit {
+    const ROUND: i64 = 32;
+
+    fn add(&mut self, amount: i64) {
+        self.0 = (self.0 + amount).clamp(-16_384 * Self::ROUND, 512 * Self::ROUND);
+    }
+
+    /// A pipeline has made a round.
+    pub(crate) fn note_round(&mut self) {
+        self.add(1);
+    }
+
+    /// A pipelined command waits behind an intent, which costs a wake-up and another round.
+    pub(crate) fn note_wait(&mut self) {
+        self.add(-3 * Self::ROUND);
+    }
+
+    /// A batched call saves about half a round, and one that was sent in vain costs a quarter.
+    fn note_batch(&mut self, planned: usize, ran: usize) {
+        let rounds = (ran / 2) as i64 - ((planned - ran) / 4 + 2 * CROWDED_ROUNDS) as i64;
+        self.add(rounds * Self::ROUND);
+    }
+}
+
+/// Keeps a client whose batches fail, or are cut short, from wasting requests on them.
+#[derive(Clone, Copy, Default, Debug)]
+pub(crate) struct Pace {
+    /// The number of calls that run one by one before the next batch.
+    pub(crate) pause: usize,
+    failures: u32,
+    /// The most calls of the next batch; `None`: all of the job.
+    window: Option<usize>,
+}
+
+impl Pace {
+    fn note(&mut self, planned: usize, ran: usize) {
+        if ran == 0 {
+            self.pause = BACKOFF << self.failures;
+            self.failures = DOUBLINGS.min(self.failures + 1);
+        } else {
+            self.pause = usize::from(ran < planned);
+            self.failures = self.failures.saturating_sub(1);
+        }
+        self.window = match ran < planned {
+            true => Some(LEAST_WINDOW.max(2 * ran)),
+            false => self.window.and_then(|window| window.checked_mul(2)),
+        };
+    }
+}
+
+/// The place of a call in a batch.
+#[derive(Clone, Copy)]
+struct Step {
+    node: NodeId,
+    slot: Slot,
+    link: LinkId,
+}
+
+/// Runs the first calls as a batch, if that is possible and pays. Appends their replies, and
+/// returns their number.
+pub(crate) async fn run(
+    task: &Task,
+    calls: &[Call],
+    pace: &mut Pace,
+    output: &mut Vec<u8>,
+) -> usize {
+    let is_crowded = task.hub().pipelines >= CROWD;
+    let rounds = if is_crowded { CROWDED_ROUNDS } else { REQUESTS };
+    let is_allowed = calls.len() >= 2 * rounds && (!is_crowded || task.hub().credit.0 >= 0);
+    let (true, Ok(view)) = (is_allowed, task.view()) else {
+        pace.pause = calls.len();
+        return 0;
+    };
+    let most = pace.window.unwrap_or(usize::MAX).min(task.hub().config.proxy.max_keys as usize);
+    let mut steps = plan(task, &view, &calls[..most.min(calls.len())]);
+    let planned = steps.len();
+    if !pays(&steps, rounds) {
+        pace.pause = calls.len().min(planned + 1);
+        pace.window = None;
+        return 0;
+    }
+    let mut transaction = Transaction::new(task, Vec::new(), BTreeMap::new());
+    let mut attempt = Attempt::new(&mut transaction, &view, BTreeMap::new());
+    attempt.reserve(calls, &mut steps).await;
+    // One request is spent, and giving up takes another.
+    let result = match pays(&steps, rounds * (REQUESTS - 1) / REQUESTS) {
+        true => attempt.commit_batch().await,
+        false => Err(Detour::Busy.into()),
+    };
+    attempt.validate();
+    let ran = if result.is_ok() || attempt.is_deciding { steps.len() } else { 0 };
+    pace.note(planned, ran);
+    if is_crowded {
+        task.hub().credit.note_batch(planned, ran);
+    }
+    if ran == 0 {
+        attempt.abort();
+        return 0;
+    }
+    let failure = if result.is_ok() { Failure::RepliesLost } else { Failure::Unknown };
+    let mut replies = BTreeMap::new();
+    for (node, participant) in &attempt.participants {
+        replies.insert(node, participant.replies.iter().flatten());
+    }
+    for step in &steps {
+        match replies.get_mut(&step.node).and_then(Iterator::next) {
+            Some(reply) if result.is_ok() => output.extend_from_slice(reply),
+            _ => output.extend(task.reply_to(&failure)),
+        }
+    }
+    task.count(|stats| &stats.forwarded, ran as u64);
+    task.count(|stats| &stats.batched, ran as u64);
+    ran
+}
+
+/// The places of the first calls that suit a batch, and whose nodes respond.
+fn plan(task: &Task, view: &RoutingView, calls: &[Call]) -> Vec<Step> {
+    let search = Search::default();
+    let mut links = BTreeMap::new();
+    let link_to = |node| {
+        let mut hub = task.hub();
+        let link = hub.link(node, Lane::Commands)?.ok()?;
+        let is_known = hub.links.version(link) >= Some(BATCH_VERSION);
+        (is_known && !hub.links.is_silent_for(link, LATE, hub.now)).then_some(link)
+    };
+    let step = |call| {
+        let Ok(Place::One(node, slot)) = search.place(view, call) else { return None };
+        let link = (*links.entry(node).or_insert_with(|| link_to(node)))?;
+        Some(Step { node, slot, link })
+    };
+    calls.iter().take_while(|call| call.suits_batch()).map_while(step).collect()
+}
+
+/// Whether these calls, run one by one, would take at least so many requests for each node.
+fn pays(steps: &[Step], requests: usize) -> bool {
+    let mut links = BTreeSet::new();
+    let mut rounds = 0;
+    for round in steps.chunk_by(|one, next| one.link == next.link) {
+        links.insert(round[0].link);
+        rounds += 1;
+    }
+    rounds > 0 && rounds >= requests * links.len()
+}
+
+impl Attempt<'_, '_> {
+    /// Asks all participants for their intents at once. Keeps the steps before the first that a
+    /// participant has not reserved in time.
+    async fn reserve(&mut self, calls: &[Call], steps: &mut Vec<Step>) {
+        self.participants.clear();
+        for (step, call) in steps.iter().zip(calls) {
+            if let (_, 0) = self.assign(step.node, call.clone()) {
+                self.participant(step.node).link = Some(step.link);
+                self.anchor(step.node, step.slot);
+            }
+        }
+        let room = (REPLY_BYTES / self.participants.len()) as u32;
+        let mut tickets = Vec::new();
+        for (&node, participant) in &self.participants {
+            let lock = Cow::Owned(self.lock_for(node, self.writes_at(node)));
+            let calls = Cow::Borrowed(&participant.calls[..]);
+            tickets.push((node, self.ask(node, Verb::Reserve { lock, calls, room })));
+        }
+        let deadline = self.task.now().plus(LATE);
+        let mut end = steps.len();
+        for (node, ticket) in tickets {
+            let count = match self.task.response_by(ticket, deadline).await {
+                Ok(Response::Count(count)) => count as usize,
+                _ => 0,
+            };
+            if count < self.participants[&node].calls.len() {
+                end = (0..end).filter(|&at| steps[at].node == node).nth(count).unwrap_or(end);
+            }
+        }
+        for step in steps.drain(end..) {
+            let calls = &mut self.participant(step.node).calls;
+            calls.pop();
+            if calls.is_empty() {
+                self.participants.remove(&step.node);
+                self.task.tell(step.link, Verb::Release(self.id));
+            }
+        }
+    }
+
+    /// Commits the reserved calls, unless a participant is late. Parts that only read log nothing.
+    async fn commit_batch(&mut self) -> Result<(), Setback> {
+        let (mut writers, mut readers): (Vec<NodeId>, Vec<NodeId>) =
+            self.nodes().into_iter().partition(|&node| self.writes_at(node));
+        // If the client's own shard decides, no other shard's failure leaves keys in doubt.
+        let own = home(self.view);
+        if writers.len() > 1 && self.participants.contains_key(&own) {
+            readers.retain(|&node| node != own);
+            writers.retain(|&node| node != own);
+            writers.push(own);
+        }
+        let mut reads = Vec::new();
+        let mut confirmations = Vec::new();
+        for node in readers {
+            let looks = std::mem::take(&mut self.participant(node).calls);
+            let lock = Lock { looks, extends: true, ..self.lock_for(node, false) };
+            reads.push((node, self.ask(node, Verb::Lock(Cow::Owned(lock)))));
+            confirmations.push(self.ask(node, Verb::Release(self.id)));
+        }
+        for &node in &writers[..writers.len().saturating_sub(1)] {
+            confirmations.push(self.ask_part(node, &writers)?);
+        }
+        let deadline = self.task.now().plus(LATE);
+        for (node, ticket) in reads {
+            let response = self.task.response_by(ticket, deadline).await;
+            let granted = self.granted(node, response)?.ok_or_else(lost_link)?;
+            self.participant(node).take_replies(&granted.looks);
+        }
+        for ticket in confirmations {
+            confirmed(self.task.response_by(ticket, deadline).await)?;
+        }
+        let Some(&decider) = writers.last() else { return Ok(()) };
+        match self.task.response(self.ask_part(decider, &writers)?).await {
+            Ok(Response::Detour(detour)) => Err(detour.into()),
+            response => self.finish(&writers, response).await,
+        }
+    }
+}
