@@ -5,13 +5,11 @@
 //! compiled scripts, calls them with their keys and arguments, and writes what they return as a
 //! reply. A script reaches the server through a [`Caller`], which the engine implements:
 //! `redis.call` hands it a command and gets the reply. `lua/` is the only place that talks to Lua's
-//! C code, `sandbox.rs` says what scripts find there. [`calls_of`] reads a script's commands from
-//! its source, before it runs.
+//! C code, `sandbox.rs` says what scripts find there.
 //!
 //! Deliberately not here: keys, locks, replication, clocks, sockets; and what is known of scripts
 //! beyond one thread (`tessera-engine`).
 
-mod analysis;
 mod api;
 mod base;
 mod bits;
@@ -27,7 +25,6 @@ mod sandbox;
 mod shebang;
 mod strings;
 
-pub use analysis::{Operand, calls_of, functions_calling};
 pub use api::hex_digest;
 pub use functions::{FunctionInterpreter, LoadError, Registered, is_name};
 pub use interpreter::{Arguments, CompileError, Compiled, Interpreter, ScriptError};

@@ -75,10 +75,6 @@ static SOURCES: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
 pub fn lua_sources(bytes: &[u8]) {
     let mut vary = Vary::new(bytes);
     let source = vary.input(&SOURCES);
-    let calls = tessera_script::calls_of(&source).unwrap_or_default();
-    assert!(calls.len() <= source.len(), "each call stands in the source");
-    let functions = tessera_script::functions_calling(&source, |_| true).unwrap_or_default();
-    assert!(functions.is_empty() || !calls.is_empty(), "a function reaches a call");
     let reply = run(&source, b"1");
     assert!(reply.is_none() || !source.starts_with(b"\x1b"), "bytecode has run");
     let check = b"return type(redis.call) .. tostring(('x'):rep(2)) .. #ARGV";

@@ -119,9 +119,7 @@ impl Scripts {
             return Reach::known(&script.reach);
         }
         drop(known);
-        // A digest's script may be loaded before the command runs.
-        let new = Scripts::new_script(name).ok().filter(|_| digest_of(name).is_none());
-        new.map_or(Reach::Unknown, |script| Reach::known(&script.reach))
+        Reach::of_flags(script_flags(name).ok().flatten().map(|(flags, _)| flags))
     }
 
     /// The script with this digest.
@@ -143,15 +141,12 @@ impl Scripts {
             shebang,
             used: AtomicU64::new(0),
             is_gone: AtomicBool::new(false),
-            reach: AtomicU8::new(Reach::of_source(&body[shebang..]).with(flags) as u8),
+            reach: AtomicU8::new(Reach::of_flags(flags) as u8),
         })
     }
 
     /// Keeps a script; gives the one that others know. `is_loaded`: it came by SCRIPT LOAD.
     pub(crate) fn keep(&self, script: Script, is_loaded: bool) -> Arc<Script> {
-        if Reach::known(&script.reach) == Reach::Everything {
-            self.has_walkers.store(true, Relaxed);
-        }
         let mut known = self.known.lock();
         if let Some(before) = known.by_digest.get(&script.digest) {
             let before = Arc::clone(before);

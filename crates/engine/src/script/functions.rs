@@ -219,9 +219,8 @@ fn read_library(engine: &Engine, code: &[u8], limit: u64) -> Result<Arc<Library>
     if registered.is_empty() {
         return Err(Fail::text("ERR No functions registered"));
     }
-    let reach_of = Reach::of_functions(&code[shebang..]);
     let functions = registered.into_iter().map(|function| Function {
-        reach: AtomicU8::new(reach_of(&function.name).with(Some(function.flags)) as u8),
+        reach: AtomicU8::new(Reach::of_flags(Some(function.flags)) as u8),
         name: function.name,
         description: function.description,
         flags: function.flags,

@@ -27,9 +27,6 @@ pub(crate) struct Slow {
     pub(crate) begun: u64,
     pub(crate) is_function: bool,
     is_from_primary: bool,
-    /// The number of its thread.
-    thread: usize,
-    has_token: AtomicBool,
     /// [`UNDECIDED`], until it writes or is killed. Only one of the two can happen.
     fate: AtomicU8,
     /// It holds more than the slots of its keys.
@@ -52,21 +49,17 @@ pub(super) struct Description {
     pub(super) is_function: bool,
     pub(super) is_from_primary: bool,
     pub(super) has_written: bool,
-    pub(super) thread: usize,
 }
 
 impl Slow {
     pub(super) fn new(of: Description) -> Slow {
-        let Description { name, command, begun, is_function, is_from_primary, has_written, thread } =
-            of;
+        let Description { name, command, begun, is_function, is_from_primary, has_written } = of;
         Slow {
             name,
             command,
             begun,
             is_function,
             is_from_primary,
-            thread,
-            has_token: AtomicBool::new(false),
             fate: AtomicU8::new(if has_written { HAS_WRITTEN } else { UNDECIDED }),
             holds_all: AtomicBool::new(false),
             slots: Mutex::default(),
@@ -96,11 +89,6 @@ impl Slow {
             true => "Script killed by user with FUNCTION KILL.",
             false => "Script killed by user with SCRIPT KILL.",
         }
-    }
-
-    /// Records that the script has the write token. It keeps the write token to its end.
-    pub(super) fn note_token(&self) {
-        self.has_token.store(true, Relaxed);
     }
 
     pub(super) fn is_killed(&self) -> bool {
@@ -172,13 +160,6 @@ impl SlowScripts {
         }
         if is_meant { Ok(()) } else { Err(script.error()) }
     }
-}
-
-/// Whether a slow script of another thread has the write token.
-pub(super) fn has_token_elsewhere(engine: &Engine, thread: usize) -> bool {
-    let slow = &engine.scripting.scripts.slow;
-    let has_token = |script: &Arc<Slow>| script.thread != thread && script.has_token.load(Relaxed);
-    slow.count.load(Relaxed) > 0 && slow.running.lock().iter().any(has_token)
 }
 
 /// The reply to whoever needs this, if a script has held it for longer than

@@ -6,8 +6,8 @@
 //! anything that is undone. WATCH and client-side caches may hear of a change too early, which is
 //! safe.
 //!
-//! A script that a proxy port has forwarded always has one, unless it keeps to its declared keys.
-//! It is rolled back if it reaches for a key of another shard.
+//! A script that a proxy port has forwarded always has one. It is rolled back if it reaches for a
+//! key of another shard.
 
 use crate::exec::execute::PROPAGATED;
 use crate::keys::db::Locks;
@@ -16,7 +16,6 @@ use crate::push::outbox;
 use crate::table::command::{ChannelUse, Command, Role};
 use crate::{Db, Engine, Mode, Session};
 use std::cell::Cell;
-use tessera_config::Config;
 
 /// The bytes of inverses and messages from which a script needs the write token to go on.
 const LARGEST: usize = 64 << 20;
@@ -28,9 +27,7 @@ thread_local! {
 
 /// Begins a log before the first effect. False: no log can take the place of the write token.
 pub(crate) fn begin(engine: &Engine, db: &mut Db<'_, '_>, session: &Session) -> bool {
-    let needs_token = session.was_rolled_back
-        || engine.mode().intersects(Mode::CLUSTER.union(Mode::REPLICA))
-        || matches!(db.locks, Locks::All(_));
+    let needs_token = session.was_rolled_back || matches!(db.locks, Locks::All(_));
     if needs_token && session.remote.is_none() {
         return false;
     }
@@ -44,25 +41,18 @@ pub(crate) fn begin(engine: &Engine, db: &mut Db<'_, '_>, session: &Session) -> 
     true
 }
 
+/// Whether a command can be undone. `db` has the places of its keys.
+#[inline]
+pub(crate) fn covers(db: &Db<'_, '_>, command: &Command) -> bool {
+    let writes = command.flags.intersects(PROPAGATED) && command.channels != ChannelUse::Publish;
+    !(writes && db.hashes.is_empty() || command.role == Role::Migrate)
+}
+
 /// Whether a command may run under the log, if there is one: it can be undone, and there is room.
 #[inline]
-pub(crate) fn admits(
-    db: &Db<'_, '_>,
-    session: &Session,
-    config: &Config,
-    command: &Command,
-) -> bool {
+pub(crate) fn admits(db: &Db<'_, '_>, command: &Command) -> bool {
     let Some(undo) = &db.undo else { return true };
-    let writes = command.flags.intersects(PROPAGATED) && command.channels != ChannelUse::Publish;
-    if writes && db.hashes.is_empty() || command.role == Role::Migrate {
-        return false;
-    }
-    let limit = match session.remote {
-        // Data takes more memory than it has bytes on a link.
-        Some(_) => (config.proxy.max_copy_bytes.0 as usize).saturating_mul(4),
-        None => LARGEST,
-    };
-    undo.bytes() + outbox::memory() <= limit
+    covers(db, command) && undo.bytes() + outbox::memory() <= LARGEST
 }
 
 /// Ends the log, if there is one: keeps all writes, and sends what was held back. The slots are

@@ -1,4 +1,4 @@
-//! Scripts whose source hides their keys, beside a slow script that has the write token.
+//! Scripts under an undo log, beside a slow script that has the write token.
 
 use crate::common::eventually;
 use crate::common::server::{Server, start};
@@ -10,9 +10,9 @@ fn while_token_is_held(story: impl Fn(&Server, &mut Wire)) {
     // Connections go to the threads in turn.
     for threads in ["1", "8"] {
         let (_dir, server) = start(&["--io-threads", threads, "--busy-reply-threshold", "100"]);
-        // It takes the write token for its message. It has not written, so it can be killed.
-        let slow = format!("redis.call(ARGV[1], 'begun', '') {ENDLESS}");
-        let _holding = hold(server.port, &["EVAL", &slow, "1", "held", "publish"], "held");
+        // It takes the write token for its flag. It has not written, so it can be killed.
+        let slow = format!("#!lua flags=allow-cross-slot-keys\n{ENDLESS}");
+        let _holding = hold(server.port, &["EVAL", &slow, "1", "held"], "held");
         story(&server, &mut server.wire());
     }
 }

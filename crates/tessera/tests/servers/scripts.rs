@@ -191,9 +191,9 @@ fn scripts_with_undeclared_keys_run_whole_and_once_beside_each_other() {
     const EACH: usize = 200;
     const ALL: i64 = (CLIENTS * EACH + 1) as i64;
     let (_dir, server) = start(&["--io-threads", "3"]);
+    // Now and then it takes so long that others run in the middle of it.
     let mut subscriber = server.wire();
     subscriber.say("SUBSCRIBE runs");
-    // Now and then it takes so long that others run in the middle of it.
     let script = "redis.call('publish', 'runs', '')
         if redis.call('incr', KEYS[1]) % 50 == 0 then for _ = 1, 500000 do end end
         return redis.call('incr', ARGV[1]) - redis.call('get', KEYS[1])";
@@ -225,12 +225,18 @@ fn a_script_that_has_published_waits_for_an_undeclared_key() {
     let (_dir, server) = start(&["--io-threads", "4", "--busy-reply-threshold", "50"]);
     let _holding = hold(server.port, &["EVAL", ENDLESS, "1", "held"], "held");
     let (mut waiting, mut other) = (server.wire(), server.wire());
+    let mut subscriber = server.wire();
+    subscriber.say("SUBSCRIBE runs");
     let script = "redis.call('publish', 'runs', '') return redis.call('incr', 'held')";
+    // The first run is rolled back. Later ones take the write token, and cannot be.
+    assert!(waiting.ask(&["EVAL", script, "1", "own"]).is_error("BUSY"));
     waiting.send(&command(&["EVAL", script, "1", "own"])).expect("sent");
     await_busy(&mut other, "own");
     assert_eq!(other.say("SCRIPT KILL").text(), "OK");
     assert_eq!(waiting.read_reply().expect("an answer").integer(), 1);
-    assert!(other.info("commandstats", "cmdstat_publish").starts_with("calls=1,"));
+    other.say("PUBLISH runs end");
+    let heard = [(); 2].map(|()| subscriber.read_reply().expect("a message").array()[2].text());
+    assert_eq!(heard, ["", "end"]);
 }
 
 #[test]
@@ -367,7 +373,7 @@ fn a_script_with_declared_keys_does_not_wait_for_one_without() {
     assert_eq!(server.wire().ask(&["EVAL", "return redis.call('get', 'a')", "0"]).text(), "1");
 }
 
-/// Runs its arguments as commands, which no analysis can follow.
+/// Runs its arguments as commands.
 pub(crate) const OPAQUE: &str = "local last for _, line in ipairs(ARGV) do
     local words = {} for word in line:gmatch('%S+') do words[#words + 1] = word end
     last = redis.call(unpack(words)) end return last";

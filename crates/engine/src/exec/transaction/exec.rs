@@ -479,7 +479,7 @@ fn run_plan<'w>(
         let hashes = &iteration.hashes[keys];
         db.hashes = Hashes::Found(hashes);
         (db.index, db.touch) = (session.db, !session.no_touch);
-        let may_wait = match scripts::admit_queued(engine, db, session, iteration.config, queued) {
+        let may_wait = match scripts::admit_queued(engine, db, session, queued) {
             Ok(may_wait) => may_wait,
             Err(busy) => return (Err(busy), false, all),
         };

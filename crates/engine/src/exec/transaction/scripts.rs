@@ -1,8 +1,8 @@
-//! Transactions with scripts that may use keys which they do not declare (`script/reach.rs`).
+//! Transactions with scripts, which may use keys that they do not declare (`script/reach.rs`).
 //!
-//! Such a transaction takes the write token before its first command. If the write token is taken,
-//! one undo log spans all its commands instead. If a command cannot go on, all are rolled back and
-//! EXEC runs again later.
+//! One undo log spans all commands of such a transaction. If a command cannot go on, all are rolled
+//! back and EXEC runs again later. It then takes the write token before its first command, as does
+//! a transaction that could not be undone.
 
 use super::{Queued, Transaction};
 use crate::keys::db::Locks;
@@ -11,7 +11,6 @@ use crate::script::{Reach, ReachingGuard, reach, undo};
 use crate::table::command::{ChannelUse, Flags, Group, Keys, Role};
 use crate::wait::blocking::After;
 use crate::{Db, Engine, Session};
-use tessera_config::Config;
 use tessera_store::Busy;
 
 /// The part of a session that commands under an undo log may change.
@@ -43,7 +42,7 @@ impl Queued {
     }
 }
 
-/// Takes the write token, or begins an undo log, if a script of the transaction needs that.
+/// Begins an undo log or takes the write token, if the transaction has a script.
 ///
 /// # Errors
 /// The obstacle. EXEC runs again later.
@@ -60,21 +59,14 @@ pub(super) fn admit_scripts<'e>(
         Locks::All(_) => Reach::Everything,
         _ => reach::script_reach(engine, queued.command, queued.args()),
     };
-    let reach = scripts.map(reach_of).max().unwrap_or(Reach::Declared);
-    if reach == Reach::Declared || session.is_primary {
-        return Ok(None);
-    }
-    if session.remote.is_some() {
-        undo::begin(engine, db, session);
+    let Some(reach) = scripts.map(reach_of).max() else { return Ok(None) };
+    let may_undo = session.remote.is_some()
+        || reach == Reach::Unknown && transaction.queue.iter().all(Queued::can_be_undone);
+    if session.is_primary || may_undo && undo::begin(engine, db, session) {
         return Ok(None);
     }
     let slot = db.hashes.first().map(|hash| hash.slot());
-    reach::admit_reach(engine, reach, db, slot).or_else(|busy| {
-        if reach != Reach::Unknown || !transaction.queue.iter().all(Queued::can_be_undone) {
-            return Err(busy);
-        }
-        if undo::begin(engine, db, session) { Ok(None) } else { Err(busy) }
-    })
+    reach::admit_reach(engine, reach, db, slot)
 }
 
 /// Checks a command against the undo log, if there is one. True: the command may ask to wait.
@@ -86,14 +78,14 @@ pub(super) fn admit_queued(
     engine: &Engine,
     db: &Db<'_, '_>,
     session: &mut Session,
-    config: &Config,
     queued: &Queued,
 ) -> Result<bool, Busy> {
     // A script checks its commands one by one.
     if queued.command.role.is_script() {
         return Ok(db.undo.is_some());
     }
-    if undo::admits(db, session, config, queued.command) {
+    // The request limits the size of the other commands.
+    if db.undo.is_none() || undo::covers(db, queued.command) {
         return Ok(false);
     }
     if let Some(remote) = &mut session.remote {

@@ -8,7 +8,8 @@ use super::Run;
 use crate::Args;
 use crate::exec::execute::PROPAGATED;
 use crate::peer::wire::{Detour, TOO_MANY_BYTES};
-use crate::script::{Reach, undo};
+use crate::push::outbox;
+use crate::script::undo;
 use crate::table::command::{Command, Flags, Role};
 use tessera_script::Refusal;
 use tessera_slot::Slot;
@@ -45,9 +46,6 @@ impl Run<'_, '_, '_, '_> {
         if command.flags.contains(Flags::WRITE) && self.db.hashes.is_empty() {
             return Err(self.leave(Detour::NeedsCopies));
         }
-        if Reach::known(self.about.reach) == Reach::Declared && self.db.undo.is_none() {
-            return Ok(());
-        }
         if engine.obstacle_of(self.db, self.cx.session, command, args).is_some() {
             let detour = match self.cx.session.remote.as_mut().and_then(|it| it.detour.take()) {
                 Some(Detour::Moved { .. } | Detour::Ask { .. }) | None => Detour::NeedsCopies,
@@ -61,10 +59,19 @@ impl Run<'_, '_, '_, '_> {
         if command.flags.intersects(PROPAGATED) && self.db.undo.is_none() {
             undo::begin(engine, self.db, self.cx.session);
         }
-        if !undo::admits(self.db, self.cx.session, self.cx.config, command) {
+        if self.db.undo.is_some() && !undo::covers(self.db, command) || self.holds_too_much() {
             return Err(self.leave(Detour::Refused(TOO_MANY_BYTES.to_owned())));
         }
         Ok(())
+    }
+
+    /// Whether the messages and the undo log exceed their limit. Within the declared slots, the
+    /// log is limited only by the data that it covers.
+    fn holds_too_much(&self) -> bool {
+        let Some(undo) = &self.db.undo else { return false };
+        let copied = if self.has_reached { undo.bytes() } else { 0 };
+        // Data takes more memory than it has bytes on a link.
+        (copied + outbox::memory()) as u64 / 4 > self.cx.config.proxy.max_copy_bytes.0
     }
 
     /// Ends the run, which is rolled back. The coordinator is told why.

@@ -54,7 +54,10 @@ impl Run<'_, '_, '_, '_> {
     /// Ends the run, since it cannot have what it needs. It runs again later if it may.
     #[cold]
     pub(super) fn give_up(&mut self, busy: Busy) -> Refusal {
-        if self.db.undo.is_some() && self.has_reached && self.cx.session.remote.is_none() {
+        if self.db.undo.is_some()
+            && self.has_reached
+            && !self.cx.engine.mode().intersects(Mode::CLUSTER)
+        {
             // Later runs take the write token first, so they are not undone again.
             Reach::Slots.note(self.about.reach);
         }
@@ -70,6 +73,7 @@ impl Run<'_, '_, '_, '_> {
 
     /// Prepares for a command whose slots are locked. A command with an effect needs the write
     /// token, or an undo log.
+    #[inline]
     pub(super) fn admit(&mut self, command: &Command) -> Result<(), Refusal> {
         if self.db.undo.is_none() {
             // A run after a rollback asks at once, so it does not repeat its reads with each try.
@@ -77,30 +81,17 @@ impl Run<'_, '_, '_, '_> {
             if !asks || self.reaching.is_some() || !self.may_run_again() {
                 return Ok(());
             }
-            self.need_token_or_undo()?;
+            if !undo::begin(self.cx.engine, self.db, self.cx.session) {
+                return self.need_token();
+            }
         }
-        if undo::admits(self.db, self.cx.session, self.cx.config, command) {
-            return Ok(());
-        }
-        self.take_token().map_err(|busy| self.give_up(busy))
+        if undo::admits(self.db, command) { Ok(()) } else { self.need_token() }
     }
 
-    /// Takes the write token if it is free, or begins an undo log, or ends the run.
-    fn need_token_or_undo(&mut self) -> Result<(), Refusal> {
-        let engine = self.cx.engine;
-        if engine.scripting.scripts.reaching.is_taken()
-            && undo::begin(engine, self.db, self.cx.session)
-        {
-            return Ok(());
-        }
-        let Err(busy) = self.take_token() else { return Ok(()) };
-        if undo::begin(engine, self.db, self.cx.session) {
-            return Ok(());
-        }
-        if self.has_reached && !engine.mode().intersects(Mode::CLUSTER) {
-            Reach::Slots.note(self.about.reach);
-        }
-        Err(self.give_up(busy))
+    /// Takes the write token, or ends the run.
+    #[cold]
+    fn need_token(&mut self) -> Result<(), Refusal> {
+        self.take_token().map_err(|busy| self.give_up(busy))
     }
 
     /// Commits the undo log or rolls it back. A transaction does that later.
@@ -135,13 +126,13 @@ impl Run<'_, '_, '_, '_> {
             Reach::Everything.note(self.about.reach);
             self.cx.engine.scripting.scripts.has_walkers.store(true, Relaxed);
         }
-        if self.db.undo.is_some() {
-            self.take_token().map_err(|busy| self.give_up(busy))?;
-        }
         // There a background thread may wait for this script's slots without releasing the global
         // lock.
         let may_deadlock = self.cx.engine.mode().intersects(Mode::REPLICA.union(Mode::CLUSTER));
         self.wait_for(may_deadlock, |db| db.locks.upgrade(db.keyspace, db.thread))?;
+        if self.db.undo.is_some() {
+            self.need_token()?;
+        }
         self.db.exclusive();
         Ok(())
     }
@@ -151,7 +142,7 @@ impl Run<'_, '_, '_, '_> {
     pub(super) fn reach_for(&mut self, slot: Slot) -> Result<(), Refusal> {
         self.has_reached = true;
         let is_second = self.cx.engine.mode().intersects(Mode::CLUSTER) && self.slot.is_some();
-        if is_second || Reach::known(self.about.reach) == Reach::Declared {
+        if is_second && self.cx.session.remote.is_none() {
             Reach::Slots.note(self.about.reach);
         }
         self.wait_for(false, |db| db.locks.extend(db.keyspace, slot))

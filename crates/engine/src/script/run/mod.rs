@@ -258,7 +258,7 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
         let rights = rights(cx, about.flags, read_only)?;
         let slot = db.hashes.first().map(|hash| hash.slot());
         let reaching = match Reach::known(about.reach) {
-            Reach::Declared | Reach::Unknown => None,
+            Reach::Unknown => None,
             reach => locking::admit_early(reach, db, cx, rights.read_only)?,
         };
         let own_name = cx.session.info.activity.last_command.load(Relaxed);
@@ -398,9 +398,7 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
         let engine = self.cx.engine;
         self.place_keys(command, args)?;
         self.db.index = self.cx.session.db;
-        if Reach::known(self.about.reach) != Reach::Declared || self.db.undo.is_some() {
-            self.admit(command)?;
-        }
+        self.admit(command)?;
         if engine.mode().intersects(Obstacles::HOLDS_KEYS.union(Obstacles::HOLDS_SLOTS))
             && !self.cx.session.is_primary
             && let Some(busy) = engine.waits_for_held(command, args, &self.db.hashes, self.admitted)
@@ -575,16 +573,12 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
                 is_function: self.about.is_function,
                 is_from_primary: self.cx.session.is_primary,
                 has_written: self.has_written,
-                thread: self.db.thread,
             }));
             engine.scripting.scripts.slow.add(Arc::clone(&slow));
             slow
         });
         if !self.cx.session.is_on_copies() {
             slow.update(&mut self.db.locks);
-        }
-        if engine.scripting.scripts.reaching.is_mine() {
-            slow.note_token();
         }
         if now.saturating_sub(slow.begun) >= slow::busy_limit(engine)
             && !engine.mode().intersects(Obstacles::SCRIPT_BUSY)
