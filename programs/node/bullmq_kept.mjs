@@ -12,14 +12,32 @@ const FEW = 100;
 const BATCH = 1000;
 
 const [many, jobs] = process.argv.slice(2, 4).map(Number);
-const servers = process.argv.slice(4).map((address) => new Redis(`redis://${address}`));
-assert.ok(servers.length > 0, "usage: bullmq_kept.mjs KEPT JOBS ADDRESS...");
+const addresses = process.argv.slice(4);
+assert.ok(addresses.length > 0, "usage: bullmq_kept.mjs KEPT JOBS ADDRESS...");
 const connection = connect();
+const { db } = connection.options;
+const servers = addresses.map((address) => new Redis(`redis://${address}`, { db }));
 
 async function cpuMilliseconds() {
   const texts = await Promise.all(servers.map((server) => server.info("cpu")));
   const times = [...texts.join("\n").matchAll(/^used_cpu_(?:sys|user):([\d.]+)/gm)];
   return times.reduce((sum, [, seconds]) => sum + 1000 * Number(seconds), 0);
+}
+
+/**
+ * Restores each key at the first server that does not redirect it.
+ * @param {string[]} keys
+ * @param {Buffer} payload
+ */
+async function restore(keys, payload) {
+  for (const server of servers) {
+    const pipeline = server.pipeline();
+    keys.forEach((key) => pipeline.restore(key, 0, payload));
+    const results = (await pipeline.exec()) ?? [];
+    results.forEach(([error]) => error && assert.match(error.message, /^MOVED/));
+    keys = keys.filter((_, at) => results[at][0]);
+  }
+  assert.equal(keys.length, 0, "the address of a primary is missing");
 }
 
 /**
@@ -33,10 +51,9 @@ async function fill(queue, kept) {
   for (let count = await queue.getCompletedCount(); count < kept; count += BATCH) {
     const length = Math.min(BATCH, kept - count);
     const ids = Array.from({ length }, (_, at) => `copy-${count + at}`);
-    const pipeline = connection.pipeline();
-    ids.forEach((id) => pipeline.restore(queue.toKey(id), 0, payload));
-    pipeline.zadd(queue.toKey("completed"), ...ids.flatMap((id) => [model.timestamp, id]));
-    (await pipeline.exec())?.forEach(([error]) => assert.ifError(error));
+    const keys = ids.map((id) => queue.toKey(id));
+    await restore(keys, payload);
+    await connection.zadd(queue.toKey("completed"), ...ids.flatMap((id) => [model.timestamp, id]));
   }
 }
 
