@@ -237,8 +237,16 @@ impl SlotGuard<'_> {
         }
     }
 
+    /// Stops or resumes noting changes. It must be resumed before another command gets the slot.
+    pub fn mute(&mut self, on: bool) {
+        self.data.mute(on);
+    }
+
     #[cold]
     pub(crate) fn on_change(&mut self, db: usize, key: &[u8], change: Change) {
+        if self.data.is_muted() {
+            return;
+        }
         if let Some(marks) = self.data.marks_mut() {
             marks.note(db, key, change);
         }

@@ -76,6 +76,8 @@ bitflags::bitflags! {
         /// The command under way has touched a tracked key. Without this bit, every command in the
         /// slot would pay two cache misses to find that it has not.
         const TOUCHED = 1 << 3;
+        /// The changes under way will be rolled back, and are not noted.
+        const MUTED = 1 << 4;
     }
 }
 
@@ -313,6 +315,14 @@ impl SlotData {
     /// Somebody wants to hear of every change, or nobody does.
     pub(crate) fn hear_all(&mut self, on: bool) {
         self.marked.set(Noted::ALL, on);
+    }
+
+    pub(crate) fn mute(&mut self, on: bool) {
+        self.marked.set(Noted::MUTED, on);
+    }
+
+    pub(crate) fn is_muted(&self) -> bool {
+        self.marked.contains(Noted::MUTED)
     }
 
     /// Whether changes of keys are noted.
