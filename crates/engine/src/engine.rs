@@ -1,9 +1,11 @@
 //! The engine: everything that commands share.
 
 use crate::keys::KeyRemoval;
+use crate::keys::undo::Undo;
 use crate::migration::Migrations;
 use crate::observe::peak::MemoryMarks;
 use crate::peer::transactions::Transactions;
+use crate::peer::wire::TransactionId;
 use crate::push::Push;
 use crate::script::Scripting;
 use crate::wait::Waits;
@@ -11,6 +13,7 @@ use crate::{Clients, Host, Mode, Stats};
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use tessera_config::Config;
@@ -70,6 +73,8 @@ pub struct Engine {
     pub transactions: Transactions,
     /// Empty keyspaces for runs on copies of keys. A leaf.
     pub(crate) workspaces: parking_lot::Mutex<Vec<Keyspace>>,
+    /// The undo logs of the transactions that have tentative writes here. The mutex is a leaf.
+    pub(crate) tentative: Mutex<BTreeMap<TransactionId, Box<Undo>>>,
     /// The scripts and the function libraries.
     pub scripting: Scripting,
     /// The users and their rights.
@@ -155,6 +160,7 @@ impl Engine {
                 options.replication_id.as_bytes(),
             )),
             workspaces: Default::default(),
+            tentative: Mutex::default(),
             keys: KeyRemoval::new(options.threads),
             scripting: Scripting::default(),
             acl: crate::client::acl::Acl::new(&options.config),

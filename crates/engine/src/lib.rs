@@ -90,7 +90,7 @@ pub use push::tracking::Tracking;
 pub use script::functions::{load_library, stage_library};
 pub use script::slow::is_busy;
 pub use script::worker::free_outdated_interpreters;
-pub use script::{Functions, Scripting, Scripts, StagedLibraries};
+pub use script::{Functions, ScriptStep, Scripting, Scripts, StagedLibraries, SuspendedScript};
 pub use table::COMPATIBLE_VERSION;
 pub use table::args::Args;
 pub use table::categories::{Categories, KeyUse};

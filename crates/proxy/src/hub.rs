@@ -109,6 +109,7 @@ pub(crate) struct Hub {
     pub(crate) pop_queues: BTreeMap<BTreeSet<Name>, PopQueue>,
     /// When a job last ran to its end whose client had closed at once.
     pub(crate) served_with_grace_at: Millis,
+    pub(crate) scripts: crate::transaction::ScriptQueue,
     last_transaction: TransactionId,
     pub(crate) spawned: VecDeque<Future>,
     /// The task that is being polled.
@@ -139,6 +140,7 @@ impl Hub {
             settling: BTreeSet::new(),
             pop_queues: BTreeMap::new(),
             served_with_grace_at: Millis(0),
+            scripts: VecDeque::new(),
             last_transaction: TransactionId { coordinator: seed, number: 0 },
             spawned: VecDeque::new(),
             current: 0,

@@ -22,7 +22,7 @@ const STEPS: usize = 64;
 
 /// The result of asking one node.
 #[derive(Default)]
-struct Step {
+pub(crate) struct Step {
     cursor: u64,
     /// The reply's array of keys, and the number of keys that were looked at.
     keys: Vec<u8>,
@@ -31,30 +31,76 @@ struct Step {
     target: Option<NodeId>,
 }
 
-pub(crate) async fn scan(task: &Task, call: &Call) -> Result<Vec<u8>, Failure> {
-    let args = call.args();
-    let number = |arg: &[u8]| str::from_utf8(arg).ok()?.parse::<u64>().ok();
-    let mut cursor = number(args.at(1)).ok_or_else(|| Failure::refused("ERR invalid cursor"))?;
-    let count = (2..args.len()).step_by(2).rfind(|&at| args.is(at, "count"));
-    let count = count.and_then(|at| number(args.get(at + 1)?)).unwrap_or(10) as usize;
-    let (mut search, mut target, mut seen, mut found) = (Search::default(), None, 0, Vec::new());
-    loop {
-        match step(task, call, cursor, target.take(), &search).await {
-            Ok(step) => {
-                (cursor, target, seen) = (step.cursor, step.target, seen + step.seen);
-                found.push(step.keys);
-                search.note_progress();
-            }
-            Err(Setback::Detour(detour)) => {
-                search.follow(task, detour).await?;
-                continue;
-            }
-            Err(Setback::Fatal(failure)) => return Err(failure),
+impl Step {
+    /// Reads the reply of a node that has links.
+    pub(crate) fn parse(reply: &[u8]) -> Result<Step, Detour> {
+        let [cursor, keys, seen, target] = reply::elements(reply).collect::<Vec<_>>()[..] else {
+            return Err(lost_link());
+        };
+        Ok(Step {
+            cursor: reply::number(cursor).unwrap_or(0) as u64,
+            keys: keys.to_vec(),
+            seen: reply::number(seen).unwrap_or(0) as usize,
+            target: reply::string(target).and_then(|id| str::from_utf8(id).ok()?.parse().ok()),
+        })
+    }
+}
+
+/// The steps of one SCAN command.
+pub(crate) struct Walk {
+    cursor: u64,
+    /// The node of the next step, if that is not the slot's owner.
+    pub(crate) target: Option<NodeId>,
+    /// The number of keys that are still to be looked at.
+    wanted: usize,
+    found: Vec<Vec<u8>>,
+}
+
+impl Walk {
+    pub(crate) fn new(call: &Call) -> Result<Walk, Failure> {
+        let args = call.args();
+        let number = |arg: &[u8]| str::from_utf8(arg).ok()?.parse::<u64>().ok();
+        let cursor = number(args.at(1)).ok_or_else(|| Failure::refused("ERR invalid cursor"))?;
+        let count = (2..args.len()).step_by(2).rfind(|&at| args.is(at, "count"));
+        let wanted = count.and_then(|at| number(args.get(at + 1)?)).unwrap_or(10) as usize;
+        Ok(Walk { cursor, target: None, wanted, found: Vec::new() })
+    }
+
+    pub(crate) fn slot(&self) -> Slot {
+        Slot::from_low_bits(self.cursor as u16)
+    }
+
+    pub(crate) fn next_call(&self, call: &Call) -> Call {
+        with_cursor(call, self.cursor)
+    }
+
+    /// Takes the result of a step. Returns the command's reply once it is complete.
+    pub(crate) fn advance(&mut self, step: Step) -> Option<Vec<u8>> {
+        self.cursor = step.cursor;
+        self.target = step.target;
+        self.wanted = self.wanted.saturating_sub(step.seen);
+        self.found.push(step.keys);
+        let has_enough = self.cursor == 0 || self.wanted == 0 || self.found.len() >= STEPS;
+        if self.target.is_some() || !has_enough {
+            return None;
         }
-        if target.is_none() && (cursor == 0 || seen >= count || found.len() >= STEPS) {
-            let cursor = reply::make(false, |reply| reply.bulk(cursor.to_string().as_bytes()));
-            let keys = reply::array(found.iter().flat_map(|keys| reply::elements(keys)));
-            return Ok(reply::array([&cursor[..], &keys]));
+        let cursor = reply::make(false, |reply| reply.bulk(self.cursor.to_string().as_bytes()));
+        let keys = reply::array(self.found.iter().flat_map(|keys| reply::elements(keys)));
+        Some(reply::array([&cursor[..], &keys]))
+    }
+}
+
+pub(crate) async fn scan(task: &Task, call: &Call) -> Result<Vec<u8>, Failure> {
+    let mut walk = Walk::new(call)?;
+    let mut search = Search::default();
+    loop {
+        match step(task, call, walk.cursor, walk.target.take(), &search).await {
+            Ok(step) => match walk.advance(step) {
+                Some(reply) => return Ok(reply),
+                None => search.note_progress(),
+            },
+            Err(Setback::Detour(detour)) => search.follow(task, detour).await?,
+            Err(Setback::Fatal(failure)) => return Err(failure),
         }
     }
 }
@@ -91,15 +137,7 @@ async fn step(
     let asking = target.map(|_| slot);
     let reply = run_at(task, node, asking.as_slice(), &with_cursor(call, cursor)).await?;
     let reply = checked(reply.ok_or_else(lost_link)?)?;
-    let [cursor, keys, seen, target] = reply::elements(&reply).collect::<Vec<_>>()[..] else {
-        return Err(lost_link().into());
-    };
-    Ok(Step {
-        cursor: reply::number(cursor).unwrap_or(0) as u64,
-        keys: keys.to_vec(),
-        seen: reply::number(seen).unwrap_or(0) as usize,
-        target: reply::string(target).and_then(|id| str::from_utf8(id).ok()?.parse().ok()),
-    })
+    Ok(Step::parse(&reply)?)
 }
 
 fn checked(reply: Vec<u8>) -> Result<Vec<u8>, Failure> {

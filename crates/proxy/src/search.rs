@@ -84,6 +84,11 @@ impl Search {
         !self.moved.is_empty() || !self.asked.is_empty()
     }
 
+    /// Whether a key has left for the target of its slot.
+    pub(crate) fn is_asked(&self, name: &Name) -> bool {
+        self.asked.contains_key(name)
+    }
+
     /// A key is known to be at this node, whoever owns its slot.
     pub(crate) fn assume(&mut self, name: &Name, node: NodeId) {
         self.asked.insert(name.clone(), node);

@@ -8,7 +8,7 @@ use crate::task::{Failure, Task, name, primaries};
 use std::borrow::Cow;
 use std::cmp::Reverse;
 use tessera_engine::Work;
-use tessera_engine::wire::{Call, Detour, OBSERVE_VERSION, Response, Timing, Verb};
+use tessera_engine::wire::{Call, Detour, Name, OBSERVE_VERSION, Response, Timing, Verb};
 
 /// The number of entries that SLOWLOG GET returns by default.
 const DEFAULT_COUNT: usize = 10;
@@ -31,11 +31,25 @@ pub(crate) fn note_job(task: &Task, work: &Work) {
 /// Logs a command that took so many milliseconds over a plain lane, which reports no timings.
 pub(crate) fn note_plain(task: &Task, call: &Call, millis: u64) {
     let micros = millis * 1000;
-    let threshold = task.hub().config.observe.slowlog_log_slower_than;
-    if u64::try_from(threshold).is_ok_and(|least| micros >= least) {
+    if is_slow(task, micros) {
         let timing = Timing { micros, ..Timing::default() };
         task.shared.engine.log_forwarded(task.caller.client, std::iter::once(call), &[timing]);
     }
+}
+
+/// Notes that this node has run a script for so many milliseconds, its round trips included.
+pub(crate) fn note_script(task: &Task, call: &Call, millis: u64) {
+    let micros = millis * 1000;
+    if is_slow(task, micros) {
+        let slot = call.keys().first().map(Name::slot);
+        let timing = Timing { micros, name: name(call).to_owned(), slot, ..Timing::default() };
+        task.with_client(|client| client.timings.push(timing));
+    }
+}
+
+fn is_slow(task: &Task, micros: u64) -> bool {
+    let threshold = task.hub().config.observe.slowlog_log_slower_than;
+    u64::try_from(threshold).is_ok_and(|least| micros >= least)
 }
 
 /// SLOWLOG GET, LEN and RESET.

@@ -27,11 +27,14 @@ family! {
         /// at least 10 seconds.
         timeout: u64 = 0, "proxy-timeout", LONG_COUNT.effective();
         /// Maximum bytes of values that a command or transaction may copy.
-        max_copy_bytes: Bytes = Bytes(16 << 20),
+        max_copy_bytes: Bytes = Bytes(256 << 20),
             "proxy-max-copy-bytes", bytes(1, 1 << 29).effective();
         /// Maximum keys in a command or transaction that spans shards.
         max_keys: u32 = 100_000, "proxy-max-keys", integer(1, INT_MAX).effective();
         /// Milliseconds for which a transaction that spans shards may hold its keys.
-        max_hold_time: u32 = 1500, "proxy-max-hold-time", integer(10, INT_MAX).effective();
+        max_hold_time: u32 = DEFAULT_HOLD_TIME, "proxy-max-hold-time", integer(10, INT_MAX).effective();
     }
 }
+
+/// The default of `proxy-max-hold-time`, in milliseconds. Only it is extended for large copies.
+pub const DEFAULT_HOLD_TIME: u32 = 1500;

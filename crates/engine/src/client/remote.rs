@@ -84,10 +84,20 @@ pub(crate) struct Remote {
     pub(crate) has_intent: bool,
     /// The end of the part that is running.
     pub(crate) ending: Option<Ending>,
+    /// The commands run tentatively.
+    pub(crate) stepping: Option<Stepping>,
     /// The commands run on copies.
     pub(crate) workspace: Option<Workspace>,
     /// The subscriptions that are relayed.
     pub(crate) relayed: BTreeSet<(Space, ByteBuf)>,
+}
+
+/// The keys that a step of a transaction uses.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Stepping {
+    OnOwnKeys,
+    /// Some are copies of other nodes' keys.
+    WithGuests,
 }
 
 impl Remote {
@@ -202,6 +212,18 @@ impl Session {
     #[inline]
     pub(crate) fn is_on_copies(&self) -> bool {
         self.remote.as_ref().is_some_and(|remote| remote.workspace.is_some())
+    }
+
+    /// Whether its writes go to a coordinator instead of the log.
+    #[inline]
+    pub(crate) fn returns_effects(&self) -> bool {
+        self.remote.as_ref().is_some_and(|it| it.workspace.is_some() || it.stepping.is_some())
+    }
+
+    /// Whether some of its keys may belong to other nodes.
+    pub(crate) fn has_foreign_keys(&self) -> bool {
+        let has_guests = |remote: &Remote| remote.stepping == Some(Stepping::WithGuests);
+        self.is_on_copies() || self.remote.as_deref().is_some_and(has_guests)
     }
 
     /// The seed for the next script that runs on copies.

@@ -181,10 +181,10 @@ impl Cx<'_> {
         self.dirty += count;
     }
 
-    /// Whether somebody wants the command's writes: the log, or the coordinator of a run on copies.
+    /// Whether somebody wants the command's writes: the log, or the coordinator of a transaction.
     #[inline]
     pub(crate) fn is_recorded(&self) -> bool {
-        self.engine.log.is_active() && !self.session.is_primary || self.session.is_on_copies()
+        self.engine.log.is_active() && !self.session.is_primary || self.session.returns_effects()
     }
 
     /// The receiver of the command's events. Those of an effect come with its part.

@@ -121,9 +121,7 @@ pub(super) fn call_of(
     if engine.renamed.is_none() {
         return Call::of(db, args);
     }
-    let full = index::full_name(command);
-    let name = full.split('|').take(1).map(str::as_bytes);
-    Call::new(db as u32, Origin::Client, name.chain(args.from(1)))
+    Call::by_table(db as u32, Origin::Client, command, args)
 }
 
 impl Engine {

@@ -12,10 +12,11 @@ impl Engine {
     /// Counts the changes of a command that has run, and logs it.
     #[inline(always)] // it is part of `Engine::call`
     pub(super) fn record_call(&self, cx: &mut Cx<'_>, db: &mut Db<'_, '_>, args: Args<'_>) {
-        cx.stats.bump(|stats| &stats.dirty, cx.dirty);
         if cx.session.remote.is_some() {
-            self.record_forwarded(cx, db, args);
-        } else if self.log.is_active() {
+            return self.record_forwarded(cx, db, args);
+        }
+        cx.stats.bump(|stats| &stats.dirty, cx.dirty);
+        if self.log.is_active() {
             self.record(cx, db, args);
         }
     }
@@ -72,7 +73,11 @@ impl Engine {
     /// As [`Engine::record`], for a write of a proxy port's client, which may span slots.
     #[inline(never)]
     fn record_forwarded(&self, cx: &mut Cx<'_>, db: &mut Db<'_, '_>, args: Args<'_>) {
-        let is_on_copies = cx.session.is_on_copies();
+        let is_on_copies = cx.session.has_foreign_keys();
+        // Effects count when they are applied.
+        if !cx.session.returns_effects() {
+            cx.stats.bump(|stats| &stats.dirty, cx.dirty);
+        }
         if !cx.is_recorded() {
             return;
         }

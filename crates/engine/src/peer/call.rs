@@ -44,6 +44,18 @@ impl Call {
         Call { db: db as u32, origin: Origin::Client, words: OwnedArgs::new(args) }
     }
 
+    /// A call under the name that the command table has for it, whatever `rename-command` says.
+    pub(crate) fn by_table(
+        db: u32,
+        origin: Origin,
+        command: &'static Command,
+        args: Args<'_>,
+    ) -> Call {
+        let full = index::full_name(command);
+        let name = full.split('|').take(1).map(str::as_bytes);
+        Call::new(db, origin, name.chain(args.from(1)))
+    }
+
     /// Its words.
     #[inline]
     pub fn args(&self) -> Args<'_> {

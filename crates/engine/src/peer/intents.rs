@@ -13,6 +13,7 @@
 //! not depend on the number of waiters.
 
 use super::line::{Kind, Line, Place};
+use super::steps::Progress;
 use super::wire::{ByteBuf, RENEW_TICKET, TransactionId};
 use serde::{Deserialize, Serialize};
 use std::collections::btree_map::Entry;
@@ -76,6 +77,8 @@ pub(super) enum Stage {
     Granted(u64),
     /// It is prepared, or its part is running. It does not run out.
     Kept,
+    /// It has ended, and holds its keys until its tentative writes are rolled back.
+    Revoked,
 }
 
 #[derive(Debug)]
@@ -87,6 +90,7 @@ pub(super) struct Intent {
     /// When it was granted, called or last asked for; Unix ms.
     pub(super) since: Millis,
     pub(super) address: Option<Address>,
+    pub(super) progress: Option<Box<Progress>>,
     kind: Kind,
     /// Its client is expected to ask again at once.
     is_due: bool,
@@ -105,7 +109,15 @@ impl Intent {
             (Owner::Transaction(_), Stage::Waiting) => Kind::Waiting,
             (Owner::Transaction(_), _) => Kind::Held,
         };
-        Intent { owner, scope, stage, since, address, kind, is_due: false }
+        Intent { owner, scope, stage, since, address, progress: None, kind, is_due: false }
+    }
+
+    pub(super) fn has_writes(&self) -> bool {
+        self.progress.as_ref().is_some_and(|progress| progress.has_writes)
+    }
+
+    fn extra_time(&self) -> u64 {
+        self.progress.as_ref().map_or(0, |progress| progress.extra_time)
     }
 
     /// Whether it waits, and its client has not been woken.
@@ -120,8 +132,8 @@ impl Intent {
     /// A clock that was set back ends it too.
     fn has_run_out(&self, now: Millis) -> bool {
         let lasts = match (self.stage, self.owner) {
-            (Stage::Kept, _) => return false,
-            (Stage::Granted(lasts), _) => lasts,
+            (Stage::Kept | Stage::Revoked, _) => return false,
+            (Stage::Granted(lasts), _) => lasts + self.extra_time(),
             (Stage::Waiting, _) if !self.is_due => 2 * RENEW_TICKET,
             (Stage::Waiting, Owner::Command(..)) => COMMAND_TICKET,
             (Stage::Waiting, Owner::Transaction(_)) => TRANSACTION_TICKET,
@@ -288,7 +300,12 @@ impl Queue {
     }
 
     /// Removes an intent, and calls the waiters whose turn has come.
+    /// One that has tentative writes is only revoked.
     pub(super) fn remove(&mut self, owner: Owner) -> Option<Intent> {
+        if let Some(intent) = self.get(owner).filter(|intent| intent.has_writes()) {
+            intent.stage = Stage::Revoked;
+            return None;
+        }
         let ticket = self.by_owner.remove(&owner)?;
         let mut intent = self.by_ticket.remove(&ticket).expect("it had an owner");
         let place = intent.place(ticket);
@@ -428,6 +445,19 @@ impl Queue {
         let line = self.by_key.get(serde_bytes::Bytes::new(key));
         let mut lines = line.into_iter().chain([&self.wide]);
         lines.any(|line| line.conflict(kinds, is_exclusive, NO_TICKET).is_some())
+    }
+
+    /// Whether the owner's intent has a key.
+    pub(super) fn covers(&self, owner: Owner, key: &[u8]) -> bool {
+        let Some(&ticket) = self.by_owner.get(&owner) else { return false };
+        let intent = &self.by_ticket[&ticket];
+        let line = self.by_key.get(serde_bytes::Bytes::new(key));
+        intent.scope.is_wide || line.is_some_and(|line| line.contains(intent.place(ticket)))
+    }
+
+    /// The milliseconds by which the owner's intent was extended.
+    pub(super) fn extra_time_of(&self, owner: Owner) -> u64 {
+        self.by_owner.get(&owner).map_or(0, |ticket| self.by_ticket[ticket].extra_time())
     }
 
     /// Whether the owner's intent shares a key with a scope.

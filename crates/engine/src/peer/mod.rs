@@ -12,6 +12,8 @@ pub(crate) mod batch;
 mod call;
 pub(crate) mod intents;
 mod line;
+mod step_messages;
+mod steps;
 pub(crate) mod transactions;
 pub mod wire;
 

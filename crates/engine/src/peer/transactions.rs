@@ -216,7 +216,7 @@ impl Drop for TableGuard<'_> {
 /// The state of [`Transactions`].
 #[derive(Default)]
 pub(crate) struct Table {
-    queue: Queue,
+    pub(super) queue: Queue,
     pub(crate) epoch: u64,
     /// Each with the time since which its coordinator is waited for; `None`: that one is gone.
     prepared: BTreeMap<TransactionId, (Arc<Prepared>, Option<Millis>)>,
@@ -250,6 +250,10 @@ impl Table {
             let Owner::Transaction(id) = intent.owner else { panic!("a command holds keys") };
             let is_open = self.prepared.contains_key(&id) || self.is_running(id);
             assert!(is_open || intent.stage != Stage::Kept, "nothing will free the keys of {id}");
+            assert!(
+                !is_open || !intent.has_writes(),
+                "the part of {id} would run on its own writes"
+            );
         }
         assert_eq!(self.ends.len(), self.end_order.len(), "every end must be evictable");
         assert!(self.ends.len() <= MOST_ENDS && self.end_bytes <= MOST_END_BYTES, "too many ends");
@@ -301,7 +305,7 @@ impl Table {
                 self.queue.extend(owner, scope.keys);
                 return Grant::Held;
             }
-            (Some(Stage::Kept), _) | (_, true) => return Grant::Lost,
+            (Some(Stage::Kept | Stage::Revoked), _) | (_, true) => return Grant::Lost,
             (None, false) if terms.epoch.is_some_and(|epoch| epoch != self.epoch) => {
                 return Grant::Stale(self.epoch);
             }
@@ -503,9 +507,13 @@ impl Table {
     /// Ends the intents that have run out. Gives what has been open for longer than `limit`.
     pub(crate) fn overdue(&mut self, now: Millis, limit: u64) -> Vec<Unsettled> {
         self.queue.expire(now);
-        let is_due = |since: &Option<Millis>| since.is_none_or(|at| now.0.abs_diff(at.0) > limit);
-        let prepared = self.prepared.values().filter(|(_, since)| is_due(since));
-        let decided = self.decisions.values().filter(|(_, since)| is_due(since));
+        let is_due = |since: Option<Millis>, extra_time| {
+            since.is_none_or(|at| now.0.abs_diff(at.0) > limit + extra_time)
+        };
+        let prepared = self.prepared.values().filter(|(it, since)| {
+            is_due(*since, self.queue.extra_time_of(Owner::Transaction(it.part.id)))
+        });
+        let decided = self.decisions.values().filter(|(_, since)| is_due(*since, 0));
         let parts = prepared.map(|(it, _)| Unsettled::Part {
             id: it.part.id,
             anchor: it.part.anchor,

@@ -8,6 +8,7 @@
 //! The order of variants and fields is the format. Add at the end, and raise [`VERSION`].
 
 pub use super::call::{Call, Origin};
+pub use super::step_messages::{Excerpt, Extent, MEMORY_PER_BYTE, Step, Stepped};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 pub use serde_bytes::ByteBuf;
@@ -28,12 +29,37 @@ pub const WAKE_VERSION: u32 = 3;
 pub const BATCH_VERSION: u32 = 3;
 /// A queued request is repeated after at most so many milliseconds without a wake-up.
 pub const RENEW_TICKET: u64 = 15_000;
+/// The first version with [`Verb::Step`] and [`Verb::Library`].
+pub const STEPS_VERSION: u32 = 3;
 /// The versions that this release speaks. A link uses the highest that both nodes do.
 pub const VERSIONS: std::ops::RangeInclusive<u32> = 1..=VERSION;
 
 /// Appends the bytes of a message.
 pub fn encode(message: &impl Serialize, out: &mut Vec<u8>) {
-    *out = postcard::to_extend(message, std::mem::take(out)).expect("a vector takes all");
+    postcard::serialize_with_flavor(message, Appending(out)).expect("a vector takes all");
+}
+
+/// Copies strings whole. Unless it is optimized, `postcard::to_extend` copies them byte by byte.
+struct Appending<'v>(&'v mut Vec<u8>);
+
+impl postcard::ser_flavors::Flavor for Appending<'_> {
+    type Output = ();
+
+    #[inline]
+    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+        self.0.push(byte);
+        Ok(())
+    }
+
+    #[inline]
+    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+        self.0.extend_from_slice(bytes);
+        Ok(())
+    }
+
+    fn finalize(self) -> postcard::Result<()> {
+        Ok(())
+    }
 }
 
 /// The message that these bytes are; `None`: they are none.
@@ -51,7 +77,7 @@ pub fn proof_of_names(config: &Config) -> Option<String> {
 }
 
 /// One attempt of a transaction.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize, Default)]
 pub struct TransactionId {
     /// A random number of the coordinator's thread.
     pub coordinator: u64,
@@ -210,6 +236,10 @@ pub enum Verb<'a> {
         /// No call follows those whose replies may have so many bytes.
         room: u32,
     },
+    /// Runs calls tentatively, under an intent: [`Response::Stepped`], or [`Response::Contended`].
+    Step(Box<Cow<'a, Step>>),
+    /// Asks for a checksum of the library that has this function: [`Response::Count`].
+    Library(ByteBuf),
 }
 
 /// A record that its coordinator has left open for too long.
@@ -247,7 +277,7 @@ pub struct Relay {
 }
 
 /// The request for an intent.
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize, Default)]
 pub struct Lock {
     /// The transaction.
     pub id: TransactionId,
@@ -481,6 +511,10 @@ pub enum Response {
     Count(u64),
     /// As [`Response::Awaiting`], but it does not prove that any key is empty.
     Enqueued(Vec<(bool, Want)>),
+    /// The step has run.
+    Stepped(Stepped),
+    /// The step has not run, because its further keys are not free.
+    Contended,
 }
 
 /// The end of a transaction.
@@ -530,7 +564,7 @@ pub enum Detour {
 }
 
 /// The error of a transaction beyond `proxy-max-copy-bytes`.
-pub(crate) const TOO_MANY_BYTES: &str = "ERR This command would copy more bytes than \
+pub const TOO_MANY_BYTES: &str = "ERR This command would copy more bytes than \
     proxy-max-copy-bytes allows. Nothing was changed";
 /// The error of a transaction beyond `proxy-max-keys`.
 pub const TOO_MANY_KEYS: &str = "ERR This command would hold more keys on several shards than \

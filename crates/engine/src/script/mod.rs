@@ -26,6 +26,7 @@ use cache::{Digest, Script};
 pub(crate) use functions::RestorePolicy;
 pub use functions::{Functions, StagedLibraries};
 pub(crate) use reach::{Reach, ReachingGuard};
+pub use run::suspended::{ScriptStep, SuspendedScript};
 pub(crate) use run::{Mode, call, declared_keys, eval, load};
 
 /// The scripts and the function libraries.

@@ -5,7 +5,7 @@
 
 use super::functions::{LOAD_TIME, Libraries, Library, load_into};
 use super::run::Spare;
-use super::{Digest, Script, Scripts};
+use super::{Digest, Script, Scripts, digest_of};
 use crate::{Engine, Fail, ThreadStats};
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -125,6 +125,28 @@ impl Worker {
     /// Gives it back to its thread.
     pub(super) fn give_back(self: Box<Worker>) {
         IDLE.with_borrow_mut(|idle| idle.push(self));
+    }
+
+    /// Compiles the script with this text or digest, if need be. Returns its digest.
+    ///
+    /// # Errors
+    /// If the digest is unknown, or the code is invalid.
+    #[inline]
+    pub(super) fn prepare(
+        &mut self,
+        scripts: &Scripts,
+        script: &[u8],
+        by_digest: bool,
+    ) -> Result<Digest, Fail> {
+        if !by_digest {
+            return self.find_text(script).map_or_else(|| self.load(scripts, script, false), Ok);
+        }
+        let missing = || Fail::text("NOSCRIPT No matching script. Please use EVAL.");
+        let digest = digest_of(script).ok_or_else(missing)?;
+        if self.find(&digest).is_none() {
+            self.compile(scripts.get(&digest).ok_or_else(missing)?)?;
+        }
+        Ok(digest)
     }
 
     /// The script with this digest, compiled.

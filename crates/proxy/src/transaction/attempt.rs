@@ -2,7 +2,7 @@
 
 use super::guide::Guide;
 use super::plan::Plan;
-use super::{Setback, Transaction};
+use super::{Method, Setback, Transaction};
 use crate::cancellation::Wait;
 use crate::link::Lane;
 use crate::search::busy;
@@ -57,7 +57,7 @@ pub(super) struct Attempt<'a, 't> {
     anchors: u16,
     /// When its first intent was granted.
     held_since: Option<Millis>,
-    has_waited: bool,
+    pub(super) has_waited: bool,
     /// The participant of its last request for an intent will announce its turn.
     is_queued: bool,
     /// Only the decider may end it now.
@@ -136,16 +136,18 @@ impl<'a, 't> Attempt<'a, 't> {
 
     /// Runs the calls, and gives their replies.
     pub(super) async fn run(&mut self) -> Result<Vec<Vec<u8>>, Setback> {
-        let copied = self.copied_calls();
-        if copied.contains(&true) {
-            return self.run_on_copies().await;
+        if !self.transaction.calls.iter().all(|call| self.has_pieces(call)) {
+            return match self.transaction.method {
+                Method::Steps => Box::pin(self.run_in_steps()).await,
+                Method::Copies | Method::SmallCopies => Box::pin(self.run_on_copies()).await,
+            };
         }
         self.connect().await?;
         let Transaction { writes, is_wide, .. } = *self.transaction;
         if is_wide {
-            self.lock_all(writes).await?;
+            self.lock_all().await?;
         }
-        let plan = Plan::new(self, &copied);
+        let plan = Plan::new(self, &[]);
         match (writes, is_wide) {
             (true, false) => self.commit_in_one_pass().await?,
             (true, true) => self.commit().await?,
@@ -190,6 +192,15 @@ impl<'a, 't> Attempt<'a, 't> {
         let calls = &mut self.participant(node).calls;
         calls.push(call);
         (node, calls.len() - 1)
+    }
+
+    /// Assigns each event to the node of its key.
+    pub(super) fn assign_events(&mut self, events: Vec<KeyEvent>) {
+        for event in events {
+            if let Some(&node) = self.places.get(&event.name) {
+                self.participant(node).events.push(event);
+            }
+        }
     }
 
     /// Assigns each call to the node of its first key.
@@ -241,6 +252,13 @@ impl<'a, 't> Attempt<'a, 't> {
             patterns: Vec::new(),
             copy_bytes: 0,
         }
+    }
+
+    /// The same, and the participant checks the calls that use its keys, which it does not run.
+    pub(super) fn checked_lock_for(&self, node: NodeId) -> Lock {
+        let uses_node = |call: &&Call| call.keys().iter().any(|key| self.places[key] == node);
+        let checks = self.transaction.calls.iter().filter(uses_node).cloned().collect();
+        Lock { checks, ..self.lock_for(node, self.transaction.writes) }
     }
 
     /// Asks a participant for an intent.

@@ -46,8 +46,13 @@ impl Attempt<'_, '_> {
 
     /// Commits the calls of participants that hold their intents.
     pub(super) async fn commit(&mut self) -> Result<(), Setback> {
-        let (writers, readers): (Vec<NodeId>, Vec<NodeId>) =
+        let (mut writers, readers): (Vec<NodeId>, Vec<NodeId>) =
             self.nodes().into_iter().partition(|node| !self.participants[node].calls.is_empty());
+        // A prepared part is logged twice, so one with megabytes of calls should be the decider's.
+        writers.sort_by_cached_key(|node| {
+            self.participants[node].calls.iter().map(|call| call.args().bytes()).sum::<usize>()
+                >> 20
+        });
         let prepared = writers.split_last().map_or(&[][..], |(_, others)| others);
         let releases = readers.iter().map(|&node| Ok(self.ask(node, Verb::Release(self.id))));
         let prepares = prepared.iter().map(|&node| self.ask_part(node, &writers));

@@ -1,25 +1,25 @@
-//! Calls that run on copies of their keys, under intents.
+//! Calls that cannot run in steps ([`Method`]). They run on copies of their keys, under intents.
 //!
 //! One participant runs them, and gives their effects. A run that has reached for further keys has
 //! changed nothing. Those keys are then held and copied too, and it runs again. Such a key is not
 //! taken in order, so it is not waited for: the next attempt asks for it from the start. After a
 //! few of those retreats the transaction holds all keys of the cluster, which cannot fail again.
 
-use super::Setback;
 use super::attempt::Attempt;
 use super::plan::Plan;
+use super::{Method, Setback};
 use crate::reply;
 use crate::task::{Failure, Lost, home, lost_link, name};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use tessera_engine::wire::{
     ByteBuf, Call, Detour, Evaluation, KeyCopy, KeyEvent, Lock, Name, Response, TOO_LONG,
-    TOO_MANY_KEYS, Verb,
+    TOO_MANY_BYTES, TOO_MANY_KEYS, Verb,
 };
 use tessera_slot::NodeId;
 
-/// After so many retreats a transaction holds all keys.
-const RETREATS: u32 = 4;
+/// The most bytes of [`Method::SmallCopies`].
+const SMALL: u64 = 16 << 20;
 /// The time stands still for an attempt's further runs after so many.
 const FRESH_RUNS: u32 = 2;
 
@@ -32,8 +32,22 @@ struct Copies {
 
 impl Attempt<'_, '_> {
     pub(super) async fn run_on_copies(&mut self) -> Result<Vec<Vec<u8>>, Setback> {
+        let room = self.task.hub().config.proxy.max_copy_bytes.0;
+        if self.transaction.method == Method::Copies {
+            return self.run_within(room).await;
+        }
+        match self.run_within(room.min(SMALL)).await {
+            Err(Setback::Detour(Detour::Refused(why))) if why == TOO_MANY_BYTES => {
+                Err(Failure::refused(TOO_LONG).into())
+            }
+            result => result,
+        }
+    }
+
+    /// Runs the calls on copies of at most `room` bytes.
+    async fn run_within(&mut self, room: u64) -> Result<Vec<Vec<u8>>, Setback> {
         let limits = self.task.hub().config.proxy.clone();
-        let mut copies = Copies { by_name: BTreeMap::new(), room: limits.max_copy_bytes.0 };
+        let mut copies = Copies { by_name: BTreeMap::new(), room };
         let mut copied = self.copied_calls();
         self.hold_and_copy(&copied, &mut copies).await?;
         let deadline = self.task.now().plus(limits.max_hold_time.into());
@@ -76,12 +90,10 @@ impl Attempt<'_, '_> {
         self.connect().await?;
         let wanted = self.copied_keys(copied);
         for node in self.nodes() {
-            let mut lock = self.lock_for(node, self.transaction.writes);
+            let mut lock = self.checked_lock_for(node);
             lock.copies = lock.keys.iter().filter(|key| wanted.contains(key)).cloned().collect();
             lock.patterns = self.transaction.patterns.iter().cloned().collect();
             lock.copy_bytes = copies.room;
-            let uses_node = |call: &&Call| call.keys().iter().any(|key| self.places[key] == node);
-            lock.checks = self.transaction.calls.iter().filter(uses_node).cloned().collect();
             let granted = self.lock(node, &lock).await?;
             self.keep(node, granted.copies, copies);
         }
@@ -117,9 +129,7 @@ impl Attempt<'_, '_> {
             let ticket = self.ask_lock(node, &lock).await?;
             let response = self.task.response(ticket).await;
             let Some(granted) = self.granted(node, response)? else {
-                self.transaction.retreats += 1;
-                self.transaction.is_wide |= self.transaction.retreats >= RETREATS;
-                return Err(Detour::Lost.into());
+                return Err(self.transaction.retreat());
             };
             self.keep(node, granted.copies, copies);
         }
@@ -195,11 +205,7 @@ impl Attempt<'_, '_> {
             self.assign(node, effect);
         }
         let plan = Plan::new(self, copied);
-        for event in events {
-            if let Some(&node) = self.places.get(&event.name) {
-                self.participant(node).events.push(event);
-            }
-        }
+        self.assign_events(events);
         self.commit().await?;
         Ok(plan.replies(self, reply::elements(replies).map(<[u8]>::to_vec).collect())?)
     }

@@ -9,18 +9,24 @@
 //! | of one node each, or MGET, MSET, DEL and their like | each node runs its pieces | `plan.rs` |
 //! | of a pipeline | the same, without waiting for keys | `batch.rs` |
 //! | LMOVE, SMOVE, the pops of several keys, XREADGROUP | a look, then such pieces | `guide.rs` |
-//! | scripts and all others | a run on copies, then its effects | `copies.rs` |
+//! | scripts, and transactions with any other call | tentative steps, then their effects | `steps.rs` |
+//! | SINTER, RENAME and others that combine values | a dry run, as one of the steps | `combine.rs` |
+//! | any of the last two that cannot run in steps | a run on copies, then its effects | `copies.rs` |
 
 mod attempt;
 pub(crate) mod batch;
+mod combine;
 mod commit;
 mod copies;
 pub(crate) mod guide;
 mod plan;
+mod script;
+mod steps;
 mod wide;
 
 pub(crate) use commit::seek;
 pub(crate) use plan::Merge;
+pub(crate) use script::ScriptQueue;
 
 use crate::hub::Watch;
 use crate::link::Unreachable;
@@ -35,6 +41,19 @@ use tessera_slot::NodeId;
 
 /// A transaction is too large if its intents run out so often. Once may be a fault of a node.
 const OVERRUNS: u32 = 3;
+
+/// After so many retreats a transaction holds all keys, which cannot fail again.
+const RETREATS: u32 = 8;
+
+/// How a transaction runs whose calls are not just the sums of their pieces.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Method {
+    Steps,
+    /// A participant is of an older release, or a command cannot be a step.
+    Copies,
+    /// Its steps have taken too long. Copies need few round trips, and help if they are small.
+    SmallCopies,
+}
 
 /// Why an attempt has ended without replies.
 #[derive(Debug)]
@@ -67,7 +86,8 @@ struct Transaction<'t> {
     search: Search,
     /// A script has reached for keys of other nodes.
     needs_copies: bool,
-    /// The keys and the patterns that runs on copies have reached for.
+    method: Method,
+    /// The keys and the patterns that scripts have reached for.
     reached: BTreeSet<Name>,
     patterns: BTreeSet<Name>,
     /// It holds all keys of the cluster; and its runs on copies may use all.
@@ -117,6 +137,7 @@ impl<'t> Transaction<'t> {
             is_multi: true,
             search: Search::default(),
             needs_copies: false,
+            method: Method::Steps,
             reached: BTreeSet::new(),
             patterns: BTreeSet::new(),
             copies_all: false,
@@ -147,6 +168,13 @@ impl<'t> Transaction<'t> {
         self.task.count(|stats| &stats.transactions, self.has_spanned.into());
         self.task.count(|stats| &stats.conflicts, (self.has_spanned && self.has_conflict).into());
         result
+    }
+
+    /// Ends an attempt that has found a further key taken.
+    fn retreat(&mut self) -> Setback {
+        self.retreats += 1;
+        self.is_wide |= self.retreats >= RETREATS;
+        Detour::Lost.into()
     }
 
     /// Whether a watched key is not where it is watched any more.

@@ -73,7 +73,7 @@ impl Merge {
 /// Whether a call of several nodes is the sum of its pieces for each.
 fn splits(call: &Call) -> bool {
     match name(call) {
-        "del" | "unlink" | "exists" | "touch" | "mget" => true,
+        "del" | "unlink" | "exists" | "touch" | "mget" | "json.mget" => true,
         "mset" => call.args().len() % 2 == 1,
         "xread" => StreamArgs::of(call).is_some(),
         _ => false,
@@ -89,7 +89,9 @@ fn split(call: &Call, places: &BTreeMap<Name, NodeId>) -> (Merge, Vec<(NodeId, C
     }
     let step = if name(call) == "mset" { 2 } else { 1 };
     let (mut pieces, mut numbers, mut order) = (Vec::new(), BTreeMap::new(), Vec::new());
-    for at in (1..args.len()).step_by(step) {
+    // The last argument of JSON.MGET is a path, which each piece needs.
+    let end = args.len() - usize::from(name(call) == "json.mget");
+    for at in (1..end).step_by(step) {
         let node = node_of(args.at(at));
         let number = *numbers.entry(node).or_insert_with(|| {
             pieces.push((node, vec![args.at(0)]));
@@ -98,8 +100,9 @@ fn split(call: &Call, places: &BTreeMap<Name, NodeId>) -> (Merge, Vec<(NodeId, C
         pieces[number].1.extend(args.range(at, at + step));
         order.push(number);
     }
+    pieces.iter_mut().for_each(|(_, words)| words.extend(args.from(end)));
     let merge = match name(call) {
-        "mget" => Merge::Gather(order),
+        "mget" | "json.mget" => Merge::Gather(order),
         "mset" => Merge::Known(b"+OK\r\n".to_vec()),
         _ => Merge::Sum,
     };
@@ -108,18 +111,36 @@ fn split(call: &Call, places: &BTreeMap<Name, NodeId>) -> (Merge, Vec<(NodeId, C
 }
 
 impl Attempt<'_, '_> {
+    /// Whether a call is the sum of pieces that each need one node.
+    pub(super) fn has_pieces(&self, call: &Call) -> bool {
+        if call.uses_all_keys() {
+            return Merge::of_shards(call).is_some();
+        }
+        !is_script(call) && (splits(call) || !self.are_apart(&call.keys()))
+    }
+
+    fn are_apart(&self, keys: &[Name]) -> bool {
+        keys.iter().skip(1).any(|key| self.places[key] != self.places[&keys[0]])
+    }
+
+    /// The pieces of such a call. One without keys runs at the node `keyless`.
+    pub(super) fn pieces(&self, call: &Call, keyless: NodeId) -> (Merge, Vec<(NodeId, Call)>) {
+        if let Some(merge) = Merge::of_shards(call) {
+            return (merge, self.participants.keys().map(|&node| (node, call.clone())).collect());
+        }
+        let keys = call.keys();
+        if self.are_apart(&keys) {
+            return split(call, &self.places);
+        }
+        let node = keys.first().map_or(keyless, |key| self.places[key]);
+        (Merge::First, vec![(node, call.clone())])
+    }
+
     /// For each call, whether it runs on copies: it must, or it shares a key with one that does.
     pub(super) fn copied_calls(&self) -> Vec<bool> {
         let calls = &self.transaction.calls;
         let keys: Vec<Vec<Name>> = calls.iter().map(Call::keys).collect();
-        let must = |(call, keys): (&Call, &Vec<Name>)| match call.uses_all_keys() {
-            true => Merge::of_shards(call).is_none(),
-            false => {
-                let is_apart = |key| self.places[key] != self.places[&keys[0]];
-                is_script(call) || keys.iter().any(is_apart) && !splits(call)
-            }
-        };
-        let mut copied: Vec<bool> = calls.iter().zip(&keys).map(must).collect();
+        let mut copied: Vec<bool> = calls.iter().map(|call| !self.has_pieces(call)).collect();
         if !copied.contains(&true) {
             return copied;
         }
@@ -164,25 +185,14 @@ pub(super) struct Plan(Vec<Option<(Merge, Vec<Piece>)>>);
 impl Plan {
     /// Gives the participants the pieces of the calls that are not `copied`.
     pub(super) fn new(attempt: &mut Attempt<'_, '_>, copied: &[bool]) -> Plan {
-        let (nodes, mut steps) = (attempt.nodes(), Vec::new());
+        let mut steps = Vec::new();
         let last = attempt.last_anchored();
-        for (at, &is_copied) in copied.iter().enumerate() {
-            let (call, places) = (&attempt.transaction.calls[at], &attempt.places);
-            let keys = call.keys();
-            let (merge, pieces) = match Merge::of_shards(call) {
-                _ if is_copied => {
-                    steps.push(None);
-                    continue;
-                }
-                Some(merge) => (merge, nodes.iter().map(|&node| (node, call.clone())).collect()),
-                None if keys.iter().any(|key| places[key] != places[&keys[0]]) => {
-                    split(call, places)
-                }
-                None => {
-                    let node = keys.first().map_or(last, |key| places[key]);
-                    (Merge::First, vec![(node, call.clone())])
-                }
-            };
+        for at in 0..attempt.transaction.calls.len() {
+            if copied.get(at) == Some(&true) {
+                steps.push(None);
+                continue;
+            }
+            let (merge, pieces) = attempt.pieces(&attempt.transaction.calls[at], last);
             let pieces = pieces.into_iter().map(|(node, call)| attempt.assign(node, call));
             steps.push(Some((merge, pieces.collect())));
         }

@@ -20,14 +20,14 @@ const LONGEST_ROUND_TRIP: u64 = 100;
 
 impl Attempt<'_, '_> {
     /// Takes an intent on all keys of each participant.
-    pub(super) async fn lock_all(&mut self, is_exclusive: bool) -> Result<(), Setback> {
+    pub(super) async fn lock_all(&mut self) -> Result<(), Setback> {
         let task = self.task;
         let round_trips = self.probe().await? * self.participants.len() as u64;
         let factor = 2_u32.saturating_pow(self.transaction.late_attempts);
         let deadline = task.now().plus((FIRST_BUDGET + round_trips) * u64::from(factor));
         let locking = async {
             for node in self.nodes() {
-                let lock = self.lock_for(node, is_exclusive);
+                let lock = self.checked_lock_for(node);
                 self.lock(node, &lock).await?;
             }
             self.check_coverage()

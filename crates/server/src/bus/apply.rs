@@ -322,7 +322,7 @@ impl Applier {
         engine.set_mode(Mode::WRITES_PAUSED, true);
         self.server.log_closed.store(true, Release);
         // Taking the global lock exclusively waits for every write that is under way.
-        drop(engine.keyspace.enter_exclusive());
+        drop(engine.enter_exclusive());
         let unreported = Some((engine.log.offset(), time::monotonic().plus(LAST_COMMIT)));
         let mut pause = self.pause.lock();
         let failed = pause.take().unwrap_or_default().failed;
@@ -345,7 +345,7 @@ impl Applier {
         // Commands that have not noted their dependence end before the log's end is taken.
         let begins = matches!(duty.role, SyncRole::Starting | SyncRole::Following(_))
             && !(engine.mode().intersects(Mode::IN_SYNC) && engine.log.is_active());
-        let global = begins.then(|| engine.keyspace.enter_exclusive());
+        let global = begins.then(|| engine.enter_exclusive());
         if begins && duty.role == SyncRole::Starting {
             engine.log.activate(random_id());
         }
@@ -376,7 +376,7 @@ impl Applier {
     /// restart would bring the keys back.
     fn drop_all_keys(&self) {
         let (server, engine) = (&self.server, &self.server.engine);
-        let mut global = engine.keyspace.enter_exclusive();
+        let mut global = engine.enter_exclusive();
         let flushed = global.flush(None);
         engine.invalidate_all(&mut global);
         engine.replace_transactions(None);

@@ -109,7 +109,7 @@ impl<'s> Deletion<'s> {
 
     fn flush(&mut self) {
         let engine = &self.server.engine;
-        let (mut global, mut flushed) = (engine.keyspace.enter_exclusive(), Flushed::default());
+        let (mut global, mut flushed) = (engine.enter_exclusive(), Flushed::default());
         if engine.keyspace.snapshots_begun() != self.snapshots {
             // A new snapshot has the keys, and its reader has missed their deletion.
             self.propagated.drain(..).for_each(|slot| self.pending.push_front(slot));

@@ -103,7 +103,7 @@ impl ProcessHost for ServerHost {
                 }
             }
             DebugRequest::ChangeReplicationId => {
-                let mut global = server.engine.keyspace.enter_exclusive();
+                let mut global = server.engine.enter_exclusive();
                 // Once for the new name, once more so that the old one is no former name either.
                 server.engine.log.shift_replication_id(random_id());
                 server.engine.log.shift_replication_id(random_id());

@@ -147,7 +147,7 @@ impl CommandTrial {
         if self.commands.is_multiple_of(TRIAL_LOOKS_EVERY)
             && tessera_store::used_memory() > TRIAL_MEMORY
         {
-            drop(engine.keyspace.enter_exclusive().flush(None));
+            drop(engine.enter_exclusive().flush(None));
         }
         let (at, failure) = failures.into_iter().find(|(_, it)| it.cause == Cause::Unknown)?;
         Some(explain(at, &failure))

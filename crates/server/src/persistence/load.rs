@@ -64,7 +64,7 @@ pub(crate) fn load(server: &Arc<Server>, thread: usize) -> Result<()> {
             // Before the first rewrite begins.
             directory(&config)?.remove_leftovers()?.iter().for_each(|name| note_removed(name));
         }
-        let mut global = engine.keyspace.enter_exclusive();
+        let mut global = engine.enter_exclusive();
         match writer {
             Some(writer) => aof.resume(server, writer, &mut global),
             None => aof.begin(server, &mut global),
@@ -131,7 +131,7 @@ pub(crate) fn reload(server: &Arc<Server>, thread: usize) -> Result<()> {
     let aof = &server.persistence.aof;
     anyhow::ensure!(aof.flush(server, FIRST_BASE), "the append-only file cannot be written");
     engine.set_mode(Mode::LOADING, true);
-    let flushed = engine.keyspace.enter_exclusive().flush(None);
+    let flushed = engine.enter_exclusive().flush(None);
     engine.keyspace.discards().flushed(flushed);
     let replayed = replay(server, thread);
     engine.set_mode(Mode::LOADING, false);
@@ -154,7 +154,7 @@ pub(crate) fn reload_snapshot(
     let file = OsDisk::at(&config.general.dir).read(&config.persistence.dbfilename, 0)?;
     engine.set_mode(Mode::LOADING, true);
     if flush {
-        let flushed = engine.keyspace.enter_exclusive().flush(None);
+        let flushed = engine.enter_exclusive().flush(None);
         engine.keyspace.discards().flushed(flushed);
         engine.scripting.functions.flush_libraries();
     }
@@ -162,7 +162,7 @@ pub(crate) fn reload_snapshot(
     let options = LoadOptions { existing, ..options(server) };
     let mut reloading = Reloading { server, merge };
     let loaded = fill(file, Into { keyspace: &engine.keyspace, thread }, &options, &mut reloading);
-    let mut global = engine.keyspace.enter_exclusive();
+    let mut global = engine.enter_exclusive();
     if engine.log.is_active() {
         // The replication log does not tell of this.
         engine.log.adopt(random_id(), engine.log.offset(), 0);
@@ -201,7 +201,7 @@ fn go_on(server: &Arc<Server>, Replayed { mut dir, tail }: Replayed) -> Result<A
         Some((identity, offset)) => resume_log(server, identity, offset, tail.db),
         None => {
             // It was written by another server, which does not say.
-            let global = server.engine.keyspace.enter_exclusive();
+            let global = server.engine.enter_exclusive();
             server.engine.log.activate(random_id());
             drop(global);
         }
@@ -218,7 +218,7 @@ fn go_on(server: &Arc<Server>, Replayed { mut dir, tail }: Replayed) -> Result<A
 fn resume_log(server: &Server, identity: Identity, offset: Offset, db: u32) {
     let log = &server.engine.log;
     let is_replica = is_replica(server);
-    let global = server.engine.keyspace.enter_exclusive();
+    let global = server.engine.enter_exclusive();
     log.resume(identity, offset, db);
     if !is_replica && server.engine.keys.replica.take_own_changes() {
         log.adopt(random_id(), offset, db);

@@ -251,7 +251,7 @@ fn await_replicas(server: &Server, ending: Ending) -> bool {
     let mut is_logged = false;
     loop {
         let Some(request) = server.stop.current() else { return false };
-        let global = (ending == Ending::Orderly).then(|| engine.keyspace.enter_exclusive());
+        let global = (ending == Ending::Orderly).then(|| engine.enter_exclusive());
         let replicas = online();
         let promise = Promise { level: Level::Received, replicas, offset };
         // A question would be part of the replication log, which a replica goes on with after the
@@ -316,7 +316,7 @@ fn fail_over_to_replica(server: &Server, cluster: &ClusterHandle) -> bool {
     let has_listeners = engine.has_maintenance_listeners();
     engine.announce_departure(Departure::Shutdown, &SlotSet::FULL);
     // All replicas hear it, and the one with this name obeys.
-    let global = engine.keyspace.enter_exclusive();
+    let global = engine.enter_exclusive();
     engine.log.append_control(&["CLUSTER", "FAILOVER", "FORCE", "REPLICAID", &heir]);
     drop(global);
     server.wake_senders(usize::MAX);

@@ -272,7 +272,7 @@ fn make_server(config: &Config, core: Option<Cluster>, paths: Paths) -> Result<A
     if let Some(cluster) = &cluster {
         cluster.report_sharing(&engine);
         engine.set_mode(Mode::HOLDS_LOGINS, cluster.starts_with_logins_held());
-        let mut global = engine.keyspace.enter_exclusive();
+        let mut global = engine.enter_exclusive();
         global.set_states(Slot::all(), SlotState::Remote { owner: None });
         drop(global);
         engine.set_mode(Mode::CLUSTER_DOWN, true);

@@ -208,7 +208,7 @@ fn pause_writes(server: &Server) -> Result<Offset, String> {
     let engine = &server.engine;
     engine.set_mode(Mode::WRITES_PAUSED, true);
     // Taking the global lock exclusively waits for every write that is under way.
-    let global = engine.keyspace.enter_exclusive();
+    let global = engine.enter_exclusive();
     // The replicas' replies come at once then, and not within a second.
     server.ask_acknowledgements(engine.log.offset());
     server.log_closed.store(true, Release);

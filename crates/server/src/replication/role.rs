@@ -34,7 +34,7 @@ pub(crate) fn set_primary(server: &Server, primary: Option<Primary>) {
         // From here on the data is what it is.
         let was_incomplete = server.receiver.is_incomplete();
         server.receiver.set_incomplete(false);
-        let mut global = engine.keyspace.enter_exclusive();
+        let mut global = engine.enter_exclusive();
         let aof = &server.persistence.aof;
         if engine.keys.replica.take_own_changes() && engine.log.is_active() {
             // The replication log does not tell of what was changed here: whoever has read it has
@@ -61,7 +61,7 @@ pub(crate) fn set_primary(server: &Server, primary: Option<Primary>) {
         return;
     };
     // After this no client's write is under way.
-    let global = engine.keyspace.enter_exclusive();
+    let global = engine.enter_exclusive();
     server.forget_asking();
     engine.log.set_replicated(true);
     engine.set_mode(Mode::REPLICA, true);

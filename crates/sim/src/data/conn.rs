@@ -237,7 +237,7 @@ impl Node {
         });
         conn.touched.note(&prepared, args);
         if !conn.session.is_in_transaction() {
-            self.digest.look_after(&engine.keyspace, std::mem::take(&mut conn.touched));
+            self.digest.look_after(&engine, std::mem::take(&mut conn.touched));
         }
         if args.is(0, "flushall") && outcome == Outcome::Next {
             ctx.oracle.flushed(ctx.me);

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
-use tessera_engine::{Args, Flags, Prepared};
+use tessera_engine::{Args, Engine, Flags, Prepared};
 use tessera_slot::Slot;
 use tessera_store::{Keyspace, StringRef};
 
@@ -64,9 +64,12 @@ impl Digest {
         keys.iter().map(|key| key.escape_ascii().to_string()).collect()
     }
 
-    /// A key may have changed.
-    pub(crate) fn look_at(&mut self, keyspace: &Keyspace, key: &[u8]) {
-        let present = value_of(keyspace, key).map(|value| hash_of(key, &value));
+    /// A key may have changed. One that has tentative writes counts as it was before them.
+    pub(crate) fn look_at(&mut self, engine: &Engine, key: &[u8]) {
+        if engine.has_tentative_write(key) {
+            return;
+        }
+        let present = value_of(&engine.keyspace, key).map(|value| hash_of(key, &value));
         let before = match present {
             Some(hash) => self.keys.insert(key.to_vec(), hash),
             None => self.keys.remove(key),
@@ -75,26 +78,27 @@ impl Digest {
     }
 
     /// Commands have run.
-    pub(crate) fn look_after(&mut self, keyspace: &Keyspace, touched: Touched) {
+    pub(crate) fn look_after(&mut self, engine: &Engine, touched: Touched) {
         match touched.is_all {
-            true => self.compute(keyspace),
-            false => touched.keys.iter().for_each(|key| self.look_at(keyspace, key)),
+            true => self.compute(engine),
+            false => touched.keys.iter().for_each(|key| self.look_at(engine, key)),
         }
     }
 
     /// Looks at everything anew.
-    pub(crate) fn compute(&mut self, keyspace: &Keyspace) {
-        self.compute_of(keyspace, Slot::all());
+    pub(crate) fn compute(&mut self, engine: &Engine) {
+        self.compute_of(engine, Slot::all());
     }
 
     /// The same, where only these slots have keys.
-    pub(crate) fn compute_of(&mut self, keyspace: &Keyspace, slots: impl Iterator<Item = Slot>) {
+    pub(crate) fn compute_of(&mut self, engine: &Engine, slots: impl Iterator<Item = Slot>) {
         let mut keys = Vec::new();
-        for slot in slots.filter(|slot| keyspace.peek_len(*slot) > 0) {
-            keyspace.enter(0).lock(slot).keys(0, usize::MAX, |key| keys.push(key.to_vec()));
+        for slot in slots.filter(|slot| engine.keyspace.peek_len(*slot) > 0) {
+            engine.keyspace.enter(0).lock(slot).keys(0, usize::MAX, |key| keys.push(key.to_vec()));
         }
-        *self = Digest::default();
-        keys.iter().for_each(|key| self.look_at(keyspace, key));
+        self.keys.retain(|key, _| engine.has_tentative_write(key));
+        self.sum = self.keys.values().fold(0, |sum, hash| sum ^ hash);
+        keys.iter().for_each(|key| self.look_at(engine, key));
     }
 }
 

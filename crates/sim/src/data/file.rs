@@ -130,7 +130,7 @@ impl Node {
         file.synced = file.written;
         let Mark { identity, offset } = file.written;
         engine.log.resume(identity, offset, 0);
-        self.digest.compute(&engine.keyspace);
+        self.digest.compute(&engine);
         if ctx.may_lose_data {
             engine.set_mode(Mode::REPLICA.union(Mode::STALE).union(Mode::READ_ONLY), true);
         } else {

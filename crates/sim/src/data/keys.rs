@@ -134,7 +134,7 @@ impl Simulation {
                 self.with_node(from, |node, ctx| {
                     let before = engine.log.offset();
                     outcome = engine.delivered(0, ctx.now.unix, &mut parcel);
-                    node.digest.look_at(&engine.keyspace, key);
+                    node.digest.look_at(&engine, key);
                     node.note_append(before, ctx);
                 });
             }

@@ -329,7 +329,7 @@ impl Node {
         self.host.with_core(|core, now| core.handle(now, event));
         engine.replace_transactions(loaded.origin.transactions.as_deref());
         engine.adopt_imports(loaded.origin.slot_imports.as_deref().unwrap_or_default());
-        self.digest.compute(&engine.keyspace);
+        self.digest.compute(&engine);
         self.replace_file(Some(payload), ctx);
         self.note_log_replaced(ctx);
         self.incomplete = false;
@@ -359,7 +359,7 @@ impl Node {
         if ctx.bug == Some(Bug::LosesKeys) && ctx.rng.one_in(50) {
             self.flush();
         }
-        self.digest.look_after(&self.engine.keyspace, seen.touched);
+        self.digest.look_after(&self.engine, seen.touched);
         self.note_moment(ctx);
         let offset = self.engine.log.offset();
         let stamp = applied.notice.map(|notice| {

@@ -523,7 +523,7 @@ impl Simulation {
                 continue;
             };
             let before = node.digest.sum();
-            node.digest.compute(&node.engine.keyspace);
+            node.digest.compute(&node.engine);
             if node.digest.sum() != before {
                 let text = format!("host {host} has keys that nobody has touched");
                 data.oracle.violated(Rule::Fork, now, text);

@@ -118,7 +118,7 @@ impl Node {
         engine.set_host(host.clone());
         host.noted().names = Some(Rng::new(seed));
         // Until the core has spoken, this node serves nothing.
-        let mut global = engine.keyspace.enter_exclusive();
+        let mut global = engine.enter_exclusive();
         global.set_states(Slot::all(), SlotState::Remote { owner: None });
         drop(global);
         engine.set_mode(Mode::CLUSTER_DOWN, true);
@@ -201,7 +201,7 @@ impl Node {
     pub(crate) fn refresh_digest(&mut self) {
         if !self.digested_slots.is_empty() && self.digested_at != self.position() {
             self.digested_at = self.position();
-            self.digest.compute_of(&self.engine.keyspace, self.digested_slots.iter().copied());
+            self.digest.compute_of(&self.engine, self.digested_slots.iter().copied());
         }
     }
 
@@ -384,6 +384,7 @@ impl Node {
 
     fn follow(&mut self, primary: Option<HostId>, id: NodeId, ctx: &mut Ctx<'_>) {
         let Some(primary) = primary else { return };
+        drop(self.engine.enter_exclusive());
         self.engine.set_mode(Mode::REPLICA, true);
         self.engine.set_mode(Mode::READ_ONLY, true);
         self.host.noted().is_replica = true;
@@ -422,7 +423,7 @@ impl Node {
     fn drop_keys(&mut self, slots: &SlotSet, ctx: &mut Ctx<'_>) {
         assert!(!self.is_replica(), "a replica changes its data only as its primary says");
         let (engine, before) = (Arc::clone(&self.engine), self.engine.log.offset());
-        let mut global = engine.keyspace.enter_exclusive();
+        let mut global = engine.enter_exclusive();
         let mut flushed = Flushed::default();
         for slot in slots.iter() {
             if engine.log.is_active() {
@@ -434,7 +435,7 @@ impl Node {
         }
         drop(global);
         drop(flushed);
-        self.digest.compute(&engine.keyspace);
+        self.digest.compute(&engine);
         ctx.oracle.dropped(ctx.me, slots);
         self.note_append(before, ctx);
     }
@@ -466,7 +467,7 @@ impl Node {
 
     /// Drops all keys.
     pub(crate) fn flush(&mut self) {
-        drop(self.engine.keyspace.enter_exclusive().flush(None));
+        drop(self.engine.enter_exclusive().flush(None));
         self.engine.replace_transactions(None);
         self.digest = Digest::default();
     }

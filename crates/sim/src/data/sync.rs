@@ -122,7 +122,7 @@ impl Node {
         let (version, now) = (Version::V11, ctx.now.unix);
         let format = EntryFormat::of(&engine.config(), &engine.keyspace, version, now);
         let preserved = Arc::new(PreservedEntries::new(format));
-        let global = engine.keyspace.enter_exclusive();
+        let global = engine.enter_exclusive();
         engine.log.activate(ctx.random_id());
         let sink: Arc<dyn SnapshotSink> = preserved.clone();
         let snapshot = Snapshot::start_of(&engine.keyspace, &global, slots, sink);

@@ -58,6 +58,7 @@ impl Serving<'_, '_, '_> {
         if self.engine.mode().intersects(Mode::CLUSTER_DOWN) {
             return Err(Detour::Down("CLUSTERDOWN The cluster is down".to_owned()));
         }
+        self.end_steps(part.id)?;
         // It has waited for eviction before taking its keys. Other parts may be prepared by now.
         self.admit_calls(&part.calls).map(drop)
     }
@@ -89,7 +90,7 @@ impl Serving<'_, '_, '_> {
     /// Commits or aborts a prepared part. An abort also ends an intent that is not prepared.
     pub(super) fn settle(&mut self, id: TransactionId, anchor: Anchor, commits: bool) -> Served {
         if !commits {
-            self.engine.with_transactions(|table| table.release(id));
+            self.give_up(id);
         }
         self.check_role(true)?;
         let mut table = self.engine.transactions.lock();
@@ -301,9 +302,11 @@ impl Engine {
     }
 
     /// Ends the intents that have run out. Gives what this node has to settle by itself.
+    /// Only thread 0 calls it.
     pub fn overdue_transactions(&self, now: Millis) -> Vec<Unsettled> {
         let limit = self.config().proxy.max_hold_time.into();
         let overdue = self.with_transactions(|table| table.overdue(now, limit));
+        self.free_revoked(0);
         match self.mode().intersects(Mode::REPLICA.union(Mode::LOADING)) {
             true => Vec::new(),
             false => overdue,

@@ -1,26 +1,16 @@
-//! Intents on keys, and copies of them.
+//! Intents on keys.
 
+use super::copies::copy;
 use super::placement::Used;
 use super::{Served, Serving};
 use crate::keys::db::{Db, Key, Locks};
 use crate::peer::transactions::{Grant, Terms};
-use crate::peer::wire::{
-    Detour, KeyCopy, Lock, Name, Response, TOO_MANY_BYTES, TOO_MANY_KEYS, TransactionId,
-};
+use crate::peer::wire::{Detour, Lock, Name, Response, TOO_MANY_KEYS, TransactionId};
 use crate::table::command::Flags;
 use crate::{Engine, Mode, Session};
-use tessera_collections::AnyCollection;
-use tessera_collections::table::Item;
 use tessera_config::Glob;
-use tessera_dataset::Payload;
-use tessera_rdb::{Compression, Options, Version};
 use tessera_slot::{Slot, SlotState};
-use tessera_store::{AllSlots, Entry};
-
-/// The elements from which the size of a collection is estimated.
-const SAMPLES: usize = 16;
-/// A value takes up to so many times more memory than its copy has bytes.
-const OVERHEAD: u64 = 16;
+use tessera_store::AllSlots;
 
 impl<'k> Serving<'_, '_, 'k> {
     /// Locks the slots of these keys, or all, for `work`. Keys may expire by that.
@@ -84,7 +74,7 @@ impl<'k> Serving<'_, '_, 'k> {
         }
     }
 
-    fn lock_and_look(&mut self, lock: &Lock) -> Served {
+    pub(super) fn lock_and_look(&mut self, lock: &Lock) -> Served {
         let engine = self.engine;
         self.check_role(lock.is_exclusive)?;
         if lock.is_exclusive {
@@ -110,7 +100,10 @@ impl<'k> Serving<'_, '_, 'k> {
             let patterns = if lock.is_wide { &lock.patterns[..] } else { &[] };
             let matching = matching(db, patterns, config.proxy.max_keys as usize)?;
             for name in lock.copies.iter().chain(&matching) {
-                copies.push(copy(engine, db, session, name, &mut room)?);
+                // The effects must not find a key that the copy lacks.
+                db.index = name.db as usize;
+                db.peek(db.place(&name.key));
+                copies.push(copy(engine, db, session, name, None, &mut room)?);
             }
             Ok(Response::Locked { looks: Default::default(), copies, slots })
         })?;
@@ -125,7 +118,7 @@ impl<'k> Serving<'_, '_, 'k> {
 
     /// Gives up an intent, and says whether it has held.
     pub(super) fn release(&mut self, id: TransactionId) -> Served {
-        let has_held = self.engine.with_transactions(|table| table.release(id));
+        let has_held = self.give_up(id);
         self.check_role(false)?;
         self.depend_on_all();
         let routing = self.engine.host().routing();
@@ -208,46 +201,4 @@ fn matching(db: &mut Db<'_, '_>, patterns: &[Name], most: usize) -> Result<Vec<N
         }
     }
     Ok(found)
-}
-
-/// Whether the copy of a value would clearly have more than `room` bytes.
-fn exceeds(entry: &Entry, room: u64) -> bool {
-    let memory = entry.memory(SAMPLES) as u64;
-    match entry.any_collection().as_deref() {
-        Some(AnyCollection::Module(module)) if memory > room => {
-            let mut bytes = 0;
-            module.value().save(&mut |item| bytes += item.text_len() as u64);
-            bytes > room
-        }
-        _ => memory / OVERHEAD > room,
-    }
-}
-
-/// The copy of a locked key, whose bytes are taken from `room`.
-fn copy(
-    engine: &Engine,
-    db: &mut Db<'_, '_>,
-    session: &Session,
-    name: &Name,
-    room: &mut u64,
-) -> Result<KeyCopy, Detour> {
-    let too_large = || Detour::Refused(TOO_MANY_BYTES.to_owned());
-    let key = db.place(&name.key);
-    db.index = name.db as usize;
-    let mut copy = KeyCopy { name: name.clone(), payload: Default::default(), expiry: None };
-    if let Some(found) = db.peek(key) {
-        let entry = found.entry();
-        if exceeds(&entry, *room) {
-            return Err(too_large());
-        }
-        let version = if entry.is_aging() { Version::V12 } else { Version::V11 };
-        let options = Options { version, compression: Compression::Off };
-        copy.payload = tessera_rdb::dump(Payload::of(&entry), options).into();
-        copy.expiry = entry.expiry().map(|at| at.0);
-        *room = room.checked_sub(copy.payload.len() as u64).ok_or_else(too_large)?;
-    }
-    if session.tracks_reads() {
-        engine.push.tracking.note_client_read(db, key, session.info.id, true);
-    }
-    Ok(copy)
 }

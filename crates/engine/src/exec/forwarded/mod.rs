@@ -7,8 +7,9 @@
 //! | file | requests |
 //! | --- | --- |
 //! | `run.rs` | commands and transactions of this shard alone |
-//! | `lock.rs` | intents, and copies of their keys |
 //! | `reserve.rs` | intents for the batches of pipelines |
+//! | `lock.rs`, `copies.rs` | intents, and copies of their keys |
+//! | `step.rs`, `tentative.rs` | tentative writes, and their rollback |
 //! | `commit.rs` | two-phase commit |
 //! | `workspace.rs` | runs on copies |
 //! | `interests.rs` | blocked clients, subscriptions and tracking |
@@ -16,12 +17,15 @@
 //! | `placement.rs` | whether keys are here and free |
 
 mod commit;
+mod copies;
 mod interests;
 mod lock;
 mod observe;
 pub(crate) mod placement;
 mod reserve;
 mod run;
+mod step;
+mod tentative;
 mod workspace;
 
 pub(super) use commit::{end_part, record_end};
@@ -141,6 +145,7 @@ impl<'k> Serving<'_, '_, 'k> {
                 | Verb::Reserve { .. }
                 | Verb::Evaluate(_)
                 | Verb::Await(_)
+                | Verb::Step(_)
                 | Verb::Enqueue { .. }
         );
         let exists = self.act_for(caller);
@@ -156,6 +161,8 @@ impl<'k> Serving<'_, '_, 'k> {
         match verb {
             Verb::Run(calls) => Ok(self.run(&calls, caller)),
             Verb::Exec { calls, watched } => self.exec(&calls, watched),
+            Verb::Step(step) => self.step(&step),
+            Verb::Library(function) => Ok(Response::Count(self.engine.library_checksum(&function))),
             Verb::Lock(lock) => self.lock(&lock),
             Verb::Reserve { lock, calls, room } => self.reserve(&lock, &calls, room as usize),
             Verb::Prepare { part, decider } => self.prepare(part.into_owned(), decider),
@@ -247,5 +254,6 @@ impl Engine {
             interests::forget(self, &mut self.keyspace.enter(thread), (thread, now), &mut session);
         }
         self.with_transactions(|table| table.lose_link(link.info.id));
+        self.free_revoked(thread);
     }
 }

@@ -4,21 +4,20 @@
 //! messages and events of the run are collected, and the coordinator sends them to the keys'
 //! owners. The run itself changes nothing.
 
+use super::copies::load;
 use super::{Served, Serving};
 use crate::Engine;
 use crate::client::remote::Workspace;
-use crate::keys::db::{Db, Hashes, Locks, store};
+use crate::keys::atomic_batch::AtomicBatch;
+use crate::keys::db::{Hashes, Locks};
 use crate::peer::wire::{
     ByteBuf, Call, Detour, Evaluation, KeyCopy, KeyEvent, Name, Origin, Response, TOO_LONG,
 };
 use crate::push::outbox::{self, Held};
 use crate::table::command::Flags;
-use tessera_config::Config;
-use tessera_dataset::{Thresholds, take_in};
-use tessera_rdb::{Checksum, DumpBody, Limits, VersionCheck};
 use tessera_resp::Reply;
 use tessera_slot::Millis;
-use tessera_store::{AllSlots, Keyspace, KeyspaceOptions, Lookup, NewValue, Placement};
+use tessera_store::{AllSlots, Keyspace, KeyspaceOptions, Lookup, Placement};
 
 impl Serving<'_, '_, '_> {
     pub(super) fn evaluate(&mut self, evaluation: Evaluation) -> Served {
@@ -43,7 +42,7 @@ impl Serving<'_, '_, '_> {
         let workspace = self.remote().workspace.take().expect("it was set above");
         empty(&keyspace, workspace.keys.iter().chain(&workspace.missing_keys));
         engine.workspaces.lock().push(keyspace);
-        let (replies, effects) = evaluated?;
+        let (replies, writes) = evaluated?;
         if workspace.lacks_something() {
             let Workspace { missing_keys, missing_patterns, needs_wide, .. } = workspace;
             let (keys, patterns) = (Vec::from_iter(missing_keys), Vec::from_iter(missing_patterns));
@@ -52,7 +51,8 @@ impl Serving<'_, '_, '_> {
         if workspace.is_late {
             return Err(Detour::Refused(TOO_LONG.to_owned()));
         }
-        Ok(evaluated_with(replies, effects, held))
+        let (effects, events) = effects_of(writes, held);
+        Ok(Response::Evaluated { replies, effects, events })
     }
 
     /// Runs calls on copies in an empty keyspace. Gives their replies and their writes.
@@ -61,7 +61,7 @@ impl Serving<'_, '_, '_> {
         keyspace: &Keyspace,
         copies: &[KeyCopy],
         calls: &[Call],
-    ) -> Result<(ByteBuf, Vec<Call>), Detour> {
+    ) -> Result<(ByteBuf, AtomicBatch), Detour> {
         let entries =
             calls.iter().map(|call| self.entry_of(call)).collect::<Result<Vec<_>, _>>()?;
         let hashes: Vec<Vec<_>> = (calls.iter().zip(&entries))
@@ -97,35 +97,13 @@ impl Serving<'_, '_, '_> {
                 reply.ok();
             }
         }
-        let writes = db.batch.take().unwrap_or_default().into_writes();
-        let effect = |(db, words): (u32, Vec<Vec<u8>>)| {
-            Call::new(db, Origin::Effect, words.iter().map(Vec::as_slice))
-        };
-        Ok((reply.buf.into(), writes.into_iter().map(effect).collect()))
+        Ok((reply.buf.into(), *db.batch.take().unwrap_or_default()))
     }
 }
 
 fn new_keyspace(engine: &Engine) -> Keyspace {
     let (databases, seed) = (engine.keyspace.databases(), engine.random());
     Keyspace::new(KeyspaceOptions { databases, placement: Placement::Local, seed, threads: 1 })
-}
-
-fn load(db: &mut Db<'_, '_>, config: &Config, copy: &KeyCopy) -> Result<(), Detour> {
-    if copy.payload.is_empty() {
-        return Ok(());
-    }
-    let value = DumpBody::verify_with(&copy.payload, Checksum::Off, VersionCheck::Strict)
-        .ok()
-        .and_then(|body| body.parse(Limits { string: u32::MAX.into() }).ok())
-        .and_then(|value| {
-            take_in(value, &Thresholds::of(config, crate::commands::index::loaders())).ok()
-        });
-    let value =
-        value.ok_or_else(|| Detour::Refused("ERR A key's copy cannot be read".to_owned()))?;
-    let (key, access) = (db.place(&copy.name.key), db.access());
-    let lookup = db.lookup_in(copy.name.db as usize, key);
-    store(lookup, NewValue::Owned(value), copy.expiry.map(Millis), access);
-    Ok(())
 }
 
 /// Deletes all keys that a run may have made. That is quicker than a walk through all slots.
@@ -140,8 +118,12 @@ fn empty<'n>(keyspace: &Keyspace, names: impl Iterator<Item = &'n Name>) {
     }
 }
 
-/// The response of a run, with the messages and events that it has `held` back.
-fn evaluated_with(replies: ByteBuf, mut effects: Vec<Call>, held: Vec<Held>) -> Response {
+/// The effects and the events of a run, from its writes and from all that it has `held` back.
+pub(super) fn effects_of(writes: AtomicBatch, held: Vec<Held>) -> (Vec<Call>, Vec<KeyEvent>) {
+    let effect = |(db, words): (u32, Vec<Vec<u8>>)| {
+        Call::new(db, Origin::Effect, words.iter().map(Vec::as_slice))
+    };
+    let mut effects: Vec<Call> = writes.into_writes().into_iter().map(effect).collect();
     let mut events = Vec::new();
     for held in held {
         match held {
@@ -158,5 +140,5 @@ fn evaluated_with(replies: ByteBuf, mut effects: Vec<Call>, held: Vec<Held>) -> 
             Held::Monitored { .. } => {}
         }
     }
-    Response::Evaluated { replies, effects, events }
+    (effects, events)
 }

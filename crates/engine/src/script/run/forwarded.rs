@@ -27,8 +27,7 @@ impl Run<'_, '_, '_, '_> {
         args: Args<'_>,
     ) -> Result<(), Refusal> {
         if command.role == Role::Migrate {
-            return self
-                .refuse(Some(index), "This command is not available on the proxy port".into());
+            return self.refuse(Some(index), super::NOT_ON_PROXY_PORT.into());
         }
         let (engine, db) = (self.cx.engine, self.cx.session.db);
         self.db.index = db;

@@ -2,19 +2,21 @@
 
 mod forwarded;
 mod locking;
+mod permit;
+pub(crate) mod suspended;
 
 use super::reach::{Reach, ReachingGuard};
 use super::slow::{Description, Slow};
 use super::worker::Worker;
-use super::{Digest, digest_of, slow};
-use crate::client::acl::{Context, DeniedCall, access};
+use super::{Digest, slow};
 use crate::exec::context::Propagate;
-use crate::exec::execute::{Called, PROPAGATED};
+use crate::exec::execute::Called;
 use crate::exec::redirect::Holds;
 use crate::keys::atomic_batch::AtomicBatch;
 use crate::keys::db::{Hashes, Locks};
 use crate::table::command::{ChannelUse, Command, Flags, Keys, range_end};
 use crate::{Args, Cx, Db, Done, Fail, FinishedCall, Mode as Obstacles};
+use permit::Permit;
 use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::Arc;
@@ -103,6 +105,9 @@ struct Run<'r, 'w, 'k, 'c> {
 /// The end of a script that cannot go on, as the script sees it.
 const ENDED: &str = "The script was ended by the server";
 
+const WRITES_IN_READ_ONLY: &str =
+    "ERR Can not execute a script with write flag using *_ro command.";
+const NOT_ON_PROXY_PORT: &str = "This command is not available on the proxy port";
 /// The level of a warning in the log ([`crate::Host::log`]).
 const WARNING: u8 = 3;
 
@@ -150,6 +155,14 @@ fn keys_of(args: Args<'_>) -> Result<usize, Fail> {
     Ok(count)
 }
 
+/// The same for FCALL, which has its own error.
+fn keys_of_function(args: Args<'_>) -> Result<usize, Fail> {
+    keys_of(args).map_err(|fail| match fail {
+        Fail::NotInteger => Fail::text("ERR Bad number of keys provided"),
+        fail => fail,
+    })
+}
+
 fn eval_with(
     worker: &mut Worker,
     db: &mut Db<'_, '_>,
@@ -159,19 +172,7 @@ fn eval_with(
     keys: usize,
 ) -> Done {
     let scripts = &cx.engine.scripting.scripts;
-    let missing = || Fail::text("NOSCRIPT No matching script. Please use EVAL.");
-    let digest = if mode.by_digest {
-        let digest = digest_of(args.at(1)).ok_or_else(missing)?;
-        if worker.find(&digest).is_none() {
-            worker.compile(scripts.get(&digest).ok_or_else(missing)?)?;
-        }
-        digest
-    } else {
-        match worker.find_text(args.at(1)) {
-            Some(digest) => digest,
-            None => worker.load(scripts, args.at(1), false)?,
-        }
-    };
+    let digest = worker.prepare(scripts, args.at(1), mode.by_digest)?;
     let (interpreter, script, compiled, spare) = worker.parts(&digest);
     scripts.note_use(script);
     let about = About {
@@ -218,10 +219,7 @@ pub(crate) fn call(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>, read_on
     let libraries = engine.scripting.functions.libraries();
     let (library, index) =
         libraries.find(args.at(1)).ok_or(Fail::text("ERR Function not found"))?;
-    let keys = keys_of(args).map_err(|fail| match fail {
-        Fail::NotInteger => Fail::text("ERR Bad number of keys provided"),
-        fail => fail,
-    })?;
+    let keys = keys_of_function(args)?;
     let function = &library.functions[*index];
     let about = About {
         name: &function.name,
@@ -339,10 +337,8 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
             return Err(Refusal::End(ENDED));
         }
         let engine = self.cx.engine;
-        let Some((command, index)) = engine.find(args) else {
-            return self.refuse(None, "Unknown command called from script".into());
-        };
-        if let Err(text) = self.check((command, index), args) {
+        let (command, index) = self.permit().check(args)?;
+        if let Err(text) = self.check(command) {
             return self.refuse(Some(index), text);
         }
         if command.flags.contains(Flags::WRITE) && !self.has_written {
@@ -449,36 +445,25 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
     /// Counts a refusal, and gives it to the script.
     #[cold]
     fn refuse(&mut self, index: Option<u32>, text: Cow<'static, str>) -> Result<(), Refusal> {
-        let stats = self.cx.stats;
-        if let Some(index) = index {
-            crate::observe::stats::bump(&stats.by_command[index as usize].rejected, 1);
-        }
-        let counted = text.strip_prefix('-').unwrap_or("ERR");
-        self.cx.engine.stats.note_error(stats, counted.as_bytes());
-        Err(Refusal::Error(text))
+        Err(self.permit().refuse(index, text))
     }
 
-    /// Whether the script may call this command now.
     #[inline]
-    fn check(
-        &self,
-        entry @ (command, _): (&'static Command, u32),
-        args: Args<'_>,
-    ) -> Result<(), Cow<'static, str>> {
-        if !command.takes(args.len()) {
-            return Err("Wrong number of args calling command from script".into());
+    fn permit(&self) -> Permit<'_> {
+        Permit {
+            engine: self.cx.engine,
+            session: self.cx.session,
+            stats: self.cx.stats,
+            now: self.cx.now,
+            own_name: self.own_name,
+            read_only: self.rights.read_only,
         }
-        if command.flags.contains(Flags::NOSCRIPT) && !self.cx.engine.scripting.scripts.allows_all()
-        {
-            return Err("This Redis command is not allowed from script".into());
-        }
+    }
+
+    /// Whether the state of the server allows this command now.
+    #[inline]
+    fn check(&self, command: &Command) -> Result<(), Cow<'static, str>> {
         let mode = self.cx.engine.mode();
-        if mode.intersects(Obstacles::RESTRICTED) {
-            self.check_access(entry, args)?;
-        }
-        if self.rights.read_only && command.flags.intersects(PROPAGATED) {
-            return Err("Write commands are not allowed from read-only scripts.".into());
-        }
         // A script that has written is not stopped by the state of the server.
         if !self.has_written && command.flags.contains(Flags::DENYOOM) && self.rights.lacks_memory {
             return Err("-OOM command not allowed when used memory > 'maxmemory'.".into());
@@ -487,21 +472,6 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
             return Ok(());
         }
         self.check_mode(command, mode)
-    }
-
-    /// Whether the user of the client that runs the script may run a command.
-    fn check_access(
-        &self,
-        entry @ (command, _): (&'static Command, u32),
-        args: Args<'_>,
-    ) -> Result<(), Cow<'static, str>> {
-        let (engine, session) = (self.cx.engine, &*self.cx.session);
-        let Err(denied) = access::check_access(engine, session, entry, args) else { return Ok(()) };
-        session.info.activity.last_command.store(self.own_name, Relaxed);
-        let call = DeniedCall { command, args, context: Context::Lua, now: self.cx.now };
-        access::note_denied(engine, session, self.cx.stats, denied, call);
-        let user = &engine.acl.of(session).name;
-        Err(format!("ACL failure in script: {}", denied.in_words(user, command)).into())
     }
 
     #[cold]
@@ -695,7 +665,7 @@ fn rights(cx: &mut Cx<'_>, flags: Option<ScriptFlags>, read_only: bool) -> Resul
     } else if writes && mode.intersects(Obstacles::READ_ONLY) && !is_primary {
         "READONLY You can't write against a read only replica."
     } else if writes && read_only {
-        "ERR Can not execute a script with write flag using *_ro command."
+        WRITES_IN_READ_ONLY
     } else if writes && let Some(error) = mode.lack_of_replicas() {
         error
     } else if lacks_memory {
@@ -752,12 +722,7 @@ impl Caller for Run<'_, '_, '_, '_> {
     }
 
     fn may_run(&mut self, bytes: &[u8], spans: &[Span]) -> Result<bool, BadCommand> {
-        let args = Args::new(bytes, spans);
-        let entry @ (command, _) = self.cx.engine.find(args).ok_or(BadCommand::Unknown)?;
-        if !command.takes(args.len()) {
-            return Err(BadCommand::WrongArity);
-        }
-        Ok(access::check_access(self.cx.engine, self.cx.session, entry, args).is_ok())
+        permit::may_run(self.cx.engine, self.cx.session, Args::new(bytes, spans))
     }
 }
 

@@ -50,7 +50,7 @@ pub(super) fn allowance(cx: &Cx<'_>) -> Option<Allowance> {
         // A replica may stay above its limit, and must serve the same reads as a full primary.
         used = used.min(limit);
     }
-    if cx.session.is_on_copies() {
+    if cx.session.has_foreign_keys() {
         // The keys' owners cannot refuse the effects, and may be full although this node is not.
         used = used.max(limit);
     }

@@ -200,7 +200,7 @@ impl Aof {
     /// Turns the file on, for the data as it is. It is of use when the first snapshot is in it,
     /// which is asked for here. Called with nothing locked.
     pub(crate) fn turn_on(&self, server: &Arc<Server>) {
-        let mut global = server.engine.keyspace.enter_exclusive();
+        let mut global = server.engine.enter_exclusive();
         self.begin(server, &mut global);
         drop(global);
         tracing::info!("The append-only file is on. AOF background was scheduled.");

@@ -159,7 +159,7 @@ impl Job {
         stall: Duration,
     ) -> Option<Job> {
         let (config, now) = (engine.config(), crate::system::time::unix());
-        let mut global = engine.keyspace.enter_exclusive();
+        let mut global = engine.enter_exclusive();
         let has_aging = global.has_aging();
         let first = waiting.first()?.versions();
         let is_alike =

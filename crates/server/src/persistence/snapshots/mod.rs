@@ -244,7 +244,7 @@ fn sinks(pipes: Vec<Arc<Pipe>>) -> Vec<Box<dyn Sink>> {
 fn send_without_keys(engine: &Engine, pipe: Arc<Pipe>) {
     let version = pipe.versions.plain;
     for mut sink in sinks(vec![pipe]) {
-        let global = engine.keyspace.enter_exclusive();
+        let global = engine.enter_exclusive();
         engine.log.activate(random_id());
         let moment = job::moment(engine, false);
         sink.begin(engine, &moment);

@@ -417,7 +417,7 @@ impl Receiver {
     fn resume(&mut self, id: ReplId, renamed: bool) {
         tracing::info!("Successful partial resynchronization with primary.");
         if renamed {
-            let mut global = self.server.engine.keyspace.enter_exclusive();
+            let mut global = self.server.engine.enter_exclusive();
             self.server.engine.log.shift_replication_id(id);
             self.server.persistence.aof.note_renamed(&self.server, &mut global);
             drop(global);

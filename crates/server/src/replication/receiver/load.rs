@@ -429,7 +429,7 @@ fn gives_up_data(server: &Server) -> bool {
 /// whose data is gone.
 fn drop_data(server: &Server) {
     let engine = &server.engine;
-    let mut global = engine.keyspace.enter_exclusive();
+    let mut global = engine.enter_exclusive();
     let flushed = global.flush(None);
     engine.invalidate_all(&mut global);
     engine.scripting.functions.flush_libraries();
@@ -453,7 +453,7 @@ fn adopt<T>(
     replace: impl FnOnce(&mut ExclusiveGuard<'_>) -> T,
 ) -> (T, bool) {
     let engine = &server.engine;
-    let mut global = engine.keyspace.enter_exclusive();
+    let mut global = engine.enter_exclusive();
     let replaced = replace(&mut global);
     // They were changes of the old data.
     engine.keys.replica.take_own_changes();

@@ -14,6 +14,7 @@ mod others;
 mod pipelines;
 mod security;
 mod settings;
+mod steps;
 mod transactions;
 mod waiting;
 

@@ -1,0 +1,85 @@
+//! The intents of transactions that run step by step (`exec/forwarded/step.rs`).
+
+use super::intents::{Owner, Stage};
+use super::transactions::Table;
+use super::wire::{Name, Step, TransactionId};
+use std::collections::BTreeSet;
+use tessera_slot::Millis;
+
+/// The state that an intent keeps between its steps.
+#[derive(Debug)]
+pub(super) struct Progress {
+    /// The time at which all its steps run, Unix ms.
+    now: Millis,
+    /// The keyspace has its tentative writes, so the intent cannot end yet.
+    pub(super) has_writes: bool,
+    /// The milliseconds for which it may be held beyond the usual time.
+    pub(super) extra_time: u64,
+    /// The keys that a reader has found.
+    found: BTreeSet<Name>,
+}
+
+impl Table {
+    /// Admits a step that uses these keys, and perhaps `writes` to them. Returns its time, and
+    /// whether the intent is exclusive. `None`: the intent does not hold the keys.
+    pub(crate) fn begin_step(
+        &mut self,
+        step: &Step,
+        names: &[Name],
+        writes: bool,
+        now: Millis,
+    ) -> Option<(Millis, bool)> {
+        let owner = Owner::Transaction(step.id);
+        if !names.iter().all(|name| self.queue.covers(owner, &name.key)) {
+            return None;
+        }
+        let intent = self.queue.get(owner)?;
+        if !matches!(intent.stage, Stage::Granted(_)) || writes && !intent.scope.is_exclusive {
+            return None;
+        }
+        let progress = intent.progress.get_or_insert_with(|| {
+            Box::new(Progress { now, has_writes: false, extra_time: 0, found: BTreeSet::new() })
+        });
+        progress.has_writes |= writes;
+        progress.extra_time = step.extra_time.into();
+        Some((progress.now, intent.scope.is_exclusive))
+    }
+
+    /// Notes whether a reader finds a key. False: it has found the key before, and now does not.
+    pub(crate) fn note_read(&mut self, id: TransactionId, name: &Name, exists: bool) -> bool {
+        let intent = self.queue.get(Owner::Transaction(id));
+        let Some(progress) = intent.and_then(|it| it.progress.as_mut()) else { return false };
+        if exists {
+            progress.found.insert(name.clone());
+        }
+        exists || !progress.found.contains(name)
+    }
+
+    /// A transaction's tentative writes are gone. A revoked intent ends now.
+    pub(crate) fn note_rollback(&mut self, id: TransactionId) {
+        let owner = Owner::Transaction(id);
+        let intent = self.queue.get(owner).expect("an intent outlives its writes");
+        intent.progress.as_mut().expect("a step has written").has_writes = false;
+        if intent.stage == Stage::Revoked {
+            self.queue.remove(owner);
+        }
+    }
+
+    /// Revokes all intents that have tentative writes.
+    pub(crate) fn revoke_tentative(&mut self) {
+        self.queue.remove_if(|intent| intent.has_writes());
+    }
+
+    pub(crate) fn is_revoked(&self, id: TransactionId) -> bool {
+        self.queue.stage_of(Owner::Transaction(id)) == Some(Stage::Revoked)
+    }
+
+    /// The transactions whose keys wait for a rollback.
+    pub(crate) fn revoked(&self) -> Vec<TransactionId> {
+        let revoked = self.queue.held().filter_map(|intent| match (intent.owner, intent.stage) {
+            (Owner::Transaction(id), Stage::Revoked) => Some(id),
+            _ => None,
+        });
+        revoked.collect()
+    }
+}

@@ -1,0 +1,199 @@
+//! Scripts and combining commands on large values, and their tentative writes.
+
+use super::{Shards, assert_has, await_reply, counter, read, run, send, show, words};
+use crate::common::eventually;
+use crate::common::server::{Server, start};
+use crate::common::wire::{Wire, command};
+use rustix::process::Signal;
+
+/// With this limit no large value can be copied, whether to another node or for a rollback.
+const NO_COPIES: &str = "--proxy-max-copy-bytes 20kb --proxy-max-hold-time 60000";
+
+/// Stores large values of each type on the shards of `a` and `b`, and small ones on that of `c`.
+fn fill(client: &mut Wire) {
+    for (tag, count) in [("a", 20_000), ("b", 15_000), ("c", 10)] {
+        let members: String = (0..count).map(|it| format!(" m{it}")).collect();
+        let pairs: String = (0..count).map(|it| format!(" {it} m{it}")).collect();
+        run(client, &format!("SADD {{{tag}}}set {tag} {members}; RPUSH {{{tag}}}list {members}"));
+        run(client, &format!("ZADD {{{tag}}}zset {pairs}; HSET {{{tag}}}hash {pairs}"));
+        run(client, &format!("SETRANGE {{{tag}}}text {} x", count * 50));
+        let document = format!(r#"{{"n":{count},"pad":"{}"}}"#, "x".repeat(count * 50));
+        run(client, &format!("JSON.SET {{{tag}}}json $ {document}"));
+    }
+}
+
+fn traffic(shards: &Shards) -> u64 {
+    shards.nodes.iter().map(|node| counter(&mut node.wire(), "total_net_input_bytes")).sum()
+}
+
+/// Commands whose cost on one server does not depend on the size of the large values.
+const CHEAP: &str = "ZADD {a}zset 5 new; ZPOPMIN {a}zset; ZREMRANGEBYRANK {b}zset 0 1;
+    HINCRBY {a}hash n 2; RPOPLPUSH {a}list {b}list; LMOVE {b}list {c}list LEFT RIGHT;
+    BLMOVE {a}list {b}list LEFT LEFT soon; LMPOP 2 {c}none {a}list LEFT; APPEND {a}text y;
+    SMOVE {a}set {b}set m7; SINTERCARD 3 {a}set {b}set {c}set; SINTER {c}none {a}set {b}set;
+    SINTER {c}set {a}set {b}zset; SINTER {c}set {a}set {b}hash; SDIFF {c}set {a}set {b}set;
+    SINTERSTORE {b}out {c}set {a}set; SORT {b}out ALPHA; ZDIFF 3 {c}zset {a}zset {b}zset;
+    ZINTER 3 {a}zset {b}zset {c}set WEIGHTS 1 2 3 WITHSCORES; ZRANGESTORE {b}hash {a}zset 3 5;
+    ZRANGE {b}hash 0 -1; MSETNX {a}text 1 {b}text 2; RENAMENX {a}list {b}list;
+    JSON.MGET {a}json {c}none {b}json {c}json $.n; KEYS {a}z*; DBSIZE; EXPIRE {a}set 1000;
+    SCAN 0 MATCH {b}l* COUNT 1000; COPY {c}list {b}text REPLACE; DEL {a}zset {b}zset;
+    MGET {a}zset {b}zset; LRANGE {b}text 0 -1";
+
+#[test]
+fn only_the_data_that_a_result_needs_travels() {
+    let shards = Shards::start(NO_COPIES);
+    let (_temp, single) = start(&[]);
+    let forms: [fn(&str) -> String; 4] = [
+        |line| line.to_owned(),
+        |line| format!("EVAL return(redis.pcall(unpack(ARGV))) 0 {line}"),
+        |line| format!("EVAL return(redis.pcall(unpack(ARGV))) 2 {{a}}set {{b}}set {line}"),
+        |line| format!("MULTI; {line}; EVAL return(redis.call('LLEN','{{a}}list')) 1 c; EXEC"),
+    ];
+    for form in forms {
+        let mut clients = [shards.client(1), single.wire()];
+        for client in &mut clients {
+            run(client, "FLUSHALL");
+            fill(client);
+        }
+        for line in CHEAP.split(';').map(form) {
+            let before = traffic(&shards);
+            let [ours, wanted] = clients.each_mut().map(|client| run(client, &line));
+            assert_eq!(ours, wanted, "{line}");
+            let bytes = traffic(&shards) - before;
+            assert!(bytes < 10_000, "{bytes} bytes for {line}");
+        }
+    }
+}
+
+#[test]
+fn a_chain_of_undeclared_keys_runs_once() {
+    let shards = Shards::start(NO_COPIES);
+    let mut client = shards.client(0);
+    let links: String = (0..500).map(|it| format!(" k{it} k{}", it + 1)).collect();
+    run(&mut client, &format!("MSET {links}"));
+    let script = "local key = 'k0' for i = 1, 500 do \
+        key = string.gsub(key, '.+', function(it) return select(2, pcall(redis.call, 'GET', it)) end) \
+        end if ARGV[1] then redis.call('KEYS', '*') end return key";
+    assert_eq!(client.ask(&["EVAL", script, "2", "a", "b"]).text(), "k500");
+    let hits: u64 = shards.nodes.iter().map(|it| counter(&mut it.wire(), "keyspace_hits")).sum();
+    assert_eq!(hits, 500);
+}
+
+#[test]
+fn a_value_of_100_megabytes_is_renamed_and_copied_at_default_settings() {
+    let shards = Shards::start("");
+    let mut client = shards.client(1);
+    run(&mut client, "SETRANGE a 104857599 x; EXPIRE a 1000");
+    assert_eq!(run(&mut client, "RENAME a b"), "OK");
+    assert_eq!(run(&mut client, "COPY b c"), "1");
+    let check = "MULTI; EXISTS a; STRLEN b; GETRANGE c 104857599 -1; PERSIST c; EXEC";
+    assert_eq!(run(&mut client, check), "[0 104857600 x 1]");
+}
+
+#[test]
+fn a_script_with_too_many_round_trips_runs_on_copies_of_small_values() {
+    let shards = Shards::start("");
+    let mut client = shards.client(0);
+    let script = "redis.call('INCR', 'a') for i = 1, 40000 do redis.call('EXISTS', 'a') end \
+        return redis.call('INCR', 'b')";
+    assert_eq!(show(&client.ask(&["EVAL", script, "2", "a", "b"])), "1");
+    assert_eq!(run(&mut client, "MGET a b"), "[1 1]");
+}
+
+#[test]
+fn a_replica_runs_the_function_that_was_just_loaded() {
+    let mut shards = Shards::start("");
+    shards.add();
+    shards.replicate(0);
+    let mut client = shards.client(3);
+    for version in 0..20 {
+        let code = format!(
+            "#!lua name=lib\nredis.register_function('f', function(keys) \
+             redis.call('MSET', keys[1], {version}, keys[2], {version}) end)"
+        );
+        assert_eq!(client.ask(&["FUNCTION", "LOAD", "REPLACE", &code]).text(), "lib");
+        assert_eq!(run(&mut client, "FCALL f 2 a b; MGET a b"), format!("[{version} {version}]"));
+    }
+}
+
+/// Starts a script at the last node that changes keys of the first shard and never ends.
+fn begin_endless_script(shards: &Shards) -> Wire {
+    let mut client = shards.client(shards.nodes.len() - 1);
+    let script = "redis.call('DEL', '{b}gone') redis.call('RPUSH', '{b}queue', 'ghost') \
+        while true do redis.call('APPEND', 'b', 'ghost') end";
+    client.send(&command(&["EVAL", script, "2", "b", "c"])).unwrap();
+    await_tentative_writes(&shards.nodes[0]);
+    client
+}
+
+fn await_tentative_writes(node: &Server) {
+    node.say("CONFIG RESETSTAT");
+    await_reply(&mut node.wire(), "INFO commandstats", "cmdstat_append");
+}
+
+const STATE: &str = "MULTI; MGET b {b}gone; LLEN {b}queue; EXEC";
+const UNCHANGED: &str = "[[old kept] 0]";
+
+#[test]
+fn nobody_sees_the_writes_of_a_script_whose_coordinator_dies() {
+    let mut shards = Shards::start("--proxy-max-hold-time 600000 --rdbcompression no");
+    shards.add();
+    shards.add();
+    let owner = &shards.nodes[0];
+    let [mut watcher, mut blocked] = [owner.wire(), owner.wire()];
+    run(&mut watcher, "MSET b old {b}gone kept; WATCH b {b}gone {b}queue");
+    send(&mut blocked, "BLPOP {b}queue 0");
+    owner.await_info("blocked_clients", "1");
+    let _client = begin_endless_script(&shards);
+
+    // When the owner saves a file, and sends a snapshot to a new replica.
+    assert_eq!(owner.say("SAVE").text(), "OK");
+    let dir = owner.say("CONFIG GET dir").array()[1].text();
+    let file = std::fs::read(format!("{dir}/dump.rdb")).unwrap().escape_ascii().to_string();
+    await_tentative_writes(owner);
+    let replica = &shards.nodes[3];
+    replica.run_all(&[&format!("CLUSTER REPLICATE {}", super::id(owner))]);
+    replica.await_info("master_link_status", "up");
+    await_tentative_writes(owner);
+    shards.nodes[4].signal(Signal::KILL);
+
+    // Then neither has a tentative write, and no client has noticed one.
+    assert!(file.contains("kept") && !file.contains("ghost"), "{file}");
+    assert_eq!(run(&mut watcher, STATE), UNCHANGED);
+    assert_eq!(run(&mut replica.wire(), &format!("READONLY; {STATE}")), UNCHANGED);
+    owner.say("RPUSH {b}queue real");
+    assert_eq!(read(&mut blocked), "[{b}queue real]");
+}
+
+#[test]
+fn a_demoted_primary_keeps_no_tentative_write() {
+    let mut shards = Shards::start("--proxy-max-hold-time 600000 --cluster-node-timeout 600000");
+    shards.add();
+    shards.replicate(0);
+    shards.add();
+    let owner = &shards.nodes[0];
+    owner.say("MSET b old {b}gone kept");
+    let _client = begin_endless_script(&shards);
+    shards.nodes[4].signal(Signal::STOP);
+    eventually("the replica takes over", || {
+        shards.nodes[3].say("CLUSTER FAILOVER");
+        let role = show(&owner.say("ROLE"));
+        if words(&role).contains(&"connected") { Ok(()) } else { Err(role) }
+    });
+    await_reply(&mut owner.wire(), "READONLY; GET b", "old");
+    assert_eq!(run(&mut owner.wire(), &format!("READONLY; {STATE}")), UNCHANGED);
+    shards.nodes[4].signal(Signal::KILL);
+}
+
+#[test]
+fn the_writes_of_a_silent_coordinator_end_with_their_intent() {
+    let mut shards = Shards::start("--cluster-node-timeout 600000");
+    shards.add();
+    shards.nodes[0].say("MSET b old {b}gone kept");
+    let mut client = begin_endless_script(&shards);
+    shards.nodes[3].signal(Signal::STOP);
+    assert_eq!(run(&mut shards.client(0), STATE), UNCHANGED);
+    shards.nodes[3].signal(Signal::CONT);
+    assert_has(&read(&mut client), "proxy-max-hold-time");
+    assert_eq!(run(&mut client, STATE), UNCHANGED);
+}
