@@ -290,19 +290,6 @@ impl Task {
         self.until(Some(deadline), |hub| hub.has_arrived(ticket.0).then_some(())).await.is_some()
     }
 
-    /// The response to a request, which counts as lost after the deadline.
-    pub(crate) async fn response_by(
-        &self,
-        ticket: Ticket,
-        deadline: Millis,
-    ) -> Result<Response, Lost> {
-        if self.arrives_by(&ticket, deadline).await {
-            self.response(ticket).await
-        } else {
-            Err(Lost)
-        }
-    }
-
     /// The reply to a plain command.
     pub(crate) async fn reply(&self, ticket: Ticket) -> Result<Vec<u8>, Lost> {
         self.arrival(ticket, None).await.map_or(Err(Lost), Arrived::into_reply)

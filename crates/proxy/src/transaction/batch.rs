@@ -10,12 +10,12 @@ use super::{Setback, Transaction};
 use crate::LinkId;
 use crate::link::Lane;
 use crate::search::{Place, Search};
-use crate::task::{Failure, LATE, Task, home, lost_link};
+use crate::task::{Failure, LATE, Lost, Task, Ticket, home, lost_link};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use tessera_cluster::RoutingView;
 use tessera_engine::wire::{BATCH_VERSION, Call, Detour, Lock, Response, Verb};
-use tessera_slot::{NodeId, Slot};
+use tessera_slot::{Millis, NodeId, Slot};
 
 /// A batch sends each participant so many requests.
 const REQUESTS: usize = 3;
@@ -23,6 +23,8 @@ const REQUESTS: usize = 3;
 pub(crate) const FEWEST_CALLS: usize = 2 * REQUESTS;
 /// The bytes of a batch's replies, beside the last reply of each participant.
 const REPLY_BYTES: usize = 1 << 20;
+/// A participant that keeps responding to others may take so many times [`LATE`].
+const BUSY_PERIODS: u64 = 4;
 /// The smallest limit on the calls of a batch.
 const LEAST_WINDOW: usize = 96;
 /// After a failed batch so many calls run one by one. Further failures double that, so often.
@@ -184,6 +186,26 @@ fn pays(steps: &[Step], requests: usize) -> bool {
 }
 
 impl Attempt<'_, '_> {
+    /// The response to a request, which counts as lost if its participant is late.
+    async fn timely_response(
+        &self,
+        node: NodeId,
+        ticket: Ticket,
+        sent: Millis,
+    ) -> Result<Response, Lost> {
+        let link = self.participants[&node].link.expect("it was asked");
+        for period in 1..=BUSY_PERIODS {
+            if self.task.arrives_by(&ticket, sent.plus(period * LATE + 1)).await {
+                return self.task.response(ticket).await;
+            }
+            let hub = self.task.hub();
+            if hub.links.is_silent_for(link, LATE, hub.now) {
+                break;
+            }
+        }
+        Err(Lost)
+    }
+
     /// Asks all participants for their intents at once. Keeps the steps before the first that a
     /// participant has not reserved in time.
     async fn reserve(&mut self, calls: &[Call], steps: &mut Vec<Step>) {
@@ -201,10 +223,10 @@ impl Attempt<'_, '_> {
             let calls = Cow::Borrowed(&participant.calls[..]);
             tickets.push((node, self.ask(node, Verb::Reserve { lock, calls, room })));
         }
-        let deadline = self.task.now().plus(LATE);
+        let sent = self.task.now();
         let mut end = steps.len();
         for (node, ticket) in tickets {
-            let count = match self.task.response_by(ticket, deadline).await {
+            let count = match self.timely_response(node, ticket, sent).await {
                 Ok(Response::Count(count)) => count as usize,
                 _ => 0,
             };
@@ -239,19 +261,19 @@ impl Attempt<'_, '_> {
             let looks = std::mem::take(&mut self.participant(node).calls);
             let lock = Lock { looks, extends: true, ..self.lock_for(node, false) };
             reads.push((node, self.ask(node, Verb::Lock(Cow::Owned(lock)))));
-            confirmations.push(self.ask(node, Verb::Release(self.id)));
+            confirmations.push((node, self.ask(node, Verb::Release(self.id))));
         }
         for &node in &writers[..writers.len().saturating_sub(1)] {
-            confirmations.push(self.ask_part(node, &writers)?);
+            confirmations.push((node, self.ask_part(node, &writers)?));
         }
-        let deadline = self.task.now().plus(LATE);
+        let sent = self.task.now();
         for (node, ticket) in reads {
-            let response = self.task.response_by(ticket, deadline).await;
+            let response = self.timely_response(node, ticket, sent).await;
             let granted = self.granted(node, response)?.ok_or_else(lost_link)?;
             self.participant(node).take_replies(&granted.looks);
         }
-        for ticket in confirmations {
-            confirmed(self.task.response_by(ticket, deadline).await)?;
+        for (node, ticket) in confirmations {
+            confirmed(self.timely_response(node, ticket, sent).await)?;
         }
         let Some(&decider) = writers.last() else { return Ok(()) };
         match self.task.response(self.ask_part(decider, &writers)?).await {

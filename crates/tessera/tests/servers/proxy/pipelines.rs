@@ -46,6 +46,17 @@ fn a_pipeline_takes_far_fewer_requests_than_it_has_commands() {
 }
 
 #[test]
+fn durable_writes_run_in_batches() {
+    let shards = super::faults::durable();
+    eventually("a batch commits", || {
+        let mut client = linked(&shards);
+        assert_eq!(replies(&mut client, &spread("SET @ 1; INCR @", 30)), ["OK", "2"].repeat(30));
+        let batched = counter(&mut client, "proxy_batched_commands");
+        if batched > 0 { Ok(()) } else { Err("none has".to_owned()) }
+    });
+}
+
+#[test]
 fn each_command_keeps_its_own_error() {
     let shards = Shards::start("");
     let mut client = linked(&shards);
