@@ -36,5 +36,5 @@ family! {
     }
 }
 
-/// The default of `proxy-max-hold-time`, in milliseconds. Only it is extended for large copies.
+/// The default of `proxy-max-hold-time`, in milliseconds. Only it is extended for large work.
 pub const DEFAULT_HOLD_TIME: u32 = 1500;

@@ -29,6 +29,8 @@ pub struct Step {
     pub copy_bytes: u64,
     /// The milliseconds for which the intent lasts beyond `proxy-max-hold-time`.
     pub extra_time: u32,
+    /// The time of the intent starts again.
+    pub renews: bool,
 }
 
 /// The part of a value that is needed.

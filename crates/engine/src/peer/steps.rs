@@ -37,6 +37,9 @@ impl Table {
         if !matches!(intent.stage, Stage::Granted(_)) || writes && !intent.scope.is_exclusive {
             return None;
         }
+        if step.renews {
+            intent.since = now;
+        }
         let progress = intent.progress.get_or_insert_with(|| {
             Box::new(Progress { now, has_writes: false, extra_time: 0, found: BTreeSet::new() })
         });

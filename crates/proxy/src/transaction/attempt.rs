@@ -138,7 +138,7 @@ impl<'a, 't> Attempt<'a, 't> {
     pub(super) async fn run(&mut self) -> Result<Vec<Vec<u8>>, Setback> {
         if !self.transaction.calls.iter().all(|call| self.has_pieces(call)) {
             return match self.transaction.method {
-                Method::Steps => Box::pin(self.run_in_steps()).await,
+                Method::Steps | Method::LongSteps => Box::pin(self.run_in_steps()).await,
                 Method::Copies | Method::SmallCopies => Box::pin(self.run_on_copies()).await,
             };
         }

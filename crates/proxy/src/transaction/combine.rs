@@ -8,7 +8,6 @@ use super::steps::Steps;
 use crate::reply;
 use crate::task::{Failure, lost_link, name};
 use std::collections::{BTreeMap, BTreeSet};
-use tessera_config::table::proxy::DEFAULT_HOLD_TIME;
 use tessera_engine::wire::{
     Call, Excerpt, Extent, KeyCopy, MEMORY_PER_BYTE, Name, Step, Stepped, TOO_MANY_BYTES,
 };
@@ -153,12 +152,11 @@ impl Steps<'_, '_, '_> {
     /// Extends the intents for values of so much `memory`, unless the operator has set their time.
     async fn allow_time_for(&mut self, memory: u64) -> Result<(), Setback> {
         let limits = self.attempt.task.hub().config.proxy.clone();
-        if memory >> 20 == 0 || limits.max_hold_time != DEFAULT_HOLD_TIME {
+        if memory >> 20 == 0 || !self.attempt.may_hold_longer() {
             return Ok(());
         }
         let time = u64::from(self.extra_time) + (memory >> 20) * TIME_PER_MEGABYTE;
         self.extra_time = time.min((limits.max_copy_bytes.0 >> 20) * TIME_PER_MEGABYTE) as u32;
-        let steps = self.attempt.nodes().into_iter().map(|node| (node, self.new_step())).collect();
-        self.exchange(steps).await.map(drop)
+        self.broadcast(self.new_step()).await
     }
 }

@@ -37,11 +37,15 @@ impl Attempt<'_, '_> {
             return self.run_within(room).await;
         }
         match self.run_within(room.min(SMALL)).await {
-            Err(Setback::Detour(Detour::Refused(why))) if why == TOO_MANY_BYTES => {
-                Err(Failure::refused(TOO_LONG).into())
-            }
-            result => result,
+            Err(Setback::Detour(Detour::Refused(why))) if why == TOO_MANY_BYTES => {}
+            // It has needed many runs to find its keys.
+            Err(Setback::Fatal(Failure::Refused(why))) if why == TOO_LONG => {}
+            result => return result,
         }
+        if !self.may_hold_longer() {
+            return Err(Failure::refused(TOO_LONG).into());
+        }
+        Err(self.fall_back(Method::LongSteps))
     }
 
     /// Runs the calls on copies of at most `room` bytes.

@@ -53,6 +53,8 @@ enum Method {
     Copies,
     /// Its steps have taken too long. Copies need few round trips, and help if they are small.
     SmallCopies,
+    /// Copies have not helped either, so the steps renew their intents.
+    LongSteps,
 }
 
 /// Why an attempt has ended without replies.

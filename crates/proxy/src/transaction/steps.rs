@@ -15,8 +15,9 @@ use crate::task::{Failure, Ticket, home, is_script, lost_link, name};
 use crate::{LinkId, reply};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
+use tessera_config::table::proxy::DEFAULT_HOLD_TIME;
 use tessera_engine::wire::{
-    Call, Detour, Lock, Name, Response, STEPS_VERSION, Step, Stepped, TOO_MANY_BYTES,
+    Call, Detour, Lock, Name, Response, STEPS_VERSION, Step, Stepped, TOO_LONG, TOO_MANY_BYTES,
     TOO_MANY_KEYS, Verb,
 };
 use tessera_slot::{Millis, NodeId, Slot};
@@ -36,9 +37,11 @@ pub(super) struct Steps<'s, 'a, 't> {
     pub(super) is_scripted: bool,
     /// How many more bytes may be copied.
     pub(super) room: u64,
-    /// When the steps began, and the milliseconds that large copies have added to their time.
+    /// When the hold time began, and the milliseconds that large copies have added to it.
     pub(super) begun: Millis,
     pub(super) extra_time: u32,
+    /// The milliseconds before the last renewal of the intents.
+    renewed_after: u64,
     round_trips: u32,
     effect_bytes: usize,
     /// The calls of PUBLISH. One participant sends them all, so they keep their order.
@@ -72,6 +75,7 @@ impl Attempt<'_, '_> {
             room,
             begun: self.task.now(),
             extra_time: 0,
+            renewed_after: 0,
             round_trips: 0,
             effect_bytes: 0,
             messages: Vec::new(),
@@ -97,6 +101,11 @@ impl Attempt<'_, '_> {
         };
         let version = self.task.hub().links.version(link).ok_or_else(lost_link)?;
         if version < STEPS_VERSION { Err(self.fall_back(Method::Copies)) } else { Ok(link) }
+    }
+
+    /// Whether large work may extend the hold time. A time that an operator has set is a limit.
+    pub(super) fn may_hold_longer(&self) -> bool {
+        self.task.hub().config.proxy.max_hold_time == DEFAULT_HOLD_TIME
     }
 
     /// Ends the attempt. The next one uses another method.
@@ -141,18 +150,46 @@ impl Steps<'_, '_, '_> {
     fn explain(&mut self, setback: Setback) -> Setback {
         // The intents are a little older than the steps.
         let is_late = self.attempt.task.now().since(self.begun) > self.hold_time() * 9 / 10;
-        match setback {
-            Setback::Detour(Detour::Lost) if is_late && self.round_trips >= MANY_ROUND_TRIPS => {
-                self.attempt.fall_back(Method::SmallCopies)
-            }
-            setback => setback,
+        let has_expired = is_late && matches!(setback, Setback::Detour(Detour::Lost));
+        if has_expired
+            && self.round_trips >= MANY_ROUND_TRIPS
+            && self.attempt.transaction.method == Method::Steps
+        {
+            return self.attempt.fall_back(Method::SmallCopies);
         }
+        setback
+    }
+
+    /// Renews the intents of a long script when that is due. It gets half of the time that other
+    /// commands wait for its keys.
+    async fn renew(&mut self) -> Result<(), Setback> {
+        let task = self.attempt.task;
+        let now = task.now();
+        if now.since(self.begun) < self.hold_time() / 4 {
+            return Ok(());
+        }
+        task.check_wanted()?;
+        self.renewed_after += now.since(self.begun);
+        if self.renewed_after > task.hub().timeout() / 2 {
+            return Err(Failure::refused(TOO_LONG).into());
+        }
+        self.begun = now;
+        self.broadcast(Step { renews: true, ..self.new_step() }).await
+    }
+
+    /// Runs a step without calls at all participants.
+    pub(super) async fn broadcast(&mut self, step: Step) -> Result<(), Setback> {
+        let steps = self.attempt.nodes().into_iter().map(|node| (node, step.clone())).collect();
+        self.exchange(steps).await.map(drop)
     }
 
     /// Runs a script's command, whose keys may not be held yet.
     pub(super) async fn run_command(&mut self, call: &Call) -> Result<Vec<u8>, Setback> {
         if call.uses_all_keys() && !std::mem::replace(&mut self.attempt.transaction.is_wide, true) {
             return Err(Detour::NeedsCopies.into());
+        }
+        if self.attempt.transaction.method == Method::LongSteps {
+            self.renew().await?;
         }
         for _ in 0..HOPS {
             match self.hold_and_run(call).await {
@@ -339,8 +376,11 @@ impl Steps<'_, '_, '_> {
             let deadline = task.now().plus(self.hold_time());
             let response = match task.arrival(ticket, Some(deadline)).await {
                 Some(Arrived::Response(response)) => response,
-                Some(_) => return Err(lost_link().into()),
-                None => return Err(Detour::Lost.into()),
+                // A copy may just be too large for the hold time. Otherwise the node is stalled.
+                None if step.guests.is_some() || !step.copies.is_empty() => {
+                    return Err(Detour::Lost.into());
+                }
+                _ => return Err(lost_link().into()),
             };
             match response {
                 Response::Stepped(stepped) => return Ok(stepped),

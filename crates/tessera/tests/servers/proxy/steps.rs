@@ -101,6 +101,22 @@ fn a_script_with_too_many_round_trips_runs_on_copies_of_small_values() {
 }
 
 #[test]
+fn a_long_script_on_a_large_value_renews_its_hold() {
+    let shards = Shards::start("--proxy-max-copy-bytes 20kb --proxy-timeout 120000");
+    let mut client = shards.client(0);
+    run(&mut client, "SETRANGE a 999999 x");
+    let script = "redis.call('APPEND', 'a', 'y') \
+        while redis.call('PUBSUB', 'NUMSUB', 'go')[2] == 0 do end return redis.call('INCR', 'b')";
+    client.send(&command(&["EVAL", script, "2", "a", "b"])).unwrap();
+    // The first run uses up the hold time, and the second outlasts it.
+    std::thread::sleep(std::time::Duration::from_secs(4));
+    let mut subscriber = shards.nodes[0].wire();
+    subscriber.say("SUBSCRIBE go");
+    assert_eq!(read(&mut client), "1");
+    assert_eq!(run(&mut client, "STRLEN a"), "1000001");
+}
+
+#[test]
 fn a_replica_runs_the_function_that_was_just_loaded() {
     let mut shards = Shards::start("");
     shards.add();
