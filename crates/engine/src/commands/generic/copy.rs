@@ -42,18 +42,19 @@ fn copy(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         return Err(same_object());
     }
     let access = db.access();
-    let mut source =
-        db.read(from).map(|found| (found.entry().clone_value(), found.expiry(), found.kind()));
-    if let Some((Value::Collection(AnyCollection::Module(module)), ..)) = &mut source
-        && (replace || matches!(db.lookup_in(to_db, to), Lookup::Vacant(_)))
-    {
+    let is_refused = !replace && matches!(db.lookup_in(to_db, to), Lookup::Found(_));
+    let mut source = match db.read(from) {
+        Some(found) if !is_refused => {
+            Some((found.entry().clone_value(), found.expiry(), found.kind()))
+        }
+        _ => None,
+    };
+    if let Some((Value::Collection(AnyCollection::Module(module)), ..)) = &mut source {
         modules::allocate_copy(cx, module)?;
     }
-    let copied = source.and_then(|(value, expiry, kind)| match db.lookup_in(to_db, to) {
-        Lookup::Found(_) if !replace => None,
-        lookup => {
-            Some((crate::keys::db::store(lookup, NewValue::Owned(value), expiry, access), kind))
-        }
+    let copied = source.map(|(value, expiry, kind)| {
+        let lookup = db.lookup_in(to_db, to);
+        (crate::keys::db::store(lookup, NewValue::Owned(value), expiry, access), kind)
     });
     if let Some((old, kind)) = copied {
         cx.changed(1);
