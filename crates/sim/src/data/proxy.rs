@@ -132,8 +132,7 @@ impl Node {
                 let Some(&link) = self.conns.keys().find(|it| number_of(**it) == client) else {
                     return;
                 };
-                let mut reply = Reply::default();
-                reply.buf = bytes;
+                let reply = Reply { buf: bytes, ..Reply::default() };
                 self.send_reply(link, reply, ctx);
             }
             Effect::Blocked(_) | Effect::Delayed(_) => {}
