@@ -139,7 +139,9 @@ impl<'a, 't> Attempt<'a, 't> {
         if !self.transaction.calls.iter().all(|call| self.has_pieces(call)) {
             return match self.transaction.method {
                 Method::Steps | Method::LongSteps => Box::pin(self.run_in_steps()).await,
-                Method::Copies | Method::SmallCopies => Box::pin(self.run_on_copies()).await,
+                Method::Copies | Method::QuickCopies | Method::SmallCopies => {
+                    Box::pin(self.run_on_copies()).await
+                }
             };
         }
         self.connect().await?;

@@ -64,7 +64,8 @@ impl Steps<'_, '_, '_> {
         if matches!(name(call), "rename" | "copy") && memory / MEMORY_PER_BYTE > self.room {
             return Err(Failure::refused(TOO_MANY_BYTES).into());
         }
-        self.allow_time_for(memory).await?;
+        // A result that later steps need is stored twice.
+        self.allow_time_for(if is_last { memory } else { 2 * memory }).await?;
         self.complete(&sources, pivot, host, &mut excerpts).await?;
         excerpts.retain(|name, _| self.attempt.places[name] != host);
         let guests: Vec<KeyCopy> = excerpts.into_values().map(|excerpt| excerpt.copy).collect();

@@ -20,6 +20,9 @@ use tessera_slot::NodeId;
 
 /// The most bytes of [`Method::SmallCopies`].
 const SMALL: u64 = 16 << 20;
+/// The most bytes and runs of [`Method::QuickCopies`].
+const QUICK_BYTES: u64 = 1 << 20;
+const QUICK_RUNS: u32 = 4;
 /// The time stands still for an attempt's further runs after so many.
 const FRESH_RUNS: u32 = 2;
 
@@ -36,11 +39,16 @@ impl Attempt<'_, '_> {
         if self.transaction.method == Method::Copies {
             return self.run_within(room).await;
         }
-        match self.run_within(room.min(SMALL)).await {
+        let is_quick = self.transaction.method == Method::QuickCopies;
+        match self.run_within(room.min(if is_quick { QUICK_BYTES } else { SMALL })).await {
             Err(Setback::Detour(Detour::Refused(why))) if why == TOO_MANY_BYTES => {}
             // It has needed many runs to find its keys.
             Err(Setback::Fatal(Failure::Refused(why))) if why == TOO_LONG => {}
+            Err(Setback::Detour(Detour::Lost)) if self.was_too_slow() => {}
             result => return result,
+        }
+        if is_quick {
+            return Err(self.fall_back(Method::Steps));
         }
         if !self.may_hold_longer() {
             return Err(Failure::refused(TOO_LONG).into());
@@ -59,6 +67,9 @@ impl Attempt<'_, '_> {
         let (seed, mut now, mut runs) = (self.task.shared.engine.random(), None, 0);
         loop {
             runs += 1;
+            if runs > QUICK_RUNS && self.transaction.method == Method::QuickCopies {
+                return Err(Failure::refused(TOO_LONG).into());
+            }
             if runs == FRESH_RUNS + 1 {
                 now = Some(self.task.hub().unix.0);
             }

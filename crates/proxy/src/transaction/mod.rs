@@ -51,6 +51,8 @@ enum Method {
     Steps,
     /// A participant is of an older release, or a command cannot be a step.
     Copies,
+    /// It has many steps, and its keys are contended. Quick copies would shorten the queue.
+    QuickCopies,
     /// Its steps have taken too long. Copies need few round trips, and help if they are small.
     SmallCopies,
     /// Copies have not helped either, so the steps renew their intents.
@@ -89,6 +91,7 @@ struct Transaction<'t> {
     /// A script has reached for keys of other nodes.
     needs_copies: bool,
     method: Method,
+    has_tried_quick_copies: bool,
     /// The keys and the patterns that scripts have reached for.
     reached: BTreeSet<Name>,
     patterns: BTreeSet<Name>,
@@ -140,6 +143,7 @@ impl<'t> Transaction<'t> {
             search: Search::default(),
             needs_copies: false,
             method: Method::Steps,
+            has_tried_quick_copies: false,
             reached: BTreeSet::new(),
             patterns: BTreeSet::new(),
             copies_all: false,

@@ -26,6 +26,10 @@ use tessera_slot::{Millis, NodeId, Slot};
 const MOST_EFFECT_BYTES: usize = 511 << 20;
 /// A transaction that runs out of time after so many round trips may be quicker on copies.
 const MANY_ROUND_TRIPS: u32 = 16;
+/// A script that has waited so many milliseconds for its keys tries copies after so many round
+/// trips. Otherwise the clients at the end of the queue would time out.
+const LONG_WAIT: u64 = 100;
+const CONTENDED_ROUND_TRIPS: u32 = 256;
 /// The most redirections that one command follows before the transaction starts again.
 const HOPS: u32 = 8;
 
@@ -42,6 +46,7 @@ pub(super) struct Steps<'s, 'a, 't> {
     pub(super) extra_time: u32,
     /// The milliseconds before the last renewal of the intents.
     renewed_after: u64,
+    is_contended: bool,
     round_trips: u32,
     effect_bytes: usize,
     /// The calls of PUBLISH. One participant sends them all, so they keep their order.
@@ -61,6 +66,7 @@ impl Attempt<'_, '_> {
         for node in self.nodes() {
             self.link_for_steps(node).await?;
         }
+        let queued_at = self.task.now();
         if self.transaction.is_wide {
             self.lock_all().await?;
         } else {
@@ -76,6 +82,7 @@ impl Attempt<'_, '_> {
             begun: self.task.now(),
             extra_time: 0,
             renewed_after: 0,
+            is_contended: self.has_waited && self.task.now().since(queued_at) > LONG_WAIT,
             round_trips: 0,
             effect_bytes: 0,
             messages: Vec::new(),
@@ -190,6 +197,12 @@ impl Steps<'_, '_, '_> {
         }
         if self.attempt.transaction.method == Method::LongSteps {
             self.renew().await?;
+        } else if self.is_contended
+            && self.round_trips > CONTENDED_ROUND_TRIPS
+            && !self.attempt.transaction.has_tried_quick_copies
+        {
+            self.attempt.transaction.has_tried_quick_copies = true;
+            return Err(self.attempt.fall_back(Method::QuickCopies));
         }
         for _ in 0..HOPS {
             match self.hold_and_run(call).await {

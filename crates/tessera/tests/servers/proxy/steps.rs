@@ -117,6 +117,21 @@ fn a_long_script_on_a_large_value_renews_its_hold() {
 }
 
 #[test]
+fn a_queue_of_long_scripts_on_small_values_takes_few_round_trips() {
+    let shards = Shards::start("--proxy-max-hold-time 60000 --proxy-timeout 120000");
+    let mut clients = [0; 20].map(|node| shards.client(node));
+    let script = "for i = 1, 3000 do redis.call('GET', 'a') end return redis.call('INCR', 'b')";
+    for client in &mut clients {
+        client.send(&command(&["EVAL", script, "2", "a", "b"])).unwrap();
+    }
+    let mut replies = clients.each_mut().map(|client| client.read_reply().unwrap().integer());
+    replies.sort_unstable();
+    assert!(replies.into_iter().eq(1..=20), "{replies:?}");
+    let requests = counter(&mut shards.nodes[2].wire(), "total_reads_processed");
+    assert!(requests < 30_000, "{requests} requests for 60,000 commands");
+}
+
+#[test]
 fn a_replica_runs_the_function_that_was_just_loaded() {
     let mut shards = Shards::start("");
     shards.add();
