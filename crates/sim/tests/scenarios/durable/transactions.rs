@@ -145,5 +145,6 @@ fn with_durable_writes_off_the_checker_finds_anomalies() {
         assert!(verdict.iter().all(|it| it.rule == Rule::Serializable), "seed {seed}: {verdict:?}");
         !verdict.is_empty()
     };
-    assert!((0..10).filter(has_anomaly).count() >= 2);
+    let found: Vec<u64> = (0..30).filter(has_anomaly).collect();
+    assert!(found.len() >= 6, "anomalies only with seeds {found:?}");
 }
