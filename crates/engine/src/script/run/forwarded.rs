@@ -1,8 +1,8 @@
 //! Scripts that a proxy port has forwarded.
 //!
 //! Such a script first runs on the keys of one shard, under an undo log. If it reaches for a key of
-//! another shard it is rolled back, and its coordinator has it run on copies. There it notes the
-//! keys that it lacks.
+//! another shard it is rolled back, and its coordinator runs it (`suspended.rs`). If it has to run
+//! on copies instead, it notes the keys that it lacks.
 
 use super::Run;
 use crate::Args;
