@@ -28,6 +28,8 @@ pub mod voting;
 pub mod watch;
 
 use tessera_client::Reply;
+pub use tessera_client::cluster::Refusal;
+use tessera_client::cluster::{Link, LinkError};
 
 /// A connection to one node, in RESP2.
 pub trait Query {
@@ -38,17 +40,10 @@ pub trait Query {
     fn ask(&mut self, words: &[&str]) -> Result<Reply, Self::Error>;
 }
 
-/// An error reply to a command that must succeed. The text is redis-cli's.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("Node {address} replied with error:\n{reply}")]
-pub struct Refusal {
-    address: String,
-    reply: String,
-}
+impl Query for Link {
+    type Error = LinkError;
 
-impl Refusal {
-    /// The node at `address` has sent this error.
-    pub fn new(address: String, reply: &[u8]) -> Refusal {
-        Refusal { address, reply: String::from_utf8_lossy(reply).into_owned() }
+    fn ask(&mut self, words: &[&str]) -> Result<Reply, LinkError> {
+        Link::ask(self, words)
     }
 }

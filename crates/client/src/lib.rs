@@ -2,12 +2,12 @@
 //!
 //! The reply parser turns bytes into [`Reply`] values and does no I/O. [`Connection`] sends
 //! commands and waits for replies over TCP, a unix socket or TLS. [`Client`] is a connection with a
-//! timeout that treats an error reply as an error.
+//! timeout that treats an error reply as an error. [`cluster`] has the client for whole clusters.
 //!
-//! Deliberately not here: terminals, argument parsing, AUTH, following redirections, reconnecting
-//! and pooling.
+//! Deliberately not here: terminals and argument parsing.
 
 mod client;
+pub mod cluster;
 mod connection;
 mod interrupt;
 mod reply;
@@ -17,4 +17,4 @@ pub use connection::{
     Address, ConnectOptions, Connection, Fault, encode, reason, resolve, tls_session, without_login,
 };
 pub use interrupt::Interrupts;
-pub use reply::{Malformed, Redirection, Reply, ReplyParser};
+pub use reply::{Malformed, Redirection, Reply, ReplyParser, without_arguments};

@@ -316,6 +316,16 @@ impl Redirection {
     }
 }
 
+/// An error without the arguments that a server quotes of an unknown command, such as a renamed
+/// AUTH or MIGRATE.
+pub fn without_arguments(mut error: Vec<u8>) -> Vec<u8> {
+    const QUOTE: &[u8] = b", with args beginning with:";
+    if let Some(at) = error.windows(QUOTE.len()).position(|window| window == QUOTE) {
+        error.truncate(at);
+    }
+    error
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

@@ -3,21 +3,16 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::net::ToSocketAddrs as _;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use parking_lot::Mutex;
-use tessera_client::{Address, ConnectOptions, Connection, Fault, Reply, encode, reason};
+use tessera_client::cluster::{self, Connector, LinkError};
+use tessera_client::{ConnectOptions, Reply, reason};
 
 use crate::failure::{Code, Failure};
 
 /// How long a node may be silent before it counts as gone.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// How long a whole reply may take.
-const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// How many reads a reply may take. At 16 KiB each, this bounds it to 64 MiB.
-const READS_MAX: usize = 4096;
 
 /// How many members a login may try.
 const TRIES_MAX: usize = 5;
@@ -78,7 +73,7 @@ impl fmt::Debug for Credentials {
 /// The way to the cluster, which all users share.
 pub(crate) struct Cluster {
     pub(crate) seed: Place,
-    options: ConnectOptions,
+    connector: Connector,
     /// Logins go to these: the seed until the members are known. Those that reply come first.
     pub(crate) members: Mutex<Vec<Place>>,
     /// The addresses of nodes that have left the cluster. They get no more passwords.
@@ -88,11 +83,12 @@ pub(crate) struct Cluster {
 impl Cluster {
     pub(crate) fn new(seed: Place, options: ConnectOptions) -> Cluster {
         let options = ConnectOptions { timeout: Some(SILENCE_TIMEOUT), ..options };
+        let connector = Connector::new(options).with_timeout(SILENCE_TIMEOUT);
         Cluster {
             members: Mutex::new(vec![seed.clone()]),
             departed: Mutex::default(),
             seed,
-            options,
+            connector: Connector { limits_replies: true, ..connector },
         }
     }
 
@@ -112,11 +108,8 @@ impl Cluster {
 
     /// Connects to an address, and does not log in.
     pub(crate) fn connect(&self, place: &Place) -> Result<Link, Failure> {
-        let address = Address::Tcp(place.host.clone(), place.port);
-        let unreachable = |error| Code::Unreachable.because(format!("{place}: {}", reason(&error)));
-        let connection = Connection::open(&address, &self.options).map_err(unreachable)?;
-        connection.set_timeout(SILENCE_TIMEOUT).map_err(unreachable)?;
-        Ok(Link { connection, place: place.clone() })
+        let link = self.connector.open(&place.host, place.port);
+        Ok(Link { link: link.map_err(|error| failure(place, error))?, place: place.clone() })
     }
 
     /// Connects to a node as this user.
@@ -158,7 +151,7 @@ impl Cluster {
 
 /// A connection to a node, on which every wait and every reply has a limit.
 pub(crate) struct Link {
-    connection: Connection,
+    link: cluster::Link,
     pub(crate) place: Place,
 }
 
@@ -173,14 +166,8 @@ impl tessera_admin::Query for Link {
 impl Link {
     /// Logs in. Even the anonymous user does, since a client certificate may stand for another.
     pub(crate) fn log_in(&mut self, credentials: &Credentials) -> Result<(), Failure> {
-        match self.ask(&[b"AUTH", credentials.user.as_bytes(), &credentials.password])? {
-            Reply::Error(why) if why.starts_with(b"WRONGPASS") => {
-                Err(Code::Login
-                    .because("The user or the password is wrong, or the user is disabled."))
-            }
-            Reply::Error(why) => Err(Failure::of_reply(&why)),
-            _ => Ok(()),
-        }
+        let outcome = self.link.log_in(Some(credentials.user.as_bytes()), &credentials.password);
+        outcome.map_err(|error| failure(&self.place, error))
     }
 
     /// Fails if the server is a Sentinel. HELLO says so, and needs no permission.
@@ -199,16 +186,12 @@ impl Link {
 
     /// Sends a command. An error reply is `Ok`.
     pub(crate) fn ask<A: AsRef<[u8]>>(&mut self, words: &[A]) -> Result<Reply, Failure> {
-        self.connection.send(words).map_err(|fault| self.lost(&fault))?;
-        self.receive()
+        self.link.ask(words).map_err(|error| failure(&self.place, error))
     }
 
     /// Sends a command that must succeed.
     pub(crate) fn call<A: AsRef<[u8]>>(&mut self, words: &[A]) -> Result<Reply, Failure> {
-        match self.ask(words)? {
-            Reply::Error(why) => Err(Failure::of_reply(&why)),
-            reply => Ok(reply),
-        }
+        self.link.call(words).map_err(|error| failure(&self.place, error))
     }
 
     /// Sends commands with short replies in batches.
@@ -216,39 +199,27 @@ impl Link {
         &mut self,
         commands: &[C],
     ) -> Result<Vec<Reply>, Failure> {
-        let mut replies = Vec::new();
-        for batch in commands.chunks(256) {
-            let mut request = Vec::new();
-            batch.iter().for_each(|words| encode(&mut request, words.as_ref()));
-            self.connection.send_raw(&request).map_err(|fault| self.lost(&fault))?;
-            for _ in batch {
-                replies.push(self.receive()?);
-            }
-        }
-        Ok(replies)
+        self.link.ask_all(commands).map_err(|error| failure(&self.place, error))
     }
 
     /// Whether the node has closed the connection.
     pub(crate) fn is_closed(&mut self) -> bool {
-        self.connection.is_closed()
+        self.link.connection.is_closed()
     }
+}
 
-    fn receive(&mut self) -> Result<Reply, Failure> {
-        let begun = Instant::now();
-        for _ in 0..READS_MAX {
-            if let Some(reply) = self.connection.arrived().map_err(|fault| self.lost(&fault))? {
-                return Ok(reply);
-            }
-            if begun.elapsed() > REPLY_TIMEOUT {
-                break;
-            }
-            self.connection.fill().map_err(|fault| self.lost(&fault))?;
+fn failure(place: &Place, error: LinkError) -> Failure {
+    match error {
+        LinkError::Unreachable(.., error) => {
+            Code::Unreachable.because(format!("{place}: {}", reason(&error)))
         }
-        Err(Code::Unreachable.because(format!("{}: the reply is too large to show", self.place)))
-    }
-
-    fn lost(&self, fault: &Fault) -> Failure {
-        Code::Unreachable.because(format!("{}: {fault}", self.place))
+        LinkError::Broken(fault) => Code::Unreachable.because(format!("{place}: {fault}")),
+        LinkError::Login(refusal) if refusal.reply.starts_with("WRONGPASS") => {
+            Code::Login.because("The user or the password is wrong, or the user is disabled.")
+        }
+        LinkError::Login(refusal) | LinkError::Refused(refusal) => {
+            Failure::of_reply(refusal.reply.as_bytes())
+        }
     }
 }
 

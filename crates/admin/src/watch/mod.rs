@@ -9,5 +9,5 @@ mod poll;
 mod scene;
 
 pub use events::{Event, NodeState, Watcher};
-pub use poll::{Connect, Look, Outcome, Poller, Report};
+pub use poll::{Look, Outcome, Poller, Report};
 pub use scene::{Hot, Moving, Past, Scene};

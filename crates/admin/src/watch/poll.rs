@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::thread;
 use std::time::Instant;
 
+use tessera_client::cluster::{Connector, Link, LinkError};
 use tessera_slot::Slot;
 
 use crate::size::slot_times;
@@ -70,38 +71,32 @@ pub struct Look<E> {
     pub outcomes: Vec<Outcome<E>>,
 }
 
-struct Known<Q> {
+struct Known {
     id: Option<String>,
     host: String,
     port: u16,
-    session: Option<Q>,
+    session: Option<Link>,
     is_reachable: bool,
 }
 
-/// Opens a connection to a host and port.
-pub type Connect<'a, Q> = dyn Fn(&str, u16) -> Result<Q, <Q as Query>::Error> + Sync + 'a;
-
 /// The known nodes of a cluster, with a connection to each that replies.
-pub struct Poller<Q> {
-    known: Vec<Known<Q>>,
+pub struct Poller {
+    known: Vec<Known>,
 }
 
-impl<Q: Query + Send> Poller<Q>
-where
-    Q::Error: Send,
-{
+impl Poller {
     /// Begins with the addresses of some nodes.
-    pub fn new(seeds: &[std::net::SocketAddr]) -> Poller<Q> {
+    pub fn new(seeds: &[std::net::SocketAddr]) -> Poller {
         let known = seeds.iter().map(|seed| Known::at(None, seed.ip().to_string(), seed.port()));
         Poller { known: known.collect() }
     }
 
-    /// Asks all nodes. `connect` opens a connection to a host and port, and must give it a timeout.
-    pub fn look(&mut self, connect: &Connect<'_, Q>) -> Look<Q::Error> {
-        let mut outcomes: Vec<Outcome<Q::Error>> = thread::scope(|scope| {
-            let ask = |node| scope.spawn(move || Known::ask(node, connect));
+    /// Asks all nodes. The connector must have a timeout.
+    pub fn look(&mut self, connector: &Connector) -> Look<LinkError> {
+        let mut outcomes: Vec<Outcome<LinkError>> = thread::scope(|scope| {
+            let ask = |node| scope.spawn(move || Known::ask(node, connector));
             let asked: Vec<_> = self.known.iter_mut().map(ask).collect();
-            let outcome = |thread: thread::ScopedJoinHandle<'_, Outcome<Q::Error>>| {
+            let outcome = |thread: thread::ScopedJoinHandle<'_, Outcome<LinkError>>| {
                 thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
             };
             asked.into_iter().map(outcome).collect()
@@ -117,8 +112,8 @@ where
 
     /// Notes who has replied. Another node at a member's address does not count, unless no member
     /// replies: then the cluster may have been created again.
-    fn identify(&mut self, outcomes: &mut [Outcome<Q::Error>]) {
-        let is_itself = |outcome: &Outcome<Q::Error>| {
+    fn identify(&mut self, outcomes: &mut [Outcome<LinkError>]) {
+        let is_itself = |outcome: &Outcome<LinkError>| {
             outcome.reply.as_ref().is_ok_and(|reply| outcome.id.as_ref() == Some(&reply.status.id))
         };
         let has_member = outcomes.iter().any(is_itself);
@@ -156,20 +151,20 @@ where
     }
 }
 
-impl<Q: Query> Known<Q> {
-    fn at(id: Option<String>, host: String, port: u16) -> Known<Q> {
+impl Known {
+    fn at(id: Option<String>, host: String, port: u16) -> Known {
         Known { id, host, port, session: None, is_reachable: false }
     }
 
-    fn ask(&mut self, connect: &Connect<'_, Q>) -> Outcome<Q::Error> {
-        let reply = self.try_ask(connect);
+    fn ask(&mut self, connector: &Connector) -> Outcome<LinkError> {
+        let reply = self.try_ask(connector);
         Outcome { id: self.id.clone(), place: format!("{}:{}", self.host, self.port), reply }
     }
 
-    fn try_ask(&mut self, connect: &Connect<'_, Q>) -> Result<Report, Q::Error> {
+    fn try_ask(&mut self, connector: &Connector) -> Result<Report, LinkError> {
         let session = match &mut self.session {
             Some(session) => session,
-            none => none.insert(connect(&self.host, self.port)?),
+            none => none.insert(connector.open(&self.host, self.port)?),
         };
         let mut report = Report::ask(session, &self.host, self.port)?;
         if report.status.replica_of.is_none() {
@@ -203,23 +198,12 @@ fn moving<Q: Query>(session: &mut Q, seen: &[SeenNode]) -> Result<Vec<Moving>, Q
 
 #[cfg(test)]
 mod tests {
-    use tessera_client::Reply;
 
     use super::*;
 
-    struct Unasked;
-
-    impl Query for Unasked {
-        type Error = Refusal;
-
-        fn ask(&mut self, _: &[&str]) -> Result<Reply, Refusal> {
-            unreachable!("the test supplies the replies")
-        }
-    }
-
     /// Which replies count, when these nodes reply at the addresses of `a` and `b`.
     fn counted(replying: [&str; 2]) -> Vec<bool> {
-        let mut poller = Poller::<Unasked>::new(&[]);
+        let mut poller = Poller::new(&[]);
         let mut outcomes = Vec::new();
         for (expected, found) in ["a", "b"].into_iter().zip(replying) {
             let id = Some(expected.to_owned());

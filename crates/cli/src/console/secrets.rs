@@ -55,18 +55,10 @@ pub(crate) fn option_name(word: &[u8]) -> String {
     }
 }
 
-/// An error without the arguments that a server quotes of an unknown command, such as a renamed
-/// AUTH or MIGRATE.
-pub(crate) fn without_arguments(mut error: Vec<u8>) -> Vec<u8> {
-    const QUOTE: &[u8] = b", with args beginning with:";
-    if let Some(at) = error.windows(QUOTE.len()).position(|window| window == QUOTE) {
-        error.truncate(at);
-    }
-    error
-}
-
 #[cfg(test)]
 mod tests {
+    use tessera_client::without_arguments;
+
     use super::*;
 
     #[test]

@@ -13,7 +13,7 @@ use tessera_client::{
 use tessera_tls::{Files, tool_config};
 
 use super::options::{Options, number, text};
-use super::{screen, secrets};
+use super::screen;
 
 /// Where systems keep the authorities that they trust; `SSL_CERT_DIR` comes before.
 const AUTHORITIES: [&str; 2] = ["/etc/ssl/certs", "/etc/pki/tls/certs"];
@@ -261,7 +261,9 @@ impl Session {
         loop {
             match connection.receive()? {
                 Reply::Push(_) => {}
-                Reply::Error(why) => return Ok(Reply::Error(secrets::without_arguments(why))),
+                Reply::Error(why) => {
+                    return Ok(Reply::Error(tessera_client::without_arguments(why)));
+                }
                 reply => return Ok(reply),
             }
         }

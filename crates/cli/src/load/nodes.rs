@@ -5,8 +5,9 @@ use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use tessera_client::cluster::parse_slots;
 use tessera_client::{Client, ConnectOptions, Reply};
-use tessera_slot::{SLOT_COUNT, Slot, SlotSet};
+use tessera_slot::{SLOT_COUNT, SlotSet};
 
 use super::LoadError;
 
@@ -79,34 +80,18 @@ pub fn cluster(address: &str) -> Result<Vec<Node>, LoadError> {
 pub(crate) fn of_slots(reply: &Reply, asked: &Node, roles: Roles) -> Result<Vec<Node>, LoadError> {
     let malformed = || LoadError::Cluster(format!("CLUSTER SLOTS answers {reply:?}"));
     let mut nodes: Vec<Node> = Vec::new();
-    for range in reply.array().ok_or_else(malformed)? {
-        let [first, last, hosts @ ..] = range.array().ok_or_else(malformed)? else {
-            return Err(malformed());
-        };
-        let (first, last) = number(first).zip(number(last)).ok_or_else(malformed)?;
-        for (at, host) in hosts.iter().enumerate() {
-            let is_replica = at > 0;
-            let is_wanted = match roles {
-                Roles::Primaries => !is_replica,
-                Roles::Replicas => is_replica,
-                Roles::All => true,
-            };
-            if !is_wanted {
-                continue;
-            }
-            let (address, id) = host_of(host, asked).ok_or_else(malformed)?;
-            let at = nodes.iter().position(|node| node.address == address).unwrap_or_else(|| {
-                let slots = Some(SlotSet::default());
-                let node = Node::new(address, asked.connect_options.clone());
-                nodes.push(Node { slots, id, is_replica, ..node });
-                nodes.len() - 1
-            });
-            if let Some(slots) = &mut nodes[at].slots {
-                (first..=last).filter_map(Slot::new).for_each(|slot| {
-                    slots.insert(slot);
-                });
-            }
+    for seen in parse_slots(reply).ok_or_else(malformed)? {
+        let is_replica = seen.primary.is_some();
+        if roles == if is_replica { Roles::Primaries } else { Roles::Replicas } {
+            continue;
         }
+        // A node that does not know its own address says nothing: it is the one asked.
+        let address = match seen.host.as_str() {
+            "" => Some(SocketAddr::new(asked.address.ip(), seen.port)),
+            host => (host, seen.port).to_socket_addrs().ok().and_then(|mut all| all.next()),
+        };
+        let node = Node::new(address.ok_or_else(malformed)?, asked.connect_options.clone());
+        nodes.push(Node { slots: Some(seen.slots()), id: seen.id, is_replica, ..node });
     }
     if nodes.is_empty() {
         return Err(LoadError::Cluster(format!("no such node serves slots, says {asked}")));
@@ -116,20 +101,6 @@ pub(crate) fn of_slots(reply: &Reply, asked: &Node, roles: Roles) -> Result<Vec<
         node.slots = node.slots.take().filter(|slots| slots.len() < SLOT_COUNT);
     }
     Ok(nodes)
-}
-
-/// The address and the name of a node in the reply to CLUSTER SLOTS.
-fn host_of(host: &Reply, asked: &Node) -> Option<(SocketAddr, String)> {
-    let [host, port, others @ ..] = host.array()? else { return None };
-    // A node that does not know its own address says nothing: it is the one asked.
-    let known = host.text().filter(|host| !host.is_empty());
-    let host = known.unwrap_or_else(|| asked.address.ip().to_string());
-    let address = (host.as_str(), number(port)?).to_socket_addrs().ok()?.next()?;
-    Some((address, others.first().and_then(Reply::text).unwrap_or_default()))
-}
-
-fn number(reply: &Reply) -> Option<u16> {
-    reply.integer().and_then(|number| u16::try_from(number).ok())
 }
 
 #[cfg(test)]

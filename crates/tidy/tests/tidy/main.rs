@@ -40,7 +40,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("slot", &[]),
     ("resp", &[]),
     ("config", &[]),
-    ("client", &["resp"]),
+    ("client", &["resp", "slot"]),
     ("tidy", &[]),
     ("testkit", &[]),
     ("tls", &["config"]),

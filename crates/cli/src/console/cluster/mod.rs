@@ -49,6 +49,7 @@ use options::{Call, ClusterOptions};
 use report::Report;
 
 use tessera_admin::{Query, Refusal};
+use tessera_client::cluster::{Connector, LinkError};
 use tessera_client::{Reply, info_field};
 
 use super::options::{Options, number, text};
@@ -502,6 +503,26 @@ fn session(connecting: &Options, host: &str, port: u16) -> Result<Session, Failu
     let mut session = Session::new(options)?;
     session.move_to(host.to_owned(), port);
     Ok(session)
+}
+
+/// How to connect to any node with these options.
+pub(crate) fn connector(options: &Options) -> Result<Connector, Failure> {
+    Ok(Connector {
+        user: options.user.clone(),
+        password: options.password.clone(),
+        reply_timeout: options.reply_timeout,
+        product: options.names.product,
+        ..Connector::new(Session::new(options.clone())?.connect_options().clone())
+    })
+}
+
+impl From<LinkError> for Failure {
+    fn from(error: LinkError) -> Failure {
+        match error {
+            LinkError::Broken(fault) => Failure::Broken(fault),
+            error => Failure::Said(error.to_string()),
+        }
+    }
 }
 
 impl Query for Session {

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::io::{self, BufWriter, Write};
 use std::time::Instant;
 
+use tessera_client::cluster::Link;
 use tessera_client::{Connection, Fault, Redirection, Reply};
 use tessera_slot::{Slot, SlotSet};
 
@@ -16,7 +17,7 @@ use super::commands::Commands;
 use super::links::{IDLE, Links, RETRY_EVERY};
 use super::{Error, shown};
 use crate::console::options::text;
-use crate::console::session::{Failure, Session};
+use crate::console::session::Failure;
 
 /// A batch is sent at this many bytes.
 const BATCH_BYTES: usize = 128 << 10;
@@ -77,7 +78,7 @@ pub(super) struct Pipeline {
 
 /// The traffic to one node in one round.
 struct Lane {
-    session: Option<Session>,
+    link: Option<Link>,
     /// The database after the last command of `filling`.
     database: u32,
     /// When `sent` was sent, and the database after it.
@@ -99,7 +100,7 @@ impl Lane {
     fn new() -> Lane {
         let (filling, sent) = Default::default();
         Lane {
-            session: None,
+            link: None,
             database: 0,
             last_sent: (Instant::now(), 0),
             filling,
@@ -110,11 +111,11 @@ impl Lane {
 
     /// Reads the replies to the batch in flight, and sends the next. Gives the refused commands.
     fn exchange(&mut self, links: &Links, node: usize) -> Result<Vec<Refused>, Failure> {
-        let session = match &mut self.session {
-            Some(session) => session,
+        let link = match &mut self.link {
+            Some(link) => link,
             none => none.insert(links.connect(node)?),
         };
-        let connection = session.connection()?;
+        let connection = &mut link.connection;
         let (mut refused, mut line, mut index) = (Vec::new(), Vec::new(), 0);
         // Each reply is one line. The general parser would allocate for each.
         while index < self.sent.addresses.len() {
@@ -137,15 +138,10 @@ impl Lane {
         let (time, database) =
             std::mem::replace(&mut self.last_sent, (Instant::now(), self.database));
         if time.elapsed() >= IDLE {
-            *session = links.connect(node)?;
-            if database != 0 {
-                let reply = session.ask(&["SELECT", &database.to_string()])?;
-                if let Reply::Error(why) = reply {
-                    return Err(Failure::Said(text(&why)));
-                }
-            }
+            *link = links.connect(node)?;
+            link.select(database)?;
         }
-        session.connection()?.send_raw(&self.filling.commands.bytes)?;
+        link.connection.send_raw(&self.filling.commands.bytes)?;
         std::mem::swap(&mut self.filling, &mut self.sent);
         self.filling.commands.clear();
         self.filling.addresses.clear();
@@ -270,10 +266,9 @@ impl Pipeline {
             if to.is_none() || failures > 2 {
                 std::thread::sleep(RETRY_EVERY);
             }
-            match to.map(|to| (self.links.find(node, &to.host, to.port), to.asks)) {
-                Some((target, true)) => asked = Some(target),
-                Some((target, false)) => self.links.set_owner(slot, target),
-                None => {}
+            if let Some(to) = to {
+                let target = self.links.client.follow(node, slot, &to);
+                asked = to.asks.then_some(target);
             }
         }
         Ok(!self.is_lost(slot))
@@ -307,7 +302,7 @@ impl Pipeline {
         let (_, earlier) = self.written.remove(&node).unwrap_or_default();
         let written = lane.written.iter().chain(earlier.iter());
         self.lost = self.lost.iter().chain(owned).chain(written).collect();
-        self.links.disconnect(node);
+        self.links.client.disconnect(node);
         let why = why.trim_start_matches("Error: ");
         self.why_lost.get_or_insert(format!("Lost {} ({why})", self.links.place(node)));
     }

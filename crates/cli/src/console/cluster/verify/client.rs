@@ -3,20 +3,18 @@
 //! No write is sent twice. After a redirection the client writes a new value, so that the refused
 //! one must never show up.
 
-use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use tessera_admin::verify::{Event, Operation, Shape, Source, code};
+use tessera_client::cluster::{ClusterClient, Link, LinkError, Topology};
 use tessera_client::{Redirection, Reply, encode};
 
 use super::Run;
-use super::topology::Topology;
 use super::workload::Request;
 use crate::console::options::text;
-use crate::console::session::{Failure, Session};
 use crate::load::Random;
 
 /// How many redirections a request follows.
@@ -95,8 +93,9 @@ pub(super) struct Client<'a> {
     random: Random,
     topology: Topology,
     refreshed_at: Instant,
-    /// The connections, by their node and by whether they are READONLY.
-    sessions: HashMap<(usize, bool), Session>,
+    nodes: ClusterClient,
+    /// The same nodes, on READONLY connections.
+    readonly: ClusterClient,
     /// The nodes whose last request got no reply, and since when.
     silent: HashMap<usize, Instant>,
     pub(super) record: Record,
@@ -110,7 +109,8 @@ impl<'a> Client<'a> {
             random: Random::new(seed),
             topology: run.topology.clone(),
             refreshed_at: run.start,
-            sessions: HashMap::new(),
+            nodes: run.client(habit.reply_timeout()),
+            readonly: run.client(habit.reply_timeout()),
             silent: HashMap::new(),
             record: Record::default(),
         }
@@ -201,9 +201,9 @@ impl<'a> Client<'a> {
         if self.avoids(node) {
             return;
         }
-        match self.session(node, false).and_then(|one| Topology::of_cluster(one, addresses)) {
-            Ok(topology) => self.topology = topology,
-            Err(_) => self.disconnect(node),
+        match self.link(node, false).and_then(|one| Topology::of_cluster(one, addresses)) {
+            Ok(topology) if !topology.shards.is_empty() => self.topology = topology,
+            _ => self.disconnect(node),
         }
         self.refreshed_at = Instant::now();
     }
@@ -225,8 +225,8 @@ impl<'a> Client<'a> {
             if request == Request::ReplicaRead || (self.habit.home().is_some() && !to.asks) {
                 return false;
             }
-            let host = if to.host.is_empty() { self.run.addresses.get(node).0 } else { to.host };
-            (node, asks) = (self.run.addresses.number(&host, to.port), to.asks);
+            node = self.run.addresses.named_by(node, &to.host, to.port);
+            asks = to.asks;
         }
         false
     }
@@ -242,17 +242,17 @@ impl<'a> Client<'a> {
         let (run, target) = (self.run, &self.run.targets[at]);
         let value = run.next_value.fetch_add(1, Ordering::Relaxed);
         let commands = request.commands(target, value);
-        let session = self.session(node, request == Request::ReplicaRead);
-        let session = session.map_err(|_| Miss::NoConnection)?;
+        let link = self.link(node, request == Request::ReplicaRead);
+        let link = link.map_err(|_| Miss::NoConnection)?;
         if asks {
-            prepare(session, "ASKING")?;
+            prepare(link, "ASKING")?;
         }
         // The commands would run one by one if they were sent behind a MULTI that is refused.
         if commands.len() > 1 {
-            prepare(session, "MULTI")?;
+            prepare(link, "MULTI")?;
         }
         let begin = run.start.elapsed();
-        let reply = exchange(session, &commands).ok();
+        let reply = exchange(link, &commands).ok();
         let end = run.start.elapsed();
         let event = request.event(target.shape, value, reply.as_ref());
         let is_understood = event.is_some() || request == Request::Delete;
@@ -268,21 +268,17 @@ impl<'a> Client<'a> {
         }
     }
 
-    fn session(&mut self, node: usize, is_readonly: bool) -> Result<&mut Session, Failure> {
-        let vacant = match self.sessions.entry((node, is_readonly)) {
-            Entry::Occupied(known) => return Ok(known.into_mut()),
-            Entry::Vacant(vacant) => vacant,
-        };
-        let mut session = self.run.connect(node, self.habit.reply_timeout())?;
-        if is_readonly {
-            session.ask(&["READONLY"])?;
+    fn link(&mut self, node: usize, is_readonly: bool) -> Result<&mut Link, LinkError> {
+        match is_readonly {
+            true => self.readonly.link_with(node, |link| link.ask(&["READONLY"]).map(drop)),
+            false => self.nodes.link(node),
         }
-        Ok(vacant.insert(session))
     }
 
     /// Closes the connections to a node, since a late reply would pass for the next one.
     fn disconnect(&mut self, node: usize) {
-        self.sessions.retain(|(other, _), _| *other != node);
+        self.nodes.disconnect(node);
+        self.readonly.disconnect(node);
         self.silent.insert(node, Instant::now());
     }
 }
@@ -308,22 +304,22 @@ impl Miss {
 }
 
 /// Sends a command that changes only the connection.
-fn prepare(session: &mut Session, command: &str) -> Result<(), Miss> {
-    match session.ask(&[command]).map_err(|_| Miss::NoReply)? {
+fn prepare(link: &mut Link, command: &str) -> Result<(), Miss> {
+    match link.ask(&[command]).map_err(|_| Miss::NoReply)? {
         Reply::Error(why) => Err(Miss::Error(why)),
         _ => Ok(()),
     }
 }
 
 /// Sends one command, or the rest of a transaction, and gives the reply that says how it has ended.
-fn exchange(session: &mut Session, commands: &[Vec<String>]) -> Result<Reply, Failure> {
+fn exchange(link: &mut Link, commands: &[Vec<String>]) -> Result<Reply, LinkError> {
     if let [command] = commands {
-        return session.ask(command);
+        return link.ask(command);
     }
     let mut bytes = Vec::new();
     commands.iter().for_each(|command| encode(&mut bytes, command));
     encode(&mut bytes, &["EXEC"]);
-    let connection = session.connection()?;
+    let connection = &mut link.connection;
     connection.send_raw(&bytes)?;
     let mut redirection = None;
     for _ in commands {

@@ -5,7 +5,6 @@
 //! clients of `--transactions`.
 
 mod client;
-mod topology;
 mod transactions;
 mod verdict;
 mod workload;
@@ -15,16 +14,15 @@ use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use tessera_admin::verify::{History, Key, check};
+use tessera_client::cluster::{Addresses, ClusterClient, Connector, Topology};
 
 use client::{Client, Habit, Record};
-use topology::{Addresses, Topology};
 use verdict::{Counts, Verdict};
 use workload::Target;
 
 use super::Manager;
-use crate::console::options::Options;
 use crate::console::screen;
-use crate::console::session::{Failure, Session};
+use crate::console::session::Failure;
 use crate::console::stop::Stop;
 
 /// The most clients of a run. Each is a thread.
@@ -35,7 +33,7 @@ const PAUSE: Duration = Duration::from_millis(1);
 
 /// The state that all clients of a run share.
 struct Run {
-    connecting: Options,
+    connector: Connector,
     /// All keys of the run begin with this.
     prefix: String,
     targets: Vec<Target>,
@@ -89,13 +87,19 @@ fn verify(manager: &mut Manager, words: &[Vec<u8>]) -> Result<Verdict, Failure> 
 impl Run {
     /// Asks the named node about its cluster, and chooses the keys.
     fn prepare(manager: &Manager, words: &[Vec<u8>]) -> Result<Run, Failure> {
-        let connecting = manager.connecting.clone();
+        let connecting = &manager.connecting;
         let (host, port) = match words {
             [] => (connecting.host.clone(), connecting.port),
             words => super::place(words)?,
         };
         let addresses = Addresses::default();
-        let topology = Topology::discover(&mut manager.connect(&host, port)?, &addresses)?;
+        let connector = super::connector(connecting)?;
+        let topology = Topology::discover(&mut connector.open(&host, port)?, &addresses)?;
+        if topology.shards.is_empty() {
+            return Err(Failure::Said(format!(
+                "[ERR] {host}:{port} knows no node that serves a slot."
+            )));
+        }
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let prefix = format!("verify:{:x}-{:x}:", now.as_micros(), std::process::id());
         // Transactions use two strings in the slot of each target.
@@ -103,7 +107,7 @@ impl Run {
             manager.options.keys.div_ceil(1 + usize::from(manager.options.verifies_transactions));
         Ok(Run {
             targets: workload::targets(&prefix, count, &topology),
-            connecting,
+            connector,
             prefix,
             addresses,
             topology,
@@ -128,7 +132,7 @@ impl Run {
             duration.as_secs_f64(),
             self.prefix
         ));
-        let pause = Some(self.connecting.interval).filter(|pause| !pause.is_zero());
+        let pause = Some(manager.connecting.interval).filter(|pause| !pause.is_zero());
         let (client, pause) = (&client, pause.unwrap_or(PAUSE));
         thread::scope(|scope| {
             let spawn = |at| thread::Builder::new().spawn_scoped(scope, move || client(at, pause));
@@ -141,13 +145,11 @@ impl Run {
         })
     }
 
-    /// Connects to a node, whose replies may take so long.
-    fn connect(&self, node: usize, timeout: Duration) -> Result<Session, Failure> {
-        let mut connecting = self.connecting.clone();
-        connecting.reply_timeout = Some(timeout);
-        connecting.connect_timeout = connecting.connect_timeout.min(Some(timeout));
-        let (host, port) = self.addresses.get(node);
-        super::connect(&connecting, &host, port)
+    /// A client whose replies may take so long.
+    fn client(&self, timeout: Duration) -> ClusterClient {
+        let mut connector = self.connector.with_timeout(timeout);
+        connector.options.timeout = connector.options.timeout.min(Some(timeout));
+        ClusterClient::new(connector, self.addresses.clone())
     }
 
     /// Joins the records of all clients.

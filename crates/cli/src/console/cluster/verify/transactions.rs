@@ -2,8 +2,6 @@
 //!
 //! Their requests and their checker are in [`tessera_admin::verify::transactions`].
 
-use std::collections::HashMap;
-use std::collections::hash_map::Entry;
 use std::sync::atomic::Ordering;
 use std::sync::{Mutex, MutexGuard};
 use std::thread;
@@ -12,14 +10,14 @@ use std::time::{Duration, Instant};
 use tessera_admin::Refusal;
 use tessera_admin::verify::code;
 use tessera_admin::verify::transactions::{Port, Request, Workload};
+use tessera_client::cluster::{ClusterClient, Link, LinkError};
 use tessera_client::{Reply, encode};
-use tessera_slot::Slot;
 
 use super::client::{DELETE_TIMEOUT, Errors, FINAL_READ_TIMEOUT, REDIRECTIONS_MAX, RETRY_PAUSE};
 use super::verdict::{Counts, Verdict};
 use super::{Manager, Run};
 use crate::console::options::text;
-use crate::console::session::{Failure, Session};
+use crate::console::session::Failure;
 use crate::load::Random;
 
 /// How long a client waits for a reply. A proxy port lets commands wait through a failover.
@@ -40,15 +38,13 @@ struct Client<'a> {
     random: Random,
     /// The node that it asks, unless it has heard of a slot's owner.
     node: usize,
-    owners: HashMap<Slot, usize>,
-    sessions: HashMap<usize, Session>,
+    nodes: ClusterClient,
 }
 
 pub(super) fn verify(manager: &Manager, run: &Run) -> Result<Verdict, Failure> {
     let slots = run.targets.iter().map(|target| target.slot).collect();
     let workload = Mutex::new(Workload::new(&run.prefix, slots));
-    let shared =
-        Shared { run, proxies: proxies(manager, run)?, workload, errors: Mutex::default() };
+    let shared = Shared { run, proxies: proxies(run)?, workload, errors: Mutex::default() };
     run.work(manager, |number, pause| {
         let is_direct = run.topology.is_cluster && number % 4 == 3;
         Client::new(&shared, if is_direct { Port::Cluster } else { Port::Proxy }, number)
@@ -71,15 +67,18 @@ pub(super) fn verify(manager: &Manager, run: &Run) -> Result<Verdict, Failure> {
 }
 
 /// The proxy ports of a cluster's nodes. A server that says it is alone may be one itself.
-fn proxies(manager: &Manager, run: &Run) -> Result<Vec<usize>, Failure> {
+fn proxies(run: &Run) -> Result<Vec<usize>, Failure> {
     let (nodes, mut proxies) = (run.topology.nodes(), Vec::new());
     if !run.topology.is_cluster {
         return Ok(nodes);
     }
-    let directive = if run.connecting.tls { "tls-proxy-port" } else { "proxy-port" };
+    let directive =
+        if run.connector.options.tls.is_some() { "tls-proxy-port" } else { "proxy-port" };
     for (host, port) in nodes.into_iter().map(|node| run.addresses.get(node)) {
-        let asked =
-            manager.connect(&host, port).and_then(|mut it| it.ask(&["CONFIG", "GET", directive]));
+        let asked = run
+            .connector
+            .open(&host, port)
+            .and_then(|mut it| it.ask(&["CONFIG", "GET", directive]));
         if let Ok(Reply::Error(why)) = &asked {
             return Err(Refusal::new(format!("{host}:{port}"), why).into());
         }
@@ -125,8 +124,9 @@ impl Shared<'_> {
 
 impl<'a> Client<'a> {
     fn new(shared: &'a Shared<'a>, port: Port, number: usize) -> Client<'a> {
-        let (random, (owners, sessions)) = (Random::new(number as u64), Default::default());
-        let mut client = Client { shared, port, random, node: 0, owners, sessions };
+        let random = Random::new(number as u64);
+        let nodes = shared.run.client(REPLY_TIMEOUT);
+        let mut client = Client { shared, port, random, node: 0, nodes };
         client.choose_node();
         client
     }
@@ -151,15 +151,14 @@ impl<'a> Client<'a> {
     /// Sends a request, and records it. Gives whether it has succeeded.
     fn perform(&mut self, mut request: Request) -> bool {
         let (shared, run, slot) = (self.shared, self.shared.run, request.slot());
-        let (mut node, begin) =
-            (*self.owners.get(&slot).unwrap_or(&self.node), run.start.elapsed());
+        let (mut node, begin) = (self.nodes.owner(slot).unwrap_or(self.node), run.start.elapsed());
         for redirections in 0.. {
-            let Ok(session) = self.session(node) else {
+            let Ok(link) = self.nodes.link(node) else {
                 shared.note_error("no connection".to_owned());
                 self.leave(node);
                 return false;
             };
-            let has_replied = exchange(session, &mut request).is_ok();
+            let has_replied = exchange(link, &mut request).is_ok();
             let error = request.errors().next().map(|why| text(code(why)));
             let error = if has_replied { error } else { Some("no reply".to_owned()) };
             let Some(error) = error else { break };
@@ -170,9 +169,7 @@ impl<'a> Client<'a> {
                 self.leave(node);
                 break;
             };
-            let host = if to.host.is_empty() { run.addresses.get(node).0 } else { to.host };
-            node = run.addresses.number(&host, to.port);
-            self.owners.extend((!to.asks).then_some((slot, node)));
+            node = self.nodes.follow(node, slot, &to);
         }
         let end = run.start.elapsed();
         shared.workload().record(&request, node, [begin, end])
@@ -181,7 +178,7 @@ impl<'a> Client<'a> {
     /// Deletes the keys of a read. Gives whether that has succeeded.
     fn delete(&mut self, read: &Request) -> bool {
         let words: Vec<&str> = ["UNLINK"].into_iter().chain(read.keys()).collect();
-        let reply = self.session(self.node).and_then(|session| session.ask(&words));
+        let reply = self.nodes.ask(self.node, &words);
         let is_done = matches!(reply, Ok(Reply::Integer(_)));
         if !is_done {
             self.leave(self.node);
@@ -189,24 +186,16 @@ impl<'a> Client<'a> {
         is_done
     }
 
-    fn session(&mut self, node: usize) -> Result<&mut Session, Failure> {
-        Ok(match self.sessions.entry(node) {
-            Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(vacant) => vacant.insert(self.shared.run.connect(node, REPLY_TIMEOUT)?),
-        })
-    }
-
     /// Closes the connection to a node, since a late reply would pass for the next one.
     fn leave(&mut self, node: usize) {
-        self.sessions.remove(&node);
-        self.owners.retain(|_, owner| *owner != node);
+        self.nodes.forget(node);
         self.choose_node();
     }
 }
 
 /// Sends all rounds of a request, which keeps their replies.
-fn exchange(session: &mut Session, request: &mut Request) -> Result<(), Failure> {
-    let connection = session.connection()?;
+fn exchange(link: &mut Link, request: &mut Request) -> Result<(), LinkError> {
+    let connection = &mut link.connection;
     loop {
         let (commands, mut bytes) = (request.next_round(), Vec::new());
         if commands.is_empty() {

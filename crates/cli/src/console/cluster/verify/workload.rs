@@ -2,9 +2,9 @@
 
 use tessera_admin::verify::{Event, Outcome, Shape, Source, TAIL, Value, refusal};
 use tessera_client::Reply;
+use tessera_client::cluster::Topology;
 use tessera_slot::{SLOT_COUNT, Slot};
 
-use super::topology::Topology;
 use crate::load::Random;
 
 const SHAPES: [(Shape, &str); 4] = [
@@ -147,7 +147,8 @@ fn values(reply: &Reply) -> Option<Vec<Value>> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::topology::Shard;
+    use tessera_client::cluster::Shard;
+
     use super::*;
 
     #[test]

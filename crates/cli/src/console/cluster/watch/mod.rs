@@ -19,12 +19,13 @@ use rustix::event::{PollFd, PollFlags, Timespec};
 use rustix::io::Errno;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use tessera_admin::watch::{Past, Poller, Scene};
+use tessera_client::cluster::{Connector, LinkError};
 use tessera_client::{reason, resolve};
 
 use super::Manager;
 use crate::console::options::Options;
 use crate::console::screen;
-use crate::console::session::{Failure, Session};
+use crate::console::session::Failure;
 
 /// The time between two looks.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -38,23 +39,23 @@ const PAGE: usize = 10;
 /// How long a node may take to connect, and for each reply.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-type Look = tessera_admin::watch::Look<Failure>;
+type Look = tessera_admin::watch::Look<LinkError>;
 
 /// The nodes, and how to connect to them.
 struct Nodes {
-    poller: Poller<Session>,
-    connecting: Options,
+    poller: Poller,
+    connector: Connector,
 }
 
 impl Nodes {
-    fn new(seeds: &[SocketAddr], connecting: &Options) -> Nodes {
+    fn new(seeds: &[SocketAddr], connecting: &Options) -> Result<Nodes, Failure> {
         let mut connecting = connecting.clone();
         (connecting.connect_timeout, connecting.reply_timeout) = (Some(TIMEOUT), Some(TIMEOUT));
-        Nodes { poller: Poller::new(seeds), connecting }
+        Ok(Nodes { poller: Poller::new(seeds), connector: super::connector(&connecting)? })
     }
 
     fn look(&mut self) -> Look {
-        self.poller.look(&|host, port| super::connect(&self.connecting, host, port))
+        self.poller.look(&self.connector)
     }
 }
 
@@ -81,7 +82,7 @@ fn print_until(
     connecting: &Options,
     ended: &dyn Fn() -> bool,
 ) -> Result<(), Failure> {
-    let (mut nodes, mut past) = (Nodes::new(seeds, connecting), Past::default());
+    let (mut nodes, mut past) = (Nodes::new(seeds, connecting)?, Past::default());
     let mut look = first_look(&mut nodes)?;
     while !ended() {
         screen::print(format!("{}\n", past.take(look).json()));
@@ -116,7 +117,7 @@ pub(crate) fn watch_until(
         let why = "[ERR] This needs a terminal. `tessera cluster status` shows the same once.";
         return Err(Failure::Said(why.to_owned()));
     }
-    let mut nodes = Nodes::new(seeds, connecting);
+    let mut nodes = Nodes::new(seeds, connecting)?;
     let first = first_look(&mut nodes)?;
     let (give, looks) = mpsc::channel();
     // It ends with the next look after nobody takes them any more.

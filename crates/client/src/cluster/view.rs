@@ -1,0 +1,129 @@
+//! Parses CLUSTER NODES and CLUSTER SLOTS.
+
+use tessera_slot::{Slot, SlotSet};
+
+use crate::Reply;
+
+/// A node, as another one sees it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SeenNode {
+    /// Its id, 40 hexadecimal digits.
+    pub id: String,
+    /// Its address; empty if the node that was asked does not know it.
+    pub host: String,
+    /// Its port for clients.
+    pub port: u16,
+    /// Its port for other nodes; 0 if that is not said.
+    pub bus_port: u16,
+    /// Its flags, such as `master` and `fail?`.
+    pub flags: Vec<String>,
+    /// Whether it is the node that was asked.
+    pub myself: bool,
+    /// The id of the primary that it follows; `None` for a primary.
+    pub primary: Option<String>,
+    /// Whether it is taken for failed by all (`fail`) or suspected (`fail?`).
+    pub failing: bool,
+    /// Whether it has not yet introduced itself.
+    pub handshake: bool,
+    /// When its last pong came, in Unix milliseconds of the node that was asked.
+    pub pong_received: u64,
+    /// Its configuration epoch.
+    pub epoch: u64,
+    /// Whether the node that was asked is connected to it.
+    pub linked: bool,
+    /// First and last slots of the ranges that it serves.
+    pub ranges: Vec<(u16, u16)>,
+    /// Slots that it gives away, each with the id of the node that gets it.
+    pub migrating: Vec<(u16, String)>,
+    /// Slots that it gets, each with the id of the node that gives it away.
+    pub importing: Vec<(u16, String)>,
+}
+
+impl SeenNode {
+    /// The slots that it serves.
+    pub fn slots(&self) -> SlotSet {
+        let slots = self.ranges.iter().flat_map(|&(first, last)| first..=last);
+        slots.filter_map(Slot::new).collect()
+    }
+}
+
+/// Reads the reply to CLUSTER NODES; `None` if it has another form.
+///
+/// A line: `id ip:port@bus[,hostname] flags primary|- ping pong epoch link [range…]`. Of the node
+/// that was asked there are also slots on their way: `[slot->-id]` and `[slot-<-id]`.
+pub fn parse_nodes(text: &str) -> Option<Vec<SeenNode>> {
+    text.lines().filter(|line| !line.trim().is_empty()).map(parse_node).collect()
+}
+
+fn parse_node(line: &str) -> Option<SeenNode> {
+    let mut fields = line.split_ascii_whitespace();
+    let id = fields.next()?.to_owned();
+    let address = fields.next()?.split(',').next()?;
+    let (address, bus_port) = address.split_once('@').unwrap_or((address, "0"));
+    let (host, port) = address.rsplit_once(':')?;
+    let flags: Vec<&str> = fields.next()?.split(',').collect();
+    let primary = Some(fields.next()?).filter(|id| *id != "-").map(str::to_owned);
+    let pong_received = fields.nth(1)?.parse().unwrap_or(0);
+    let epoch = fields.next()?.parse().ok()?;
+    let linked = fields.next()? == "connected";
+    let has = |flag: &str| flags.contains(&flag);
+    let (open, ranges): (Vec<&str>, Vec<&str>) = fields.partition(|field| field.starts_with('['));
+    let open = |arrow: &str| open.iter().filter_map(|text| parse_open(text, arrow)).collect();
+    Some(SeenNode {
+        id,
+        host: host.to_owned(),
+        port: port.parse().ok()?,
+        bus_port: bus_port.parse().ok()?,
+        flags: flags.iter().map(|flag| (*flag).to_owned()).collect(),
+        myself: has("myself"),
+        primary,
+        failing: has("fail") || has("fail?"),
+        handshake: has("handshake"),
+        pong_received,
+        epoch,
+        linked: linked || has("myself"),
+        ranges: ranges.into_iter().map(parse_range).collect::<Option<_>>()?,
+        migrating: open("->-"),
+        importing: open("-<-"),
+    })
+}
+
+/// A slot on its way, and the other node.
+fn parse_open(text: &str, arrow: &str) -> Option<(u16, String)> {
+    let (slot, id) = text.strip_prefix('[')?.strip_suffix(']')?.split_once(arrow)?;
+    Some((slot.parse().ok()?, id.to_owned()))
+}
+
+fn parse_range(text: &str) -> Option<(u16, u16)> {
+    let (first, last) = text.split_once('-').unwrap_or((text, text));
+    Some((first.parse().ok()?, last.parse().ok()?))
+}
+
+/// Reads the reply to CLUSTER SLOTS, which gives only ids, addresses, primaries and ranges. A
+/// replica gets the ranges of its primary.
+pub fn parse_slots(reply: &Reply) -> Option<Vec<SeenNode>> {
+    let number = |reply: &Reply| u16::try_from(reply.integer()?).ok();
+    let mut nodes: Vec<SeenNode> = Vec::new();
+    for range in reply.array()? {
+        let [first, last, members @ ..] = range.array()? else { return None };
+        let range = (number(first)?, number(last)?);
+        let mut primary = None;
+        for member in members {
+            let [host, port, others @ ..] = member.array()? else { return None };
+            let node = SeenNode {
+                id: others.first().and_then(Reply::text).unwrap_or_default(),
+                host: host.text().unwrap_or_default(),
+                port: number(port)?,
+                primary: primary.clone(),
+                ranges: vec![range],
+                ..SeenNode::default()
+            };
+            primary.get_or_insert_with(|| node.id.clone());
+            match nodes.iter_mut().find(|it| it.host == node.host && it.port == node.port) {
+                Some(known) => known.ranges.push(range),
+                None => nodes.push(node),
+            }
+        }
+    }
+    Some(nodes)
+}
