@@ -42,17 +42,17 @@ impl Handover {
 }
 
 /// The remedy for released slots whose source has lost its primary.
-pub const LOST_SOURCE_ADVICE: &str = "Start the source's primary again. If it is gone for good, \
+pub(crate) const LOST_SOURCE_ADVICE: &str = "Start the source's primary again. If it is gone for good, \
     run CLUSTER FAILOVER TAKEOVER on its in-sync replica, and only then remove it with `tessera \
     cluster del-node`.";
 
 /// The remedy for released slots that no node of the source's shard reports.
-pub const UNKNOWN_SOURCE_ADVICE: &str = "Start the source's primary again, or run CLUSTER FAILOVER \
+pub(crate) const UNKNOWN_SOURCE_ADVICE: &str = "Start the source's primary again, or run CLUSTER FAILOVER \
     TAKEOVER on its in-sync replica. If the whole shard is gone for good, its keys are lost: send \
     CLUSTER FORGET for its nodes to all others, and then run `tessera cluster fix`.";
 
 /// The command with which a source takes released slots back from a lost target.
-pub fn take_back_command(slots: &SlotSet) -> String {
+pub(crate) fn take_back_command(slots: &SlotSet) -> String {
     let ranges = slots.ranges().map(|range| format!("{} {}", range.start, range.end));
     format!("CLUSTER ADDSLOTSRANGE {}", ranges.collect::<Vec<_>>().join(" "))
 }

@@ -1,4 +1,4 @@
-//! The model of a cluster, as its operator sees it from outside.
+//! The model of a cluster as its operator sees it from outside, and the operations on it ([`ops`]).
 //!
 //! [`view`], [`survey`], [`migration`] and [`size`] read what nodes report. [`doctor`] finds the
 //! problems in a survey, [`watch`] follows a cluster over time, [`plan`] computes the steps of a
@@ -6,8 +6,7 @@
 //! [`verify`] checks the history of a cluster's clients. [`voting`] knows whose majority counts,
 //! [`survival`] which losses it outlives, and [`recovery`] what is left without it.
 //!
-//! Deliberately not here: terminals, colours, argument parsing and printing. The caller also opens
-//! the connections and logs in ([`Query`]).
+//! Deliberately not here: terminals, colours, argument parsing and printing.
 
 pub mod checkup;
 pub mod create;
@@ -15,8 +14,10 @@ pub mod doctor;
 pub mod durability;
 pub mod handover;
 pub mod migration;
+pub mod ops;
 pub mod plan;
 pub mod protection;
+pub mod random;
 pub mod recovery;
 pub mod settings;
 pub mod size;

@@ -43,7 +43,7 @@ pub fn sum(slots: &SlotSet, sizes: &[Size]) -> Size {
 
 /// How much processor time, in microseconds, the commands on a node's slots have taken: of so many
 /// slots, those with most first. `None`: the node does not measure it.
-pub fn slot_times<Q: Query>(
+pub(crate) fn slot_times<Q: Query>(
     session: &mut Q,
     count: usize,
 ) -> Result<Option<Vec<(Slot, u64)>>, Q::Error> {
@@ -55,4 +55,16 @@ pub fn slot_times<Q: Query>(
         Some((slot, u64::try_from(figures.field("cpu-usec")?.integer()?).ok()?))
     };
     Ok(reply.array().map(|entries| entries.iter().filter_map(time).collect()))
+}
+
+/// A number of bytes for people.
+pub fn human(bytes: i64) -> String {
+    let mut amount = bytes as f64;
+    for unit in ["B", "KiB", "MiB", "GiB"] {
+        if amount < 1024.0 {
+            return if unit == "B" { format!("{bytes} B") } else { format!("{amount:.1} {unit}") };
+        }
+        amount /= 1024.0;
+    }
+    format!("{amount:.1} TiB")
 }

@@ -241,7 +241,7 @@ pub fn sync_settings<Q: Query>(session: &mut Q) -> Result<Option<SyncSettings>, 
 }
 
 /// The `min-replicas-to-write` of a primary that has fewer good replicas than that.
-pub fn lacks_replicas<Q: Query>(session: &mut Q) -> Result<Option<u64>, Q::Error> {
+pub(crate) fn lacks_replicas<Q: Query>(session: &mut Q) -> Result<Option<u64>, Q::Error> {
     let info = session.ask(&["INFO", "replication"])?.text().unwrap_or_default();
     // INFO has this field only if at least one replica is wanted.
     let good = info_field(&info, "min_slaves_good_slaves").and_then(|good| good.parse().ok());

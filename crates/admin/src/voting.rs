@@ -161,7 +161,7 @@ impl Electorate {
 }
 
 /// Whether the directives of these nodes give a cluster of them named voters.
-pub fn will_be_named<'a, Q: Query + 'a>(
+pub(crate) fn will_be_named<'a, Q: Query + 'a>(
     sessions: impl IntoIterator<Item = &'a mut Q>,
 ) -> Result<bool, Q::Error> {
     let mut is_wanted = false;

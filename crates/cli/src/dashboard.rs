@@ -125,7 +125,7 @@ fn start(args: DashboardArgs) -> Result<Dashboard, Failure> {
     settings.allowed_hosts = args.allow_host;
     settings.tls = args.listen_cert.zip(args.listen_key).map(encryption).transpose()?;
     if args.allow_actions {
-        settings.actions = Some(actions(&options, args.backup_dir)?);
+        settings.actions = Some(actions(args.backup_dir)?);
     }
     let listener = TcpListener::bind(args.listen).map_err(|error| {
         let (address, why) = (args.listen, reason(&error));
@@ -153,18 +153,8 @@ pub(crate) fn settings(options: &Options) -> Result<Settings, Failure> {
 }
 
 /// The settings for actions that this program carries out.
-pub(crate) fn actions(
-    options: &Options,
-    backup_dir: Option<PathBuf>,
-) -> std::io::Result<ActionSettings> {
-    let Tls { ca_cert_file, cert_file, key_file, .. } = &options.tls_files;
-    let files = [("--cacert", ca_cert_file), ("--cert", cert_file), ("--key", key_file)];
-    let files = files.into_iter().filter(|(_, file)| !file.is_empty());
-    let words = options.tls.then_some("--tls").into_iter();
-    let words = words.chain(files.flat_map(|(option, file)| [option, file.as_str()]));
+pub(crate) fn actions(backup_dir: Option<PathBuf>) -> std::io::Result<ActionSettings> {
     Ok(ActionSettings {
-        program: std::env::current_exe()?,
-        tls_arguments: words.map(str::to_owned).collect(),
         backup_dir: backup_dir.map(std::path::absolute).transpose()?,
         members_warning: None,
     })

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+pub(crate) use tessera_admin::size::human;
+
 /// A table in Markdown, aligned so that it also reads well in a terminal.
 #[derive(Debug)]
 pub struct Table {
@@ -66,18 +68,6 @@ fn render(rows: &[impl AsRef<[String]>], style: Style) -> String {
         }
     }
     text
-}
-
-/// A number of bytes for people.
-pub(crate) fn human(bytes: i64) -> String {
-    let mut amount = bytes as f64;
-    for unit in ["B", "KiB", "MiB", "GiB"] {
-        if amount < 1024.0 {
-            return if unit == "B" { format!("{bytes} B") } else { format!("{amount:.1} {unit}") };
-        }
-        amount /= 1024.0;
-    }
-    format!("{amount:.1} TiB")
 }
 
 /// A number in thousands.

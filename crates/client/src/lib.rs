@@ -11,6 +11,7 @@ pub mod cluster;
 mod connection;
 mod interrupt;
 mod reply;
+pub mod snapshot;
 
 pub use client::{Client, ClientError, info_field, restore_functions};
 pub use connection::{

@@ -1,6 +1,8 @@
 //! Why a request, or one node's part of it, has failed.
 
 use serde_json::{Value, json};
+use tessera_admin::ops::{Error, Obstacle};
+use tessera_client::cluster::LinkError;
 
 /// The kind of a failure, which decides the HTTP status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,5 +73,17 @@ impl From<tessera_admin::Refusal> for Failure {
 impl From<std::io::Error> for Failure {
     fn from(error: std::io::Error) -> Failure {
         Code::Busy.because(format!("The dashboard's system says: {error}"))
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Failure {
+        let reply = match &error {
+            Error::Stopped => return Code::Refused.because("It was stopped before its end."),
+            Error::Link(LinkError::Refused(refusal)) => &refusal.reply,
+            Error::Blocked(Obstacle::Unusable { why, .. }) => why,
+            _ => "",
+        };
+        Failure::of_reply(reply.as_bytes()).code.because(error.to_string().replace('\n', " "))
     }
 }

@@ -3,8 +3,8 @@
 //! `listener` speaks HTTP, `guard` refuses requests of other sites, and `routes` replies to the
 //! rest on a thread that may block. `access` finds the user of a request. Each user has a
 //! `monitor`, which polls the nodes with that user's password, so no user sees what another's
-//! rights fetched. `closer` asks the nodes on demand, and `actions` runs `tessera cluster` as a
-//! child process.
+//! rights fetched. `closer` asks the nodes on demand, and `actions` runs the operations of
+//! [`tessera_admin::ops`].
 //!
 //! Deliberately not here: argument parsing, users and rights of its own, and any state on disk.
 
@@ -50,10 +50,6 @@ pub struct Settings {
 /// How actions are carried out.
 #[derive(Clone, Debug)]
 pub struct ActionSettings {
-    /// The executable that has the command `cluster`.
-    pub program: PathBuf,
-    /// The options of `cluster` for TLS.
-    pub tls_arguments: Vec<String>,
     /// The absolute path under which backups go; `None`: there are none.
     pub backup_dir: Option<PathBuf>,
     /// A warning for each plan that adds or removes a node.

@@ -14,6 +14,9 @@ use crate::failure::{Code, Failure};
 /// How long a node may be silent before it counts as gone.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The same during an operation, unless that sets its own limit.
+const OPERATION_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// How many members a login may try.
 const TRIES_MAX: usize = 5;
 
@@ -30,7 +33,7 @@ pub struct Place {
 }
 
 impl Place {
-    /// Reads `host:port`. The result can be neither an option nor a URI on a command line.
+    /// Reads `host:port`. A URI or an option is none.
     pub fn parse(text: &str) -> Option<Place> {
         let (host, port) = text.rsplit_once(':')?;
         let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
@@ -117,6 +120,13 @@ impl Cluster {
         let mut link = self.connect(place)?;
         link.log_in(credentials)?;
         Ok(link)
+    }
+
+    /// The connector for this user's operations, whose commands may be slow.
+    pub(crate) fn connector(&self, credentials: &Credentials) -> Connector {
+        let user = Some(credentials.user.clone().into_bytes());
+        let password = Some(credentials.password.clone());
+        Connector { user, password, ..self.connector.with_timeout(OPERATION_TIMEOUT) }
     }
 
     /// Tries members in turn on new connections, and gives the first success.
@@ -213,6 +223,7 @@ fn failure(place: &Place, error: LinkError) -> Failure {
         LinkError::Unreachable(.., error) => {
             Code::Unreachable.because(format!("{place}: {}", reason(&error)))
         }
+        LinkError::Sync(why) => Code::Refused.because(why),
         LinkError::Broken(fault) => Code::Unreachable.because(format!("{place}: {fault}")),
         LinkError::Login(refusal) if refusal.reply.starts_with("WRONGPASS") => {
             Code::Login.because("The user or the password is wrong, or the user is disabled.")

@@ -69,6 +69,15 @@ pub fn examine(survey: &Survey) -> Vec<Finding> {
     findings
 }
 
+/// Only the finding about nodes that do not reply, which needs no INFO.
+pub fn examine_silence(survey: &Survey) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    outage::silent_nodes(survey, &mut |is_urgent, what, advice| {
+        findings.push(Finding { is_urgent, what, advice });
+    });
+    findings
+}
+
 type Find<'a> = dyn FnMut(bool, String, &'static str) + 'a;
 
 /// The primaries that no replica follows, and whether the missing nodes account for that.

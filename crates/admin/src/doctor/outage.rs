@@ -29,7 +29,7 @@ pub(super) fn is_down(survey: &Survey, node: &Missing) -> bool {
 }
 
 /// The nodes that do not reply, in one finding with all that follows from it.
-fn silent_nodes(survey: &Survey, find: &mut Find<'_>) {
+pub(super) fn silent_nodes(survey: &Survey, find: &mut Find<'_>) {
     let silent = || survey.missing.iter().filter(|node| node.refusal.is_none());
     let names: Vec<&str> = silent().map(|node| node.place.as_str()).collect();
     if names.is_empty() {

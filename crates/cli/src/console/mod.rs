@@ -59,21 +59,6 @@ impl Names {
         }
     }
 
-    /// The word for a primary.
-    pub(crate) fn primary(self) -> &'static str {
-        if self.product == "Redis" { "master" } else { "primary" }
-    }
-
-    /// The same for several.
-    pub(crate) fn primaries(self) -> &'static str {
-        if self.product == "Redis" { "masters" } else { "primaries" }
-    }
-
-    /// The word for a replica.
-    pub(crate) fn replica(self) -> &'static str {
-        if self.product == "Redis" { "slave" } else { "replica" }
-    }
-
     /// An environment variable of the program: `REDISCLI_AUTH` or `VALKEYCLI_AUTH`.
     pub(crate) fn variable(self, ending: &str) -> Option<OsString> {
         let (first, second) = match self.product {
@@ -98,9 +83,9 @@ pub fn cluster_main(mut args: Vec<OsString>, version: &str) -> ExitCode {
 /// the ids in `without` give all of theirs away. `options` name one of the nodes.
 pub(crate) fn rebalance(mut options: Options, without: &[String]) -> Result<(), Failure> {
     options.cluster_options.yes = true;
-    options.cluster_options.moves_whole = true;
-    options.cluster_options.uses_empty_primaries = true;
-    options.cluster_options.weights = without.iter().map(|id| format!("{id}=0")).collect();
+    options.cluster_options.ops.moves_whole = true;
+    options.cluster_options.ops.uses_empty_primaries = true;
+    options.cluster_options.ops.weights = without.iter().map(|id| format!("{id}=0")).collect();
     let node = format!("{}:{}", options.host, options.port).into_bytes();
     let call = cluster::options::Call { name: "rebalance".to_owned(), words: vec![node] };
     cluster::run(options, call)

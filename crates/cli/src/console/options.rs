@@ -293,7 +293,7 @@ impl Options {
     /// Takes a word that belongs to `--cluster`, or to the list of weights.
     fn take_cluster_word(&mut self, word: &[u8]) {
         if self.cluster_options.lists_weights && word.contains(&b'=') {
-            self.cluster_options.weights.push(text(word));
+            self.cluster_options.ops.weights.push(text(word));
         } else if let Some(call) = &mut self.cluster {
             call.words.push(word.to_vec());
         }
@@ -301,7 +301,7 @@ impl Options {
 
     /// Options that exclude each other.
     fn check(&self) -> Result<(), UsageError> {
-        if self.cluster_options.simulates && self.cluster.is_none() {
+        if self.cluster_options.ops.simulates && self.cluster.is_none() {
             return Err(UsageError::NothingToSimulate);
         }
         let ClusterOptions { only_primaries, only_replicas, .. } = self.cluster_options;

@@ -27,6 +27,9 @@ pub(crate) enum Failure {
     /// A check has found neither that all is well nor that something is wrong. The exit code is 2.
     #[error("{0}")]
     NoVerdict(String),
+    /// A cluster command cannot proceed. The text belongs to its output.
+    #[error("{0}")]
+    Blocked(String),
     /// The reason was shown already.
     #[error("")]
     Silent,
@@ -144,10 +147,6 @@ impl Session {
     pub(crate) fn notice_interrupts(&mut self) -> io::Result<()> {
         self.interrupts = Some(Arc::new(Interrupts::listen()?));
         Ok(())
-    }
-
-    pub(crate) fn is_connected(&self) -> bool {
-        self.connection.is_some()
     }
 
     /// How to connect.

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
+pub use tessera_admin::random::Random;
+
 /// How many numbers a sequence of commands can use in several places: `__rand_1st__` to
 /// `__rand_9th__`.
 pub(crate) const SHARED: usize = 9;
@@ -133,35 +135,6 @@ impl Keys {
             Order::Turns { space } => self.turns[turn].fetch_add(1, Relaxed) % space.max(1),
             Order::Once { .. } => self.number.unwrap_or(0),
         }
-    }
-}
-
-/// SplitMix64 (Steele, Lea, Flood 2014): good enough to spread keys, and a few instructions.
-#[derive(Clone, Debug)]
-pub struct Random(u64);
-
-impl Random {
-    /// A seed gives the same numbers again.
-    pub fn new(seed: u64) -> Random {
-        Random(seed)
-    }
-
-    fn draw(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
-    }
-
-    /// Any number below this one; 0 if that is 0.
-    pub fn below(&mut self, bound: u64) -> u64 {
-        ((u128::from(self.draw()) * u128::from(bound)) >> 64) as u64
-    }
-
-    /// Any number from 0 to 1, without 1.
-    pub(crate) fn unit(&mut self) -> f64 {
-        (self.draw() >> 11) as f64 / (1u64 << 53) as f64
     }
 }
 

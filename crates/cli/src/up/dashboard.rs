@@ -26,7 +26,7 @@ pub(super) fn start(cluster: &RunningCluster, options: &Options) -> String {
 fn serve(cluster: &RunningCluster, options: &Options) -> Result<String, Failure> {
     let connecting = super::scale::connecting(&cluster.nodes[0]);
     let mut settings = settings(&connecting)?;
-    let mut actions = actions(&connecting, Some(options.dir.join("backups")))?;
+    let mut actions = actions(Some(options.dir.join("backups")))?;
     // The plan in the directory has whole shards on consecutive ports, and no node of another's.
     actions.members_warning = Some(format!(
         "`tessera up` does not remember this. Its next start joins a removed node again, and \

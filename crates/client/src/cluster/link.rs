@@ -46,6 +46,9 @@ pub enum LinkError {
     /// The node has replied with an error. The connection is good.
     #[error(transparent)]
     Refused(#[from] Refusal),
+    /// The node has sent this line instead of a snapshot.
+    #[error("SYNC with master failed: {0}")]
+    Sync(String),
 }
 
 /// How to connect to any node of a cluster.

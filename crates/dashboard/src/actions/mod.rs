@@ -1,9 +1,8 @@
 //! Actions: a plan is shown first, and only a plan that was shown can run.
 //!
-//! `tessera cluster` does the work, as a child process with the user's password. A plan keeps a
+//! [`tessera_admin::ops`] does the work, on a thread and with the user's password. A plan keeps a
 //! hash of the cluster's layout, and does not run once that has changed. One action runs at a time.
 
-mod child;
 mod failover;
 mod plan;
 
@@ -14,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use serde_json::{Value, json};
+use tessera_admin::ops::{self, Context, Event, Operator, Question};
 
 use crate::ActionSettings;
 use crate::failure::{Code, Failure};
@@ -23,8 +23,9 @@ use plan::{Plan, Work};
 /// How long a plan can be run.
 const PLAN_LIFETIME: Duration = Duration::from_secs(300);
 
-/// How many lines of a run's report are kept.
+/// How many lines of a run's report are kept, and how many characters of each.
 const LINES_MAX: usize = 200;
+const LINE_MAX: usize = 2000;
 
 /// A plan that waits for its user's answer.
 struct Offer {
@@ -53,9 +54,6 @@ struct Report {
 impl Run {
     fn say(&self, line: String) {
         let mut report = self.report.lock();
-        if let Some(progress) = child::progress_in(&line) {
-            report.progress = Some(progress);
-        }
         if report.lines.len() == LINES_MAX {
             report.lines.pop_front();
         }
@@ -77,6 +75,26 @@ impl Run {
             "lines": report.lines,
             "error": error,
         })
+    }
+}
+
+impl Operator for Run {
+    fn report(&self, event: Event<'_>) {
+        if let Event::Progress(progress) = event {
+            self.report.lock().progress = progress.part();
+        }
+        for line in event.to_string().lines().filter(|line| !line.is_empty()) {
+            self.say(line.chars().take(LINE_MAX).collect());
+        }
+    }
+
+    /// The user has confirmed the plan, and nothing else.
+    fn confirm(&self, question: Question) -> std::io::Result<bool> {
+        Ok(question == Question::Apply)
+    }
+
+    fn is_stop_wanted(&self) -> bool {
+        self.is_stop_wanted.load(Relaxed)
     }
 }
 
@@ -178,24 +196,32 @@ fn carry_out(
     offer: &Offer,
     run: &Run,
 ) -> Result<(), Failure> {
-    if layout_of(&plan::Planner::new(monitor, settings)?.seen) != offer.layout {
+    let plan::Planner { seen, entry, .. } = plan::Planner::new(monitor, settings)?;
+    if layout_of(&seen) != offer.layout {
         return Err(
             Code::Conflict.because("The cluster has changed since the plan. Make a new one.")
         );
     }
+    let connector = monitor.cluster().connector(monitor.credentials());
+    let cx = &Context::new(connector, &offer.plan.options, run);
     match &offer.plan.work {
         _ if offer.plan.steps.is_empty() => Ok(()),
         Work::Failover(replica) => failover::run(monitor, replica, run),
-        Work::Command(words) => child::run(settings, monitor.credentials(), words, run),
-        Work::Backup(directory, words) => {
+        Work::Change(change) => {
+            let plan = ops::plan::Plan::make(cx, change)?;
+            plan.summary().warnings.into_iter().for_each(|risk| run.report(Event::Risk(risk)));
+            Ok(plan.apply(cx)?.expect_no_losses()?)
+        }
+        Work::AddReplica(new) => Ok(ops::members::add(cx, &entry, (new.host.clone(), new.port))?),
+        Work::Backup(directory) => {
             // A backup holds all data, so only this account may read it.
             let mut builder = std::fs::DirBuilder::new();
             std::os::unix::fs::DirBuilderExt::mode(builder.recursive(true), 0o700)
                 .create(directory)?;
-            let outcome = child::run(settings, monitor.credentials(), words, run);
+            let outcome = ops::backup::run(cx, &entry, directory);
             // This removes only the empty directory of a backup that has failed.
             let _ = std::fs::remove_dir(directory);
-            outcome
+            Ok(outcome?)
         }
     }
 }

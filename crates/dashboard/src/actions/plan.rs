@@ -1,42 +1,50 @@
 //! Turns a request into a plan.
-//!
-//! The words of a command are constants, addresses that [`Place::parse`] has accepted, and node ids
-//! in hexadecimal. So nothing from a browser or a node can be read as an option.
 
-use std::ffi::OsString;
 use std::path::PathBuf;
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
+use tessera_admin::ops::plan::{Change, NodeShare, PlannedStep, Summary};
+use tessera_admin::ops::{self, Context, Event, Operator, Options, Question, Share};
 use tessera_admin::protection::Protection;
 use tessera_admin::view::{SeenNode, parse_nodes, show_ranges};
 
-use super::child;
 use crate::ActionSettings;
 use crate::failure::{Code, Failure};
 use crate::link::{Link, Place};
 use crate::monitor::Monitor;
 
+/// How long making a plan may take.
+const PLAN_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// How a plan is carried out.
 pub(super) enum Work {
     Failover(Place),
-    /// The words after `tessera cluster`.
-    Command(Vec<OsString>),
-    /// The same, with the directory that they name.
-    Backup(PathBuf, Vec<OsString>),
+    Change(Change),
+    AddReplica(Place),
+    Backup(PathBuf),
 }
 
 /// An action, as its user is asked to confirm it.
 pub(super) struct Plan {
     pub(super) title: String,
     pub(super) steps: Vec<String>,
-    pub(super) nodes: Vec<Value>,
+    pub(super) nodes: Vec<NodeShare>,
     pub(super) warnings: Vec<String>,
     pub(super) work: Work,
+    pub(super) options: Options,
 }
 
 impl Plan {
     fn new(title: String, steps: Vec<String>, work: Work) -> Plan {
-        Plan { title, steps, nodes: Vec::new(), warnings: Vec::new(), work }
+        Plan {
+            title,
+            steps,
+            nodes: Vec::new(),
+            warnings: Vec::new(),
+            work,
+            options: Options::default(),
+        }
     }
 }
 
@@ -46,12 +54,23 @@ pub(super) struct Planner<'a> {
     settings: &'a ActionSettings,
     link: Link,
     /// The address of the node that was asked.
-    entry: String,
+    pub(super) entry: ops::Place,
     pub(super) seen: Vec<SeenNode>,
 }
 
-fn words(words: &[&str]) -> Vec<OsString> {
-    words.iter().map(OsString::from).collect()
+/// The operator of a plan that is only computed. It stops the work at this time.
+struct Deadline(Instant);
+
+impl Operator for Deadline {
+    fn report(&self, _: Event<'_>) {}
+
+    fn confirm(&self, _: Question) -> std::io::Result<bool> {
+        Ok(false)
+    }
+
+    fn is_stop_wanted(&self) -> bool {
+        Instant::now() > self.0
+    }
 }
 
 fn address(text: &str) -> Result<Place, Failure> {
@@ -68,7 +87,7 @@ impl<'a> Planner<'a> {
         let member = member.ok_or_else(|| Code::Unreachable.because("No node answers."))?;
         let mut link = monitor.open(&member.place)?;
         let seen = parse_nodes(&link.call(&["CLUSTER", "NODES"])?.text().unwrap_or_default());
-        let entry = address(&member.place.to_string())?.to_string();
+        let entry = (member.place.host.clone(), member.place.port);
         Ok(Planner { monitor, settings, link, entry, seen: seen.unwrap_or_default() })
     }
 
@@ -80,7 +99,8 @@ impl<'a> Planner<'a> {
             Some("add") => self.add(action),
             Some("remove") => {
                 let (node, name) = self.node(&action["node"])?;
-                self.computed(format!("Remove {name}"), &["shrink", &self.entry, &node.id])
+                let change = Change::Shrink(self.entry.clone(), vec![node.id.clone()]);
+                self.computed(format!("Remove {name}"), change, Options::default())
             }
             Some("backup") => self.backup(),
             _ => Err(Code::Invalid.because("There is no such action.")),
@@ -96,8 +116,11 @@ impl<'a> Planner<'a> {
         let is_hex = |node: &&SeenNode| node.id.bytes().all(|byte| byte.is_ascii_hexdigit());
         let node = self.seen.iter().filter(is_hex).find(|node| *id == node.id);
         let node = node.ok_or_else(|| Code::Missing.because("The cluster has no such node."))?;
-        let name =
-            if node.myself { self.entry.clone() } else { format!("{}:{}", node.host, node.port) };
+        let name = if node.myself {
+            self.link.place.to_string()
+        } else {
+            format!("{}:{}", node.host, node.port)
+        };
         Ok((node, name))
     }
 
@@ -135,13 +158,16 @@ impl<'a> Planner<'a> {
     fn rebalance(&self, action: &Value) -> Result<Plan, Failure> {
         let by = action.get("by").map_or(Some("slots"), Value::as_str);
         let (by, share) = match by {
-            Some(by @ ("slots" | "keys" | "load")) => (by, by),
-            Some(by @ "memory") => (by, "bytes"),
+            Some(by @ "slots") => (by, Share::Slots),
+            Some(by @ "keys") => (by, Share::Keys),
+            Some(by @ "memory") => (by, Share::Bytes),
+            Some(by @ "load") => (by, Share::Load),
             _ => return Err(Code::Invalid.because("`by` is slots, keys, memory or load.")),
         };
-        let mut goal = vec!["rebalance", &self.entry, "--cluster-by", share];
-        goal.extend((action["use_empty"] == true).then_some("--cluster-use-empty-masters"));
-        let mut plan = self.computed(format!("Rebalance by {by}"), &goal)?;
+        let uses_empty_primaries = action["use_empty"] == true;
+        let options = Options { share, uses_empty_primaries, ..Options::default() };
+        let change = Change::Rebalance(self.entry.clone());
+        let mut plan = self.computed(format!("Rebalance by {by}"), change, options)?;
         if by != "slots" && !plan.steps.is_empty() {
             let warning = "The slots are measured again at the start, so the moves may differ.";
             plan.warnings.push(warning.to_owned());
@@ -159,13 +185,14 @@ impl<'a> Planner<'a> {
         }
         let new = place.to_string();
         let has_password = !self.monitor.credentials().password.is_empty();
-        // `tessera cluster plan` would log in at the address, which the user has not confirmed yet.
+        let change = Change::Grow(self.entry.clone(), vec![new.clone()]);
+        // Computing the plan would log in at the address, which the user has not confirmed yet.
         let mut plan = match has_password {
-            true => self.grow_unseen(&place)?,
-            false => self.computed(format!("Add {new}"), &["grow", &self.entry, &new])?,
+            true => self.grow_unseen(&place, change)?,
+            false => self.computed(format!("Add {new}"), change, Options::default())?,
         };
         if action["primary"].as_str().is_some_and(|id| !id.is_empty()) {
-            plan = self.add_replica(&new, &action["primary"])?;
+            plan = self.add_replica(place, &action["primary"])?;
         }
         if has_password {
             plan.warnings.push(format!(
@@ -176,7 +203,7 @@ impl<'a> Planner<'a> {
     }
 
     /// The plan of a new primary, made without a login there. `apply` checks that it is empty.
-    fn grow_unseen(&self, new: &Place) -> Result<Plan, Failure> {
+    fn grow_unseen(&self, new: &Place, change: Change) -> Result<Plan, Failure> {
         match self.monitor.cluster().connect(new)?.call(&["CLUSTER", "INFO"]) {
             Err(failure) if failure.code == Code::Refused => {
                 return Err(Code::Refused.because(format!("{new}: {failure}")));
@@ -188,21 +215,20 @@ impl<'a> Planner<'a> {
             format!("{new} joins the cluster, if it is empty"),
             format!("A share of the slots moves to {new}"),
         ];
-        let command = words(&["apply", "grow", &self.entry, &new.to_string()]);
-        Ok(Plan::new(format!("Add {new}"), steps, Work::Command(command)))
+        Ok(Plan::new(format!("Add {new}"), steps, Work::Change(change)))
     }
 
-    fn add_replica(&self, new: &str, primary: &Value) -> Result<Plan, Failure> {
+    fn add_replica(&self, new: Place, primary: &Value) -> Result<Plan, Failure> {
         let (primary, name) = self.node(primary)?;
         if primary.primary.is_some() {
             return Err(Code::Refused.because(format!("{name} is a replica. Choose a primary.")));
         }
         let steps =
             vec![format!("{new} joins the cluster"), format!("{new} becomes a replica of {name}")];
-        let command =
-            ["add-node", new, &self.entry, "--cluster-slave", "--cluster-master-id", &primary.id];
         let mut plan =
-            Plan::new(format!("Add {new} as a replica"), steps, Work::Command(words(&command)));
+            Plan::new(format!("Add {new} as a replica"), steps, Work::AddReplica(new.clone()));
+        plan.options.as_replica = true;
+        plan.options.primary_id = Some(primary.id.clone());
         if self.protection(&name).is_some_and(|protection| protection.is_durable) {
             plan.warnings.push(format!(
                 "{name} has durable writes. They survive a failover to {new} only if it has the \
@@ -221,47 +247,28 @@ impl<'a> Planner<'a> {
             format!("Each of the {shards} primaries sends a snapshot"),
             format!("The files go to {} on the dashboard's machine", directory.display()),
         ];
-        let mut command = words(&["backup", &self.entry]);
-        command.push(directory.clone().into());
-        Ok(Plan::new("Back up the cluster".to_owned(), steps, Work::Backup(directory, command)))
+        Ok(Plan::new("Back up the cluster".to_owned(), steps, Work::Backup(directory)))
     }
 
-    /// A plan that `tessera cluster plan` makes, and `apply` carries out.
-    fn computed(&self, title: String, goal: &[&str]) -> Result<Plan, Failure> {
-        let command = |verb: &str| words(&[&[verb], goal].concat());
-        let made = child::ask(self.settings, self.monitor.credentials(), &command("plan"))?;
-        let list = |name: &str| made[name].as_array().cloned().unwrap_or_default();
-        let warnings =
-            list("warnings").iter().filter_map(Value::as_str).map(str::to_owned).collect();
-        let steps = list("steps").iter().map(describe).collect();
-        Ok(Plan {
-            title,
-            steps,
-            nodes: list("nodes"),
-            warnings,
-            work: Work::Command(command("apply")),
-        })
+    /// The plan that `tessera cluster plan` shows too.
+    fn computed(&self, title: String, change: Change, options: Options) -> Result<Plan, Failure> {
+        let connector = self.monitor.cluster().connector(self.monitor.credentials());
+        let deadline = Deadline(Instant::now() + PLAN_TIMEOUT);
+        let plan = ops::plan::Plan::make(&Context::new(connector, &options, &deadline), &change)?;
+        let Summary { steps, nodes, warnings, .. } = plan.summary();
+        let steps = steps.iter().map(describe).collect();
+        let warnings = warnings.iter().map(ToString::to_string).collect();
+        Ok(Plan { title, steps, nodes, warnings, work: Work::Change(change), options })
     }
 }
 
-/// A step of `plan --json` as a sentence.
-fn describe(step: &Value) -> String {
-    let text = |name: &str| step[name].as_str().unwrap_or_default();
-    let (node, from) = (text("node"), text("from"));
-    match text("do") {
-        "join" => format!("{node} joins the cluster"),
-        "follow" => format!("{node} becomes a replica of {}", text("primary")),
-        "take-over" => format!("{node} takes over from {from}, once it has all data"),
-        "leave" => format!("{node} leaves the cluster"),
-        "move" | "finish" => {
-            let length = |range: &str| {
-                let (first, last) = range.split_once('-').unwrap_or((range, range));
-                (last.parse::<usize>().ok()? + 1).checked_sub(first.parse().ok()?)
-            };
-            let ranges = step["slots"].as_array().into_iter().flatten();
-            let slots: usize = ranges.filter_map(|range| length(range.as_str()?)).sum();
-            format!("{slots} slots with {} keys move from {from} to {}", step["keys"], text("to"))
+/// A step as a sentence, without the ranges of its slots.
+fn describe(step: &PlannedStep) -> String {
+    match step {
+        PlannedStep::Move { from, to, slots, keys, .. }
+        | PlannedStep::Finish { from, to, slots, keys, .. } => {
+            format!("{} slots with {keys} keys move from {from} to {to}", slots.0.len())
         }
-        _ => step.to_string(),
+        step => step.to_string(),
     }
 }

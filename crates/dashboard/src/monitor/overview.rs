@@ -76,12 +76,12 @@ impl Picture<'_> {
             let NodeStatus { place, host, id, replica_of, slots, .. } = node;
             Missing { place, host, id, primary: replica_of, slots, refusal }
         });
-        let mut findings = doctor::examine(&Survey::of(up, missing.collect(), self.agrees));
+        let survey = Survey::of(up, missing.collect(), self.agrees);
         // Without INFO every replica seems to be cut off, and nothing seems to be saved.
         if self.readings.values().flatten().any(|one| !one.figures.are_known) {
-            findings.retain(|finding| finding.what.starts_with("No answer"));
+            return doctor::examine_silence(&survey);
         }
-        findings
+        doctor::examine(&survey)
     }
 
     fn health(&self, findings: &[Finding]) -> (&'static str, String) {

@@ -98,7 +98,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "client",
         ],
     ),
-    ("admin", &["slot", "client", "config"]),
+    ("admin", &["slot", "client", "config", "rdb", "persist"]),
     (
         "sim",
         &[

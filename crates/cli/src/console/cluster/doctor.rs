@@ -1,11 +1,11 @@
 //! `doctor`: shows the problems of a cluster, and what to do about them.
 
-use tessera_admin::checkup::Checkup;
 use tessera_admin::doctor::{Finding, examine, json};
+use tessera_admin::ops::check;
 use tessera_admin::survey::Survey;
 use tessera_admin::survival::{Forecast, forecasts};
 
-use super::{Manager, Tone, unreachable};
+use super::{Manager, Tone};
 use crate::console::screen;
 use crate::console::session::Failure;
 use crate::table::columns;
@@ -40,25 +40,8 @@ fn survival_table(survey: &Survey) -> String {
 }
 
 /// Asks every node for all that the findings need.
-pub(super) fn full_survey(manager: &mut Manager, words: &[Vec<u8>]) -> Result<Survey, Failure> {
-    manager.asks_failed_nodes = true;
-    let mut cluster = manager.load_or_default(words)?;
-    let mut survey = cluster.survey()?;
-    for status in &mut survey.nodes {
-        if let Some(at) = cluster.find(&status.id) {
-            status.checkup = Checkup::ask(cluster.nodes[at].session(), status)?;
-        }
-    }
-    // This comes last and may fail, since a shard that cannot commit does not count keys.
-    let mut found = unreachable::find(&mut cluster).unwrap_or_else(|failure| {
-        unreachable::warn_of_failure(&failure);
-        unreachable::Counts::new()
-    });
-    for status in &mut survey.nodes {
-        let counts = cluster.find(&status.id).and_then(|at| found.remove(&at));
-        status.unreachable_keys = counts.unwrap_or_default();
-    }
-    Ok(survey)
+pub(super) fn full_survey(manager: &Manager, words: &[Vec<u8>]) -> Result<Survey, Failure> {
+    Ok(check::full_survey(&manager.context(), &manager.place_or_default(words)?)?)
 }
 
 pub(super) fn show_findings(manager: &Manager, findings: &[Finding]) {

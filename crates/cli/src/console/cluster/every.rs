@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use tessera_admin::ops::Context;
+use tessera_admin::ops::nodes::{Cluster, Node};
 use tessera_admin::survey::Missing;
 use tessera_client::Reply;
 
-use super::nodes::{Cluster, Node};
 use super::{Manager, Tone, place};
 use crate::console::format::{Format, Output};
 use crate::console::options::{number, text};
@@ -23,11 +24,9 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(365 * 86_400);
 
 /// The nodes that the options choose, whether they reply or not.
 fn load_chosen(manager: &mut Manager, words: &[Vec<u8>]) -> Result<Cluster, Failure> {
-    manager.expects_faults = true;
-    manager.asks_failed_nodes = true;
-    manager.connecting.reply_timeout = Some(GREETING_TIMEOUT);
-    manager.connecting.connect_timeout.get_or_insert(GREETING_TIMEOUT);
-    let mut cluster = manager.load(words)?;
+    let connector = manager.connector.with_timeout(GREETING_TIMEOUT);
+    let cx = Context { connector, asks_failed_nodes: true, ..manager.context().expecting_faults() };
+    let mut cluster = Cluster::load(&cx, &place(words)?)?;
     let is_chosen = |is_primary: bool| match is_primary {
         true => !manager.options.only_replicas,
         false => !manager.options.only_primaries,
@@ -35,7 +34,7 @@ fn load_chosen(manager: &mut Manager, words: &[Vec<u8>]) -> Result<Cluster, Fail
     cluster.nodes.retain(|node| is_chosen(node.primary.is_none()));
     cluster.missing.retain(|node| is_chosen(node.primary.is_none()));
     for node in &mut cluster.nodes {
-        node.session().connection()?.set_timeout(COMMAND_TIMEOUT)?;
+        node.link().connection.set_timeout(COMMAND_TIMEOUT)?;
     }
     Ok(cluster)
 }
@@ -52,7 +51,7 @@ fn run_in(node: &mut Node, database: i64, command: &[Vec<u8>]) -> Result<Reply, 
     if database != 0 {
         node.ask(&["SELECT", &database.to_string()])?;
     }
-    node.try_ask(command)
+    Ok(node.try_ask(command)?)
 }
 
 /// Runs a command on the nodes, and shows their replies. Fails unless all of them reply.

@@ -1,9 +1,9 @@
 //! `import`: takes the keys over from a server outside of the cluster.
 
+use tessera_admin::ops::check::check;
 use tessera_client::{Reply, encode, info_field};
 use tessera_slot::Slot;
 
-use super::check::check;
 use super::{Manager, place, read_place};
 use crate::console::options::text;
 use crate::console::scan;
@@ -26,7 +26,7 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failur
     };
     manager.step(&format!("Importing data from {from} to cluster {host}:{port}"));
     let mut cluster = manager.load(words)?;
-    if !check(manager, &mut cluster, false, false)?.is_well {
+    if !check(&manager.context(), &mut cluster, false, false)?.is_well {
         return Err(Failure::Silent);
     }
     let mut source = connect_to_source(manager, &from_host, from_port)?;
@@ -85,11 +85,11 @@ fn connect_to_source(manager: &Manager, host: &str, port: u16) -> Result<Session
 /// The command that moves a key to a node.
 fn request(manager: &Manager, host: &str, port: u16, key: &[u8]) -> Vec<Vec<u8>> {
     let word = |word: &str| word.as_bytes().to_vec();
-    let (port, timeout) = (port.to_string(), manager.options.timeout.to_string());
+    let (port, timeout) = (port.to_string(), manager.options.ops.timeout.to_string());
     let mut words =
         vec![word("MIGRATE"), word(host), word(&port), key.to_vec(), word("0"), word(&timeout)];
-    words.extend(manager.credentials());
-    let flags = [(manager.options.copies, "COPY"), (manager.options.replaces, "REPLACE")];
+    words.extend(manager.context().credentials());
+    let flags = [(manager.options.copies, "COPY"), (manager.options.ops.replaces, "REPLACE")];
     words.extend(flags.iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| word(flag)));
     words
 }

@@ -59,7 +59,7 @@ pub(super) fn refusal(options: &Options, name: &str, words: &[Vec<u8>]) -> Optio
         ));
     }
     let own = &options.cluster_options;
-    (own.primary_id.is_some() && !own.as_replica)
+    (own.ops.primary_id.is_some() && !own.ops.as_replica)
         .then(|| "[ERR] --cluster-master-id needs --cluster-slave. Nothing was changed.".to_owned())
 }
 

@@ -1,59 +1,42 @@
 //! `--cluster`: makes, checks, repairs, grows and shrinks whole clusters.
 //!
-//! [`Cluster`] is what is known of the nodes; [`nodes`] reads it from them. Each command has a
-//! module of its own; `moving.rs` moves one slot with its keys for all of them. [`Manager`] has the
-//! options, and says what is done: scripts look for these texts, so they are redis-cli's.
+//! The operations are in [`tessera_admin::ops`]. This folder reads their arguments, asks the
+//! questions and shows the results. Scripts look for these texts, so they are redis-cli's.
 //!
 //! Everything goes through commands that any node of Redis and Valkey knows.
 
-mod backup;
 mod check;
 mod config;
 mod create;
 mod doctor;
-mod downgrade;
 mod every;
-mod evictions;
-mod fix;
 mod import;
 mod limits;
-mod manifest;
-mod members;
 mod meter;
-mod moving;
-mod nodes;
+mod operator;
 pub(crate) mod options;
-mod owners;
 mod plan;
-mod rebalance;
-mod recover;
-mod released;
-mod replicas;
 mod report;
 mod reshard;
 mod restore;
 mod status;
-mod unreachable;
-mod values;
 mod verify;
-mod voters;
 pub(crate) mod watch;
-mod whole;
 
 use std::cell::RefCell;
-use std::io::IsTerminal as _;
-use std::time::Duration;
+use std::io::{self, IsTerminal as _};
 
-use nodes::Cluster;
+use meter::Meter;
 use options::{Call, ClusterOptions};
 use report::Report;
 
-use tessera_admin::{Query, Refusal};
+use tessera_admin::ops::nodes::{self, Cluster, read_place};
+use tessera_admin::ops::{Context, Place, backup, members, rebalance, recover};
 use tessera_client::cluster::{Connector, LinkError};
-use tessera_client::{Reply, info_field};
 
-use super::options::{Options, number, text};
+use super::options::{Options, number, path, text};
 use super::session::{Failure, Session};
+use super::stop::Stop;
 use super::{Names, arguments, help, input, password, screen};
 
 /// A subcommand with its arity and its help.
@@ -65,9 +48,6 @@ struct Subcommand {
     help: &'static str,
     run: fn(&mut Manager, &[Vec<u8>]) -> Result<(), Failure>,
 }
-
-/// How long a node may take to reply, for those who want to know what is wrong.
-const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 const NODE: &str = "host:port";
 
@@ -161,7 +141,7 @@ static SUBCOMMANDS: &[Subcommand] = &[
         words: NODE,
         help: "Continue with the surviving nodes when the majority is gone for good, after showing \
                what may be lost. --cluster-yes, --cluster-simulate",
-        run: recover::run,
+        run: |manager, words| Ok(recover::run(&manager.context(), &place(words)?)?),
     },
     Subcommand {
         name: "reshard",
@@ -180,21 +160,25 @@ static SUBCOMMANDS: &[Subcommand] = &[
                --cluster-use-empty-masters, --cluster-threshold, --cluster-simulate, \
                --cluster-timeout, --cluster-pipeline, --cluster-replace, \
                --cluster-use-atomic-slot-migration, --cluster-allow-durability-loss",
-        run: rebalance::run,
+        run: |manager, words| Ok(rebalance::run(&manager.context(), &place(words)?)?),
     },
     Subcommand {
         name: "add-node",
         arity: 2,
         words: "new-host:port host:port",
         help: "Add a new node to a cluster. --cluster-slave, --cluster-master-id",
-        run: members::add,
+        run: |manager, words| {
+            Ok(members::add(&manager.context(), &place(&words[1..])?, place(&words[..1])?)?)
+        },
     },
     Subcommand {
         name: "del-node",
         arity: 2,
         words: "host:port id",
         help: "Take a node without slots out of its cluster",
-        run: members::remove,
+        run: |manager, words| {
+            Ok(members::remove(&manager.context(), &place(&words[..1])?, text(&words[1]))?)
+        },
     },
     Subcommand {
         name: "call",
@@ -232,7 +216,9 @@ static SUBCOMMANDS: &[Subcommand] = &[
         arity: 2,
         words: "host:port directory",
         help: "Fetch the snapshots of all primaries, as one cut of the cluster",
-        run: backup::run,
+        run: |manager, words| {
+            Ok(backup::run(&manager.context(), &place(&words[..1])?, &path(&words[1]))?)
+        },
     },
     Subcommand {
         name: "restore",
@@ -277,12 +263,20 @@ pub(crate) fn run(mut options: Options, call: Call) -> Result<(), Failure> {
         let why = "[ERR] Wrong number of arguments for specified --cluster sub command";
         return Err(Failure::Said(why.to_owned()));
     }
-    if let Some(why) = limits::refusal(&options, subcommand.name, &words) {
-        if options.output.format.is_json() {
-            screen::print(format!("{:#}\n", serde_json::json!({ "ok": false, "problems": [why] })));
+    let connector = match limits::refusal(&options, subcommand.name, &words) {
+        Some(why) => Err(Failure::Said(why)),
+        None if subcommand.name == "verify" => {
+            connector(&options).map_err(|why| Failure::NoVerdict(why.to_string()))
         }
-        return Err(Failure::Said(why));
+        None => connector(&options),
+    };
+    if let Err(why) = &connector
+        && options.output.format.is_json()
+    {
+        let report = serde_json::json!({ "ok": false, "problems": [why.to_string()] });
+        screen::print(format!("{report:#}\n"));
     }
+    let connector = connector?;
     let names = options.names;
     if options.cluster_options.asks_from_password {
         let password = password::ask("Please input import source node password: ")?;
@@ -294,13 +288,18 @@ pub(crate) fn run(mut options: Options, call: Call) -> Result<(), Failure> {
         names,
         options: options.cluster_options.clone(),
         has_colours: std::io::stdout().is_terminal() && !is_plain,
-        is_verbose: options.verbose,
-        expects_faults: false,
-        asks_failed_nodes: false,
+        redraws_errors: io::stderr().is_terminal() && !is_plain,
+        connector,
+        meter: Meter::default(),
+        stop: RefCell::default(),
         report: RefCell::default(),
         connecting: options,
     };
-    let outcome = (subcommand.run)(&mut manager, &words);
+    let outcome = match (subcommand.run)(&mut manager, &words) {
+        Err(Failure::Blocked(why)) => manager.fail(&why),
+        outcome => outcome,
+    };
+    manager.meter.end_line();
     if manager.wants_json() && !HAVE_OWN_JSON.contains(&subcommand.name) {
         report::print(&mut manager, subcommand.name, &words, &outcome);
     }
@@ -363,55 +362,43 @@ struct Manager {
     names: Names,
     options: ClusterOptions,
     has_colours: bool,
-    is_verbose: bool,
-    /// The subcommand reports nodes that do not reply itself.
-    expects_faults: bool,
-    /// It also asks the nodes that the first one does not reach, since they may run.
-    asks_failed_nodes: bool,
+    /// A line on standard error may change.
+    redraws_errors: bool,
+    connector: Connector,
+    meter: Meter,
+    /// Set once Ctrl-C no longer ends the process at once.
+    stop: RefCell<Option<Stop>>,
     report: RefCell<Report>,
-    /// How to connect to a node.
+    /// All options of the command line.
     connecting: Options,
 }
 
 impl Manager {
-    /// A session with a node.
-    fn connect(&self, host: &str, port: u16) -> Result<Session, Failure> {
-        connect(&self.connecting, host, port)
+    fn context(&self) -> Context<'_> {
+        Context::new(self.connector.clone(), &self.options.ops, self)
     }
 
-    /// The normal port of the node behind a proxy address. Any other address is returned as it is,
-    /// and so is one that does not reply.
-    fn resolve_proxy(&self, (host, port): (String, u16)) -> (String, u16) {
-        let mut connecting = self.connecting.clone();
-        connecting.reply_timeout = Some(REPLY_TIMEOUT);
-        connecting.connect_timeout.get_or_insert(REPLY_TIMEOUT);
-        let info =
-            connect(&connecting, &host, port).and_then(|mut it| it.ask(&["INFO", "cluster"]));
-        info.ok().and_then(|info| node_behind_proxy(&info.text()?, &host)).unwrap_or((host, port))
+    fn resolve_proxy(&self, place: Place) -> Place {
+        nodes::resolve_proxy(&self.context(), place)
+    }
+
+    /// The node that the words name, or else the server of the connection's options.
+    fn place_or_default(&self, words: &[Vec<u8>]) -> Result<Place, Failure> {
+        match words {
+            [] => Ok((self.connecting.host.clone(), self.connecting.port)),
+            words => place(words),
+        }
     }
 
     /// All nodes of the cluster that a node belongs to.
-    fn load(&mut self, words: &[Vec<u8>]) -> Result<Cluster, Failure> {
-        let (host, port) = place(words)?;
-        Cluster::load(self, &host, port)
+    fn load(&self, words: &[Vec<u8>]) -> Result<Cluster, Failure> {
+        Ok(Cluster::load(&self.context(), &place(words)?)?)
     }
 
-    /// The same. Without a word it is the server of the connection's options.
-    /// Nodes that do not reply soon are left out: this is for clusters that have problems.
-    fn load_or_default(&mut self, words: &[Vec<u8>]) -> Result<Cluster, Failure> {
-        self.limit_waits();
-        if !words.is_empty() {
-            return self.load(words);
-        }
-        let (host, port) = (self.connecting.host.clone(), self.connecting.port);
-        Cluster::load(self, &host, port)
-    }
-
-    /// From now on nodes that do not reply soon count as gone.
-    fn limit_waits(&mut self) {
-        self.expects_faults = true;
-        self.connecting.reply_timeout = Some(REPLY_TIMEOUT);
-        self.connecting.connect_timeout.get_or_insert(REPLY_TIMEOUT);
+    /// Prints the result for programs, with its fields sorted.
+    fn print_json(&self, result: impl serde::Serialize) {
+        self.meter.end_line();
+        screen::print(format!("{:#}\n", serde_json::json!(result)));
     }
 
     /// Whether a line may change while people look at it.
@@ -443,6 +430,7 @@ impl Manager {
 
     /// Shows text for people: on standard error, if programs read standard output.
     fn print(&self, text: impl AsRef<[u8]>) {
+        self.meter.end_line();
         match self.wants_json() {
             true => eprint!("{}", String::from_utf8_lossy(text.as_ref())),
             false => screen::print(text.as_ref()),
@@ -470,7 +458,7 @@ impl Manager {
     }
 
     /// Asks for a `yes`. `always`: even if nothing should be asked.
-    fn confirm(&self, question: &str, always: bool) -> Result<bool, Failure> {
+    fn confirm(&self, question: &str, always: bool) -> io::Result<bool> {
         if self.options.yes && !always {
             return Ok(true);
         }
@@ -479,30 +467,10 @@ impl Manager {
     }
 
     /// Asks something; `None`: nobody will answer any more.
-    fn ask(&self, question: &str) -> Result<Option<String>, Failure> {
+    fn ask(&self, question: &str) -> io::Result<Option<String>> {
         self.print(question);
         Ok(input::answer()?.map(|line| text(&line).trim().to_owned()))
     }
-}
-
-/// A session with a node, in RESP2 and database 0.
-fn connect(connecting: &Options, host: &str, port: u16) -> Result<Session, Failure> {
-    let mut session = session(connecting, host, port)?;
-    match session.connect() {
-        Err(Failure::Said(why)) if session.is_connected() => {
-            Err(Failure::Said(format!("{why} (node {host}:{port})")))
-        }
-        connected => connected.map(|()| session),
-    }
-}
-
-/// The same, not connected yet.
-fn session(connecting: &Options, host: &str, port: u16) -> Result<Session, Failure> {
-    let mut options = connecting.clone();
-    (options.socket, options.database, options.protocol) = (None, 0, Some(2));
-    let mut session = Session::new(options)?;
-    session.move_to(host.to_owned(), port);
-    Ok(session)
 }
 
 /// How to connect to any node with these options.
@@ -525,27 +493,6 @@ impl From<LinkError> for Failure {
     }
 }
 
-impl Query for Session {
-    type Error = Failure;
-
-    fn ask(&mut self, words: &[&str]) -> Result<Reply, Failure> {
-        Session::ask(self, words)
-    }
-}
-
-impl From<Refusal> for Failure {
-    fn from(refusal: Refusal) -> Failure {
-        Failure::Said(refusal.to_string())
-    }
-}
-
-/// The normal port that the INFO of a proxy port at `host` names. The node's own IP comes first,
-/// since `host` may be a load balancer.
-fn node_behind_proxy(info: &str, host: &str) -> Option<(String, u16)> {
-    let (ip, port) = read_place(info_field(info, "proxy_node_address")?.as_bytes())?;
-    Some((if ip.is_empty() { host.to_owned() } else { ip }, port))
-}
-
 /// Host and port, in one word or in two.
 fn place(words: &[Vec<u8>]) -> Result<(String, u16), Failure> {
     let found = match words {
@@ -560,14 +507,6 @@ fn place(words: &[Vec<u8>]) -> Result<(String, u16), Failure> {
                 .to_owned(),
         )
     })
-}
-
-/// `host:port`, with or without `@bus`. A URI is none: its password would pass for the port.
-fn read_place(word: &[u8]) -> Option<(String, u16)> {
-    let word = text(word);
-    let word = word.split('@').next().filter(|word| !word.contains("://"))?;
-    let (host, port) = word.rsplit_once(':')?;
-    Some((host.to_owned(), u16::try_from(number(port.as_bytes())).ok()?))
 }
 
 #[cfg(test)]

@@ -3,11 +3,12 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use tessera_admin::ops::verify::CLIENTS_MAX;
+use tessera_admin::ops::{self, Share};
 use tessera_slot::SLOT_COUNT;
 
 use super::super::options::{Choice, UsageError, decimal, number, text};
 use super::super::table::{flag, set, value};
-use super::verify::CLIENTS_MAX;
 
 /// A command about a whole cluster.
 #[derive(Clone, Debug)]
@@ -29,21 +30,11 @@ impl Call {
     }
 }
 
-/// The quantity that is balanced across the nodes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Share {
-    #[default]
-    Slots,
-    Keys,
-    Bytes,
-    Load,
-}
-
 /// How that command is to be done.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct ClusterOptions {
-    /// How many replicas each primary gets.
-    pub(crate) replicas: usize,
+    /// The options that the operations read themselves.
+    pub(crate) ops: ops::Options,
     /// Nodes to take slots from, separated by commas; or the server to import from.
     pub(crate) from: Option<String>,
     pub(crate) from_user: Option<Vec<u8>>,
@@ -52,82 +43,14 @@ pub(crate) struct ClusterOptions {
     /// The node that gets slots.
     pub(crate) to: Option<String>,
     pub(crate) slots: Option<usize>,
-    /// Milliseconds that the move of some keys may take.
-    pub(crate) timeout: i64,
-    /// How many keys move at once.
-    pub(crate) pipeline: i64,
-    /// How many per cent of slots too many or too few are not worth a move.
-    pub(crate) threshold: f64,
-    /// The quantity that `plan` and `apply` share out evenly.
-    pub(crate) share: Share,
-    /// Weights of nodes: `id=number`.
-    pub(crate) weights: Vec<String>,
     /// The next word may be a weight.
     pub(crate) lists_weights: bool,
-    pub(crate) primary_id: Option<String>,
-    pub(crate) as_replica: bool,
-    pub(crate) uses_empty_primaries: bool,
-    pub(crate) simulates: bool,
-    /// Keys may be replaced by those that arrive.
-    pub(crate) replaces: bool,
-    /// Slots move as a whole, not key by key.
-    pub(crate) moves_whole: bool,
     /// Keys stay in the server that they are imported from.
     pub(crate) copies: bool,
-    pub(crate) searches_owners: bool,
-    /// Repair a cluster although primaries are missing.
-    pub(crate) ignores_unreachable: bool,
     pub(crate) only_primaries: bool,
     pub(crate) only_replicas: bool,
-    /// How long `verify` runs its clients.
-    pub(crate) duration: Duration,
-    /// How many clients it runs; `None`: the number of nodes decides.
-    pub(crate) clients: Option<usize>,
-    /// How many keys they use.
-    pub(crate) keys: usize,
-    /// They use keys of several shards together.
-    pub(crate) verifies_transactions: bool,
-    /// Durable keys may move to a node that is not durable or not persistent.
-    pub(crate) allows_durability_loss: bool,
     /// Ask nothing.
     pub(crate) yes: bool,
-}
-
-impl Default for ClusterOptions {
-    fn default() -> ClusterOptions {
-        ClusterOptions {
-            replicas: 0,
-            from: None,
-            from_user: None,
-            from_password: None,
-            asks_from_password: false,
-            to: None,
-            slots: None,
-            timeout: 60_000,
-            pipeline: 10,
-            threshold: 2.0,
-            share: Share::Slots,
-            weights: Vec::new(),
-            lists_weights: false,
-            primary_id: None,
-            as_replica: false,
-            uses_empty_primaries: false,
-            simulates: false,
-            replaces: false,
-            moves_whole: false,
-            copies: false,
-            searches_owners: false,
-            ignores_unreachable: false,
-            only_primaries: false,
-            only_replicas: false,
-            duration: Duration::from_secs(30),
-            clients: None,
-            keys: 64,
-            verifies_transactions: false,
-            allows_durability_loss: false,
-            yes: false,
-        }
-    }
 }
 
 /// Their part of the table of all options.
@@ -147,7 +70,7 @@ pub(crate) static CLUSTER: &[Choice] = &[
         "number",
         "create, grow: replicas of each primary (0)",
         set!(options, value =>
-        options.cluster_options.replicas = usize::try_from(number(value)).unwrap_or(0)),
+        options.cluster_options.ops.replicas = usize::try_from(number(value)).unwrap_or(0)),
     ),
     value(
         &["--cluster-from"],
@@ -175,28 +98,28 @@ pub(crate) static CLUSTER: &[Choice] = &[
         "ms",
         "How long the move of some keys may take, or restore waits for a node (60000)",
         set!(options, value =>
-        options.cluster_options.timeout = number(value)),
+        options.cluster_options.ops.timeout = number(value)),
     ),
     value(
         &["--cluster-pipeline"],
         "keys",
         "How many keys move at once (10)",
         set!(options, value =>
-        options.cluster_options.pipeline = number(value).max(1)),
+        options.cluster_options.ops.pipeline = number(value).max(1)),
     ),
     value(
         &["--cluster-threshold"],
         "per cent",
         "rebalance: differences that stay as they are (2)",
         set!(options, value =>
-        options.cluster_options.threshold = decimal(value)),
+        options.cluster_options.ops.threshold = decimal(value)),
     ),
     value(
         &["--cluster-by"],
         "slots|keys|bytes|load",
         "plan, apply: what each node gets its share of (slots)",
         |options, value| {
-            options.cluster_options.share = match value {
+            options.cluster_options.ops.share = match value {
                 b"slots" => Share::Slots,
                 b"keys" => Share::Keys,
                 b"bytes" => Share::Bytes,
@@ -211,7 +134,7 @@ pub(crate) static CLUSTER: &[Choice] = &[
         "id=weight ...",
         "rebalance: shares of nodes other than 1",
         |options, value| {
-            options.cluster_options.weights.push(text(value));
+            options.cluster_options.ops.weights.push(text(value));
             options.cluster_options.lists_weights = true;
             Ok(())
         },
@@ -220,29 +143,29 @@ pub(crate) static CLUSTER: &[Choice] = &[
         &["--cluster-use-empty-masters", "--cluster-use-empty-primaries"],
         "rebalance: give slots to nodes that have none, too",
         set!(options =>
-        options.cluster_options.uses_empty_primaries = true),
+        options.cluster_options.ops.uses_empty_primaries = true),
     ),
     flag(
         &["--cluster-simulate"],
         "rebalance, apply, restore, recover: only say what would be done",
         set!(options =>
-        options.cluster_options.simulates = true),
+        options.cluster_options.ops.simulates = true),
     ),
     flag(
         &["--cluster-replace"],
         "Replace keys that are there already",
         set!(options =>
-        options.cluster_options.replaces = true),
+        options.cluster_options.ops.replaces = true),
     ),
     flag(
         &["--cluster-use-atomic-slot-migration"],
         "reshard, rebalance: move slots as a whole, as Tessera and Valkey 9 can",
-        set!(options => options.cluster_options.moves_whole = true),
+        set!(options => options.cluster_options.ops.moves_whole = true),
     ),
     flag(
         &["--cluster-allow-durability-loss"],
         "Move durable keys even to a node that is not durable or not persistent",
-        set!(options => options.cluster_options.allows_durability_loss = true),
+        set!(options => options.cluster_options.ops.allows_durability_loss = true),
     ),
     flag(
         &["--cluster-copy"],
@@ -274,14 +197,14 @@ pub(crate) static CLUSTER: &[Choice] = &[
         &["--cluster-slave", "--cluster-replica"],
         "add-node: as a replica",
         set!(options =>
-        options.cluster_options.as_replica = true),
+        options.cluster_options.ops.as_replica = true),
     ),
     value(
         &["--cluster-master-id", "--cluster-primary-id"],
         "id",
         "add-node: the primary that it follows",
         set!(options, value =>
-        options.cluster_options.primary_id = Some(text(value))),
+        options.cluster_options.ops.primary_id = Some(text(value))),
     ),
     flag(
         &["--cluster-only-masters", "--cluster-only-primaries"],
@@ -299,12 +222,12 @@ pub(crate) static CLUSTER: &[Choice] = &[
         &["--cluster-search-multiple-owners"],
         "check, fix: look for slots whose keys are on several nodes",
         set!(options =>
-        options.cluster_options.searches_owners = true),
+        options.cluster_options.ops.searches_owners = true),
     ),
     flag(
         &["--cluster-fix-with-unreachable-masters", "--cluster-fix-with-unreachable-primaries"],
         "fix: go on although primaries are missing; their slots and data may be lost",
-        set!(options => options.cluster_options.ignores_unreachable = true),
+        set!(options => options.cluster_options.ops.ignores_unreachable = true),
     ),
     value(
         &["--duration"],
@@ -314,7 +237,7 @@ pub(crate) static CLUSTER: &[Choice] = &[
             let seconds = text(value).parse().ok().filter(|seconds| *seconds > 0.0);
             let duration = seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
             let wrong = UsageError::Invalid("--duration: it takes a number of seconds above 0");
-            options.cluster_options.duration = duration.ok_or(wrong)?;
+            options.cluster_options.ops.duration = duration.ok_or(wrong)?;
             Ok(())
         },
     ),
@@ -323,18 +246,18 @@ pub(crate) static CLUSTER: &[Choice] = &[
         "number",
         "verify: how many clients (4 for each node)",
         |options, value| {
-            options.cluster_options.clients = Some(count("--clients", value, 1..=CLIENTS_MAX)?);
+            options.cluster_options.ops.clients = Some(count("--clients", value, 1..=CLIENTS_MAX)?);
             Ok(())
         },
     ),
     value(&["--keys"], "number", "verify: how many keys they use (64)", |options, value| {
-        options.cluster_options.keys = count("--keys", value, 1..=SLOT_COUNT)?;
+        options.cluster_options.ops.keys = count("--keys", value, 1..=SLOT_COUNT)?;
         Ok(())
     }),
     flag(
         &["--transactions"],
         "verify: transactions across shards, through the proxy ports",
-        set!(options => options.cluster_options.verifies_transactions = true),
+        set!(options => options.cluster_options.ops.verifies_transactions = true),
     ),
 ];
 

@@ -4,7 +4,7 @@ use serde_json::{Map, Value, json};
 use tessera_admin::survey::nodes_json;
 use tessera_client::Reply;
 
-use super::{Manager, read_place};
+use super::{Cluster, Manager, place, read_place};
 use crate::console::options::text;
 use crate::console::screen;
 use crate::console::session::Failure;
@@ -74,6 +74,7 @@ pub(super) fn print(
 /// The nodes of the cluster whose address the words begin with; `None` if it cannot be asked.
 fn nodes(manager: &mut Manager, words: &[Vec<u8>]) -> Option<Value> {
     let address = if read_place(words.first()?).is_some() { &words[..1] } else { words };
-    let mut cluster = manager.load_or_default(address).ok()?;
+    let mut cluster =
+        Cluster::load(&manager.context().expecting_faults(), &place(address).ok()?).ok()?;
     Some(nodes_json(&cluster.survey().ok()?))
 }

@@ -1,23 +1,19 @@
-//! `reshard`: moves a number of slots from some nodes to another.
+//! `reshard`: asks which slots are to move where.
 
-use tessera_admin::size::{Size, sum};
-use tessera_slot::{SLOT_COUNT, Slot, SlotSet};
+use tessera_admin::ops::check::check;
+use tessera_admin::ops::nodes::Cluster;
+use tessera_admin::ops::reshard::{self, choose};
+use tessera_slot::SLOT_COUNT;
 
-use super::check::check;
-use super::evictions::Evictions;
-use super::moving::{MoveMode, move_slot};
-use super::nodes::Cluster;
-use super::plan::measure;
-use super::plan::progress::Progress;
-use super::whole::move_slots;
-use super::{Manager, Tone, downgrade, unreachable};
+use super::{Manager, Tone};
 use crate::console::options::number;
 use crate::console::session::Failure;
 
 /// Moves the slots; what the options leave open is asked.
 pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failure> {
     let mut cluster = manager.load(words)?;
-    if check(manager, &mut cluster, false, false)?.problems > 0 {
+    let cx = &manager.context();
+    if check(cx, &mut cluster, false, false)?.problems > 0 {
         let why = "*** Please fix your cluster problems before resharding";
         return Err(Failure::Said(why.to_owned()));
     }
@@ -41,58 +37,15 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failur
         text.push_str(&format!("    Moving slot {slot} from {}\n", cluster.nodes[*source].id));
     }
     manager.print(text);
-    downgrade::check(manager, &mut cluster, moves.iter().map(|&(_, source)| (source, target)))?;
-    let mut emptied = sources;
-    emptied.retain(|&at| {
-        let given = moves.iter().filter(|(_, source)| *source == at).count();
-        given > 0 && given >= cluster.nodes[at].slots.len()
-    });
-    unreachable::protect(manager, &mut cluster, &emptied)?;
+    reshard::check(cx, &mut cluster, &moves, target)?;
     if !manager.options.yes {
         let question = "Do you want to proceed with the proposed reshard plan (yes/no)? ";
         if !manager.ask(question)?.is_some_and(|answer| answer.starts_with("yes")) {
             return Err(Failure::Silent);
         }
     }
-    let evictions = Evictions::of(&mut cluster)?;
-    move_with_progress(manager, &mut cluster, &moves, target)?;
-    evictions.warn(manager, &mut cluster, &[target])
-}
-
-/// Moves the slots, and shows how far it is. At a terminal one line changes. Elsewhere each slot
-/// has its line too, since scripts look for those.
-fn move_with_progress(
-    manager: &Manager,
-    cluster: &mut Cluster,
-    moves: &[(Slot, usize)],
-    target: usize,
-) -> Result<(), Failure> {
-    let slots: SlotSet = moves.iter().map(|(slot, _)| *slot).collect();
-    let sizes = match measure::sizes(cluster, &slots) {
-        // The user may lack the right to measure keys.
-        Err(Failure::Said(_)) => vec![Size { slots: 1, ..Size::default() }; SLOT_COUNT],
-        sizes => sizes?,
-    };
-    let mut progress = Progress::new(sum(&slots, &sizes));
-    progress.begin();
-    let outcome = if manager.options.moves_whole {
-        move_slots(manager, cluster, moves, target, &mut |slots, percent| match percent {
-            Some(percent) => progress.show(manager, sum(slots, &sizes), percent),
-            None => {
-                progress.add(manager, sum(slots, &sizes));
-                progress.end_line(manager);
-            }
-        })
-    } else {
-        let mode = if manager.shows_progress() { MoveMode::Quiet } else { MoveMode::Shown };
-        moves.iter().try_for_each(|&(slot, source)| {
-            move_slot(manager, cluster, (source, target), slot, mode)?;
-            progress.add(manager, sizes[slot.index()]);
-            Ok(())
-        })
-    };
-    progress.end_line(manager);
-    outcome
+    // Where no line can be redrawn, each slot has its own, since scripts look for those.
+    Ok(reshard::run(cx, &mut cluster, &moves, target, !manager.shows_progress())?)
 }
 
 /// An answer that is not empty.
@@ -120,7 +73,7 @@ fn find(manager: &Manager, cluster: &Cluster, id: &str) -> Result<usize, Failure
     match cluster.find(id).filter(|&at| cluster.nodes[at].is_primary()) {
         Some(at) => Ok(at),
         None => {
-            let word = manager.names.primary();
+            let word = manager.context().primary();
             manager.fail(&format!(
                 "*** The specified node ({id}) is not known or not a {word}, please retry."
             ))
@@ -162,21 +115,4 @@ fn sources(manager: &Manager, cluster: &Cluster, target: usize) -> Result<Vec<us
             id => count = add(id)?,
         }
     }
-}
-
-/// Chooses slots of the nodes at these places: of each in proportion to what it has.
-pub(super) fn choose(cluster: &Cluster, sources: &[usize], count: usize) -> Vec<(Slot, usize)> {
-    let mut sources = sources.to_vec();
-    sources.sort_by_key(|&at| std::cmp::Reverse(cluster.nodes[at].slots.len()));
-    let all: usize = sources.iter().map(|&at| cluster.nodes[at].slots.len()).sum();
-    let mut chosen = Vec::new();
-    for (number, &source) in sources.iter().enumerate() {
-        let slots = &cluster.nodes[source].slots;
-        let share = count as f64 * slots.len() as f64 / all.max(1) as f64;
-        // The largest gives what rounding leaves over.
-        let share = if number == 0 { share.ceil() } else { share.floor() };
-        let left = count - chosen.len();
-        chosen.extend(slots.iter().take((share as usize).min(left)).map(|slot| (slot, source)));
-    }
-    chosen
 }

@@ -1,0 +1,242 @@
+//! `backup`: fetches the snapshots of all primaries, as one cut of the cluster.
+//!
+//! `cut.rs` makes the snapshots begin, `fetch.rs` receives them, and `files.rs` puts them in place.
+//! An earlier backup in the directory stays whole until all of the new one has arrived.
+
+mod cut;
+mod fetch;
+mod files;
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use tessera_client::reason;
+use tessera_slot::SlotSet;
+
+use super::check::{Verdict, check};
+use super::manifest::{Cut, Manifest};
+use super::nodes::Cluster;
+use super::{Context, Error, Event, Obstacle, Place};
+
+/// How long a node may take to reply.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long attempts may fail in a row. That is enough for a failover.
+const PATIENCE: Duration = Duration::from_secs(60);
+/// The attempts that are made in any case, and before a primary that does not reply is left out.
+const LEAST_ATTEMPTS: u32 = 8;
+/// How often the transfer may break off.
+const MOST_TRANSFERS: u32 = 5;
+/// How often nodes without a cut of their own are paused.
+const MOST_PAUSES: u32 = 4;
+
+/// Why an attempt has given no backup.
+enum Setback {
+    /// A node has failed, or slots have moved.
+    Changed(String),
+    /// The snapshots have not begun while writes waited.
+    Late(String),
+    /// A snapshot has not arrived.
+    Torn(String),
+    /// Another attempt would fail too.
+    Fatal(Error),
+}
+
+impl<E: Into<Error>> From<E> for Setback {
+    fn from(error: E) -> Setback {
+        match error.into() {
+            Error::Stopped => Setback::Fatal(Error::Stopped),
+            error => Setback::Changed(error.to_string()),
+        }
+    }
+}
+
+/// A backup over its attempts.
+struct Backup<'a> {
+    directory: &'a Path,
+    /// The addresses at which the cluster may be found.
+    places: Vec<(String, u16)>,
+    /// The slots that had a primary, or a replica to replace it.
+    slots: SlotSet,
+    verdict: Option<Verdict>,
+    /// The nodes' own values of the directive that a paused cut changes, by their ids.
+    delays: BTreeMap<String, String>,
+    attempts: u32,
+    /// The attempts that were late. Each lets writes wait longer.
+    late: u32,
+    /// The best kind of cut that the last attempt could try.
+    kind: Cut,
+    /// A cut is given up.
+    is_separate: bool,
+}
+
+/// Writes the files into a directory, which is made if need be.
+pub fn run(cx: &Context<'_>, entry: &Place, directory: &Path) -> Result<(), Error> {
+    let cx = &Context { connector: cx.connector.with_timeout(REPLY_TIMEOUT), ..*cx };
+    let cluster = Cluster::load(cx, entry)?;
+    if let Err(error) = std::fs::create_dir_all(directory) {
+        let (path, why) = (directory.display(), reason(&error));
+        return Err(Obstacle::NoDirectory { path: path.to_string(), why }.into());
+    }
+    let has_replica = |id: &String| cluster.nodes.iter().any(|it| it.primary.as_ref() == Some(id));
+    let replaceable = cluster.missing.iter().filter(|node| has_replica(&node.id));
+    let owned = cluster.nodes.iter().map(|node| &node.slots);
+    let mut backup = Backup {
+        directory,
+        places: cluster.nodes.iter().map(|node| (node.host.clone(), node.port)).collect(),
+        slots: owned.chain(replaceable.map(|node| &node.slots)).flat_map(SlotSet::iter).collect(),
+        verdict: None,
+        delays: BTreeMap::new(),
+        attempts: 0,
+        late: 0,
+        kind: Cut::Consistent,
+        is_separate: false,
+    };
+    if backup.persist(cx, cluster)? == Cut::Partial {
+        let path = directory.display();
+        return Err(Obstacle::BackupPartial { path: path.to_string() }.into());
+    }
+    if backup.verdict.is_some_and(|verdict| !verdict.is_well) {
+        cx.warn(
+            "Cluster seems to have some problems, please be aware of it if you're going to restore \
+             this backup.",
+        );
+    }
+    cx.ok(&format!("Backup created into: {}", directory.display()));
+    Ok(())
+}
+
+impl Backup<'_> {
+    /// Makes attempts until one succeeds. Gives the kind of its cut.
+    fn persist(&mut self, cx: &Context<'_>, cluster: Cluster) -> Result<Cut, Error> {
+        let (mut loaded, mut since) = (Ok(cluster), None);
+        let (mut transfers, mut said) = (0, String::new());
+        loop {
+            let outcome = loaded.map_err(Setback::from).and_then(|it| self.attempt(cx, it));
+            let mut rest = Duration::from_millis(100);
+            self.attempts += 1;
+            let why = match outcome {
+                Ok(kind) => return Ok(kind),
+                Err(Setback::Fatal(failure)) => return Err(failure),
+                Err(Setback::Changed(why)) => why,
+                Err(Setback::Late(why)) => {
+                    // Writes run for most of the time, even if no attempt succeeds.
+                    rest = 8 * cut::wait_after(self.late);
+                    self.late += 1;
+                    self.is_separate |= self.kind == Cut::Paused && self.late >= MOST_PAUSES;
+                    why
+                }
+                Err(Setback::Torn(why)) => {
+                    (transfers, since) = (transfers + 1, None);
+                    why
+                }
+            };
+            let is_overdue = since.get_or_insert_with(Instant::now).elapsed() > PATIENCE
+                && self.attempts >= LEAST_ATTEMPTS;
+            if is_overdue && !self.is_separate && self.is_ill(cx) {
+                // Any backup is better than none if the cluster stays broken.
+                (self.is_separate, self.slots, since) = (true, SlotSet::EMPTY, None);
+            } else if is_overdue || transfers >= MOST_TRANSFERS {
+                return Err(Obstacle::NoBackup { why }.into());
+            }
+            if said != why {
+                cx.warn(&format!("Starting again: {why}"));
+                said = why;
+            }
+            std::thread::sleep(rest);
+            cx.check_stop()?;
+            loaded = self.load(cx);
+        }
+    }
+
+    /// The cluster, from the first node that replies.
+    fn load(&mut self, cx: &Context<'_>) -> Result<Cluster, Error> {
+        // The first look has said which nodes are gone.
+        let cx = &Context { expects_faults: true, ..cx.clone() };
+        let cluster = Cluster::load(cx, &self.places[0]);
+        self.places.rotate_left(usize::from(cluster.is_err()));
+        cluster
+    }
+
+    /// Whether the cluster has problems now.
+    fn is_ill(&mut self, cx: &Context<'_>) -> bool {
+        let verdict = self.load(cx).and_then(|mut it| check(cx, &mut it, true, false));
+        self.verdict = verdict.ok();
+        self.verdict.is_some_and(|verdict| !verdict.is_well)
+    }
+
+    /// Whether slots have a primary that does not reply. A backup never replaces one that has slots
+    /// which it lacks.
+    fn is_partial(&self, cluster: &Cluster) -> Result<bool, Setback> {
+        let is_lacking = |slot| !cluster.nodes.iter().any(|node| node.slots.contains(slot));
+        let gone = cluster.missing.iter().find(|node| node.slots.iter().any(is_lacking));
+        let replaces_more = match Manifest::read(self.directory) {
+            Ok(Some(earlier)) => {
+                let mut shards = earlier.files.iter().filter_map(|file| file.shard.as_ref());
+                shards.any(|shard| shard.slots.iter().any(is_lacking))
+            }
+            _ => gone.is_some() && self.directory.join("nodes.json").exists(),
+        };
+        let why = match gone {
+            Some(gone) => format!("primary {} does not reply", gone.place),
+            None if replaces_more => "some slots have no primary".to_owned(),
+            None => return Ok(false),
+        };
+        if self.attempts < LEAST_ATTEMPTS || self.slots.iter().any(is_lacking) {
+            return Err(Setback::Changed(why));
+        }
+        if cluster.nodes.iter().all(|node| node.slots.is_empty()) {
+            return Err(Setback::Fatal(Error::NoData { why }));
+        }
+        if replaces_more {
+            return Err(Setback::Fatal(Error::WouldLackShard {
+                why,
+                path: self.directory.display().to_string(),
+            }));
+        }
+        Ok(true)
+    }
+
+    fn attempt(&mut self, cx: &Context<'_>, mut cluster: Cluster) -> Result<Cut, Setback> {
+        let verdict = match self.verdict {
+            Some(verdict) => verdict,
+            None => *self.verdict.insert(check(cx, &mut cluster, false, false)?),
+        };
+        let is_partial = self.is_partial(&cluster)?;
+        let is_separate = self.is_separate || is_partial;
+        let mut sources = cut::prepare(cx, &mut cluster, is_separate, &mut self.delays)?;
+        self.kind = cut::kind_of(&sources);
+        let mut taken = cut::take(&mut cluster, &mut sources, &self.slots, self.late)?;
+        if is_partial {
+            taken.kind = Cut::Partial;
+        }
+        let fetched = fetch::all(cx, &mut cluster, sources, self.directory)?;
+        let problems = if verdict.is_well { 0 } else { verdict.problems };
+        let manifest = files::put(cx, &cluster, problems, &taken, fetched, self.directory)
+            .map_err(Setback::Fatal)?;
+        cx.report(Event::Saved(&manifest, taken.held));
+        say_kind(cx, &taken);
+        Ok(taken.kind)
+    }
+}
+
+fn say_kind(cx: &Context<'_>, taken: &cut::Taken) {
+    let (held, spread) = (taken.held.as_millis().max(1), taken.spread.as_millis().max(1));
+    match taken.kind {
+        Cut::Consistent => cx.ok(&format!(
+            "The snapshots are one consistent cut of the cluster. Writes waited {held} ms at most."
+        )),
+        Cut::Paused => cx.warn(&format!(
+            "Not all primaries take a consistent cut, so writes were paused for {held} ms. The \
+             snapshots are of one moment, but a key that was moving may be in two files."
+        )),
+        Cut::Partial => cx.warn(
+            "The backup is PARTIAL: it lacks the shards whose primaries do not reply. The other \
+             snapshots are not one cut.",
+        ),
+        Cut::Separate => cx.warn(&format!(
+            "The snapshots are not one cut, since writes could not be held back. They began within \
+             {spread} ms of each other."
+        )),
+    }
+}

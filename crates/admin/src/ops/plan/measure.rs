@@ -1,0 +1,82 @@
+//! Measures the size of each slot and the processor time of its commands.
+
+use std::thread::sleep;
+use std::time::Duration;
+
+use tessera_client::Reply;
+use tessera_slot::{SLOT_COUNT, Slot, SlotSet};
+
+use super::super::nodes::{Cluster, Node};
+use crate::ops::Error;
+use crate::size::{Size, slot_times};
+
+/// How many keys of a slot are asked for their size. The others are taken for as large.
+const SAMPLE: usize = 4;
+
+/// How long the load is measured.
+const MEASURED: Duration = Duration::from_secs(3);
+
+fn request(words: &[&str]) -> Vec<Vec<u8>> {
+    words.iter().map(|word| word.as_bytes().to_vec()).collect()
+}
+
+/// The size of each slot. Only those in `wanted` are measured.
+pub(crate) fn sizes(cluster: &mut Cluster, wanted: &SlotSet) -> Result<Vec<Size>, Error> {
+    let mut sizes = vec![Size { slots: 1, ..Size::default() }; SLOT_COUNT];
+    for at in cluster.primaries() {
+        let node = &mut cluster.nodes[at];
+        let slots: Vec<Slot> = node.slots.iter().filter(|slot| wanted.contains(*slot)).collect();
+        let count = |slot: &Slot| request(&["CLUSTER", "COUNTKEYSINSLOT", &slot.to_string()]);
+        let counts = node.ask_all(&slots.iter().map(count).collect::<Vec<_>>())?;
+        let counts = counts.iter().map(|count| count.integer().unwrap_or(0).max(0) as u64);
+        let filled: Vec<(Slot, u64)> =
+            slots.into_iter().zip(counts).filter(|(_, keys)| *keys > 0).collect();
+        for ((slot, keys), size) in filled.iter().zip(key_sizes(node, &filled)?) {
+            let bytes = (size * *keys as f64) as u64;
+            sizes[slot.index()] = Size { slots: 1, keys: *keys, bytes };
+        }
+    }
+    Ok(sizes)
+}
+
+/// About how many bytes a key of each of these slots takes.
+fn key_sizes(node: &mut Node, slots: &[(Slot, u64)]) -> Result<Vec<f64>, Error> {
+    let some = SAMPLE.to_string();
+    let list =
+        |(slot, _): &(Slot, u64)| request(&["CLUSTER", "GETKEYSINSLOT", &slot.to_string(), &some]);
+    let lists = node.ask_all(&slots.iter().map(list).collect::<Vec<_>>())?;
+    let keys: Vec<&[Reply]> = lists.iter().map(|list| list.array().unwrap_or_default()).collect();
+    let ask = |key: &Reply| {
+        vec![b"MEMORY".to_vec(), b"USAGE".to_vec(), key.bytes().unwrap_or_default().to_vec()]
+    };
+    let asked: Vec<Vec<Vec<u8>>> = keys.iter().copied().flatten().map(ask).collect();
+    let mut sizes = node.ask_all(&asked)?.into_iter();
+    let mean = |keys: &[Reply]| {
+        // A key may have gone meanwhile.
+        let own: Vec<i64> =
+            sizes.by_ref().take(keys.len()).filter_map(|size| size.integer()).collect();
+        own.iter().sum::<i64>() as f64 / own.len().max(1) as f64
+    };
+    Ok(keys.into_iter().map(mean).collect())
+}
+
+/// The current load of each slot, in microseconds of processor time.
+pub(super) fn load(cluster: &mut Cluster) -> Result<Vec<f64>, Error> {
+    let mut load = vec![0.0; SLOT_COUNT];
+    for sign in [-1.0, 1.0] {
+        for at in cluster.primaries() {
+            let node = &mut cluster.nodes[at];
+            let Some(times) = slot_times(node.link(), SLOT_COUNT)? else {
+                let place = node.place();
+                return Err(Error::NoSlotStats { place });
+            };
+            times.iter().for_each(|(slot, time)| load[slot.index()] += sign * *time as f64);
+        }
+        if sign < 0.0 {
+            sleep(MEASURED);
+        }
+    }
+    // Figures that somebody has reset meanwhile say nothing.
+    load.iter_mut().for_each(|one| *one = one.max(0.0));
+    Ok(load)
+}
