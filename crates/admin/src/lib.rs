@@ -8,6 +8,7 @@
 //!
 //! Deliberately not here: terminals, colours, argument parsing and printing.
 
+pub mod autopilot;
 pub mod checkup;
 pub mod create;
 pub mod doctor;

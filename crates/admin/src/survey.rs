@@ -7,6 +7,7 @@ use tessera_client::{Reply, info_field};
 use tessera_config::cgroup::MemoryLimit;
 use tessera_slot::{Slot, SlotSet};
 
+use crate::autopilot::Autopilot;
 use crate::checkup::Checkup;
 use crate::durability::{Durability, SyncSettings};
 use crate::view::{SeenNode, parse_nodes};
@@ -52,6 +53,8 @@ pub struct NodeStatus {
     pub never_fails_over: bool,
     /// Its report about the voters.
     pub voting: Voting,
+    /// Its report about autopilot; `None`: that is off.
+    pub autopilot: Option<Autopilot>,
     /// Such as `tessera 0.1.0`.
     pub version: String,
     /// How far its clock is before that of this machine, in milliseconds.
@@ -143,10 +146,11 @@ impl Survey {
         Survey { nodes, missing, agrees }
     }
 
-    /// The primaries, each with its replicas. Arbiters are not among them.
+    /// The primaries, each with its replicas. Arbiters and spares are not among them.
     pub fn shards(&self) -> Vec<(&NodeStatus, Vec<&NodeStatus>)> {
         let primaries =
             self.nodes.iter().filter(|node| node.replica_of.is_none() && !node.is_arbiter());
+        let primaries = primaries.filter(|node| !self.is_spare(node));
         let replicas = |id: &String| {
             self.nodes.iter().filter(|node| node.replica_of.as_ref() == Some(id)).collect()
         };
@@ -212,7 +216,9 @@ pub fn ask<Q: Query>(
     let unreached = seen.iter().filter(|other| (!other.linked || other.failing) && other.port != 0);
     let unreached = unreached.map(|other| format!("{}:{}", other.host, other.port)).collect();
     let mut status = read(&info, now);
-    status.voting = Voting::ask(session)?;
+    let cluster = session.ask(&["CLUSTER", "INFO"])?.text().unwrap_or_default();
+    status.voting = Voting::read(&cluster);
+    status.autopilot = Autopilot::ask(session, &cluster)?;
     if let Some(own) = seen.iter().find(|node| node.myself) {
         status.id = own.id.clone();
         status.replica_of = own.primary.clone();

@@ -32,7 +32,8 @@ function nodeOptions({ shards }, fits) {
     .flatMap((shard) =>
       shard.nodes.filter(fits).map(({ id, address, role, state }) => {
         const trouble = state === "up" ? "" : `, ${state}`;
-        const part = role === "arbiter" ? role : `${role} of shard ${numberOf(shard)}`;
+        const hasNoShard = role === "arbiter" || role === "spare";
+        const part = hasNoShard ? role : `${role} of shard ${numberOf(shard)}`;
         return [id, `${address} (${part}${trouble})`];
       }),
     )

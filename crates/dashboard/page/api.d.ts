@@ -84,7 +84,19 @@ export interface Overview {
     waiting_for: string[];
     arbiters: string[];
   };
-  /** By first slot. Shards without slots come last, and each arbiter is listed as one. */
+  /** null: it is off. Nodes are given by id. `shards` and `replicas` are the wanted shape. */
+  autopilot: {
+    state: "forming" | "paused" | "waiting" | "working" | "idle";
+    text: string;
+    cluster_id: string | null;
+    leader: string | null;
+    shards: number;
+    replicas: number;
+    spares: string[];
+    draining: string[];
+    drained: string[];
+  } | null;
+  /** By first slot. Shards without slots come last, and each arbiter or spare is listed as one. */
   shards: Shard[];
   moving: { slots: string; from: string; to: string; state: string }[];
   /** Newest first, at most 100. */
@@ -104,7 +116,7 @@ export interface Shard {
 export interface ClusterNode {
   id: string;
   address: string;
-  role: "primary" | "replica" | "arbiter";
+  role: "primary" | "replica" | "arbiter" | "spare";
   /** `failed`: the other nodes agree that it is down. A node that is down has its last figures. */
   state: "up" | "no answer" | "failed";
   version: string;

@@ -54,6 +54,7 @@ function promotion(node) {
 /** @param {Shard} shard @param {string[]} voters */
 function shardRows(shard, voters) {
   const number = numberOf(shard);
+  const role = shard.nodes[0]?.role;
   const label = [
     h("span.tile", { css: { background: css(shardColour(number)) } }, String(number)),
     format.plural(slotCount(shard), "slot"),
@@ -61,7 +62,7 @@ function shardRows(shard, voters) {
   const head = h(
     "th",
     { scope: "rowgroup", rowspan: shard.nodes.length, title: format.ranges(shard.slots) },
-    shard.nodes[0]?.role === "arbiter" ? h("span.muted", {}, "none") : label,
+    role === "arbiter" || role === "spare" ? h("span.muted", {}, "none") : label,
   );
   const rows = shard.nodes.map((node, at) =>
     h(
@@ -121,6 +122,27 @@ function shards({ shards: all, gaps: missing, voting, standalone }) {
 }
 
 /** @param {Overview} overview */
+function autopilot({ autopilot: report }) {
+  if (!report) return null;
+  const shape = [
+    `${format.plural(report.shards, "shard")} wanted`,
+    `${format.plural(report.replicas, "replica")} each`,
+    format.plural(report.spares.length, "spare"),
+  ];
+  const leaving = allNodes().flatMap(({ id, address }) => {
+    if (report.drained.includes(id)) return h("p.muted", {}, `${address} is drained.`);
+    return report.draining.includes(id) ? h("p.muted", {}, `${address} is draining.`) : [];
+  });
+  const isWell = report.state === "idle" || report.state === "working";
+  const text = h("div", {}, h("p", {}, prose(report.text)), leaving);
+  return card(
+    "Autopilot",
+    h("span.muted", {}, shape.join(", ")),
+    h("ul.findings", {}, h("li", {}, status(isWell ? "ok" : "warn", report.state), text)),
+  );
+}
+
+/** @param {Overview} overview */
 function findings({ findings: all }) {
   const items = all.map(({ urgent, what, advice }) =>
     h(
@@ -164,7 +186,7 @@ export const overviewView = {
     mosaic.refresh();
   },
   draw: (overview) => [
-    h("div.column", {}, mosaic.draw(overview), events(overview)),
+    h("div.column", {}, mosaic.draw(overview), autopilot(overview), events(overview)),
     h("div.column", {}, drawCharts(overview), shards(overview), findings(overview)),
   ],
 };

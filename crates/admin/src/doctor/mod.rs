@@ -1,5 +1,6 @@
 //! Finds the problems of a cluster in its survey, each with advice.
 
+mod autopilot;
 mod checkup;
 mod durable;
 mod handover;
@@ -51,6 +52,10 @@ pub fn examine(survey: &Survey) -> Vec<Finding> {
     let mut find = |is_urgent, what: String, advice| {
         findings.push(Finding { is_urgent, what, advice });
     };
+    autopilot::examine(survey, &mut find);
+    if autopilot::is_unformed(survey) {
+        return findings;
+    }
     outage::examine(survey, &mut find);
     handover::examine(survey, &mut find);
     slots(survey, &mut find);
@@ -185,11 +190,13 @@ fn replicas(survey: &Survey, find: &mut Find<'_>) {
     if let (alone, false) = without_replica(survey)
         && !alone.is_empty()
     {
-        find(
-            false,
-            format!("No replica follows {alone}"),
-            "If it fails, its slots are not served. `tessera cluster add-node … --cluster-slave`.",
-        );
+        let advice = if survey.autopilot().is_some() {
+            "If it fails, its slots are not served. Autopilot adds replicas from empty nodes, up to \
+             cluster-replicas."
+        } else {
+            "If it fails, its slots are not served. `tessera cluster add-node … --cluster-slave`."
+        };
+        find(false, format!("No replica follows {alone}"), advice);
     }
     for (primary, replicas) in survey.shards() {
         for replica in replicas {

@@ -51,6 +51,9 @@ pub(super) fn silent_nodes(survey: &Survey, find: &mut Find<'_>) {
         "Start it again, or let a replica take over. If it runs, open its ports."
     } else if handover::lacks_source(survey) {
         "Start it again. If it runs, open its ports. Do not remove it while released slots wait."
+    } else if survey.autopilot().is_some() && silent().all(|node| is_down(survey, node)) {
+        "Start it again. If it runs, open its ports. If it is gone for good, start an empty node: \
+         autopilot replaces it and forgets it."
     } else if silent().all(|node| is_down(survey, node)) {
         "Start it again. If it runs, open its ports. If it is gone for good: `tessera cluster \
          del-node`."

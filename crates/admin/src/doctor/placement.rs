@@ -83,6 +83,10 @@ fn votes_by_domain<'a>(
 }
 
 fn copies(survey: &Survey, domain: Domain, find: &mut Find<'_>) {
+    let advice = match survey.autopilot() {
+        Some(_) => "Start an empty node elsewhere, so that autopilot can move a copy there.",
+        None => "Exchange replicas between shards by CLUSTER REPLICATE.",
+    };
     for (primary, mut shard) in survey.shards() {
         shard.push(primary);
         let members = primary.durability.as_ref().map_or(&[][..], |report| &report.members);
@@ -99,7 +103,7 @@ fn copies(survey: &Survey, domain: Domain, find: &mut Find<'_>) {
         } else {
             continue;
         };
-        find(false, what, "Exchange replicas between shards by CLUSTER REPLICATE.");
+        find(false, what, advice);
     }
 }
 

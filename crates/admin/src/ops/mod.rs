@@ -12,6 +12,7 @@ mod error;
 mod evictions;
 mod finding;
 mod fix;
+pub mod maintain;
 mod manifest;
 pub mod members;
 mod moving;
@@ -108,6 +109,8 @@ pub enum Event<'a> {
     Waiting,
     /// A primary has so many slots more than its share.
     Surplus(&'a str, i64),
+    /// A rolling restart or a drain has advanced.
+    Maintenance(maintain::Step),
     /// A recovery may lose these things.
     Losses(&'a [String]),
     /// A backup writes the list of nodes to this file.
@@ -123,6 +126,7 @@ impl fmt::Display for Event<'_> {
             Event::Ok(text) => write!(out, "[OK] {text}"),
             Event::Notice(text) => write!(out, "*** {text}"),
             Event::Detail(text) | Event::Aside(text) => out.write_str(text),
+            Event::Maintenance(step) => write!(out, "{step}"),
             Event::Found(finding) => write!(out, "{finding}"),
             Event::Risk(risk) => write!(out, "[WARNING] {risk}"),
             Event::SavingNodes(path) => write!(out, "Saving cluster configuration to: {path}"),

@@ -106,6 +106,11 @@ pub enum Event<K = u16> {
         /// The addresses of those nodes.
         awaited: String,
     },
+    /// Autopilot has changed its state, or has begun another step.
+    Autopilot {
+        /// Its state and its explanation.
+        summary: String,
+    },
     /// A shard waits for no node any more.
     ShardGoesOn {
         /// The shard's primary while it waited.
@@ -153,6 +158,7 @@ impl<K: fmt::Display> fmt::Display for Event<K> {
             Event::ShardWaits { primary, awaited } => {
                 write!(f, "the shard of {primary} waits for {awaited}")
             }
+            Event::Autopilot { summary } => write!(f, "autopilot is {summary}"),
             Event::ShardGoesOn { primary } => write!(f, "the shard of {primary} waits no more"),
         }
     }

@@ -9,6 +9,7 @@ use tessera_slot::Slot;
 use super::durable::SyncWatcher;
 use super::events::{Event, NodeState, Watcher};
 use super::poll::{Look, Outcome, Report};
+use crate::autopilot::{Autopilot, State};
 use crate::survey::{NodeStatus, Survey, nodes_json};
 use crate::view::SeenNode;
 
@@ -77,6 +78,7 @@ impl Scene {
         json!({
             "nodes": nodes_json(&self.survey),
             "down": self.down,
+        "autopilot": self.survey.autopilot().map(Autopilot::json),
             "moving": self.moving.iter().map(moving).collect::<Value>(),
             "hot": self.hot.as_ref().map(|slots| slots.iter().map(hot).collect::<Value>()),
             "events": events.map(|(_, text)| text.as_str()).collect::<Value>(),
@@ -89,6 +91,7 @@ impl Scene {
 pub struct Past {
     watcher: Watcher<String>,
     sync_watcher: SyncWatcher,
+    autopilot: Option<Autopilot>,
     events: VecDeque<(Instant, Event<String>)>,
     /// The last report of each node.
     status: BTreeMap<String, NodeStatus>,
@@ -139,6 +142,7 @@ impl Past {
         for event in self.sync_watcher.see(&survey, |node| !down.contains_key(&node.id)) {
             self.events.push_front((at, event));
         }
+        self.note_autopilot(at, survey.autopilot());
         self.events.truncate(EVENTS);
         let events = self
             .events
@@ -153,6 +157,7 @@ impl Past {
         let mut status = self.status.get(id).cloned().unwrap_or_default();
         (status.id, status.place, status.rate) = (id.to_owned(), outcome.place.clone(), 0);
         status.is_linked = false;
+        status.autopilot = None;
         if let Some(others) = others {
             status.slots = others.slots();
             // Other nodes see a demoted primary as an empty one until they learn its new role.
@@ -161,6 +166,14 @@ impl Past {
             }
         }
         status
+    }
+
+    fn note_autopilot(&mut self, at: Instant, report: Option<&Autopilot>) {
+        let before = std::mem::replace(&mut self.autopilot, report.cloned());
+        let Some((before, now)) = before.zip(report) else { return };
+        if now.state != before.state || (now.state == State::Working && now.text != before.text) {
+            self.events.push_front((at, Event::Autopilot { summary: now.summary() }));
+        }
     }
 
     fn note_events(&mut self, at: Instant, nodes: &[NodeStatus], down: &BTreeMap<String, &str>) {

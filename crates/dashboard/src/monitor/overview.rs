@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use tessera_admin::autopilot::Autopilot;
 use tessera_admin::doctor::{self, Finding};
 use tessera_admin::survey::{Missing, NodeStatus, Survey};
 use tessera_admin::voting::Voting;
@@ -44,6 +45,7 @@ impl Picture<'_> {
             "standalone": self.topology == Topology::Standalone,
             "durable": survey.is_durable(),
             "voting": voting.json(survey),
+            "autopilot": survey.autopilot().map(Autopilot::json),
             "shards": self.shards(&voting),
             "moving": moving.collect::<Value>(),
             "events": self.scene.events.iter().map(event).collect::<Value>(),
@@ -143,11 +145,13 @@ impl Picture<'_> {
         let figures = reading.map(|reading| reading.figures);
         let is_replica = node.replica_of.is_some();
         let is_known = is_replica && figures.is_none_or(|figures| figures.are_known);
-        let durability =
-            primary.durability.as_ref().filter(|report| report.is_on() && !node.is_arbiter());
+        let is_spare = self.scene.survey.is_spare(node);
+        let holds_data = !node.is_arbiter() && !is_spare;
+        let durability = primary.durability.as_ref().filter(|report| report.is_on() && holds_data);
         let role = match is_replica {
             true => "replica",
             false if voting.arbiters.contains(&node.id) => "arbiter",
+            false if is_spare => "spare",
             false => "primary",
         };
         json!({

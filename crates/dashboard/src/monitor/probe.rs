@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use tessera_admin::autopilot::Autopilot;
 use tessera_admin::checkup::Checkup;
 use tessera_admin::view::SeenNode;
 use tessera_admin::voting::Voting;
@@ -206,6 +207,7 @@ impl Visit {
         self.reading.figures.round_trip = sent.elapsed().as_micros() as u64;
         self.reading.says_down = info_field(&text, "cluster_state") == Some("fail");
         self.reading.report.status.voting = Voting::read(&text);
+        self.reading.report.status.autopilot = Autopilot::ask(self, &text)?;
         let signs = SIGNS.map(|name| info_field(&text, name).map(str::to_owned));
         Ok(std::mem::replace(&mut self.signs, signs) != self.signs)
     }

@@ -7,6 +7,7 @@ mod common;
 
 mod addresses;
 mod admin;
+mod autopilot;
 mod backup;
 mod bus_secret;
 mod client_memory;

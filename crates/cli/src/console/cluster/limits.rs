@@ -28,6 +28,8 @@ const OBEYED_BY: &[(&str, &[&str])] = &[
     ("--cluster-replicas", &["create", "apply create", "apply grow"]),
     ("--cluster-slave", &["add-node"]),
     ("--cluster-master-id", &["add-node"]),
+    ("--exec", &["restart"]),
+    ("--cancel", &["drain"]),
     ("--duration", &["verify"]),
     ("--keys", &["verify"]),
 ];

@@ -12,6 +12,7 @@ mod doctor;
 mod every;
 mod import;
 mod limits;
+mod maintain;
 mod meter;
 mod operator;
 pub(crate) mod options;
@@ -179,6 +180,22 @@ static SUBCOMMANDS: &[Subcommand] = &[
         run: |manager, words| {
             Ok(members::remove(&manager.context(), &place(&words[..1])?, text(&words[1]))?)
         },
+    },
+    Subcommand {
+        name: "drain",
+        arity: 2,
+        words: "host:port node",
+        help: "Have autopilot empty a node, given by its address or the start of its id, so that \
+               it can be removed. --cancel, --cluster-timeout",
+        run: maintain::drain,
+    },
+    Subcommand {
+        name: "restart",
+        arity: 1,
+        words: NODE,
+        help: "Restart or upgrade all nodes through your program, one at a time, while the cluster \
+               can spare each. --exec, --cluster-timeout",
+        run: maintain::restart,
     },
     Subcommand {
         name: "call",

@@ -18,6 +18,7 @@ impl Operator for Manager {
             Event::Ok(_) => self.say(Tone::Good, &event.to_string()),
             Event::Notice(_) | Event::Risk(_) => self.say(Tone::Warning, &event.to_string()),
             Event::Found(_) => self.say(Tone::Bad, &event.to_string()),
+            Event::Maintenance(step) => self.print(format!("{step}\n")),
             Event::Detail(text) => self.print(text),
             Event::Aside(text) => {
                 self.meter.end_line();

@@ -49,6 +49,10 @@ pub(crate) struct ClusterOptions {
     pub(crate) copies: bool,
     pub(crate) only_primaries: bool,
     pub(crate) only_replicas: bool,
+    /// The program that restarts one node.
+    pub(crate) program: Option<String>,
+    /// `drain` withdraws its request.
+    pub(crate) cancels: bool,
     /// Ask nothing.
     pub(crate) yes: bool,
 }
@@ -96,7 +100,7 @@ pub(crate) static CLUSTER: &[Choice] = &[
     value(
         &["--cluster-timeout"],
         "ms",
-        "How long the move of some keys may take, or restore waits for a node (60000)",
+        "How long the move of some keys may take, or restore, drain and restart wait (60000)",
         set!(options, value =>
         options.cluster_options.ops.timeout = number(value)),
     ),
@@ -228,6 +232,17 @@ pub(crate) static CLUSTER: &[Choice] = &[
         &["--cluster-fix-with-unreachable-masters", "--cluster-fix-with-unreachable-primaries"],
         "fix: go on although primaries are missing; their slots and data may be lost",
         set!(options => options.cluster_options.ops.ignores_unreachable = true),
+    ),
+    value(
+        &["--exec"],
+        "program",
+        "restart: restarts the node whose host and port it gets as arguments",
+        set!(options, value => options.cluster_options.program = Some(text(value))),
+    ),
+    flag(
+        &["--cancel"],
+        "drain: let autopilot use the node again",
+        set!(options => options.cluster_options.cancels = true),
     ),
     value(
         &["--duration"],

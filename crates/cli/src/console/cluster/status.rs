@@ -1,5 +1,6 @@
 //! `status`: a cluster at a glance.
 
+use tessera_admin::autopilot::{Autopilot, State};
 use tessera_admin::doctor::{examine, json as findings_json};
 use tessera_admin::survey::{NodeStatus, Survey, lag, nodes_json};
 use tessera_admin::survival::{Forecast, forecasts};
@@ -26,6 +27,7 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failur
         let all = serde_json::json!({
             "nodes": nodes_json(&survey),
             "voting": survey.voting().json(&survey),
+            "autopilot": survey.autopilot().map(Autopilot::json),
             "survival": forecasts(&survey).iter().map(Forecast::json).collect::<Vec<_>>(),
             "findings": findings_json(&findings),
         });
@@ -37,8 +39,31 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failur
         screen::print(format!("{}\n", columns(&durable_rows(&survey, |_| true))));
     }
     screen::print(format!("  voters  {}\n\n", voters(&survey)));
+    if let Some(lines) = autopilot(&survey) {
+        screen::print(format!("{}\n\n", lines.join("\n")));
+    }
     show_findings(manager, &findings);
     Ok(())
+}
+
+/// The lines with autopilot's activity and its goal; `None`: it is off.
+pub(super) fn autopilot(survey: &Survey) -> Option<[String; 2]> {
+    let report = survey.autopilot()?;
+    let mut goal = format!("{} shard(s) with {} replica(s) each", report.shards, report.replicas);
+    if report.state != State::Forming {
+        goal.push_str(&format!("; {} spare(s)", report.spares.len()));
+    }
+    let draining = report.draining.iter().filter(|id| !report.drained.contains(id));
+    for (title, places) in [
+        ("draining", survey.places_of(draining)),
+        ("drained", survey.places_of(&report.drained)),
+        ("led by", survey.places_of([&report.leader])),
+    ] {
+        if !places.is_empty() {
+            goal.push_str(&format!("; {title} {places}"));
+        }
+    }
+    Some([format!("  autopilot  {}", report.summary()), format!("  wanted     {goal}")])
 }
 
 /// The rule in force, with the named voters.
@@ -112,10 +137,15 @@ pub(super) fn rows(
             ]);
         }
     }
-    for node in survey.nodes.iter().filter(|node| node.is_arbiter()) {
+    for node in survey.nodes.iter().filter(|node| node.is_arbiter() || survey.is_spare(node)) {
+        let role = match survey.autopilot() {
+            _ if node.is_arbiter() => "arbiter",
+            Some(report) if report.drained.contains(&node.id) => "drained",
+            _ => "spare",
+        };
         let memory = human(node.memory);
         let rate = node.rate.to_string();
-        let row = ["", &node.place, "arbiter", "", "", &memory, &rate, "", &last(node)];
+        let row = ["", &node.place, role, "", "", &memory, &rate, "", &last(node)];
         rows.push(row.map(str::to_owned));
     }
     rows

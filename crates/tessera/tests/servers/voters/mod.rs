@@ -20,7 +20,7 @@ const DURABLE: &str = "--target-sync-replicas -1 --appendonly yes";
 const KEYS: [&str; 3] = ["b", "c", "a"];
 
 /// Runs `tessera cluster`. Returns whether it has succeeded, and all its output.
-fn run(line: &str) -> (bool, String) {
+pub(crate) fn run(line: &str) -> (bool, String) {
     let mut command = Command::new(TESSERA);
     command.arg("cluster").args(line.split(' ')).stdin(Stdio::null());
     let output = command.output().expect("it runs");
@@ -37,26 +37,26 @@ pub(crate) fn run_well(line: &str) -> String {
 
 /// Repeats a subcommand until its output has this part.
 #[track_caller]
-fn await_text(line: &str, part: &str) -> String {
+pub(crate) fn await_text(line: &str, part: &str) -> String {
     eventually(part, || {
         let (_, text) = run(line);
         if text.contains(part) { Ok(text) } else { Err(text) }
     })
 }
 
-fn place(node: &Server) -> String {
+pub(crate) fn place(node: &Server) -> String {
     format!("127.0.0.1:{}", node.port)
 }
 
 /// Starts a node with this `cluster-host-id` and more directives.
-fn start(temp: &TempDir, host: &str, more: &str) -> Server {
+pub(crate) fn start(temp: &TempDir, host: &str, more: &str) -> Server {
     let line = format!("{CLUSTER} --io-threads 1 --cluster-host-id {host} {more}");
     Server::tessera(temp.path(), &line.split_whitespace().collect::<Vec<_>>())
 }
 
 /// Creates a cluster with `create` or `apply create`, and waits until its replicas have the data.
 #[track_caller]
-fn create(subcommand: &str, nodes: &[Server], replicas: usize) -> String {
+pub(crate) fn create(subcommand: &str, nodes: &[Server], replicas: usize) -> String {
     let places = nodes.iter().map(place).collect::<Vec<_>>().join(" ");
     let text =
         run_well(&format!("{subcommand} {places} --cluster-replicas {replicas} --cluster-yes"));
@@ -80,11 +80,11 @@ fn await_replicas(nodes: &[Server]) {
     }
 }
 
-fn is_primary(node: &Server) -> bool {
+pub(crate) fn is_primary(node: &Server) -> bool {
     node.wire().info("replication", "role") == "master"
 }
 
-fn cluster_info(node: &Server, field: &str) -> String {
+pub(crate) fn cluster_info(node: &Server, field: &str) -> String {
     field_of(&node.say("CLUSTER INFO").text(), field)
 }
 

@@ -9,7 +9,7 @@ use ratatui::text::Line;
 use ratatui::widgets::Paragraph;
 use tessera_admin::watch::{Hot, Moving, Scene};
 
-use super::super::status::{durable_rows, picture, rows};
+use super::super::status::{self, durable_rows, picture, rows};
 use crate::table::columns;
 
 /// How many lines slots on their way have at most.
@@ -24,7 +24,7 @@ const EVENTS: usize = 8;
 /// Draws the scene. `top`: how many nodes are scrolled over. Gives how many that may be.
 pub(super) fn draw(frame: &mut Frame<'_>, scene: &Scene, top: usize) -> usize {
     let nodes = nodes(scene);
-    let parts = [durable(scene), moving(scene), hot(scene), events(scene)];
+    let parts = [autopilot(scene), durable(scene), moving(scene), hot(scene), events(scene)];
     let heights = parts.iter().map(|lines| Constraint::Length(lines.len() as u16));
     let table = Constraint::Min(4);
     let constraints = [Constraint::Length(3), table].into_iter().chain(heights);
@@ -87,6 +87,10 @@ fn part(title: String, lines: Vec<String>) -> Vec<Line<'static>> {
     all.extend(lines.into_iter().map(Line::from));
     all.push(Line::default());
     all
+}
+
+fn autopilot(scene: &Scene) -> Vec<Line<'static>> {
+    status::autopilot(&scene.survey).map_or(Vec::new(), |[state, goal]| part(state, vec![goal]))
 }
 
 /// Where not all shards have room, those that are not durable or hold most replies are shown.

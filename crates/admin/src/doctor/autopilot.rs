@@ -1,0 +1,68 @@
+//! The findings about an autopilot that cannot do its work.
+
+use super::Find;
+use crate::autopilot::State;
+use crate::survey::Survey;
+
+pub(super) fn examine(survey: &Survey, find: &mut Find<'_>) {
+    let Some(report) = survey.autopilot() else { return };
+    let advice = match report.state {
+        State::Forming => {
+            "It forms or joins a cluster by itself. Start all seeds and enough empty nodes, with the \
+             same cluster-seeds and cluster-bus-secret."
+        }
+        State::Paused => {
+            "Meanwhile it replaces no node. It resumes when all members run it and nobody else \
+             moves slots."
+        }
+        State::Waiting => {
+            "It continues by itself. If it lacks nodes or memory, start empty nodes, or change the \
+             shape with `tessera cluster config`."
+        }
+        State::Working | State::Idle => return,
+    };
+    find(is_unformed(survey), format!("Autopilot is {}", report.summary()), advice);
+}
+
+/// Whether there is no cluster to examine yet.
+pub(super) fn is_unformed(survey: &Survey) -> bool {
+    survey.autopilot().is_some_and(|report| report.state == State::Forming)
+        && survey.nodes.iter().all(|node| node.slots.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::examine;
+    use super::super::tests::{healthy, kill};
+    use super::*;
+    use crate::autopilot::Autopilot;
+
+    fn piloted(state: State) -> Survey {
+        let mut survey = healthy();
+        for node in &mut survey.nodes {
+            node.autopilot = Some(Autopilot { state, text: "why".into(), ..Autopilot::default() });
+        }
+        survey
+    }
+
+    #[test]
+    fn only_an_autopilot_that_stands_still_is_a_finding() {
+        assert_eq!(examine(&piloted(State::Working)), []);
+        assert_eq!(examine(&piloted(State::Paused))[0].what, "Autopilot is paused: why");
+    }
+
+    #[test]
+    fn no_advice_competes_with_autopilot() {
+        let changes: [fn(&mut Survey); 3] = [
+            |survey| kill(survey, 4),
+            |survey| drop(survey.nodes.remove(4)),
+            |survey| survey.nodes[3].host = "10.0.0.0".into(),
+        ];
+        for change in changes {
+            let mut survey = piloted(State::Idle);
+            change(&mut survey);
+            let advice = examine(&survey)[0].advice;
+            assert!(advice.to_lowercase().contains("autopilot"), "{advice}");
+        }
+    }
+}

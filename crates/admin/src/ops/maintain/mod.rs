@@ -1,0 +1,158 @@
+//! Planned work on a serving cluster: a rolling [`restart`], and the drain of one node.
+//!
+//! Both look at all members again and again
+//! (`roster.rs`), and wait a bounded time for each condition. `spare.rs` decides whether the
+//! cluster can do without a node.
+
+mod drain;
+mod restart;
+mod roster;
+mod spare;
+
+use std::fmt;
+use std::time::{Duration, Instant};
+
+use tessera_client::cluster::LinkError;
+
+use super::{Context, Event, Operator, Place};
+use crate::autopilot::State;
+pub use drain::{Member, await_drained, set_draining};
+pub use restart::{Tally, Target, restart};
+use roster::{Picture, Roster};
+pub use spare::Reason;
+
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+
+/// A shorter wait is not reported.
+const REPORT_AFTER: Duration = Duration::from_secs(1);
+
+/// How many timeouts a wait may last while nodes load, synchronise or move data.
+const BUSY_TIMEOUTS_MAX: u32 = 60;
+
+/// The progress of an operation. Nodes are given by their addresses.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// A node is not restarted, because it is drained or has left the cluster.
+    Skipped(String),
+    /// A planned failover begins.
+    FailingOver {
+        /// The primary.
+        from: String,
+        /// The replica that takes over.
+        to: String,
+    },
+    /// A node is back and in sync.
+    Restarted(String),
+    /// The cluster has committed the request to drain a node.
+    Draining(String),
+    /// The operation waits, or waits for something else than before.
+    Waiting(Reason),
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Step::Skipped(node) => write!(out, "*** Skipping {node}: it is drained or gone"),
+            Step::FailingOver { from, to } => write!(out, ">>> Failing {from} over to {to}"),
+            Step::Restarted(node) => write!(out, "    {node} is back and in sync"),
+            Step::Draining(node) => write!(out, ">>> Draining {node}"),
+            Step::Waiting(reason) => write!(out, "    {reason}"),
+        }
+    }
+}
+
+/// Why an operation has stopped.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The first node cannot be asked, or a node refuses a step.
+    #[error(transparent)]
+    Link(#[from] LinkError),
+    /// No wait would let the cluster spare a node.
+    #[error("The cluster cannot spare {0}: {1}")]
+    Indispensable(String, Reason),
+    /// A wait has lasted too long.
+    #[error("Gave up waiting: {0}")]
+    Timeout(Reason),
+    /// A primary has kept or regained its role.
+    #[error("The planned failover of {0} has not succeeded")]
+    Failover(String),
+    /// The caller could not restart a node.
+    #[error("The restart of {0} has failed: {1}")]
+    Restart(String, std::io::Error),
+    /// Only autopilot drains nodes.
+    #[error("This cluster has no autopilot. `tessera cluster apply shrink` removes nodes")]
+    NoAutopilot,
+    /// No member has this address, or an id with this prefix.
+    #[error("No member has the address or id {0}")]
+    UnknownNode(String),
+    /// Several ids have this prefix.
+    #[error("Several members match {0}. Give the whole id")]
+    AmbiguousNode(String),
+    /// The caller wants the end.
+    #[error("Interrupted")]
+    Interrupted,
+}
+
+/// A cluster under maintenance.
+pub struct Maintenance<'a> {
+    roster: Roster,
+    operator: &'a dyn Operator,
+    /// How long a wait may last while no node loads, synchronises or moves data.
+    timeout: Duration,
+}
+
+impl<'a> Maintenance<'a> {
+    /// Learns the members from one node, which may go away afterwards.
+    pub fn open(context: &Context<'a>, (host, port): &Place) -> Result<Maintenance<'a>, Error> {
+        Ok(Maintenance {
+            roster: Roster::open(&context.connector, host, *port)?,
+            operator: context.operator,
+            timeout: Duration::from_millis(context.options.timeout.try_into().unwrap_or(0)),
+        })
+    }
+
+    /// Waits until autopilot is idle with this number of shards.
+    pub fn await_shards(&mut self, count: usize) -> Result<(), Error> {
+        let outcome = self.until(|Picture { survey, .. }| match survey.autopilot() {
+            Some(it) if it.state == State::Idle && survey.shards().len() == count => Ok(()),
+            report => Err(Reason::of_autopilot(report)),
+        });
+        outcome.map(drop)
+    }
+
+    fn report(&self, step: Step) {
+        self.operator.report(Event::Maintenance(step));
+    }
+
+    /// Looks at the cluster until `check` succeeds. Returns its value and the last look.
+    fn until<T>(
+        &mut self,
+        mut check: impl FnMut(&Picture) -> Result<T, Reason>,
+    ) -> Result<(T, Picture), Error> {
+        let begun = Instant::now();
+        let mut last_busy = begun;
+        let mut reported = None;
+        loop {
+            let picture = self.roster.look();
+            if self.operator.is_stop_wanted() {
+                return Err(Error::Interrupted);
+            }
+            let reason = match check(&picture) {
+                Ok(value) => return Ok((value, picture)),
+                Err(reason) => reason,
+            };
+            if picture.is_busy {
+                last_busy = Instant::now();
+            }
+            let timeout = self.timeout;
+            if last_busy.elapsed() > timeout || begun.elapsed() / BUSY_TIMEOUTS_MAX > timeout {
+                return Err(Error::Timeout(reason));
+            }
+            if begun.elapsed() >= REPORT_AFTER && reported.as_ref() != Some(&reason) {
+                reported = Some(reason.clone());
+                self.report(Step::Waiting(reason));
+            }
+            std::thread::sleep(LOOK_EVERY);
+        }
+    }
+}

@@ -1,0 +1,3 @@
+//! Autopilot and its tools, on real processes.
+
+mod restart;

@@ -1,0 +1,115 @@
+//! `tessera cluster restart`, which needs no autopilot.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::SocketAddr;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use rustix::process::Signal;
+
+use crate::common::TESSERA;
+use crate::common::load::{Writer, assert_holds};
+use crate::common::server::Server;
+use crate::voters::{create, is_primary, place, run, start};
+
+/// The operator's program. It leaves the work to the test, which replies with the exit code.
+const PROGRAM: &str = "#!/bin/sh\necho \"node $1:$2 $TESSERA_NODE_ROLE\"\nread code\nexit $code\n";
+
+/// Runs the command with these arguments. `restart` gets each node's address and role, and returns
+/// whether the program succeeds. Returns whether the command has succeeded, and its output.
+pub(super) fn roll(
+    dir: &Path,
+    arguments: &str,
+    mut restart: impl FnMut(SocketAddr, &str) -> bool,
+) -> (bool, String) {
+    let program = dir.join("restart one");
+    std::fs::write(&program, PROGRAM).unwrap();
+    std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o700)).unwrap();
+    let mut command = Command::new(TESSERA);
+    command.args(["cluster", "restart"]).args(arguments.split(' ')).arg("--exec").arg(program);
+    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    let mut codes = child.stdin.take().unwrap();
+    let mut text = String::new();
+    for line in BufReader::new(child.stdout.take().unwrap()).lines().map(Result::unwrap) {
+        println!("{line}");
+        if let ["node", address, role] = line.split(' ').collect::<Vec<_>>()[..] {
+            writeln!(codes, "{}", u8::from(!restart(address.parse().unwrap(), role))).unwrap();
+        }
+        text += &format!("{line}\n");
+    }
+    (child.wait().unwrap().success(), text)
+}
+
+/// Stops the replica or spare at this address in good order.
+pub(super) fn stop(nodes: &mut [Server], address: SocketAddr) -> &mut Server {
+    let node = nodes.iter_mut().find(|node| node.port == address.port()).unwrap();
+    let seen = node.say("CLUSTER NODES").text();
+    assert!(seen.lines().any(|it| it.contains("myself") && it.ends_with("connected")), "{seen}");
+    node.signal(Signal::TERM);
+    node.await_end();
+    node
+}
+
+#[test]
+fn all_nodes_restart_without_a_lost_write_and_keep_their_roles() {
+    let temp = tempfile::tempdir().unwrap();
+    let more = "--cluster-node-timeout 15000";
+    let mut nodes = ["a", "b", "c", "d", "e", "f"].map(|host| start(&temp, host, more));
+    create("create", &nodes, 1);
+    let primaries = nodes.each_ref().map(is_primary);
+    let writer = Writer::start("b", &nodes.each_ref().map(|node| node.port));
+    writer.await_acknowledged(10);
+
+    let mut roles = Vec::new();
+    let (is_well, text) = roll(temp.path(), &place(&nodes[0]), |address, role| {
+        stop(&mut nodes, address).respawn_with(&[]);
+        roles.push(role.to_owned());
+        true
+    });
+
+    assert!(is_well, "{text}");
+    assert_eq!(roles, [["replica"; 3], ["primary"; 3]].concat());
+    assert_eq!(nodes.each_ref().map(is_primary), primaries);
+    assert_holds(nodes[0].port, &writer.stop());
+}
+
+#[test]
+fn it_refuses_what_cannot_be_spared_and_stops_at_the_first_failure() {
+    let temp = tempfile::tempdir().unwrap();
+    let more = "--cluster-node-timeout 15000 --target-sync-replicas -1 --appendonly yes";
+    let mut nodes = ["a", "b", "c"].map(|host| start(&temp, host, more));
+    create("create", &nodes, 2);
+    let first = place(&nodes[0]);
+    let hasty = format!("{first} --cluster-timeout 1000");
+    let assert_fails = |(is_well, text): (bool, String), parts: &[&str]| {
+        assert!(!is_well && parts.iter().all(|part| text.contains(part)), "{parts:?}:\n{text}");
+    };
+    assert_fails(run(&format!("restart {first}")), &["needs --exec"]);
+    assert_fails(run(&format!("drain {first} {first}")), &["has no autopilot"]);
+
+    for directive in ["min-sync-replicas", "min-replicas-to-write"] {
+        nodes[0].run_all(&[&format!("CONFIG SET {directive} 2")]);
+        let outcome = roll(temp.path(), &first, |_, _| panic!("no node can be spared"));
+        assert_fails(outcome, &["cannot spare", directive, "Nothing was changed"]);
+        nodes[0].run_all(&[&format!("CONFIG SET {directive} 0")]);
+    }
+    assert_fails(roll(temp.path(), &hasty, |_, _| true), &["same run_id", "Restarted: none"]);
+
+    // When the program fails on the second node, and leaves it down.
+    let mut asked = Vec::new();
+    let outcome = roll(temp.path(), &first, |address, _| {
+        asked.push(address);
+        let node = stop(&mut nodes, address);
+        if asked.len() == 1 {
+            node.restart();
+        }
+        asked.len() == 1
+    });
+
+    // Then no third node is touched, not even by the next run.
+    assert_eq!(asked.len(), 2);
+    assert_fails(outcome, &["exit status: 1", &format!("Restarted: {}\n", asked[0])]);
+    let outcome = roll(temp.path(), &hasty, |_, _| panic!("a node is down"));
+    assert_fails(outcome, &[&format!("{} cannot be asked", asked[1])]);
+}
