@@ -16,7 +16,6 @@ pub mod durability;
 pub mod handover;
 pub mod migration;
 pub mod ops;
-pub mod plan;
 pub mod protection;
 pub mod random;
 pub mod recovery;
@@ -32,6 +31,7 @@ pub mod watch;
 use tessera_client::Reply;
 pub use tessera_client::cluster::Refusal;
 use tessera_client::cluster::{Link, LinkError};
+pub use tessera_plan as plan;
 
 /// A connection to one node, in RESP2.
 pub trait Query {

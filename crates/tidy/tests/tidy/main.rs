@@ -52,7 +52,8 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("dataset", &["slot", "config", "collections", "store", "rdb"]),
     ("log", &["slot", "collections"]),
     ("persist", &["slot", "resp", "config", "log"]),
-    ("cluster", &["slot", "resp"]),
+    ("plan", &["slot"]),
+    ("cluster", &["slot", "plan", "resp"]),
     ("replication", &["slot", "resp", "log"]),
     ("sentinel", &["slot", "resp", "config"]),
     ("script", &["resp", "collections"]),
@@ -98,7 +99,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "client",
         ],
     ),
-    ("admin", &["slot", "client", "config", "rdb", "persist"]),
+    ("admin", &["slot", "plan", "client", "config", "rdb", "persist"]),
     (
         "sim",
         &[
@@ -167,6 +168,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
 /// Crates without I/O: time, randomness, files, sockets and threads are arguments, or the business
 /// of the crates above.
 const WITHOUT_IO: &[&str] = &[
+    "plan",
     "slot",
     "resp",
     "config",

@@ -38,11 +38,11 @@ impl Overlap {
     }
 }
 
-fn share_host(one: &Member, other: &Member) -> bool {
+pub(crate) fn share_host(one: &Member, other: &Member) -> bool {
     one.host == other.host
 }
 
-fn share_zone(one: &Member, other: &Member) -> bool {
+pub(crate) fn share_zone(one: &Member, other: &Member) -> bool {
     one.zone == other.zone && (!one.zone.is_empty() || share_host(one, other))
 }
 
@@ -71,19 +71,18 @@ impl Layout {
         let order = interleave(members, &order, share_zone);
         let count = (order.len() / (replicas + 1)).max(1).min(order.len());
         let (primaries, others) = order.split_at(count);
-        let share = SLOT_COUNT as f64 / count as f64;
-        let edge = |number: usize| (share * number as f64).round() as usize;
-        let slots = |number: usize| {
-            Slot::all().skip(edge(number)).take(edge(number + 1) - edge(number)).collect()
-        };
         let mut replicas: Vec<(usize, usize)> = others
             .iter()
             .enumerate()
             .map(|(number, &replica)| (replica, primaries[number % primaries.len()]))
             .collect();
-        improve(members, &mut replicas);
+        exchange(members, &mut replicas, |replicas| Overlap::of(members, replicas));
         Layout {
-            primaries: primaries.iter().enumerate().map(|(at, &node)| (node, slots(at))).collect(),
+            primaries: primaries
+                .iter()
+                .enumerate()
+                .map(|(at, &node)| (node, even_share(at, count)))
+                .collect(),
             replicas,
             arbiters,
         }
@@ -119,17 +118,33 @@ fn interleave(
     order
 }
 
-/// Exchanges the primaries of two replicas as long as that helps.
-fn improve(members: &[Member], replicas: &mut [(usize, usize)]) {
-    let mut best = Overlap::of(members, replicas);
+/// The slots of the shard with this number, in a new cluster of `count` shards.
+pub fn even_share(number: usize, count: usize) -> SlotSet {
+    let share = SLOT_COUNT as f64 / count as f64;
+    let edge = |number: usize| (share * number as f64).round() as usize;
+    Slot::all().skip(edge(number)).take(edge(number + 1) - edge(number)).collect()
+}
+
+/// Exchanges the places of two replicas as long as that lowers the cost.
+pub(crate) fn exchange<C: Ord + Default>(
+    members: &[Member],
+    replicas: &mut [(usize, usize)],
+    cost: impl Fn(&[(usize, usize)]) -> C,
+) {
+    let mut best = cost(replicas);
     let mut has_changed = true;
-    while has_changed && best > Overlap::default() {
+    while has_changed && best > C::default() {
         has_changed = false;
         for first in 0..replicas.len() {
             for second in first + 1..replicas.len() {
+                let one = &members[replicas[first].0];
+                let other = &members[replicas[second].0];
+                if best == C::default() || share_host(one, other) && share_zone(one, other) {
+                    continue;
+                }
                 let before = (replicas[first].1, replicas[second].1);
                 (replicas[first].1, replicas[second].1) = (before.1, before.0);
-                let now = Overlap::of(members, replicas);
+                let now = cost(replicas);
                 if now < best {
                     (best, has_changed) = (now, true);
                 } else {
@@ -143,7 +158,10 @@ fn improve(members: &[Member], replicas: &mut [(usize, usize)]) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::view::show_slots;
+
+    fn show_slots(slots: &SlotSet) -> String {
+        slots.ranges().map(|range| format!("[{range}]")).collect::<Vec<_>>().join(",")
+    }
 
     /// A member for each letter of `hosts`.
     fn members(hosts: &str, zones: &str) -> Vec<Member> {

@@ -1,0 +1,18 @@
+//! Plans changes of a cluster, as pure functions of its present state.
+//!
+//! [`plan`] gives all steps towards a goal that names nodes, for the tools and the dashboard.
+//! [`shape::next_steps`] chooses the nodes itself, for autopilot. Both place copies by `layout.rs`
+//! and slots by `balance.rs`.
+//!
+//! Deliberately not here: observing a cluster, and carrying steps out.
+
+mod balance;
+mod layout;
+mod memory;
+pub mod shape;
+mod steps;
+
+pub use balance::weigh;
+pub use layout::{Layout, Overlap, even_share};
+pub use memory::Memory;
+pub use steps::{Goal, Member, PlanError, Step, after, imbalance, plan, uncovered};

@@ -1,0 +1,207 @@
+//! Gives each shard its number of copies, and takes out the nodes that are draining or dead.
+
+use super::placement::{Vacancies, Vacancy};
+use super::{Action, Decision, Obstacle, Planner, Purpose, Shard, Steps, without};
+use std::cmp::Reverse;
+
+/// With fewer live nodes, a dead one is more useful as a voter that may return.
+const FEWEST_VOTERS: usize = 3;
+
+impl Planner<'_> {
+    /// The absent nodes of a shard that are expected back.
+    pub(super) fn awaited(&self, shard: &Shard) -> Vec<usize> {
+        let is_awaited = |&node: &usize| {
+            !self.conditions[node].absence.is_dead && !self.conditions[node].is_draining
+        };
+        shard.absent.iter().copied().filter(is_awaited).collect()
+    }
+
+    fn vacancies(&self) -> Vacancies {
+        let mut vacancies = Vacancies::default();
+        for shard in &self.serving {
+            let primary = shard.primary;
+            let staying = self.staying(shard);
+            let awaited = self.awaited(shard);
+            let needs_eligible = self.is_leaving(primary)
+                && staying.iter().all(|&node| !self.conditions[node].is_eligible);
+            let missing = self.copies().saturating_sub(staying.len());
+            for at in 0..missing.max(usize::from(needs_eligible)) {
+                let held_for = awaited.get(at).copied();
+                vacancies.open.push(Vacancy { primary, held_for, needs_eligible });
+            }
+            vacancies.staying.insert(primary, staying);
+        }
+        vacancies
+    }
+
+    pub(super) fn add_copies(&self, decision: &mut Decision) -> Steps {
+        let mut vacancies = self.vacancies();
+        let pairs = self.fill(&mut vacancies, &mut decision.spares);
+        let mut actions = Vec::new();
+        for shard in &self.serving {
+            // A primary sends one copy at a time.
+            if let Some(syncing) = self.syncing(shard) {
+                decision.obstacles.push(syncing);
+            } else if let Some(&(node, primary)) = pairs.iter().find(|it| it.1 == shard.primary) {
+                actions.push(Action::Replicate { node, primary });
+            }
+        }
+        for vacancy in &vacancies.open {
+            decision.obstacles.push(self.why_open(*vacancy, &decision.spares));
+        }
+        (!actions.is_empty()).then_some((Purpose::AddCopy, actions))
+    }
+
+    fn why_open(&self, vacancy: Vacancy, spares: &[usize]) -> Obstacle {
+        let primary = vacancy.primary;
+        if let Some(absent) = vacancy.held_for {
+            return Obstacle::Absent(self.place(absent));
+        }
+        if let Some(&spare) = spares.iter().find(|&&spare| !self.can_copy(spare, primary)) {
+            let bytes = self.conditions[primary].memory.data;
+            return Obstacle::NoRoom { node: self.place(spare), bytes };
+        }
+        let mut nodes = self.shard_of(primary).into_iter().flat_map(|shard| &shard.nodes);
+        match nodes.find(|&&node| self.conditions[node].is_draining) {
+            Some(&node) => Obstacle::NoSuccessor(self.place(node)),
+            None => Obstacle::NoSpare(self.place(primary)),
+        }
+    }
+
+    /// Whether a serving shard would take a node as soon as it is a spare.
+    pub(super) fn is_needed(&self, node: usize) -> bool {
+        self.vacancies().open.iter().any(|vacancy| {
+            vacancy.held_for.is_none()
+                && self.can_copy(node, vacancy.primary)
+                && (self.conditions[node].is_eligible || !vacancy.needs_eligible)
+                && self.shard_of(vacancy.primary).is_some_and(|it| self.syncing(it).is_none())
+        })
+    }
+
+    fn purpose_of_leaving(&self, node: usize) -> Purpose {
+        if self.conditions[node].is_draining { Purpose::Drain } else { Purpose::Spread }
+    }
+
+    pub(super) fn hand_over_leaving(&self, _: &mut Decision) -> Steps {
+        let primaries: Vec<usize> = self.serving.iter().map(|shard| shard.primary).collect();
+        let is_due = |it: &&Shard| self.is_leaving(it.primary) && self.syncing(it).is_none();
+        self.serving.iter().filter(is_due).find_map(|shard| {
+            let from = shard.primary;
+            let candidates = self.staying(shard).into_iter().filter(|&it| self.can_take_over(it));
+            let node = candidates.min_by_key(|&node| {
+                (
+                    self.neighbours(node, &without(&primaries, from)),
+                    !self.conditions[node].is_stable,
+                )
+            })?;
+            Some((self.purpose_of_leaving(from), vec![Action::TakeOver { node, from }]))
+        })
+    }
+
+    pub(super) fn remove_copies(&self, decision: &mut Decision) -> Steps {
+        for shard in &self.serving {
+            let Some(node) = self.least_useful(shard) else { continue };
+            let others = without(&self.staying(shard), node);
+            if self.count_ready(&others) < self.copies() {
+                continue;
+            }
+            if self.is_leaving(node) {
+                return Some((self.purpose_of_leaving(node), self.dismiss(shard, node)));
+            }
+            if self.wanted.keeps_surplus {
+                continue;
+            }
+            match others.iter().find(|&&other| !self.conditions[other].is_stable) {
+                Some(&other) if self.conditions[node].is_stable => {
+                    decision.obstacles.push(Obstacle::Unstable(self.place(other)));
+                }
+                _ => return Some((Purpose::RemoveCopy, self.dismiss(shard, node))),
+            }
+        }
+        self.share_copy()
+    }
+
+    /// Without a spare, a shard with several replicas gives one to a shard that has none.
+    fn share_copy(&self) -> Steps {
+        let is_alone = |shard: &&Shard| shard.nodes.len() == 1 && self.awaited(shard).is_empty();
+        let alone = self.serving.iter().find(is_alone)?;
+        if self.wanted.replicas == 0 || !self.slotless.is_empty() {
+            return None;
+        }
+        self.serving.iter().find_map(|shard| {
+            let node = self.least_useful(shard)?;
+            let others = without(&self.staying(shard), node);
+            let can_go = self.count_ready(&others) > self.wanted.least_replicas.max(1)
+                && !self.is_leaving(node)
+                && !self.is_leaving(alone.primary)
+                && self.can_copy(node, alone.primary);
+            can_go.then(|| (Purpose::ShareCopy, self.dismiss(shard, node)))
+        })
+    }
+
+    fn least_useful(&self, shard: &Shard) -> Option<usize> {
+        let staying = self.staying(shard);
+        let occupied = if staying.len() > 2 { self.occupied() } else { Vec::new() };
+        shard.replicas().iter().copied().min_by_key(|&node| {
+            let condition = &self.conditions[node];
+            (
+                !self.is_leaving(node),
+                condition.is_eligible,
+                Reverse(self.neighbours(node, &staying)),
+                [condition.is_ready, !condition.is_out_of_sync, condition.is_stable],
+                Reverse(self.neighbours(node, &occupied)),
+            )
+        })
+    }
+
+    fn dismiss(&self, shard: &Shard, node: usize) -> Vec<Action> {
+        let mut remaining = without(shard.replicas(), node);
+        remaining.retain(|&other| self.can_take_over(other));
+        vec![Action::Dismiss { node, primary: shard.primary, remaining }]
+    }
+
+    /// Frees the nodes of shards that have neither slots nor a working primary.
+    pub(super) fn empty_leftovers(&self, decision: &mut Decision) -> Steps {
+        for node in self.live() {
+            let member = &self.members[node];
+            let condition = &self.conditions[node];
+            let is_idle = member.replica_of.is_none() && condition.is_ready;
+            let mut shards = self.serving.iter().chain(&self.slotless);
+            if is_idle || member.is_arbiter || shards.any(|shard| shard.nodes.contains(&node)) {
+                continue;
+            }
+            if !condition.is_stable {
+                decision.obstacles.push(Obstacle::Unstable(self.place(node)));
+                continue;
+            }
+            return Some(match self.serving.iter().find(|shard| shard.absent.contains(&node)) {
+                // It has missed a failover, and its former primary cannot tell it.
+                Some(&Shard { primary, .. }) => {
+                    (Purpose::AddCopy, vec![Action::Replicate { node, primary }])
+                }
+                None => (Purpose::Dissolve, vec![Action::Empty { node }]),
+            });
+        }
+        None
+    }
+
+    pub(super) fn forget_dead(&self, decision: &mut Decision) -> Steps {
+        let mut nodes = Vec::new();
+        for node in (0..self.members.len()).filter(|&node| self.members[node].is_down) {
+            let condition = &self.conditions[node];
+            let shard = self.serving.iter().find(|shard| shard.absent.contains(&node));
+            if !condition.absence.is_dead || shard.is_some_and(|shard| !self.is_whole(shard)) {
+                continue;
+            }
+            if !condition.is_witness {
+                nodes.push(node);
+                continue;
+            }
+            decision.obstacles.push(Obstacle::Voter(self.place(node)));
+            if self.live().count() >= FEWEST_VOTERS || condition.is_draining {
+                decision.retiring.push(node);
+            }
+        }
+        (!nodes.is_empty()).then(|| (Purpose::Forget, vec![Action::Forget { nodes }]))
+    }
+}

@@ -1,0 +1,252 @@
+//! The next steps towards a wanted shape.
+//!
+//! The priorities are: missing copies, nodes that leave, dead nodes, copies that share a host, the
+//! number of shards, and the spread of primaries. A copy is added before one is removed. Only the
+//! steps that can be taken now are returned, so the caller looks again after them.
+
+mod copies;
+mod decision;
+mod placement;
+mod resize;
+mod spread;
+#[cfg(test)]
+mod tests;
+
+use crate::{Member, Memory};
+pub use decision::{Action, Decision, Obstacle, Purpose};
+use tessera_slot::{NodeId, SLOT_COUNT};
+
+/// The shape that a cluster should have, and the work that has been begun.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Wanted {
+    /// The number of shards; `None` keeps the present one.
+    pub shards: Option<usize>,
+    /// The replicas of each shard.
+    pub replicas: usize,
+    /// The replicas without which a shard refuses writes.
+    pub least_replicas: usize,
+    /// Whether a shard may have more replicas than are wanted.
+    pub keeps_surplus: bool,
+    /// Whether the slots have ever been assigned.
+    pub is_formed: bool,
+    /// The number of shards over which slots are being spread.
+    pub resizing_to: Option<usize>,
+    /// A node, and the spare that is taking its place.
+    pub relocation: Option<(usize, usize)>,
+}
+
+/// How long a node has been down.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Absence {
+    /// In milliseconds.
+    pub duration: u64,
+    /// It is no longer expected back.
+    pub is_dead: bool,
+}
+
+/// The state of a [`Member`], beyond its role.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Condition {
+    /// Its shard. A primary that has been replaced stays in it.
+    pub shard: NodeId,
+    /// Its absence, if it is down.
+    pub absence: Absence,
+    /// The milliseconds since it joined the cluster, if it has not restarted since.
+    pub joined_ago: Option<u64>,
+    /// It has been up for a while.
+    pub is_stable: bool,
+    /// An operator wants it empty.
+    pub is_draining: bool,
+    /// As a primary it leads its shard, and as a replica it has caught up.
+    pub is_ready: bool,
+    /// Its configuration lets it be a primary.
+    pub is_eligible: bool,
+    /// It may lack durable writes.
+    pub is_out_of_sync: bool,
+    /// It is a primary without keys.
+    pub is_empty: bool,
+    /// It takes part in a failover or a move of slots.
+    pub is_busy: bool,
+    /// Some majority still counts it.
+    pub is_witness: bool,
+    /// Its memory.
+    pub memory: Memory,
+}
+
+/// A primary that replies, and the other nodes of its shard.
+#[derive(Clone, Debug)]
+struct Shard {
+    primary: usize,
+    /// The nodes that reply, the primary first.
+    nodes: Vec<usize>,
+    absent: Vec<usize>,
+}
+
+impl Shard {
+    fn replicas(&self) -> &[usize] {
+        &self.nodes[1..]
+    }
+}
+
+/// Steps with their purpose; `None` leaves the turn to the next priority.
+type Steps = Option<(Purpose, Vec<Action>)>;
+
+/// The observed cluster, grouped by shard.
+struct Planner<'a> {
+    wanted: &'a Wanted,
+    members: &'a [Member],
+    conditions: &'a [Condition],
+    /// The shards with slots whose primaries are ready.
+    serving: Vec<Shard>,
+    /// The primaries that have replicas but no slots.
+    slotless: Vec<Shard>,
+}
+
+/// Decides what to do next. `conditions` has an entry for each member.
+pub fn next_steps(wanted: &Wanted, members: &[Member], conditions: &[Condition]) -> Decision {
+    assert_eq!(members.len(), conditions.len(), "each member has a condition");
+    let planner = Planner::new(wanted, members, conditions);
+    let spares = planner.live().filter(|&node| planner.is_spare(node)).collect();
+    let mut decision = Decision { spares, ..Decision::default() };
+    decision.steps = planner.choose(&mut decision);
+    decision
+}
+
+impl<'a> Planner<'a> {
+    fn new(wanted: &'a Wanted, members: &'a [Member], conditions: &'a [Condition]) -> Planner<'a> {
+        let mut planner =
+            Planner { wanted, members, conditions, serving: Vec::new(), slotless: Vec::new() };
+        let leads = |&node: &usize| members[node].replica_of.is_none() && conditions[node].is_ready;
+        for primary in planner.live().filter(leads) {
+            let mut shard = Shard { primary, nodes: vec![primary], absent: Vec::new() };
+            for (node, member) in members.iter().enumerate().filter(|it| it.0 != primary) {
+                if !member.is_down && member.replica_of == Some(primary) {
+                    shard.nodes.push(node);
+                } else if conditions[node].shard == conditions[primary].shard {
+                    shard.absent.push(node);
+                }
+            }
+            if !members[primary].slots.is_empty() {
+                planner.serving.push(shard);
+            } else if shard.nodes.len() > 1 {
+                planner.slotless.push(shard);
+            }
+        }
+        planner
+    }
+
+    fn choose(&self, decision: &mut Decision) -> Steps {
+        let outage = self.outage();
+        decision.obstacles.extend(outage.clone());
+        let copies = self.add_copies(decision);
+        // Without all slots served, any node may turn out to have the last copy of some.
+        if copies.is_some() || outage.is_some() {
+            return copies;
+        }
+        if self.live().any(|node| self.conditions[node].is_busy) {
+            decision.obstacles.insert(0, Obstacle::Busy);
+            return None;
+        }
+        let priorities = [
+            Planner::continue_relocation,
+            Planner::hand_over_leaving,
+            Planner::remove_copies,
+            Planner::empty_leftovers,
+            Planner::forget_dead,
+            Planner::separate_copies,
+            Planner::resize,
+            Planner::spread_primaries,
+        ];
+        priorities.into_iter().find_map(|steps| steps(self, decision))
+    }
+
+    fn outage(&self) -> Option<Obstacle> {
+        let served: usize = self.serving.iter().map(|it| self.slot_count(it)).sum();
+        if served == SLOT_COUNT || !self.wanted.is_formed {
+            return None;
+        }
+        let is_unserved = |&node: &usize| {
+            !self.members[node].slots.is_empty() && self.serving.iter().all(|it| it.primary != node)
+        };
+        Some(match (0..self.members.len()).find(is_unserved) {
+            Some(node) if self.members[node].is_down => Obstacle::PrimaryDown(self.place(node)),
+            Some(node) if self.conditions[node].is_busy => Obstacle::Busy,
+            Some(node) => Obstacle::PrimaryUnready(self.place(node)),
+            None => Obstacle::Unassigned(SLOT_COUNT - served),
+        })
+    }
+
+    fn live(&self) -> impl Iterator<Item = usize> + use<'a> {
+        let members = self.members;
+        (0..members.len()).filter(move |&node| !members[node].is_down)
+    }
+
+    fn place(&self, node: usize) -> String {
+        self.members[node].place.clone()
+    }
+
+    fn slot_count(&self, shard: &Shard) -> usize {
+        self.members[shard.primary].slots.len()
+    }
+
+    /// The nodes that each shard should have.
+    fn copies(&self) -> usize {
+        self.wanted.replicas.max(self.wanted.least_replicas) + 1
+    }
+
+    fn is_spare(&self, node: usize) -> bool {
+        let member = &self.members[node];
+        let condition = &self.conditions[node];
+        condition.is_empty
+            && condition.is_ready
+            && !condition.is_busy
+            && !condition.is_draining
+            && !member.is_arbiter
+            && member.replica_of.is_none()
+            && member.slots.is_empty()
+            && self.slotless.iter().all(|shard| shard.primary != node)
+    }
+
+    /// Whether a node is to leave its shard. A relocated one stays until its successor is there.
+    fn is_leaving(&self, node: usize) -> bool {
+        let is_relocated = self.wanted.relocation.is_some_and(|(old, new)| {
+            old == node && self.shard_of(old).is_some_and(|shard| shard.nodes.contains(&new))
+        });
+        self.conditions[node].is_draining || is_relocated
+    }
+
+    fn shard_of(&self, node: usize) -> Option<&Shard> {
+        self.serving.iter().find(|shard| shard.nodes.contains(&node))
+    }
+
+    fn staying(&self, shard: &Shard) -> Vec<usize> {
+        shard.nodes.iter().copied().filter(|&node| !self.is_leaving(node)).collect()
+    }
+
+    fn count_ready(&self, nodes: &[usize]) -> usize {
+        nodes.iter().filter(|&&node| self.conditions[node].is_ready).count()
+    }
+
+    fn is_whole(&self, shard: &Shard) -> bool {
+        self.count_ready(&self.staying(shard)) >= self.copies()
+    }
+
+    /// Names a replica of the shard that has yet to catch up.
+    fn syncing(&self, shard: &Shard) -> Option<Obstacle> {
+        let node = self.staying(shard).into_iter().find(|&it| !self.conditions[it].is_ready)?;
+        Some(Obstacle::Syncing { node: self.place(node), primary: self.place(shard.primary) })
+    }
+
+    fn can_take_over(&self, node: usize) -> bool {
+        let condition = &self.conditions[node];
+        condition.is_ready && condition.is_eligible && !condition.is_out_of_sync
+    }
+
+    fn can_copy(&self, node: usize, primary: usize) -> bool {
+        self.conditions[node].memory.can_copy(self.conditions[primary].memory)
+    }
+}
+
+fn without(nodes: &[usize], node: usize) -> Vec<usize> {
+    nodes.iter().copied().filter(|&other| other != node).collect()
+}

@@ -1,0 +1,148 @@
+//! Spreads the copies of each shard, and the primaries, over zones and hosts.
+
+use super::{Action, Decision, Obstacle, Planner, Purpose, Shard, Steps, without};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+fn relocate(node: usize, spare: usize) -> Steps {
+    Some((Purpose::Spread, vec![Action::Relocate(Some((node, spare)))]))
+}
+
+impl Planner<'_> {
+    /// Adds the successor of a relocated node, or ends a relocation that is done or cannot be.
+    pub(super) fn continue_relocation(&self, decision: &mut Decision) -> Steps {
+        let (old, new) = self.wanted.relocation?;
+        let action = match self.shard_of(old) {
+            Some(shard) if shard.nodes.contains(&new) && shard.nodes.len() > self.copies() => {
+                return None;
+            }
+            Some(shard) if decision.spares.contains(&new) && self.can_copy(new, shard.primary) => {
+                Action::Replicate { node: new, primary: shard.primary }
+            }
+            _ => Action::Relocate(None),
+        };
+        Some((Purpose::Spread, vec![action]))
+    }
+
+    /// Whether a shard would be no worse off with `spare` in the place of `node`.
+    pub(super) fn can_replace(&self, shard: &Shard, node: usize, spare: usize) -> bool {
+        let others = without(&shard.nodes, node);
+        self.wanted.relocation.is_none()
+            && self.conditions[spare].is_eligible
+            && self.neighbours(spare, &others) <= self.neighbours(node, &others)
+            && self.can_copy(spare, shard.primary)
+            && self.is_whole(shard)
+            && (self.wanted.keeps_surplus || shard.nodes.len() == self.copies())
+    }
+
+    /// The first of these pairs of a node and a spare whose spare is stable.
+    fn relocate_if_stable(&self, pairs: &[(usize, usize)], decision: &mut Decision) -> Steps {
+        if let Some(&(node, spare)) = pairs.iter().find(|it| self.conditions[it.1].is_stable) {
+            return relocate(node, spare);
+        }
+        decision.obstacles.extend(pairs.first().map(|it| Obstacle::Unstable(self.place(it.1))));
+        None
+    }
+
+    pub(super) fn separate_copies(&self, decision: &mut Decision) -> Steps {
+        let mut pairs = Vec::new();
+        for shard in &self.serving {
+            for &node in shard.replicas() {
+                let others = without(&shard.nodes, node);
+                let better = decision.spares.iter().filter(|&&spare| {
+                    self.neighbours(spare, &others) < self.neighbours(node, &others)
+                        && self.can_replace(shard, node, spare)
+                });
+                pairs.extend(better.map(|&spare| (node, spare)));
+            }
+        }
+        self.relocate_if_stable(&pairs, decision)
+    }
+
+    pub(super) fn spread_primaries(&self, decision: &mut Decision) -> Steps {
+        let is_resizing = !self.slotless.is_empty();
+        if is_resizing || self.wanted.relocation.is_some() {
+            return None;
+        }
+        let counts = PrimaryCounts::of(self);
+        let condition = |node: usize| &self.conditions[node];
+        if self.next_failover(&counts, |_| true).is_none() {
+            return self.move_primary(&counts, decision);
+        }
+        let is_fit = |node| self.can_take_over(node) && condition(node).is_stable;
+        if let Some((node, from)) = self.next_failover(&counts, is_fit) {
+            return Some((Purpose::Spread, vec![Action::TakeOver { node, from }]));
+        }
+        let (node, _) = self.next_failover(&counts, |node| self.can_take_over(node))?;
+        let unstable = [node].into_iter().chain(self.live()).find(|&it| !condition(it).is_stable);
+        decision.obstacles.extend(unstable.map(|node| Obstacle::Unstable(self.place(node))));
+        None
+    }
+
+    /// Brings a primary to a host that has only spares.
+    fn move_primary(&self, counts: &PrimaryCounts, decision: &mut Decision) -> Steps {
+        if !self.serving.iter().all(|shard| self.is_whole(shard)) {
+            return None;
+        }
+        let mut pairs = Vec::new();
+        for shard in &self.serving {
+            let better = decision.spares.iter().filter(|&&spare| {
+                counts.is_improved(self, shard.primary, spare)
+                    && self.can_replace(shard, shard.primary, spare)
+            });
+            pairs.extend(better.map(|&spare| (shard.primary, spare)));
+        }
+        self.relocate_if_stable(&pairs, decision)
+    }
+
+    /// A replica and its primary. They end the shortest chain of failovers that takes a primary
+    /// from a crowded host to an emptier one.
+    fn next_failover(
+        &self,
+        counts: &PrimaryCounts,
+        is_fit: impl Fn(usize) -> bool,
+    ) -> Option<(usize, usize)> {
+        let host = |node: usize| (&self.members[node].zone, &self.members[node].host);
+        let mut shards_on: BTreeMap<_, Vec<&Shard>> = BTreeMap::new();
+        for shard in &self.serving {
+            shards_on.entry(host(shard.primary)).or_default().push(shard);
+        }
+        let origins = shards_on.values().map(|shards| shards[0].primary);
+        let is_crowded = |&it: &usize| self.live().any(|to| counts.is_improved(self, it, to));
+        let mut queue: VecDeque<_> = origins.filter(is_crowded).map(|it| (it, host(it))).collect();
+        let mut seen: BTreeSet<_> = queue.iter().copied().collect();
+        let may_lead = |it: &&usize| {
+            self.conditions[**it].is_eligible && !self.is_leaving(**it) && is_fit(**it)
+        };
+        while let Some((origin, reached)) = queue.pop_front() {
+            for shard in shards_on.get(&reached).into_iter().flatten() {
+                for &node in shard.replicas().iter().filter(may_lead) {
+                    if counts.is_improved(self, origin, node) {
+                        return Some((node, shard.primary));
+                    }
+                    if seen.insert((origin, host(node))) {
+                        queue.push_back((origin, host(node)));
+                    }
+                }
+            }
+        }
+        None
+    }
+}
+
+/// For each node, the other primaries in its zone and on its host.
+struct PrimaryCounts(Vec<(usize, usize)>);
+
+impl PrimaryCounts {
+    fn of(planner: &Planner<'_>) -> PrimaryCounts {
+        let primaries: Vec<usize> = planner.serving.iter().map(|shard| shard.primary).collect();
+        let nodes = 0..planner.members.len();
+        PrimaryCounts(nodes.map(|node| planner.neighbours(node, &primaries)).collect())
+    }
+
+    /// Whether the spread is better with one primary less at `from`, and one more at `to`.
+    fn is_improved(&self, planner: &Planner<'_>, from: usize, to: usize) -> bool {
+        let (same_zone, same_host) = planner.neighbours(to, &[from]);
+        let (in_zone, on_host) = self.0[to];
+        (in_zone - same_zone, on_host - same_host) < self.0[from]
+    }
+}

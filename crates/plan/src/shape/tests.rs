@@ -1,0 +1,227 @@
+use super::*;
+use crate::{Step, after, even_share};
+use proptest::prelude::*;
+
+/// A cluster in which every step succeeds at once.
+#[derive(Debug, Default)]
+struct Model {
+    wanted: Wanted,
+    members: Vec<Member>,
+    conditions: Vec<Condition>,
+    shard_ids: u32,
+}
+
+impl Model {
+    fn formed(hosts: &[usize], shards: usize, replicas: usize) -> Model {
+        let wanted = Wanted { shards: Some(shards), replicas, ..Wanted::default() };
+        let mut model = Model { wanted, ..Model::default() };
+        for &host in hosts {
+            model.add(host);
+        }
+        model.settle();
+        model
+    }
+
+    fn add(&mut self, host: usize) -> usize {
+        let node = self.members.len();
+        let place = node.to_string();
+        self.members.push(Member { place, host: host.to_string(), ..Member::default() });
+        self.conditions.push(Condition {
+            is_stable: true,
+            is_ready: true,
+            is_eligible: true,
+            is_empty: true,
+            ..Condition::default()
+        });
+        self.empty(node);
+        node
+    }
+
+    fn empty(&mut self, node: usize) {
+        self.shard_ids += 1;
+        self.members[node].replica_of = None;
+        self.conditions[node].shard.0[..4].copy_from_slice(&self.shard_ids.to_be_bytes());
+    }
+
+    fn take(&mut self, step: Step) {
+        self.members = after(&self.members, &[step]);
+    }
+
+    fn perform(&mut self, action: Action) {
+        match action {
+            Action::Serve { primaries } => {
+                self.wanted.is_formed = true;
+                for (at, &node) in primaries.iter().enumerate() {
+                    self.members[node].slots = even_share(at, primaries.len());
+                }
+            }
+            Action::Replicate { node, primary } => {
+                self.conditions[node].shard = self.conditions[primary].shard;
+                self.take(Step::Replicate { node, primary });
+            }
+            Action::TakeOver { node, from } => self.take(Step::TakeOver { node, from }),
+            Action::Dismiss { node, remaining, .. } => {
+                assert!(remaining.len() >= self.wanted.replicas.min(1));
+                self.empty(node);
+            }
+            Action::Empty { node } => self.empty(node),
+            Action::Move { from, to, slots, .. } => {
+                let slots = Box::new(slots.iter().take(2000).collect());
+                self.take(Step::Move { from, to, slots });
+            }
+            Action::Forget { nodes } => {
+                for node in nodes {
+                    self.empty(node);
+                    self.conditions[node].absence.is_dead = false;
+                }
+            }
+            Action::Relocate(relocation) => self.wanted.relocation = relocation,
+            Action::Resize(count) => self.wanted.resizing_to = count,
+        }
+    }
+
+    fn decide(&self) -> Decision {
+        next_steps(&self.wanted, &self.members, &self.conditions)
+    }
+
+    fn settle(&mut self) -> Vec<Obstacle> {
+        for _ in 0..300 {
+            let decision = self.decide();
+            let Some((_, actions)) = decision.steps else { return decision.obstacles };
+            actions.into_iter().for_each(|action| self.perform(action));
+        }
+        panic!("the planner does not come to rest: {:?}", self.decide());
+    }
+
+    fn shards(&self) -> Vec<Shard> {
+        Planner::new(&self.wanted, &self.members, &self.conditions).serving
+    }
+
+    fn are_copies_apart(&self) -> bool {
+        let planner = Planner::new(&self.wanted, &self.members, &self.conditions);
+        let is_apart =
+            |it: &Shard| it.nodes.iter().all(|&node| planner.neighbours(node, &it.nodes) == (0, 0));
+        planner.serving.iter().all(is_apart)
+    }
+
+    fn primary_hosts(&self) -> Vec<&str> {
+        let mut hosts: Vec<_> =
+            self.shards().iter().map(|it| self.members[it.primary].host.as_str()).collect();
+        hosts.sort_unstable();
+        hosts
+    }
+
+    fn stop(&mut self, node: usize, is_dead: bool) {
+        self.members[node].is_down = true;
+        self.conditions[node].absence = Absence { duration: 5000, is_dead };
+    }
+}
+
+const THREE_HOSTS: [usize; 6] = [0, 0, 1, 1, 2, 2];
+
+#[test]
+fn a_cluster_forms_only_with_enough_nodes() {
+    let mut model = Model::formed(&THREE_HOSTS[..5], 3, 1);
+    assert_eq!(model.settle(), [Obstacle::TooFewNodes { shards: 3, missing: 1 }]);
+    assert!(!model.wanted.is_formed);
+    model.add(2);
+    assert_eq!(model.settle(), []);
+    assert!(model.are_copies_apart());
+    assert_eq!(model.primary_hosts(), ["0", "1", "2"]);
+}
+
+#[test]
+fn an_absent_replica_gives_its_place_only_to_a_newcomer() {
+    let mut model = Model::formed(&THREE_HOSTS, 3, 1);
+    let spare = model.add(3);
+    let shard = model.shards().remove(0);
+    model.stop(shard.nodes[1], false);
+    assert_eq!(model.settle(), [Obstacle::Absent(shard.nodes[1].to_string())]);
+    model.conditions[spare].joined_ago = Some(1000);
+    assert_eq!(model.settle(), []);
+    assert_eq!(model.members[spare].replica_of, Some(shard.primary));
+}
+
+#[test]
+fn a_dead_node_is_kept_until_its_shard_is_whole() {
+    let mut model = Model::formed(&THREE_HOSTS, 3, 1);
+    model.stop(model.shards()[0].nodes[1], true);
+    assert_eq!(model.decide().steps, None);
+}
+
+#[test]
+fn nothing_is_removed_while_a_shard_is_down() {
+    let mut model = Model::formed(&THREE_HOSTS, 3, 1);
+    model.stop(model.shards()[0].primary, true);
+    model.wanted = Wanted { shards: Some(1), replicas: 0, ..model.wanted };
+    let decision = model.decide();
+    assert_eq!(decision.steps, None);
+    assert!(matches!(decision.obstacles[..], [Obstacle::PrimaryDown(_)]));
+}
+
+#[test]
+fn a_shard_without_replicas_gets_one_from_another() {
+    let mut model = Model::formed(&THREE_HOSTS, 2, 2);
+    model.shards()[0].replicas().iter().for_each(|&node| model.stop(node, true));
+    model.settle();
+    assert!(model.shards().iter().all(|shard| shard.nodes.len() == 2));
+}
+
+#[test]
+fn a_new_host_does_not_get_a_whole_shard() {
+    let mut model = Model::formed(&THREE_HOSTS, 3, 1);
+    model.add(3);
+    model.add(3);
+    model.wanted.shards = Some(4);
+    assert_eq!(model.settle(), []);
+    assert!(model.are_copies_apart());
+    assert_eq!(model.primary_hosts(), ["0", "1", "2", "3"]);
+}
+
+#[test]
+fn a_shrink_that_would_not_fit_is_not_begun_but_a_full_cluster_heals_and_grows() {
+    let mut model = Model::formed(&THREE_HOSTS, 3, 1);
+    let full = Memory { used: 100 << 20, data: 99 << 20, limit: 100 << 20 };
+    model.conditions.iter_mut().for_each(|it| it.memory = full);
+    model.wanted.shards = Some(2);
+    assert_eq!(model.decide().steps, None);
+    assert!(matches!(model.decide().obstacles[..], [Obstacle::NoRoom { .. }]));
+    for host in 3..6 {
+        let spare = model.add(host);
+        model.conditions[spare].memory = Memory { used: 1 << 20, data: 0, ..full };
+    }
+    model.stop(model.shards()[0].nodes[1], true);
+    model.wanted.shards = Some(4);
+    assert_eq!(model.settle(), []);
+    assert_eq!(model.shards().len(), 4);
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(100))]
+    #[test]
+    fn every_shape_is_reached_and_then_left_alone(
+        hosts in proptest::collection::vec(0..6usize, 16..19),
+        zones in 0..4usize,
+        changes in proptest::collection::vec((1..6usize, 0..3usize, 0..16usize), 1..4),
+    ) {
+        let mut model = Model::default();
+        for host in hosts {
+            let node = model.add(host);
+            let zone = host.checked_rem(zones).map(|zone| zone.to_string());
+            model.members[node].zone = zone.unwrap_or_default();
+        }
+        for (shards, replicas, draining) in changes {
+            model.wanted = Wanted { shards: Some(shards), replicas, ..model.wanted };
+            model.conditions[draining].is_draining = true;
+            prop_assert_eq!(model.settle(), []);
+            prop_assert_eq!(model.shards().len(), shards);
+            for shard in model.shards() {
+                prop_assert_eq!(shard.nodes.len(), replicas + 1);
+                prop_assert!(!shard.nodes.contains(&draining));
+                let slots = model.members[shard.primary].slots.len();
+                prop_assert!(slots.abs_diff(SLOT_COUNT / shards) <= 2, "{slots}");
+            }
+            model.conditions[draining].is_draining = false;
+        }
+    }
+}
