@@ -1,6 +1,6 @@
 //! The operator's configuration, as far as the cluster core needs it.
 
-use crate::{ClientAddress, SettingsKey};
+use crate::{AutopilotConfig, ClientAddress, SettingsKey};
 
 /// The address of a node that is shown to clients (`cluster-preferred-endpoint-type`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -63,6 +63,8 @@ pub struct ClusterConfig {
     pub is_arbiter: bool,
     /// The key for shared settings, if `cluster-shared-settings` is on.
     pub settings_key: Option<SettingsKey>,
+    /// Autopilot's directives, if `cluster-autopilot` is on.
+    pub autopilot: Option<AutopilotConfig>,
     /// `cluster-announce-client-ipv4`, `-ipv6`, `-port` and `-tls-port`.
     pub announce_client: ClientAddress,
     /// `cluster-seeds`: host and bus port of each.
@@ -126,6 +128,7 @@ impl Default for ClusterConfig {
             voters: WantedVoters::Auto,
             is_arbiter: false,
             settings_key: None,
+            autopilot: None,
             announce_client: ClientAddress::default(),
             seeds: Vec::new(),
             preferred_endpoint: PreferredEndpoint::Ip,
@@ -160,6 +163,11 @@ impl ClusterConfig {
         }
         let base = if self.tls_cluster { self.tls_port } else { self.port };
         base.checked_add(Self::BUS_PORT_OFFSET).unwrap_or(0)
+    }
+
+    /// Whether this node changes its shard by itself. Autopilot decides that if it is on.
+    pub(crate) fn migrates(&self) -> bool {
+        self.allow_replica_migration && self.autopilot.is_none()
     }
 
     /// Whether peers and replicas get the TLS port as the first one.

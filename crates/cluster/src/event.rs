@@ -1,6 +1,6 @@
 //! Events: the driver's news for the core.
 
-use crate::{ClusterConfig, Edit, Revision, SlotCheck};
+use crate::{ClusterConfig, DataStatus, Edit, Revision, SlotCheck};
 use std::net::SocketAddr;
 use tessera_slot::{Millis, NodeId, Offset, SyncRequest};
 
@@ -105,6 +105,8 @@ pub enum Event {
     /// The reply to [`Effect::Resolve`](crate::Effect::Resolve). None comes if there is no such
     /// name.
     Resolved {
+        /// The name that was asked for.
+        host: String,
         /// The addresses, with the port that was asked for.
         addresses: Vec<SocketAddr>,
     },
@@ -157,6 +159,8 @@ pub enum Event {
     },
     /// The reply to [`Effect::ApplySettings`](crate::Effect::ApplySettings).
     SettingsApplied(Revision),
+    /// The reply to [`Cluster::data_request`](crate::Cluster::data_request).
+    Data(DataStatus),
     /// Directives were changed at run time.
     ConfigChanged(Box<ClusterConfig>),
     /// A test wants links with a node to end (DEBUG CLUSTERLINK KILL).

@@ -7,8 +7,8 @@
 //! - [`Cluster::next_timeout`] says when to call `handle` with [`Event::Tick`] at the latest.
 //!
 //! Here are membership and gossip, failure detection, elections, the ownership of slots,
-//! manual failover, in-sync sets, voters, shared settings, the CLUSTER commands, the bus codec
-//! ([`bus`]) and nodes.conf.
+//! manual failover, in-sync sets, voters, shared settings, autopilot, the CLUSTER commands, the bus
+//! codec ([`bus`]) and nodes.conf.
 //!
 //! Each of these concerns is a module that keeps its own state, and whose handlers borrow what they
 //! change. They neither send packets nor call each other. Only `core/` has the whole node: it takes
@@ -17,6 +17,7 @@
 //! Deliberately not here: sockets, files, threads, any clock or random source, keys.
 
 mod attention;
+mod autopilot;
 pub mod bus;
 mod client_address;
 mod config;
@@ -62,6 +63,10 @@ pub use crate::core::{
     CannotTake, Claims, Cluster, ClusterFigures, CommandContext, CommandError, Keyspace, Member,
     Release, ReleaseProgress, SlotCheck, SlotContent, Snapshot,
 };
+pub use autopilot::{
+    AutopilotConfig, AutopilotState, AutopilotStatus, DataRequest, DataStatus, Export,
+    OPERATOR_PAUSE,
+};
 pub use client_address::{ClientAddress, ClientWay};
 pub use config::{ClusterConfig, PreferredEndpoint, WantedVoters};
 pub use effect::{Batch, Effect, LogLevel, LogTopic, NodesConf, SaveWay};
@@ -69,5 +74,6 @@ pub use event::{Event, LinkDownReason, LinkId, Now, PrimaryLink};
 pub use in_sync::{SyncFlaw, SyncState, SyncStatus};
 pub use nodes_conf::NodesConfError;
 pub use settings::{ChangeError, Edit, Revision, SettingsFileError, SettingsKey, SettingsSave};
+pub use tessera_plan::Memory;
 pub use view::{ClusterState, FailReason, NodeView, RoutingView, ViewRole};
 pub use voters::{Electorate, VoterRule};

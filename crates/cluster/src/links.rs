@@ -75,6 +75,14 @@ pub(crate) enum End {
     Probe(LinkId),
 }
 
+/// Whether `ip` is a loopback address of a node that also has the `other` one. Autopilot probes the
+/// seeds by name, and a machine's own name often stands for a loopback address there.
+pub(crate) fn is_only_local(ip: Option<IpAddr>, other: Option<IpAddr>, context: &Context) -> bool {
+    context.config().autopilot.is_some()
+        && ip.is_some_and(|ip| ip.is_loopback())
+        && other.is_some_and(|ip| !ip.is_loopback())
+}
+
 /// All connections.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Links {
@@ -341,7 +349,7 @@ impl Links {
         address: Address,
     ) -> bool {
         let Some(node) = nodes.get_mut(id) else { return false };
-        if node.address == address {
+        if node.address == address || is_only_local(address.ip, node.address.ip, context) {
             return false;
         }
         let old_link = node.links.outbound;

@@ -3,7 +3,7 @@
 use crate::bus::{Header, MessageFlags, PingKind};
 use crate::context::{Context, Step};
 use crate::forgotten::Forgotten;
-use crate::links::Links;
+use crate::links::{Links, is_only_local};
 use crate::node::{Address, Node, Role, ShardId, Source, Stage};
 use crate::nodes::Nodes;
 use crate::unverified::handshake_in_progress;
@@ -39,7 +39,7 @@ pub(crate) struct Membership<'a> {
 impl Membership<'_> {
     /// The operator asks for a node's acquaintance.
     pub(crate) fn meet(&mut self, address: Address) {
-        if !handshake_in_progress(self.nodes, &address) {
+        if !handshake_in_progress(self.nodes, &address, false) {
             let id = self.begin_handshake(address, None);
             self.links.open(self.nodes, self.context, id);
         }
@@ -48,7 +48,7 @@ impl Membership<'_> {
     /// A node that is known may be at this address of the bus: asks who is there.
     pub(crate) fn look_at(&mut self, bus: SocketAddr) {
         let address = Address { ip: Some(bus.ip()), bus_port: bus.port(), ..Address::default() };
-        if !handshake_in_progress(self.nodes, &address) {
+        if !handshake_in_progress(self.nodes, &address, true) {
             let id = self.begin_handshake(address, Some(Source::Search));
             self.links.open(self.nodes, self.context, id);
         }
@@ -61,7 +61,7 @@ impl Membership<'_> {
         let source = Source::Unverified(self.links.get(link)?.peer?);
         let is_new = self.links.node_of(link).is_none()
             && address.ip.is_some()
-            && !handshake_in_progress(self.nodes, &address);
+            && !handshake_in_progress(self.nodes, &address, false);
         is_new.then_some((address, source))
     }
 
@@ -121,7 +121,7 @@ impl Membership<'_> {
                 self.links.set_address(self.nodes, self.context, known, address);
                 return Responder::KnownAlready { handshake: id };
             }
-            if node.handshake.source == Some(Source::Search) {
+            if node.is_probe() {
                 return Responder::Stranger { handshake: id };
             }
             node.note_header(header);
@@ -178,7 +178,7 @@ impl Membership<'_> {
         }
     }
 
-    fn address_in(&self, link: LinkId, header: &Header) -> Address {
+    pub(crate) fn address_in(&self, link: LinkId, header: &Header) -> Address {
         let peer = self.links.get(link).and_then(|known| known.peer);
         let ports = (header.port, header.secondary_port);
         let base_is_tls = self.context.config().base_port_is_tls();
@@ -188,10 +188,13 @@ impl Membership<'_> {
     /// Where a peer has reached this node shows its own address.
     pub(crate) fn learn_own_ip(&mut self, link: LinkId, kind: PingKind) {
         let me = self.nodes.me();
-        // The address of before a restart may be an old one.
-        let wanted = kind == PingKind::Meet || me.address.ip.is_none() || !me.links.reached;
-        let announced = self.context.config().announce_ip.parse::<std::net::IpAddr>().is_ok();
         let local = self.links.get(link).and_then(|known| known.local);
+        // The address of before a restart may be an old one.
+        let wanted = kind == PingKind::Meet
+            || me.address.ip.is_none()
+            || !me.links.reached
+            || is_only_local(me.address.ip, local, self.context);
+        let announced = self.context.config().announce_ip.parse::<std::net::IpAddr>().is_ok();
         self.nodes.me_mut().links.reached = true;
         let me = self.nodes.me();
         if let Some(ip) = local

@@ -77,7 +77,9 @@ impl Source {
     pub(crate) fn is_like(self, other: Source) -> bool {
         matches!(
             (self, other),
-            (Source::Unverified(_), Source::Unverified(_)) | (Source::Gossip(_), Source::Gossip(_))
+            (Source::Unverified(_), Source::Unverified(_))
+                | (Source::Gossip(_), Source::Gossip(_))
+                | (Source::Search, Source::Search)
         )
     }
 }
@@ -245,6 +247,8 @@ pub(crate) struct Dialect {
     pub(crate) named_voters: Support,
     /// Whether the node has shared settings turned on.
     pub(crate) shared_settings: Support,
+    /// Whether the node knows autopilot.
+    pub(crate) autopilot: Support,
 }
 
 /// The member's part in failovers and in replica migration.
@@ -261,7 +265,11 @@ pub(crate) struct Failover {
     /// In this node's own record: its data is whole, so as a voter it prefers itself to a replica
     /// with less.
     pub(crate) is_candidate: bool,
+    /// In this node's own record: its cluster has run autopilot, and keeps its named voters.
+    pub(crate) has_cluster_id: bool,
     pub(crate) no_failover: bool,
+    /// It is about to leave the cluster, so another node should vote in its place.
+    pub(crate) is_leaving: bool,
     /// When the node last announced its own failure, because it had lost data.
     pub(crate) gave_way_at: Option<Millis>,
     /// When this node has voted about it last, and its config epoch then.
@@ -368,6 +376,7 @@ impl Node {
         self.dialect.slot_versions = flags.contains(MessageFlags::SLOT_VERSIONS).into();
         self.dialect.named_voters = flags.contains(MessageFlags::NAMED_VOTERS).into();
         self.dialect.shared_settings = flags.contains(MessageFlags::SHARED_SETTINGS).into();
+        self.dialect.autopilot = flags.contains(MessageFlags::AUTOPILOT).into();
         self.announced.is_arbiter = flags.contains(MessageFlags::ARBITER);
         self.reported.offset = header.offset;
     }
@@ -434,6 +443,11 @@ impl Node {
 
     pub(crate) fn in_handshake(&self) -> bool {
         self.handshake.stage == Stage::Handshake
+    }
+
+    /// Whether it only stands for an address at which this node looks for others.
+    pub(crate) fn is_probe(&self) -> bool {
+        self.handshake.source == Some(Source::Search)
     }
 
     /// Whether it has not yet answered to the name by which it is known here.

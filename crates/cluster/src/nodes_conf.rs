@@ -103,7 +103,7 @@ pub(crate) fn write(
     if !entries.is_empty() {
         text.push_str(&format!(" slotVersions {}", entries.to_text()));
     }
-    text + &in_sync.to_vars() + &voters.to_var() + "\n"
+    text + &in_sync.to_vars() + &voters.to_vars() + "\n"
 }
 
 type Problem = String;
@@ -206,7 +206,11 @@ impl Parser<'_> {
                 "slotrecords" => {
                     self.in_sync.read_slot_records(value).ok_or("slotRecords is malformed")?;
                 }
-                "voters" => self.voters = Voters::parse(value).ok_or("voters is malformed")?,
+                "voters" => self.voters.read_register(value).ok_or("voters is malformed")?,
+                "clusterid" => {
+                    self.voters.cluster_id =
+                        Some(value.parse().ok().ok_or("clusterId is malformed")?);
+                }
                 "proposalterm" => self.in_sync.proposed_in = Some(number(value, "term")?),
                 "slotversions" => {
                     let table = SlotTable::parse(value).ok_or("slotVersions is malformed")?;

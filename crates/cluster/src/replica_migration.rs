@@ -24,7 +24,7 @@ pub(crate) fn orphan_to_join(
 ) -> Option<NodeId> {
     let primary = nodes.me().primary()?;
     let config = context.config();
-    if !config.allow_replica_migration || !cluster_is_ok {
+    if !config.migrates() || !cluster_is_ok {
         return None;
     }
     // Without a second one its shard cannot spare it, whatever the others lack.

@@ -20,6 +20,8 @@ pub(crate) const PLACES_OF_ONE: usize = 40;
 const FIRST_PAUSE: u64 = 1000;
 /// The longest pause between two attempts to connect to an unproven node, in milliseconds.
 const LONGEST_PAUSE: u64 = 2000;
+/// The same for a seed, whose start a new cluster may be waiting for.
+const LONGEST_PROBE_PAUSE: u64 = 500;
 /// A handshake is given up after the node timeout, but not before this, in ms.
 const MIN_HANDSHAKE: u64 = 1000;
 
@@ -57,10 +59,11 @@ pub(crate) fn handshake_timeout(config: &ClusterConfig) -> u64 {
     config.node_timeout.max(MIN_HANDSHAKE)
 }
 
-/// Whether a node at this address is being met.
-pub(crate) fn handshake_in_progress(nodes: &Nodes, address: &Address) -> bool {
+/// Whether a node at this address is being met, or with `or_probed` looked for.
+pub(crate) fn handshake_in_progress(nodes: &Nodes, address: &Address, or_probed: bool) -> bool {
     nodes.unproven().any(|node| {
         node.in_handshake()
+            && (or_probed || !node.is_probe())
             && node.address.ip == address.ip
             && node.address.bus_port == address.bus_port
     })
@@ -70,7 +73,8 @@ pub(crate) fn handshake_in_progress(nodes: &Nodes, address: &Address) -> bool {
 /// unproven one has not been there.
 pub(crate) fn pause_before_retry(node: &Node, now: Millis, shortest: u64) -> u64 {
     let age = now.since(node.handshake.created);
-    if node.is_unproven() { age.clamp(shortest, LONGEST_PAUSE) } else { shortest }
+    let longest = if node.is_probe() { LONGEST_PROBE_PAUSE } else { LONGEST_PAUSE };
+    if node.is_unproven() { age.clamp(shortest, longest) } else { shortest }
 }
 
 /// Whether a node that this one has met, but that has not opened a link in return, is due for

@@ -510,8 +510,8 @@ impl Loader {
                 crate::table::replication::Replication::NEEDS_CLUSTER,
             );
         }
-        if config.shares_without_secret() {
-            return refused("cluster-shared-settings", crate::scope::NEEDS_BUS_SECRET);
+        if let Some((name, reason)) = config.unmet_need() {
+            return refused(name, reason);
         }
         if !config.general.aclfile.is_empty() && !config.users.is_empty() {
             let reason = "users are defined in the ACL file or in 'user' lines, but not in both";
@@ -535,6 +535,7 @@ impl Loader {
 
     /// Completes the configuration with the checks that involve several settings.
     fn finish(mut self) -> Loaded {
+        self.config.cluster.shared_settings |= self.config.cluster.autopilot;
         let config = &mut self.config;
         config.general.hz = config.general.hz.clamp(*HZ.start(), *HZ.end());
         let mut warnings = self.config.warnings();

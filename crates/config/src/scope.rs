@@ -3,8 +3,6 @@
 use crate::Config;
 use crate::table::Directive;
 
-pub(crate) const NEEDS_BUS_SECRET: &str = "cluster-shared-settings needs cluster-bus-secret";
-
 /// The mutable directives that describe one machine, or one node's part in the cluster. A name that
 /// ends with `-` is a prefix.
 const LOCAL: &[&str] = &[
@@ -32,9 +30,19 @@ const LOCAL: &[&str] = &[
 ];
 
 impl Config {
-    /// Whether settings are to be shared without the secret that protects them.
-    pub(crate) fn shares_without_secret(&self) -> bool {
-        self.cluster.shared_settings && self.cluster.bus_secret.reveal().is_none()
+    /// A directive that is on without another that it needs, and the reason to refuse it.
+    pub(crate) fn unmet_need(&self) -> Option<(&'static str, &'static str)> {
+        let cluster = &self.cluster;
+        let lacks_secret = cluster.bus_secret.reveal().is_none();
+        if cluster.autopilot && lacks_secret {
+            Some(("cluster-autopilot", "cluster-autopilot needs cluster-bus-secret"))
+        } else if cluster.autopilot && !cluster.enabled {
+            Some(("cluster-autopilot", "cluster-autopilot needs cluster-enabled"))
+        } else if cluster.shared_settings && lacks_secret {
+            Some(("cluster-shared-settings", "cluster-shared-settings needs cluster-bus-secret"))
+        } else {
+            None
+        }
     }
 }
 

@@ -57,12 +57,13 @@ impl Config {
                 })
                 .map_err(|reason| SetError::Refused { name: spelled(name.as_ref()), reason })?;
         }
-        if changed_config.shares_without_secret() {
-            let name = "cluster-shared-settings".to_owned();
-            return Err(SetError::Refused {
-                name,
-                reason: crate::scope::NEEDS_BUS_SECRET.to_owned(),
-            });
+        let cluster = &mut changed_config.cluster;
+        // Sharing stays on when autopilot is turned off, so that it can be turned on again.
+        cluster.shared_settings |= cluster.autopilot && !self.cluster.autopilot;
+        let unshared = ("cluster-shared-settings", "cluster-autopilot needs shared settings");
+        let conflict = (cluster.autopilot && !cluster.shared_settings).then_some(unshared);
+        if let Some((name, reason)) = conflict.or(changed_config.unmet_need()) {
+            return Err(SetError::Refused { name: name.to_owned(), reason: reason.to_owned() });
         }
         let is_new = |directive: &&Directive| {
             let names_files = directive.spec.effect == Some(Effect::Encryption);

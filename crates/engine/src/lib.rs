@@ -73,6 +73,7 @@ pub use migration::by_key::{
     Doubts, LargeParcel, Login, Migration, Packed, Parcel, Piece, Undelivered,
 };
 pub use migration::handover::{check_slot, close_slots};
+pub use migration::planned::{PlannedMoves, functions_for_target};
 pub use mode::Mode;
 pub use observe::metrics::families::expose;
 pub use observe::metrics::{Exposition, Metric, MetricKind, MetricValue, Metrics, Unit, metrics};

@@ -68,6 +68,8 @@ pub struct SyncDuty {
     pub incarnation: Option<Incarnation>,
     /// The level that nodes.conf promises. No write may be acknowledged below it.
     pub stored: Stored,
+    /// A replica that is about to leave the shard, and must not be in the set.
+    pub dismissed: Option<NodeId>,
 }
 
 /// A request to the cluster core.

@@ -19,6 +19,7 @@ const IN_SYNC: u16 = 0x5400;
 const HANDOVER: u16 = 0x5401;
 const VOTERS: u16 = 0x5402;
 const SETTINGS: u16 = 0x5403;
+const AUTOPILOT: u16 = 0x5404;
 
 /// Length (4), type (2), padding (2).
 const EXTENSION_HEADER: usize = 8;
@@ -67,6 +68,8 @@ pub enum Extension {
     Voters(String),
     /// Type 0x5403: an encrypted message about shared settings, after its length of four bytes.
     Settings(Vec<u8>),
+    /// Type 0x5404: a message of autopilot, after its length of four bytes.
+    Autopilot(Vec<u8>),
     /// Any other type.
     Other(u16),
 }
@@ -108,6 +111,10 @@ impl Extension {
             SETTINGS => {
                 let length = data_reader.u32()? as usize;
                 Extension::Settings(data_reader.bytes(length)?.to_vec())
+            }
+            AUTOPILOT => {
+                let length = data_reader.u32()? as usize;
+                Extension::Autopilot(data_reader.bytes(length)?.to_vec())
             }
             other => Extension::Other(other),
         })
@@ -164,10 +171,10 @@ impl Extension {
                 data.extend_from_slice(text.as_bytes());
                 VOTERS
             }
-            Extension::Settings(bytes) => {
+            Extension::Settings(bytes) | Extension::Autopilot(bytes) => {
                 data.extend_from_slice(&(bytes.len() as u32).to_be_bytes());
                 data.extend_from_slice(bytes);
-                SETTINGS
+                if matches!(self, Extension::Settings(_)) { SETTINGS } else { AUTOPILOT }
             }
             Extension::Other(kind) => *kind,
         };

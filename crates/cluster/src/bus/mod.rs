@@ -76,6 +76,8 @@ bitflags::bitflags! {
         const PROVISIONAL = 1 << 6;
         /// The sender is loading its files, so its offset does not count yet.
         const LOADING = 1 << 7;
+        /// The sender knows autopilot, and takes [`Extension::Autopilot`].
+        const AUTOPILOT = 1 << 8;
         /// The sender shares settings, and takes [`Extension::Settings`].
         const SHARED_SETTINGS = 1 << 9;
         /// The sender takes neither slots nor replicas.

@@ -1,6 +1,7 @@
 //! Passes the outcome of one handler on to the other handlers, and to the other nodes.
 
 use super::Cluster;
+use crate::autopilot::Autopilot;
 use crate::bus::{Body, Header, MessageFlags, PingKind};
 use crate::context::Step;
 use crate::election::{Election, Move};
@@ -8,10 +9,10 @@ use crate::failure::Finding;
 use crate::links::End;
 use crate::lost_data::OwnFailure;
 use crate::manual_failover::{ManualFailover, Next};
-use crate::node::{Node, Source, Support};
+use crate::node::{Node, ShardId, Source, Support};
 use crate::ownership::Outcome;
 use crate::unverified::{handshake_timeout, place_for};
-use crate::vote::{Deferred, Verdict};
+use crate::vote::{Deferred, Verdict, Voting};
 use crate::{
     ClusterState, Effect, FailReason, LinkDownReason, LinkId, LogLevel, LogTopic, PrimaryLink,
 };
@@ -80,6 +81,34 @@ impl Cluster {
             self.manual.reset(&mut self.context);
         }
         self.context.changed();
+    }
+
+    /// Forgets all other nodes, and drops this node's role and keys.
+    pub(super) fn leave_cluster(&mut self) {
+        self.end_former_role();
+        self.voting = Voting::default();
+        self.handovers = Default::default();
+        self.ownership().reset();
+        self.settings.leave();
+        self.voters.register.clear();
+        self.follow_register();
+        for id in self.nodes.other_ids() {
+            self.remove_node(id);
+        }
+        self.forgotten.clear();
+        self.autopilot =
+            Autopilot { steps: self.autopilot.steps, ..Autopilot::new(self.context.now()) };
+        self.nodes.me_mut().failover.is_leaving = false;
+    }
+
+    /// This node is another from now on, in a shard of its own.
+    pub(super) fn take_new_name(&mut self) {
+        let old = self.id();
+        let new = self.context.rng().node_id();
+        let shard = ShardId(self.context.rng().node_id());
+        self.nodes.set_shard(old, shard);
+        self.membership().rename(old, new);
+        self.context.changed_durably();
     }
 
     // ---- failure detection
@@ -174,6 +203,14 @@ impl Cluster {
     pub(super) fn become_replica_of(&mut self, primary: NodeId) {
         let outcome = self.ownership().replicate(primary, true);
         self.act_on_claims(vec![outcome]);
+    }
+
+    /// This replica drops its keys, and becomes a primary without slots.
+    pub(super) fn leave_shard(&mut self) {
+        let shard = ShardId(self.context.rng().node_id());
+        self.ownership().leave_for(shard);
+        self.end_former_role();
+        self.broadcast_pong(|_| true);
     }
 
     pub(super) fn end_former_role(&mut self) {

@@ -56,7 +56,7 @@ impl Cluster {
             slots_ok: fine,
             slots_suspected: suspected,
             slots_failed: failed,
-            known_nodes: self.nodes.len(),
+            known_nodes: self.nodes.iter().filter(|node| !node.is_probe()).count(),
             size: self.nodes.size(),
             current_epoch: self.epochs.current(),
             my_epoch: self.nodes.epoch_of(self.id()),

@@ -70,6 +70,7 @@ impl Cluster {
             || entry.ip.is_none()
             || entry.flags.contains(NodeFlags::NOADDR)
             || self.forgotten.is_banned(entry.node, now)
+            || self.is_retired(entry.node)
             || !self.make_place(source)
         {
             return;
@@ -106,6 +107,7 @@ impl Cluster {
                 | Extension::Handover(_)
                 | Extension::Voters(_)
                 | Extension::Settings(_)
+                | Extension::Autopilot(_)
                 | Extension::Other(_) => {}
             }
         }

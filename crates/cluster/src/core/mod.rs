@@ -6,6 +6,7 @@
 //! They give what follows as a value, and `consequences.rs` acts on that. Only the modules below
 //! this one see the whole node.
 
+mod autopilot;
 mod command;
 mod compact;
 mod consequences;
@@ -21,6 +22,7 @@ mod tick;
 mod voters;
 
 use crate::attention::Attention;
+use crate::autopilot::Autopilot;
 use crate::context::{Context, Step};
 use crate::describe::Register;
 use crate::digest::Digest;
@@ -82,6 +84,7 @@ pub struct Cluster {
     in_sync: InSync,
     voters: Voters,
     settings: Settings,
+    autopilot: Autopilot,
     /// The nodes that this shard was last logged to wait for.
     awaited_copies: Option<Vec<NodeId>>,
     orphans: OrphanedKeys,
@@ -119,6 +122,7 @@ impl Cluster {
             awaited_copies: None,
             voters: loaded.voters,
             settings: Settings::default(),
+            autopilot: Autopilot::new(now.mono),
             nodes: loaded.nodes,
             links: Links::default(),
             digest: Digest::default(),
@@ -204,7 +208,8 @@ impl Cluster {
                 self.context.want(Step::Settings);
             }
             Event::ConfigChanged(config) => self.reconfigure(*config),
-            Event::Resolved { addresses } => self.try_addresses(&addresses),
+            Event::Data(status) => self.take_data_status(status),
+            Event::Resolved { host, addresses } => self.try_addresses(host, &addresses),
             Event::RandomPings(on) => self.last_random_ping = on.then_some(now.mono),
             Event::CloseLinks { node, to, from } => self.close_links(node, to, from),
             Event::Publish { channel, message, sharded } => {
@@ -277,6 +282,7 @@ impl Cluster {
             }
         }
         self.publish_duty();
+        self.doubt_key_count();
         if self.context.take_wanted(Step::State) {
             self.update_state();
         }
@@ -359,9 +365,12 @@ impl Cluster {
     }
 
     /// A name stands for these addresses of the bus: nodes that are lost may be there.
-    fn try_addresses(&mut self, addresses: &[SocketAddr]) {
-        for &address in addresses.iter().take(search::ADDRESSES) {
-            if !search::is_known(&self.nodes, &self.links, address) {
+    fn try_addresses(&mut self, host: String, addresses: &[SocketAddr]) {
+        let addresses = &addresses[..addresses.len().min(search::ADDRESSES)];
+        self.autopilot.seeds.note_addresses(host, addresses, &self.context);
+        for &address in addresses {
+            let seed = self.autopilot.seeds.member_at(address, &self.nodes, &self.context);
+            if seed.is_none() && !search::is_known(&self.nodes, &self.links, address) {
                 self.membership().look_at(address);
             }
         }

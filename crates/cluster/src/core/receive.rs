@@ -1,8 +1,10 @@
 //! Packets in: the sender is identified, then one handler per type.
 
 use super::Cluster;
+use crate::autopilot::message::Message;
 use crate::bus::{
-    self, Body, DecodeError, Header, MessageFlags, NodeFlags, Packet, PingKind, compact,
+    self, Body, DecodeError, Extension, Gossip, Header, MessageFlags, NodeFlags, Packet, PingKind,
+    compact,
 };
 use crate::context::Step;
 use crate::membership::Responder;
@@ -119,6 +121,13 @@ impl Cluster {
                 let Some(id) = self.links.node_of(link).filter(|id| *id != self.id()) else {
                     return;
                 };
+                if let Some(address) = self.probed_address(link) {
+                    self.autopilot.seeds.note_reply(
+                        address,
+                        self.nodes.my_id(),
+                        Default::default(),
+                    );
+                }
                 if self.nodes.get(id).is_some_and(Node::in_handshake) {
                     self.remove_node(id);
                 } else if let LinkId::Outgoing(_) = link {
@@ -152,32 +161,12 @@ impl Cluster {
             self.hang_up(link, "an epoch that nobody can have reached");
             return;
         }
-        let sender = self.sender_of(link, header);
-        if let Some(id) = sender {
-            self.take_header(id, header);
+        if let Body::Ping { kind, gossip, extensions } = body {
+            self.receive_ping(link, header, kind, &gossip, extensions);
+            return;
         }
+        let sender = self.take_sender(link, header);
         match (body, sender) {
-            (Body::Ping { kind, gossip, extensions }, _) => {
-                if let Some(sender) = sender {
-                    self.take_announcement(sender, &extensions);
-                    self.take_settings(sender, &extensions);
-                    self.take_registers(sender, &extensions);
-                    self.take_messages(sender, kind, &extensions);
-                }
-                if let (Go::On, Some(sender)) = (self.take_ping(link, sender, header, kind), sender)
-                {
-                    let shard = self.note_claimant_shard(sender, header, &extensions);
-                    let claim = self.corrected(header, shard);
-                    self.take_claims(sender, &claim);
-                    self.take_gossip(sender, &gossip);
-                    // Gossip cannot have removed a node, but extensions can.
-                    self.take_extensions(sender, extensions);
-                } else if sender.is_none() && self.links.node_of(link) == Some(header.sender) {
-                    // The handshake has just ended. The host name is saved with the node.
-                    self.take_extensions(header.sender, extensions);
-                }
-                self.exchange_verdicts(link, header, kind);
-            }
             (Body::Fail(node), Some(sender)) => {
                 let finding = self.detection().take_fail(sender, node);
                 self.act_on_finding(node, finding);
@@ -205,7 +194,7 @@ impl Cluster {
                 let outcomes = self.ownership().take_update(node, config_epoch, &slots);
                 self.act_on_claims(outcomes);
             }
-            (Body::Module | Body::Unknown(_), _) => {}
+            (Body::Ping { .. } | Body::Module | Body::Unknown(_), _) => {}
             // Nobody whom this node does not know has a say.
             (
                 Body::Publish(_)
@@ -216,6 +205,52 @@ impl Cluster {
                 None,
             ) => {}
         }
+    }
+
+    /// Takes the header of a known node, and returns that node.
+    fn take_sender(&mut self, link: LinkId, header: &Header) -> Option<NodeId> {
+        let sender = self.sender_of(link, header)?;
+        self.take_header(sender, header);
+        Some(sender)
+    }
+
+    fn receive_ping(
+        &mut self,
+        link: LinkId,
+        header: &Header,
+        kind: PingKind,
+        gossip: &[Gossip],
+        extensions: Vec<Extension>,
+    ) {
+        let message = Message::find(&extensions);
+        if !self.admits_ping(link, header, kind, message.as_ref()) {
+            return;
+        }
+        let sender = self.take_sender(link, header);
+        if let Some(sender) = sender {
+            self.take_announcement(sender, &extensions);
+            self.take_settings(sender, &extensions);
+            self.take_registers(sender, &extensions);
+            self.take_messages(sender, kind, &extensions);
+            self.note_standing(sender, &extensions, message.as_ref());
+            if let Some(message) = message {
+                self.take_autopilot(sender, kind, message);
+            }
+        }
+        let go = self.take_ping(link, sender, header, kind);
+        self.autopilot.polled = None;
+        if let (Go::On, Some(sender)) = (go, sender) {
+            let shard = self.note_claimant_shard(sender, header, &extensions);
+            let claim = self.corrected(header, shard);
+            self.take_claims(sender, &claim);
+            self.take_gossip(sender, gossip);
+            // Gossip cannot have removed a node, but extensions can.
+            self.take_extensions(sender, extensions);
+        } else if sender.is_none() && self.links.node_of(link) == Some(header.sender) {
+            // The handshake has just ended. The host name is saved with the node.
+            self.take_extensions(header.sender, extensions);
+        }
+        self.exchange_verdicts(link, header, kind);
     }
 
     /// A new node that wants its primary's place may have become a replica a moment ago. Then this
@@ -277,6 +312,10 @@ impl Cluster {
             match (is_provisional, sender, kind) {
                 (true, _, _) => {}
                 (false, None, PingKind::Ping) => self.reply_to_stranger(link, header),
+                // Its handshake must see this node's cluster id, even if there is no place for it.
+                (false, None, _) if header.message_flags.contains(MessageFlags::AUTOPILOT) => {
+                    self.reply_to_stranger(link, header);
+                }
                 (false, _, _) => self.send_ping(link, PingKind::Pong),
             }
         }

@@ -37,7 +37,9 @@ impl Cluster {
                 }
                 extensions.extend(self.entries_for(node));
                 extensions.extend(self.announcement_for(node));
-                extensions.extend(self.settings_for(node.id));
+                let id = node.id;
+                extensions.extend(self.settings_for(id));
+                extensions.extend(self.autopilot_for(id));
                 extensions
             }
             _ => Vec::new(),
@@ -52,6 +54,9 @@ impl Cluster {
             let knows_clients = header.flags.contains(NodeFlags::LIGHT_HEADERS);
             let (me, now) = (self.nodes.me(), self.context.now());
             extensions = gossip::extensions(me, &Forgotten::default(), now, knows_clients);
+        }
+        if header.message_flags.contains(MessageFlags::AUTOPILOT) {
+            extensions.push(self.autopilot_message(header.sender));
         }
         self.send_ping_of(link, PingKind::Pong, MessageFlags::default(), extensions);
     }
@@ -219,6 +224,7 @@ impl Cluster {
         let mut message_flags = MessageFlags::EXT_DATA | MessageFlags::DURABLE_WRITES;
         message_flags.set(MessageFlags::SLOT_VERSIONS, config.slot_versions);
         message_flags.set(MessageFlags::NAMED_VOTERS, config.slot_versions);
+        message_flags.set(MessageFlags::AUTOPILOT, config.slot_versions);
         message_flags.set(MessageFlags::ARBITER, config.is_arbiter);
         message_flags.set(MessageFlags::SHARED_SETTINGS, config.settings_key.is_some());
         message_flags.set(MessageFlags::COMPACT, config.compact_bus);

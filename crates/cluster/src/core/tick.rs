@@ -46,6 +46,8 @@ impl Cluster {
         self.drop_orphans();
         self.retry_deferred_votes();
         self.migrate_to_orphan();
+        self.in_sync.end_dismissal(&self.nodes, now);
+        self.tick_autopilot();
         self.in_sync.sweep(&self.nodes, &mut self.context);
         self.context.want(Step::Voters);
         self.context.want(Step::Settings);

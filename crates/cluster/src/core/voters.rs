@@ -58,6 +58,7 @@ impl Cluster {
         if self.nodes.me().lacks_named_voters() {
             return;
         }
+        self.nodes.me_mut().failover.has_cluster_id = self.voters.cluster_id.is_some();
         let own = voters::own_announcement(&self.nodes, &self.context);
         let wants = own.wants;
         let before = self.nodes.me_mut().announced.voting.replace(own);

@@ -18,6 +18,7 @@
 mod lead;
 mod own_copy;
 mod register;
+mod removal;
 mod slots;
 mod status;
 mod witnesses;
@@ -94,6 +95,8 @@ pub(crate) struct InSync {
     hands_over: bool,
     /// The last term in which this node has proposed slot entries.
     proposed_in: Option<u64>,
+    /// The replica that is to leave the shard, and since when.
+    dismissal: Option<(NodeId, Millis)>,
 }
 
 impl InSync {
@@ -112,6 +115,7 @@ impl InSync {
             is_probing: false,
             proof: None,
             hands_over: false,
+            dismissal: None,
             proposed_in: saved.proposed_in,
             published: SyncDuty::default(),
             sweep_at: now.plus(SWEEP_EVERY),
@@ -357,9 +361,12 @@ impl InSync {
     fn publish_role(&mut self, role: SyncRole, context: &mut Context) {
         let duty = match role {
             SyncRole::Off if self.copy.kept().is_none() => SyncDuty::default(),
-            role => {
-                SyncDuty { role, incarnation: self.copy.incarnation(), stored: self.copy.stored() }
-            }
+            role => SyncDuty {
+                role,
+                incarnation: self.copy.incarnation(),
+                stored: self.copy.stored(),
+                dismissed: self.dismissal.map(|(id, _)| id),
+            },
         };
         if duty != self.published {
             self.published = duty.clone();

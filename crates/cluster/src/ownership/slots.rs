@@ -151,7 +151,7 @@ impl Ownership<'_> {
 
     /// Logs that this primary has lost its last slot, and stays a primary.
     pub(super) fn log_if_emptied(&mut self, winner: NodeId) {
-        if self.nodes.me().slots.is_empty() && !self.context.config().allow_replica_migration {
+        if self.nodes.me().slots.is_empty() && !self.context.config().migrates() {
             let name = self.nodes.name_of(winner);
             let text =
                 format!("My last slot was migrated to node {name}. I am now an empty primary.");
@@ -173,8 +173,8 @@ impl Ownership<'_> {
         }
         // Without a shard id, a failover shows only in that the winner has exactly the lost slots.
         let is_failover = |node: &Node| node.reported.omits_shard && node.slots.set() == lost;
-        let may_follow = self.context.config().allow_replica_migration
-            || self.nodes.get(winner).is_some_and(is_failover);
+        let may_follow =
+            self.context.config().migrates() || self.nodes.get(winner).is_some_and(is_failover);
         let may_leave = may_follow
             && self.open.by_epoch.kept.is_empty()
             && self.open.undecided.all().is_empty();

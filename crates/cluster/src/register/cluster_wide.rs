@@ -80,6 +80,10 @@ impl<C: Content> ClusterRegister<C> {
         self.name
     }
 
+    pub(crate) fn promised(&self) -> Ballot {
+        self.register.promised
+    }
+
     pub(crate) fn record(&self) -> Option<&Record<C>> {
         self.register.record.as_ref()
     }
@@ -207,9 +211,9 @@ impl<C: Content> ClusterRegister<C> {
     }
 
     /// Writes the first record, after [`ClusterRegister::prepare_founding`].
-    pub(crate) fn found(&mut self, content: C, witnesses: Vec<NodeId>, context: &mut Context) {
+    pub(crate) fn found(&mut self, name: NodeId, content: C, witnesses: Vec<NodeId>) {
         assert!(self.record().is_none(), "a register is founded twice");
-        self.name = context.rng().node_id();
+        self.name = name;
         let ballot = self.register.promised;
         self.write(Record { ballot, version: 0, content, witnesses, joining: Vec::new() });
     }

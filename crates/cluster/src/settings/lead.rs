@@ -68,20 +68,36 @@ impl Settings {
     fn found(&mut self, nodes: &Nodes, context: &mut Context) {
         let sharing = nodes.members().filter(|node| self.may_share(node));
         let founders: Vec<NodeId> = sharing.map(|node| node.id).collect();
-        if founders.len() <= nodes.members().count() / 2
-            || !is_founder(nodes, context, |node| self.may_share(node))
-            || self.register.is_in_use(context.now())
+        if founders.len() > nodes.members().count() / 2
+            && is_founder(nodes, context, |node| self.may_share(node))
         {
+            self.found_with(&founders, None, nodes, context);
+        }
+    }
+
+    /// Takes the next step towards the first record. Competing founders with one `name` write the
+    /// same revision, so their ballots decide between them.
+    pub(crate) fn found_with(
+        &mut self,
+        founders: &[NodeId],
+        name: Option<NodeId>,
+        nodes: &Nodes,
+        context: &mut Context,
+    ) {
+        if self.register.is_in_use(context.now()) {
             return;
         }
-        if !self.register.prepare_founding(nodes.my_id(), &founders) {
-            self.to_ping.extend(self.register.nodes_to_ask(&founders, context.now()));
+        if !self.register.prepare_founding(nodes.my_id(), founders) {
+            self.to_ping.extend(self.register.nodes_to_ask(founders, context.now()));
             return;
         }
-        let revision = self.next_revision(context);
+        let mut revision = self.next_revision(context);
+        if name.is_some() {
+            revision.tag = 0;
+        }
         self.document.restart_at(revision);
         let witnesses = self.wanted_witnesses(&[nodes.my_id()], nodes, context);
-        self.register.found(revision, witnesses, context);
+        self.register.found(name.unwrap_or_else(|| context.rng().node_id()), revision, witnesses);
         context.log(LogLevel::Notice, "The cluster shares its settings from now on.");
     }
 

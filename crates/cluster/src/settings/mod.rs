@@ -28,6 +28,7 @@ use file::SettingsFile;
 pub use file::{SettingsFileError, SettingsSave};
 use logins::Logins;
 pub use message::SettingsKey;
+pub(crate) use requests::OWN_TICKET;
 use requests::Requests;
 pub use requests::{ChangeError, Edit};
 use std::collections::{BTreeMap, BTreeSet};
@@ -67,6 +68,26 @@ impl std::fmt::Debug for Settings {
 impl Settings {
     pub(crate) fn entries(&self) -> &BTreeMap<Vec<u8>, Vec<u8>> {
         &self.document.entries
+    }
+
+    pub(crate) fn is_founded(&self) -> bool {
+        self.register.record().is_some()
+    }
+
+    /// Whether this node has caught up since it started or joined, and applied the result.
+    pub(crate) fn is_current(&self) -> bool {
+        !matches!(self.logins, Logins::Held { .. })
+    }
+
+    /// Whether a change that this node knows of has yet to be decided or applied.
+    pub(crate) fn is_changing(&self) -> bool {
+        self.pending.is_some()
+            || self.requests.are_waiting()
+            || self.applied != self.document.revision
+    }
+
+    pub(crate) fn has_witness(&self, id: NodeId) -> bool {
+        self.register.record().is_some_and(|record| record.all_witnesses().any(|it| it == id))
     }
 
     /// The fields for CLUSTER INFO. There are none before the first record.

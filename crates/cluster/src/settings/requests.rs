@@ -24,6 +24,8 @@ const APPLY_TIMEOUT: u64 = 6000;
 const ASK_EVERY: u64 = 50;
 /// How long a node without a link is awaited after a sign of life, in milliseconds.
 const JUST_SEEN: u64 = 1000;
+/// The ticket of the core's own changes, for which no client waits.
+pub(crate) const OWN_TICKET: u64 = u64::MAX;
 
 /// The change of one shared setting. `None` stands for a key without a value.
 #[derive(Clone, PartialEq, Eq)]
@@ -93,7 +95,17 @@ pub(super) struct Requests {
     ask_at: Millis,
 }
 
+fn reply(ticket: u64, outcome: Result<(), ChangeError>, context: &mut Context) {
+    if ticket != OWN_TICKET {
+        context.push(Effect::SettingsChanged { ticket, outcome });
+    }
+}
+
 impl Requests {
+    pub(super) fn are_waiting(&self) -> bool {
+        !self.queue.is_empty()
+    }
+
     /// How long the first change has waited for its turn, in milliseconds.
     pub(super) fn waited(&self, now: Millis) -> Option<u64> {
         self.queue.front().map(|request| now.since(request.arrived.max(self.last_commit)))
@@ -101,7 +113,7 @@ impl Requests {
 
     fn fail_first(&mut self, error: ChangeError, context: &mut Context) {
         if let Some(Request { ticket, .. }) = self.queue.pop_front() {
-            context.push(Effect::SettingsChanged { ticket, outcome: Err(error) });
+            reply(ticket, Err(error), context);
         }
     }
 }
@@ -128,7 +140,7 @@ impl Settings {
             context.want(Step::Settings);
             return;
         };
-        context.push(Effect::SettingsChanged { ticket, outcome: Err(error) });
+        reply(ticket, Err(error), context);
     }
 
     /// Fills an empty change with the first request that can be carried out. This node has just
@@ -203,7 +215,7 @@ impl Settings {
                 }
             };
             self.requests.committed.pop_front();
-            context.push(Effect::SettingsChanged { ticket, outcome });
+            reply(ticket, outcome, context);
         }
     }
 

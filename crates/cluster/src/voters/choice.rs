@@ -159,6 +159,7 @@ fn candidates<'a>(
         let failed_for = node.failed_since().map_or(0, |since| context.now().since(since));
         let is_live = is_reached || failed_for < dead_after;
         let is_candidate = match fitness(node) {
+            _ if node.failover.is_leaving => false,
             Support::Yes => is_voter || is_reached && node.is_healthy(),
             Support::Unknown if is_voter && is_live => return None,
             Support::Unknown => is_voter,

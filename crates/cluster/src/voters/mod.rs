@@ -18,7 +18,7 @@ use crate::WantedVoters;
 use crate::context::{Context, Step};
 use crate::node::{Node, Support};
 use crate::nodes::Nodes;
-use crate::register::{ClusterRegister, Record};
+use crate::register::{Ballot, ClusterRegister, Record};
 use crate::rng::Rng;
 pub(crate) use announcement::Announcement;
 pub(crate) use choice::choose;
@@ -37,20 +37,73 @@ pub(crate) struct Voters {
     /// When an operator sent TAKEOVER, as long as no majority has replied since.
     pub(crate) takeover_at: Option<Millis>,
     poll_at: Millis,
+    /// The name of the register, once autopilot has run. No other register can replace it then.
+    pub(crate) cluster_id: Option<NodeId>,
+    /// When autopilot asked for a majority's confirmation of this node's ballot, until it comes.
+    asked_at: Option<Millis>,
+    /// The last ballot that was confirmed, and when.
+    confirmed: Option<(Ballot, Millis)>,
 }
 
 impl Voters {
     /// Reads the variable of nodes.conf; `None` if it is malformed.
-    pub(crate) fn parse(text: &str) -> Option<Voters> {
-        Some(Voters { register: ClusterRegister::parse(text)?, ..Voters::default() })
+    pub(crate) fn read_register(&mut self, text: &str) -> Option<()> {
+        self.register = ClusterRegister::parse(text)?;
+        Some(())
     }
 
-    /// The variable for nodes.conf, after a blank.
-    pub(crate) fn to_var(&self) -> String {
+    /// The variables for nodes.conf, each after a blank.
+    pub(crate) fn to_vars(&self) -> String {
+        let id = self.cluster_id.map(|id| format!(" clusterId {id}")).unwrap_or_default();
         match self.register.text() {
-            "" => String::new(),
-            text => format!(" voters {text}"),
+            "" => id,
+            text => format!(" voters {text}{id}"),
         }
+    }
+
+    /// This node belongs to a cluster for good. It drops the register of a competing founder.
+    pub(crate) fn join_cluster(&mut self, id: NodeId) {
+        self.cluster_id = Some(id);
+        if self.register.record().is_some() && self.register.name() != id {
+            self.register.clear();
+        }
+    }
+
+    /// Takes the next step towards the first record of a cluster without slots, which needs no
+    /// switch from Redis' rule. Returns the nodes to ping.
+    pub(crate) fn found_named(
+        &mut self,
+        founders: &[NodeId],
+        nodes: &Nodes,
+        context: &mut Context,
+    ) -> BTreeSet<NodeId> {
+        if !self.register.is_in_use(context.now())
+            && self.register.prepare_founding(nodes.my_id(), founders)
+        {
+            let voters = choose(nodes, context, &[nodes.my_id()], fitness);
+            self.register.found(context.rng().node_id(), VoterRule::Named, voters);
+        }
+        self.register.nodes_to_ask(founders, context.now())
+    }
+
+    /// Whether this node is the first of the voters in reach.
+    pub(crate) fn is_maintained_here(&self, nodes: &Nodes, context: &Context) -> bool {
+        let is_fit = |id| nodes.get(id).is_some_and(|node| fitness(node) == Support::Yes);
+        self.register.is_maintained_here(nodes, context, is_fit)
+    }
+
+    /// The term of this node's ballot, if a majority has confirmed it `within` so many
+    /// milliseconds. Otherwise the majority is asked.
+    pub(crate) fn confirmed_term(&mut self, within: u64, context: &mut Context) -> Option<u64> {
+        if let Some((ballot, at)) = self.confirmed
+            && ballot == self.register.promised()
+            && context.now().since(at) <= within
+        {
+            return Some(ballot.term);
+        }
+        self.asked_at = Some(context.now());
+        context.want(Step::Voters);
+        None
     }
 
     pub(crate) fn electorate(&self) -> Electorate {
@@ -75,6 +128,9 @@ impl Voters {
         // A late packet has replaced the announcement that came with a confirmation.
         self.register.doubt(sender);
         let Some(theirs) = ClusterRegister::parse(text) else { return };
+        if theirs.record().is_some() && self.cluster_id.is_some_and(|id| id != theirs.name()) {
+            return;
+        }
         if self.register.is_foreign_to(&theirs) {
             // Two clusters have met. The one with more voters keeps them.
             let rank = |it: &ClusterRegister<VoterRule>| {
@@ -93,10 +149,7 @@ impl Voters {
     /// Takes the steps that are due, and returns the nodes to ping.
     pub(crate) fn proceed(&mut self, nodes: &Nodes, context: &mut Context) -> BTreeSet<NodeId> {
         let is_in_charge = match self.register.record() {
-            Some(_) => {
-                let is_fit = |id| nodes.get(id).is_some_and(|node| fitness(node) == Support::Yes);
-                self.register.is_busy() || self.register.is_maintained_here(nodes, context, is_fit)
-            }
+            Some(_) => self.register.is_busy() || self.is_maintained_here(nodes, context),
             None => is_named_wanted(nodes) && is_founder(nodes, context, |_| true),
         };
         if !is_in_charge
@@ -110,7 +163,8 @@ impl Voters {
             && self.register.prepare_founding(nodes.my_id(), &members)
         {
             let voters = choose(nodes, context, &[nodes.my_id()], fitness);
-            self.register.found(VoterRule::Switching, voters, context);
+            let name = self.cluster_id.unwrap_or_else(|| context.rng().node_id());
+            self.register.found(name, VoterRule::Switching, voters);
         }
         self.write_changes(nodes, context);
         let needs_all = self.register.record().is_none_or(|it| it.content == VoterRule::Switching);
@@ -132,6 +186,8 @@ impl Voters {
             }
             if record.content != VoterRule::Switching {
                 self.register.finish();
+                self.asked_at = None;
+                self.confirmed = Some((record.ballot, context.now()));
                 context.want(Step::Announce);
             }
             return;
@@ -140,6 +196,9 @@ impl Voters {
 
     fn has_work(&self, nodes: &Nodes, context: &Context) -> bool {
         let Some(record) = self.register.record() else { return false };
+        if self.asked_at == Some(context.now()) && !self.register.is_in_use(context.now()) {
+            return true;
+        }
         let is_unfinished = record.content == VoterRule::Switching || !record.joining.is_empty();
         match is_unfinished {
             true => !self.register.is_in_use(context.now()),
@@ -288,8 +347,9 @@ pub(crate) fn is_founder(nodes: &Nodes, context: &Context, is_fit: impl Fn(&Node
 /// The rule that this node's configuration asks for.
 fn configured(nodes: &Nodes, context: &Context) -> WantedVoters {
     let is_durable = context.config().is_durable || nodes.me().failover.is_durable;
+    let has_autopilot = context.config().autopilot.is_some() || nodes.me().failover.has_cluster_id;
     match context.config().voters {
-        WantedVoters::Auto if is_durable => WantedVoters::Named,
+        WantedVoters::Auto if is_durable || has_autopilot => WantedVoters::Named,
         wanted => wanted,
     }
 }

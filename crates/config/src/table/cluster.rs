@@ -83,6 +83,15 @@ family! {
             "cluster-host-id", checked(checks::host_id).takes(Effect::Cluster);
         /// Share users and directives with the other nodes. Needs `cluster-bus-secret`.
         shared_settings: bool = false, "cluster-shared-settings", FLAG.takes(Effect::Cluster);
+        /// Let the cluster form, heal and resize itself. Needs `cluster-bus-secret`, and turns on
+        /// shared settings and named voters.
+        autopilot: bool = false, "cluster-autopilot", FLAG.takes(Effect::Cluster);
+        /// Shards that autopilot maintains; 0: the present number, or 3 in a new cluster.
+        shards: u16 = 0, "cluster-shards", integer(0, 16_384).takes(Effect::Cluster);
+        /// Replicas that autopilot gives each shard; -1: the present number, or 1 in a new cluster.
+        replicas: i64 = -1, "cluster-replicas", integer(-1, 30).takes(Effect::Cluster);
+        /// Seconds after which autopilot replaces a failed node by a spare.
+        replace_after: u32 = 300, "cluster-replace-after", COUNT.takes(Effect::Cluster);
         /// Port of the cluster bus; 0: the port plus 10,000.
         port: u16 = 0, "cluster-port", PORT.immutable().effective();
         /// Shared secret that authenticates cluster nodes. Empty: anyone who can reach the bus is
@@ -120,8 +129,8 @@ family! {
         announce_human_nodename: String = String::new(),
             "cluster-announce-human-nodename", checked(checks::node_name).takes(Effect::Cluster);
         /// Where to look for nodes whose address has changed, each as host:port or
-        /// host:port@bus-port. A host name may resolve to many nodes. Unknown nodes are not added
-        /// to the cluster.
+        /// host:port@bus-port. A host name may resolve to many nodes. With `cluster-autopilot`,
+        /// empty nodes form or join a cluster through these.
         seeds: ClusterSeeds = ClusterSeeds::default(), "cluster-seeds", LIST.takes(Effect::Cluster);
         /// The kind of node address announced to clients.
         preferred_endpoint_type: ClusterEndpointType = ClusterEndpointType::Ip,

@@ -165,6 +165,7 @@ pub(crate) const CALLS: &[(&str, &str)] = &[
     ("cluster addslots 1", "+CORE"),
     ("cluster addslotsrange 1 2", "+CORE"),
     ("cluster bumpepoch", "+CORE"),
+    ("cluster autopilot status", "+CORE"),
     ("cluster recover", "+CORE"),
     ("cluster cancelslotmigrations", "-ERR No migrations ongoing"),
     ("cluster count-failure-reports x", "+CORE"),

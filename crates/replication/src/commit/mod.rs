@@ -311,7 +311,8 @@ impl Commit {
     /// A replica has acknowledged over a link. Later links have higher numbers.
     pub fn acknowledged(&mut self, link: u64, node: NodeId, ack: Acknowledgement, local: &Local) {
         if let Some(reign) = &mut self.reign {
-            reign.acknowledged_by(link, node, ack, local);
+            let is_eligible = ack.is_eligible && self.duty.dismissed != Some(node);
+            reign.acknowledged_by(link, node, Acknowledgement { is_eligible, ..ack }, local);
         }
         self.validate();
     }

@@ -34,7 +34,12 @@ impl Primary {
     }
 
     fn set_role(&mut self, role: SyncRole) {
-        let duty = SyncDuty { role, incarnation: Some(Incarnation(9)), stored: self.commit.told };
+        let duty = SyncDuty {
+            role,
+            incarnation: Some(Incarnation(9)),
+            stored: self.commit.told,
+            dismissed: None,
+        };
         self.commit.set_duty(duty, &self.local);
     }
 

@@ -9,6 +9,7 @@ mod apply;
 mod control;
 mod core_lock;
 mod deletion;
+mod directives;
 mod file;
 mod filter;
 mod journal;
@@ -30,8 +31,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Release};
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use tessera_cluster::{
-    Batch, ClientAddress, Cluster, ClusterConfig, ClusterFigures, ClusterState, CommandContext,
-    Effect, Event, FailReason, LinkId, PreferredEndpoint, PrimaryLink, RoutingView, SyncStatus,
+    Batch, Cluster, ClusterFigures, ClusterState, CommandContext, Effect, Event, FailReason,
+    LinkId, PrimaryLink, RoutingView, SyncStatus,
 };
 use tessera_config::Config;
 use tessera_engine::{
@@ -43,6 +44,7 @@ use tokio::sync::Notify;
 
 pub(crate) use control::Control;
 use core_lock::CoreLock;
+pub(crate) use directives::cluster_config;
 pub(crate) use file::NodesFile;
 use pulse::Pulse;
 pub(crate) use settings_file::SettingsFile;
@@ -199,6 +201,11 @@ impl ClusterHandle {
         self.counting_core().figures()
     }
 
+    /// The state of autopilot.
+    pub(crate) fn autopilot_status(&self) -> tessera_cluster::AutopilotStatus {
+        self.core.lock().autopilot_status()
+    }
+
     /// This node's name.
     pub(crate) fn id(&self) -> NodeId {
         self.core.lock().id()
@@ -295,6 +302,13 @@ impl ClusterHandle {
     /// Whether something is still being done that the core has wanted.
     pub(crate) fn is_busy(&self) -> bool {
         !self.is_idle(&self.work.lock())
+    }
+
+    /// Whether a change of the role or the data is still to be carried out.
+    fn has_pending_data_effects(&self) -> bool {
+        let work = self.work.lock();
+        work.waiting.iter().flat_map(Work::effects).any(apply::is_for_applier)
+            || self.applying.load(Acquire) > 0
     }
 
     /// Whether all is done that the core has wanted.
@@ -555,66 +569,5 @@ impl tessera_cluster::Keyspace for KeyspaceView<'_> {
 
     fn unsent(&self, link: LinkId) -> usize {
         self.unsent.of(link)
-    }
-}
-
-/// The cluster directives as the core wants them.
-pub(crate) fn cluster_config(config: &Config) -> ClusterConfig {
-    use tessera_cluster::{SettingsKey, WantedVoters};
-    use tessera_config::table::cluster::{ClusterEndpointType, ClusterVoters, NoFailover};
-    let cluster = &config.cluster;
-    ClusterConfig {
-        node_timeout: cluster.node_timeout,
-        port: config.network.port,
-        tls_port: config.tls.port,
-        cluster_port: cluster.port,
-        tls_cluster: config.tls.cluster,
-        tls_replication: config.tls.replication,
-        announce_ip: cluster.announce_ip.clone(),
-        announce_port: cluster.announce_port,
-        announce_tls_port: cluster.announce_tls_port,
-        announce_bus_port: cluster.announce_bus_port,
-        announce_hostname: cluster.announce_hostname.clone(),
-        announce_human_nodename: cluster.announce_human_nodename.clone(),
-        availability_zone: config.general.availability_zone.clone(),
-        host_id: cluster.host_id.clone(),
-        voters: match cluster.voters {
-            ClusterVoters::Auto => WantedVoters::Auto,
-            ClusterVoters::Named => WantedVoters::Named,
-            ClusterVoters::Primaries => WantedVoters::Primaries,
-        },
-        is_arbiter: cluster.arbiter,
-        settings_key: match cluster.shared_settings {
-            true => cluster.bus_secret.reveal().map(SettingsKey::derive),
-            false => None,
-        },
-        announce_client: ClientAddress {
-            ipv4: cluster.announce_client_ipv4.clone(),
-            ipv6: cluster.announce_client_ipv6.clone(),
-            port: cluster.announce_client_port,
-            tls_port: cluster.announce_client_tls_port,
-        },
-        seeds: cluster.seeds.places().collect(),
-        preferred_endpoint: match cluster.preferred_endpoint_type {
-            ClusterEndpointType::Ip => PreferredEndpoint::Ip,
-            ClusterEndpointType::Hostname => PreferredEndpoint::Hostname,
-            ClusterEndpointType::UnknownEndpoint => PreferredEndpoint::Unknown,
-        },
-        require_full_coverage: cluster.require_full_coverage,
-        allow_reads_when_down: cluster.allow_reads_when_down,
-        replica_validity_factor: u64::from(cluster.replica_validity_factor),
-        replica_no_failover: cluster.replica_no_failover == NoFailover::Yes,
-        no_failover_if_empty: cluster.replica_no_failover == NoFailover::IfEmpty,
-        migration_barrier: cluster.migration_barrier,
-        allow_replica_migration: cluster.allow_replica_migration,
-        repl_ping_period: u64::from(config.replication.repl_ping_replica_period) * 1000,
-        manual_failover_timeout: u64::from(cluster.manual_failover_timeout),
-        blacklist_ttl: cluster.blacklist_ttl.saturating_mul(1000),
-        fast_failover: cluster.fast_failover,
-        is_durable: config.replication.target_sync_replicas != 0,
-        min_sync_replicas: config.replication.min_sync_replicas,
-        compact_bus: true,
-        slot_versions: true,
-        boot_id: crate::system::time::boot_id(),
     }
 }

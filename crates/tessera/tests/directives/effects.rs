@@ -47,6 +47,7 @@ const IN_TLS: &str = "crates/tessera/tests/servers/tls.rs";
 const IN_TLS_NODES: &str = "crates/tessera/tests/servers/tls_nodes.rs";
 const IN_CONNECTIONS: &str = "crates/tls/tests/connections/main.rs";
 const IN_BUS_SECRET: &str = "crates/tessera/tests/peers/bus_secret.rs";
+const IN_AUTOPILOT: &str = "crates/sim/tests/scenarios/autopilot/shape.rs";
 const IN_OUTAGES: &str = "crates/sim/tests/scenarios/voters/outages.rs";
 const IN_SIM: &str = "crates/sim/tests/scenarios/failover.rs";
 
@@ -312,6 +313,10 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     ("cluster-port", Started(cluster)),
     ("cluster-voters", By(IN_OUTAGES, "each_of_three_machines_or_zones_is_lost_again_and_again")),
     ("cluster-host-id", By(IN_OUTAGES, "two_machines_and_an_arbiter_survive_the_loss_of_any_one")),
+    ("cluster-autopilot", By(IN_AUTOPILOT, "an_existing_cluster_keeps_its_shape_and_heals")),
+    ("cluster-shards", By(IN_AUTOPILOT, "the_cluster_follows_the_wanted_shape")),
+    ("cluster-replicas", By(IN_AUTOPILOT, "the_cluster_follows_the_wanted_shape")),
+    ("cluster-replace-after", By(IN_AUTOPILOT, "a_dead_node_is_replaced_in_time_and_may_return")),
     ("cluster-arbiter", By(IN_OUTAGES, "two_machines_and_an_arbiter_survive_the_loss_of_any_one")),
     (
         "cluster-shared-settings",

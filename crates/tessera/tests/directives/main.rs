@@ -364,6 +364,7 @@ fn the_values_that_tests_choose_are_good() {
         .map(|directive| directive.name)
         .collect();
     // These depend on the cluster mode, or on the bus secret.
-    let dependent = ["replicaof", "target-sync-replicas", "cluster-shared-settings"];
+    let dependent =
+        ["replicaof", "target-sync-replicas", "cluster-shared-settings", "cluster-autopilot"];
     assert!(none.iter().all(|name| dependent.contains(name)), "{none:?}");
 }

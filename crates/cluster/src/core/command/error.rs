@@ -75,6 +75,8 @@ pub enum CommandError {
     Arbiter,
     #[error("ERR There is nothing to recover: no named voters have lost their majority")]
     HasMajority,
+    #[error("ERR This node is not in a cluster with cluster-autopilot on")]
+    NoAutopilot,
     #[error("ERR DB must be empty to perform CLUSTER FLUSHSLOTS.")]
     FlushWithKeys,
     #[error("ERR Please use SETSLOT only with masters.")]

@@ -8,6 +8,8 @@ use tessera_resp::Value;
 static TEXT: &[(&str, &str)] = &[
     ("ADDSLOTS <slot> [<slot> ...]", "Make this node the owner of unassigned slots."),
     ("ADDSLOTSRANGE <start> <end> [<start> <end> ...]", "The same for ranges, ends included."),
+    ("AUTOPILOT STATUS", "What autopilot is doing, or what it waits for."),
+    ("AUTOPILOT DRAIN|UNDRAIN <node-id>", "Ask autopilot to empty a node, or to use it again."),
     ("BUMPEPOCH", "Give this node a new config epoch, unless it has the highest."),
     ("CANCELSLOTMIGRATIONS", "End the migrations of slots from this node."),
     ("COUNT-FAILURE-REPORTS <node-id>", "How many voters report a node as unreachable."),

@@ -8,7 +8,6 @@ use crate::context::Step;
 use crate::core::Cluster;
 use crate::epochs::JUMP;
 use crate::node::{Address, ShardId};
-use crate::vote::Voting;
 use crate::{ClusterConfig, LogLevel};
 use std::net::IpAddr;
 use tessera_resp::Value;
@@ -132,19 +131,10 @@ pub(super) fn reset(
     if cluster.guards_released_keys() {
         return Err(CommandError::HasReleasedKeys);
     }
-    cluster.manual.reset(&mut cluster.context);
-    cluster.voting = Voting::default();
     let was_replica = cluster.nodes.me().is_replica();
     let had_entries = cluster.has_entries();
-    cluster.handovers = Default::default();
-    cluster.ownership().reset();
-    cluster.settings.leave();
-    cluster.voters.register.clear();
-    cluster.follow_register();
-    for id in cluster.nodes.other_ids() {
-        cluster.remove_node(id);
-    }
-    cluster.forgotten.clear();
+    cluster.leave_cluster();
+    cluster.voters.cluster_id = None;
     if hard {
         reset_identity(cluster);
     } else if was_replica || had_entries {
@@ -158,12 +148,9 @@ pub(super) fn reset(
 
 /// A new name, and epochs from the beginning.
 fn reset_identity(cluster: &mut Cluster) {
-    let rng = cluster.context.rng();
-    let (id, shard) = (rng.node_id(), ShardId(rng.node_id()));
+    cluster.take_new_name();
     cluster.ownership().reset_epochs();
-    let old = cluster.id();
-    cluster.nodes.set_shard(old, shard);
-    cluster.membership().rename(old, id);
+    let id = cluster.id();
     cluster.context.log(LogLevel::Notice, "configEpoch set to 0 via CLUSTER RESET HARD");
     cluster.context.log(LogLevel::Notice, format!("Node hard reset, now I'm {id}"));
 }

@@ -1,6 +1,7 @@
 //! The CLUSTER subcommands, by family. COUNTKEYSINSLOT, GETKEYSINSLOT and KEYSLOT are not here:
 //! they ask the keyspace alone.
 
+mod autopilot;
 mod context;
 mod error;
 mod help;
@@ -34,10 +35,21 @@ const fn subcommand(name: &'static str, least: usize, most: usize, run: Handler)
 }
 
 const ANY: usize = usize::MAX;
+/// Autopilot stands still after these subcommands, since more of them are likely to follow.
+const REARRANGING: [&str; 7] = [
+    "addslots",
+    "addslotsrange",
+    "delslots",
+    "delslotsrange",
+    "flushslots",
+    "replicate",
+    "setslot",
+];
 
 static SUBCOMMANDS: &[Subcommand] = &[
     subcommand("addslots", 1, ANY, slots::add),
     subcommand("addslotsrange", 2, ANY, slots::add_ranges),
+    subcommand("autopilot", 1, 2, autopilot::autopilot),
     subcommand("bumpepoch", 0, 0, membership::bump_epoch),
     subcommand("count-failure-reports", 1, 1, membership::count_failure_reports),
     subcommand("delslots", 1, ANY, slots::delete),
@@ -108,6 +120,10 @@ impl Cluster {
         if !(sub.least..=sub.most).contains(&arguments.len()) {
             return Err(CommandError::Arity(sub.name));
         }
-        (sub.run)(self, context, arguments)
+        let reply = (sub.run)(self, context, arguments)?;
+        if REARRANGING.contains(&sub.name) && !context.by_primary {
+            self.autopilot.operated_at = Some(self.context.now());
+        }
+        Ok(reply)
     }
 }

@@ -6,7 +6,6 @@ use crate::LogLevel;
 use crate::bus::Body;
 use crate::core::Cluster;
 use crate::describe::Reader;
-use crate::node::ShardId;
 use tessera_resp::Value;
 use tessera_slot::NodeId;
 
@@ -50,10 +49,7 @@ pub(super) fn replicate(
 /// A replica drops its keys, and becomes a primary without slots.
 fn leave_shard(cluster: &mut Cluster) -> CommandResult {
     if cluster.nodes.me().is_replica() {
-        let shard = ShardId(cluster.context.rng().node_id());
-        cluster.ownership().leave_for(shard);
-        cluster.end_former_role();
-        cluster.broadcast_pong(|_| true);
+        cluster.leave_shard();
     }
     ok()
 }

@@ -28,7 +28,8 @@ pub(super) fn nodes(
     _: &[&[u8]],
 ) -> CommandResult {
     let reader = Reader::Client(context.way);
-    let lines = cluster.nodes.iter().map(|node| cluster.register().line(node, reader) + "\n");
+    let nodes = cluster.nodes.iter().filter(|node| !node.is_probe());
+    let lines = nodes.map(|node| cluster.register().line(node, reader) + "\n");
     Ok(Value::Verbatim("txt", lines.collect()))
 }
 
@@ -91,6 +92,11 @@ pub(super) fn info(
     }
     for (name, value) in voter_fields(cluster).into_iter().chain(settings_fields(cluster)) {
         line(name, &value);
+    }
+    let autopilot = cluster.autopilot_status();
+    line("cluster_autopilot", &autopilot.state.word());
+    if let Some(id) = autopilot.cluster_id {
+        line("cluster_id", &id);
     }
     line("total_cluster_links_buffer_limit_exceeded", &stats.overfull);
     Ok(Value::Verbatim("txt", text))

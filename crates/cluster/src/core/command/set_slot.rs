@@ -336,7 +336,7 @@ fn give(cluster: &mut Cluster, context: &CommandContext<'_>, slot: Slot, to: Nod
 /// This shard has given its last slot away.
 fn leave_empty(cluster: &mut Cluster, to: NodeId) {
     let name = cluster.nodes.name_of(to);
-    if cluster.context.config().allow_replica_migration {
+    if cluster.context.config().migrates() {
         let text = format!(
             "Lost my last slot during slot migration. Reconfiguring myself as a replica of {name}"
         );

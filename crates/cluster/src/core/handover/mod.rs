@@ -291,7 +291,7 @@ impl Cluster {
     }
 
     /// Whether this primary serves all of these slots.
-    fn serves(&self, slots: &SlotSet) -> bool {
+    pub(super) fn serves(&self, slots: &SlotSet) -> bool {
         let owned = minus(self.nodes.me().slots.set(), &self.open.undecided.all());
         minus(slots, &owned).is_empty()
     }

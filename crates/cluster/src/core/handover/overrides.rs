@@ -1,13 +1,29 @@
-//! Changes of entries without a handover: on an operator's command, and in mixed clusters.
+//! Changes of entries without a handover: in a new cluster, on an operator's command, and in mixed
+//! clusters.
 
 use crate::LogLevel;
+use crate::context::Step;
 use crate::core::Cluster;
-use crate::ownership::entry::Owner;
+use crate::node::ShardId;
+use crate::ownership::entry::{Entry, Owner};
 use crate::ownership::placement::primary_of;
+use crate::ownership::table::SlotTable;
 use crate::slot_sets::common;
 use tessera_slot::SlotSet;
 
 impl Cluster {
+    /// Divides the slots among the first shards, which the cluster has agreed on.
+    pub(crate) fn assign_first_slots(&mut self, shards: &[ShardId]) {
+        let mut entries = SlotTable::default();
+        for (number, &shard) in shards.iter().enumerate() {
+            let slots = tessera_plan::even_share(number, shards.len());
+            let entry = Entry { version: 1, owner: Owner::Shard(shard) };
+            entries = entries.merged(&entries.map(&slots, |_| Some(entry)));
+        }
+        self.learn(&entries);
+        self.context.want(Step::Announce);
+    }
+
     /// The released slots that ADDSLOTS may take here. Their target has no primary that replies,
     /// and no other shard that replies has their keys.
     pub(crate) fn stranded_slots(&self) -> SlotSet {

@@ -144,13 +144,8 @@ fn begin_export(
     nodes: (NodeId, NodeId),
 ) -> Result<u64, Fail> {
     let keys = slots.iter().map(|slot| cx.engine.keyspace.peek_len(slot) as u64).sum();
-    let job = Arc::new(SlotMigration::new(name, Operation::Export, slots, nodes, cx.now));
-    job.set_keys(0, keys);
-    cx.engine.migration.slots.add(&job);
-    if let Err(fail) = cx.engine.host().export_slots(&job) {
-        job.enter_with(Phase::Failed, &fail.to_string(), cx.now);
-        return Err(fail);
-    }
+    let job = SlotMigration::new(name, Operation::Export, slots, nodes, cx.now);
+    crate::migration::planned::begin_export(cx.engine, job, keys)?;
     Ok(keys)
 }
 

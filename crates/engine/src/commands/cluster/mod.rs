@@ -108,6 +108,16 @@ const SUBCOMMANDS: &[Command] = &[
         "<start-slot end-slot>...",
     )
     .costs(N_SLOTS),
+    sub(
+        "autopilot",
+        -3,
+        ADMIN.union(Flags::LOADING),
+        "7.2.0",
+        "Shows autopilot's work, or has it drain a node.",
+        "<STATUS | DRAIN node-id | UNDRAIN node-id>",
+    )
+    .costs(N_NODES)
+    .tips(CHANGING),
     sub("bumpepoch", 2, CHANGE, "3.0.0", "Raises this node's config epoch.", "").tips(CHANGING),
     here(
         "cancelslotmigrations",

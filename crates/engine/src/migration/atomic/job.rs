@@ -147,6 +147,8 @@ pub struct SlotMigration {
     pub(super) client: Option<Arc<ClientInfo>>,
     /// This node was asked to get the slots, and shows that task in its place.
     pub(super) is_of_task: bool,
+    /// Autopilot has ordered this export.
+    pub(crate) is_planned: bool,
     /// How many replicas the target had when the import began.
     pub(crate) replicas: usize,
     /// The target's wait for its replicas, from the end of the snapshot on. A leaf.
@@ -189,6 +191,7 @@ impl SlotMigration {
             created: now,
             client: None,
             is_of_task: false,
+            is_planned: false,
             replicas: 0,
             catch_up: Mutex::default(),
             status: Mutex::new(status),

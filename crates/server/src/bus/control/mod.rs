@@ -1,5 +1,6 @@
 //! The control thread: a small async runtime with the bus' sockets and the timers of replication.
 
+mod autopilot;
 mod disk_failover;
 mod settings;
 
@@ -22,7 +23,7 @@ use std::time::Duration;
 use tessera_cluster::{Effect, Event, LinkDownReason, LinkId, NodesConf, PrimaryLink, SaveWay};
 use tessera_config::Config;
 use tessera_config::table::cluster::ClusterConfigSave;
-use tessera_engine::Mode;
+use tessera_engine::{Mode, PlannedMoves};
 use tessera_replication::PingSchedule;
 use tessera_slot::{Millis, Offset};
 use tessera_tls::Contexts;
@@ -78,6 +79,7 @@ pub(crate) struct Control {
     applier: Option<Arc<Applier>>,
     ping: PingSchedule,
     disk_failover: DiskFailover,
+    planned: PlannedMoves,
     second_at: Millis,
     /// When to check next which retained slots are empty.
     empty_slots_at: Millis,
@@ -136,6 +138,7 @@ impl Control {
             applier: applier.clone(),
             ping: PingSchedule::new(now, period),
             disk_failover: DiskFailover::default(),
+            planned: PlannedMoves::default(),
             second_at: now,
             empty_slots_at: now,
             certificates_at: now,
@@ -357,6 +360,7 @@ impl Control {
         // never end.
         if self.tick_at.is_none_or(|at| now >= at) {
             self.tick_at = None;
+            self.serve_autopilot(cluster);
             // Before the look: whatever comes between them, the core has not seen a later time.
             self.seen = Some(time::monotonic());
             cluster.event(Event::Tick);
@@ -578,8 +582,8 @@ impl Control {
             Effect::Resolve { host, port } => {
                 let inbox = self.inbox.clone();
                 tokio::spawn(async move {
-                    if let Ok(found) = tokio::net::lookup_host((host.as_str(), port)).await {
-                        inbox.report(Event::Resolved { addresses: found.collect() }).await;
+                    if let Ok(found) = tokio::net::lookup_host((host.clone(), port)).await {
+                        inbox.report(Event::Resolved { host, addresses: found.collect() }).await;
                     }
                 });
             }

@@ -63,6 +63,10 @@ fn attempt(
         await_consent(&mut wire, &news, job, AUTH_FAILED)?;
     }
     check_identity(&mut wire, &news, job)?;
+    if let Some(functions) = tessera_engine::functions_for_target(&server.engine, job) {
+        wire.say(&[b"FUNCTION", b"RESTORE", &functions, b"FLUSH"]);
+        await_consent(&mut wire, &news, job, "Failed to copy the functions: ")?;
+    }
     job.establish(wire.out());
     await_consent(&mut wire, &news, job, "")?;
     Ok((wire, news))

@@ -1,0 +1,43 @@
+//! Autopilot's exchange with the driver, which knows the keys and moves them.
+
+use tessera_plan::Memory;
+use tessera_slot::{NodeId, SlotSet};
+
+/// A migration that autopilot has ordered. The driver sends the first of these slots.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Export {
+    /// The name of the migration.
+    pub name: NodeId,
+    /// The primary that gets the slots.
+    pub target: NodeId,
+    /// The slots.
+    pub slots: Box<SlotSet>,
+    /// The bytes that the target's shard can take.
+    pub room: u64,
+}
+
+/// Autopilot's wishes, which the driver fetches with each tick.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct DataRequest {
+    /// Whether [`DataStatus::has_keys`] is wanted.
+    pub counts_keys: bool,
+    /// The migration that should run. An earlier one is to be cancelled.
+    pub export: Option<Export>,
+}
+
+/// The reply to a [`DataRequest`].
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct DataStatus {
+    /// Whether the node has any key; `None` if it has not looked.
+    pub has_keys: Option<bool>,
+    /// The node's memory.
+    pub memory: Memory,
+    /// Slots are moving from or to this node, or their keys are being deleted.
+    pub is_migrating: bool,
+    /// An operator has moved whole slots within [`OPERATOR_PAUSE`](crate::OPERATOR_PAUSE).
+    pub is_operated: bool,
+    /// The node is shutting down, or its disk fails.
+    pub is_failing: bool,
+    /// The name of the requested migration if it has ended, and why it has failed.
+    pub ended: Option<(NodeId, Result<(), String>)>,
+}

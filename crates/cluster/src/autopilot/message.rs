@@ -1,0 +1,164 @@
+//! The ping extension of autopilot: a [`Message`] in postcard's format. Later bytes are ignored.
+
+use super::Summary;
+use crate::bus::Extension;
+use serde::{Deserialize, Serialize};
+use tessera_slot::{NodeId, Slot};
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Message {
+    pub(crate) standing: Standing,
+    pub(crate) regard: Regard,
+    pub(crate) poll: Option<Poll>,
+    pub(crate) report: Option<Report>,
+}
+
+impl Message {
+    pub(crate) fn to_extension(&self) -> Extension {
+        Extension::Autopilot(postcard::to_allocvec(self).expect("a vector has room"))
+    }
+
+    pub(crate) fn find(extensions: &[Extension]) -> Option<Message> {
+        extensions.iter().find_map(|extension| match extension {
+            Extension::Autopilot(bytes) => postcard::from_bytes(bytes).ok(),
+            _ => None,
+        })
+    }
+}
+
+/// A node's place, which decides whether another may join it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Standing {
+    pub(crate) cluster: Option<NodeId>,
+    pub(crate) is_on: bool,
+    /// Some node that it knows has slots.
+    pub(crate) knows_slots: bool,
+    /// It knows no slots, and has no keys.
+    pub(crate) is_vacant: bool,
+    /// A hash of its `cluster-seeds`.
+    pub(crate) seeds: u64,
+}
+
+impl Standing {
+    /// Whether the two have different cluster ids.
+    pub(crate) fn is_foreign_to(self, other: Standing) -> bool {
+        self.cluster.zip(other.cluster).is_some_and(|(one, other)| one != other)
+    }
+
+    /// Whether a handshake would merge a cluster that has an id with another cluster.
+    pub(crate) fn would_merge_with(self, other: Standing) -> bool {
+        let is_cluster = |it: Standing| it.cluster.is_some() || it.knows_slots;
+        self.cluster != other.cluster && is_cluster(self) && is_cluster(other)
+    }
+}
+
+/// The sender's view of the receiver.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) enum Regard {
+    Member,
+    Stranger,
+    /// An operator has removed it a moment ago.
+    Banned,
+    /// Autopilot has removed it. `is_dispensable`: live nodes serve all slots.
+    Retired {
+        is_dispensable: bool,
+    },
+}
+
+/// The leader asks for a report.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Poll {
+    /// The name of the voters' register.
+    pub(crate) register: NodeId,
+    /// The leader's clock.
+    pub(crate) stamp: u64,
+    pub(crate) summary: Option<Summary>,
+    pub(crate) order: Option<Order>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Order {
+    /// The term of the leader's ballot.
+    pub(crate) term: u64,
+    /// The stamp of the receiver's report on which the order rests.
+    pub(crate) report: u64,
+    pub(crate) task: Task,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) enum Task {
+    Replicate {
+        primary: NodeId,
+    },
+    TakeOver {
+        from: NodeId,
+    },
+    /// Take a replica out of the in-sync set, provided that the `remaining` ones are in it.
+    Dismiss {
+        replica: NodeId,
+        remaining: Vec<NodeId>,
+    },
+    /// Leave a shard. `primary` has dismissed the receiver; `None`: the shard has no slots.
+    Leave {
+        primary: Option<NodeId>,
+    },
+    /// Send the first slots of these ranges, with at most `room` bytes.
+    Move {
+        target: NodeId,
+        ranges: Vec<(Slot, Slot)>,
+        room: u64,
+    },
+}
+
+impl Task {
+    pub(crate) fn repeats(&self, other: &Task) -> bool {
+        match (self, other) {
+            (Task::Move { ranges, .. }, Task::Move { ranges: before, .. }) => ranges == before,
+            _ => self == other,
+        }
+    }
+}
+
+/// A node's own state. Most fields are those of [`tessera_plan::shape::Condition`].
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Report {
+    /// The stamp of the poll.
+    pub(crate) poll: u64,
+    /// The sender's clock.
+    pub(crate) stamp: u64,
+    /// Its `cluster-shards` and `cluster-replicas`; `None` while it lacks the shared settings.
+    pub(crate) shape: Option<(Option<u16>, Option<u8>)>,
+    pub(crate) least_replicas: u8,
+    pub(crate) primary: Option<NodeId>,
+    pub(crate) slots: u16,
+    /// Bytes in use, bytes of data, and the limit.
+    pub(crate) memory: [u64; 3],
+    pub(crate) joined_ago: Option<u64>,
+    pub(crate) is_stable: bool,
+    pub(crate) is_ready: bool,
+    pub(crate) is_eligible: bool,
+    pub(crate) is_durable: bool,
+    pub(crate) is_empty: bool,
+    pub(crate) is_busy: bool,
+    /// An operator is changing its slots or its role.
+    pub(crate) is_operated: bool,
+    pub(crate) exports_to: Option<NodeId>,
+    /// The replica whose removal from the in-sync set it has committed.
+    pub(crate) dismissed: Option<NodeId>,
+    /// The nodes that its shard's record names; `None` while that is not committed.
+    pub(crate) counted: Option<Vec<NodeId>>,
+    /// Why its last order has failed.
+    pub(crate) refusal: Option<String>,
+    pub(crate) troubles: Vec<Trouble>,
+}
+
+/// A member that is down or not stable. Times are in milliseconds.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Trouble {
+    pub(crate) id: NodeId,
+    pub(crate) shard: NodeId,
+    pub(crate) down_for: Option<u64>,
+    pub(crate) failed_for: Option<u64>,
+    /// Another node has its address.
+    pub(crate) is_superseded: bool,
+}

@@ -1,0 +1,226 @@
+//! The leader polls the members, asks the planner, and orders its steps.
+
+use super::observe::Observation;
+use crate::autopilot::message::{Order, Poll, Task};
+use crate::autopilot::{Leader, Record, Summary, VALID_FOR};
+use crate::core::Cluster;
+use crate::{AutopilotState, LogLevel, VoterRule};
+use std::collections::BTreeMap;
+use tessera_plan::shape::{Action, Decision, Obstacle, Purpose, next_steps};
+use tessera_slot::NodeId;
+
+/// The members are polled this often while steps are taken, in milliseconds...
+const BUSY_POLL: u64 = 90;
+/// ...and otherwise this often. A large cluster takes longer.
+const IDLE_POLL: u64 = 1000;
+/// A step follows the confirmation of the leader's ballot within this many milliseconds.
+const CONFIRMED_FOR: u64 = 500;
+
+impl Cluster {
+    pub(super) fn poll_interval(&self, is_busy: bool) -> u64 {
+        let shortest = if is_busy { BUSY_POLL } else { IDLE_POLL };
+        shortest.max(50 * self.nodes.pace())
+    }
+
+    fn is_autopilot_leader(&self) -> bool {
+        self.is_autopilot_on()
+            && self.electorate().rule == VoterRule::Named
+            && self.voters.is_maintained_here(&self.nodes, &self.context)
+            && self.voters.register.reaches_quorum(&self.nodes, &self.context)
+            && self.pause().is_none()
+    }
+
+    fn leader(&mut self) -> &mut Leader {
+        let now = self.context.now();
+        self.autopilot.leader.get_or_insert_with(|| Leader::new(now))
+    }
+
+    pub(super) fn lead_autopilot(&mut self) {
+        if !self.is_autopilot_leader() {
+            self.autopilot.leader = None;
+            return;
+        }
+        let now = self.context.now();
+        let mut orders = BTreeMap::new();
+        let before = self.leader().summary.clone();
+        if now >= self.leader().plan_at && self.collect_reports() {
+            self.leader().plan_at = now.plus(self.poll_interval(false));
+            if let Some(summary) = self.decide(&mut orders) {
+                self.leader().summary = Some(Summary { leader: Some(self.id()), ..summary });
+            }
+        }
+        let summary = self.leader().summary.clone();
+        let is_busy = !self.is_formed()
+            || summary.as_ref().is_none_or(|summary| summary.state == AutopilotState::Working);
+        let poll_at = now.plus(self.poll_interval(is_busy));
+        let leader = self.leader();
+        if now >= leader.poll_at || leader.stepped_at == now || summary != before {
+            leader.poll_at = poll_at;
+            leader.plan_at = now;
+            self.poll(summary, orders);
+        }
+    }
+
+    /// Keeps the reports that count. False if some member has yet to report since the last step.
+    fn collect_reports(&mut self) -> bool {
+        let now = self.context.now();
+        let interval = self.poll_interval(false);
+        let members = self.nodes.members().map(|node| node.id);
+        let reached: Vec<NodeId> = members.filter(|id| self.reaches(*id)).collect();
+        let own = self.report(now.0).map(|report| (self.id(), report));
+        let leader = self.leader();
+        leader.expire(now, interval);
+        leader.reports.extend(own);
+        leader.reports.retain(|id, _| reached.contains(id));
+        let is_overdue = now.since(leader.stepped_at) >= VALID_FOR + interval;
+        is_overdue || reached.iter().all(|id| leader.has_reported(*id))
+    }
+
+    fn poll(&mut self, summary: Option<Summary>, mut orders: BTreeMap<NodeId, Order>) {
+        if let Some(order) = orders.remove(&self.id()) {
+            self.take_order(self.id(), order);
+        }
+        let register = self.voters.register.name();
+        let stamp = self.context.now().0;
+        for id in self.nodes.other_ids() {
+            if self.reaches(id) {
+                let order = orders.remove(&id);
+                self.autopilot.poll =
+                    Some(Poll { register, stamp, summary: summary.clone(), order });
+                self.ping(id);
+            }
+        }
+        self.autopilot.poll = None;
+    }
+
+    /// Takes the next steps, and adds those of other nodes to `orders`. `None`: nothing is new.
+    fn decide(&mut self, orders: &mut BTreeMap<NodeId, Order>) -> Option<Summary> {
+        if !self.is_formed()
+            && let Err(text) = self.continue_founding()
+        {
+            return Some(self.own_summary(AutopilotState::Forming, text));
+        }
+        let reports = &self.autopilot.leader.as_ref()?.reports;
+        if let Some((&id, _)) = reports.iter().find(|(_, report)| report.is_operated) {
+            let text = format!("An operator is changing slots or roles on {}", self.place_of(id));
+            return Some(self.own_summary(AutopilotState::Paused, text));
+        }
+        if !self.settings.is_founded() {
+            let text = "Waiting for the shared settings, which begin when all nodes reply";
+            return Some(self.own_summary(AutopilotState::Waiting, text.to_owned()));
+        }
+        if !self.settings.is_current() || self.settings.is_changing() {
+            return None;
+        }
+        let seen = self.observe(reports);
+        let mut decision = next_steps(&seen.wanted, &seen.members, &seen.conditions);
+        let replicas = Some(seen.wanted.replicas as u8);
+        if seen.wanted.is_formed && self.autopilot.record.replicas != replicas {
+            self.change_record(|record| record.replicas = replicas);
+            return None;
+        }
+        if !seen.wanted.is_formed && seen.disputed.is_some() {
+            decision = Decision::default();
+        }
+        self.leader().retiring = decision.retiring.iter().map(|&node| seen.ids[node]).collect();
+        let mut summary = self.summarize(&seen, &decision);
+        if let Some((purpose, actions)) = &decision.steps {
+            (summary.state, summary.text) = self.take_steps(&seen, *purpose, actions, orders);
+        } else if decision.obstacles.is_empty() {
+            self.leader().note_success();
+        } else if decision.obstacles[0] == Obstacle::Busy && !self.leader().work.is_empty() {
+            summary.text = self.leader().work.clone();
+        }
+        if summary.state == AutopilotState::Idle {
+            self.leader().work.clear();
+        }
+        if !seen.wanted.is_formed {
+            summary.state = AutopilotState::Forming;
+        }
+        Some(summary)
+    }
+
+    fn take_steps(
+        &mut self,
+        seen: &Observation,
+        purpose: Purpose,
+        actions: &[Action],
+        orders: &mut BTreeMap<NodeId, Order>,
+    ) -> (AutopilotState, String) {
+        let now = self.context.now();
+        let mut outcome = None;
+        for action in actions {
+            let text = format!("{purpose}: {}", seen.describe(action));
+            let task = self.task_of(seen, action);
+            if let Some((id, task)) = &task
+                && !self.leader().may_order(*id, task, now)
+            {
+                outcome.get_or_insert(match &self.leader().reports[id].refusal {
+                    Some(why) => (AutopilotState::Waiting, format!("{text}. Will retry: {why}")),
+                    None => (AutopilotState::Working, text),
+                });
+                continue;
+            }
+            let Some(term) = self.voters.confirmed_term(CONFIRMED_FOR, &mut self.context) else {
+                return (AutopilotState::Working, text);
+            };
+            if let Some((id, task)) = task {
+                self.leader().note_order(id, &task, now);
+                orders.insert(id, Order { term, report: self.leader().reports[&id].stamp, task });
+            } else {
+                self.change_record(|record| record_step(record, seen, action));
+            }
+            self.context.log(LogLevel::Notice, format!("Autopilot step: {text}."));
+            self.autopilot.steps += 1;
+            self.leader().stepped_at = now;
+            self.leader().work.clone_from(&text);
+            outcome = Some((AutopilotState::Working, text));
+        }
+        outcome.expect("the planner gives no empty list of steps")
+    }
+
+    /// The node that takes a step, and its task. `None`: the step changes the record.
+    fn task_of(&mut self, seen: &Observation, action: &Action) -> Option<(NodeId, Task)> {
+        let id = |node: &usize| seen.ids[*node];
+        Some(match action {
+            Action::Replicate { node, primary } => {
+                (id(node), Task::Replicate { primary: id(primary) })
+            }
+            Action::TakeOver { node, from } => (id(node), Task::TakeOver { from: id(from) }),
+            Action::Dismiss { node, primary, remaining } => {
+                let remaining = remaining.iter().map(id).collect();
+                match self.leader().reports[&id(primary)].dismissed == Some(id(node)) {
+                    true => (id(node), Task::Leave { primary: Some(id(primary)) }),
+                    false => (id(primary), Task::Dismiss { replica: id(node), remaining }),
+                }
+            }
+            Action::Empty { node } => (id(node), Task::Leave { primary: None }),
+            Action::Move { from, to, slots, room } => {
+                let ranges = slots.ranges().map(|range| (range.start, range.end)).collect();
+                (id(from), Task::Move { target: id(to), ranges, room: *room })
+            }
+            Action::Serve { .. }
+            | Action::Forget { .. }
+            | Action::Relocate(_)
+            | Action::Resize(_) => {
+                return None;
+            }
+        })
+    }
+}
+
+fn record_step(record: &mut Record, seen: &Observation, action: &Action) {
+    match action {
+        Action::Serve { primaries } => {
+            assert!(record.replicas.is_none(), "the slots are assigned twice");
+            record.first_shards = primaries.iter().map(|&it| seen.conditions[it].shard).collect();
+            record.replicas = Some(seen.wanted.replicas as u8);
+        }
+        Action::Forget { nodes } => nodes.iter().for_each(|&node| record.retire(seen.ids[node])),
+        Action::Relocate(pair) => {
+            record.relocation = pair.map(|(old, new)| (seen.ids[old], seen.ids[new]));
+        }
+        Action::Resize(count) => record.resizing_to = count.map(|count| count as u16),
+        _ => unreachable!("a node takes this step"),
+    }
+}

@@ -1,0 +1,150 @@
+//! This node's own state, from the driver and for the leader.
+
+use crate::autopilot::message::Report;
+use crate::core::Cluster;
+use crate::node::Node;
+use crate::{DataRequest, DataStatus, OPERATOR_PAUSE};
+use tessera_slot::SLOT_COUNT;
+
+impl Cluster {
+    /// Autopilot's wishes; `None` if it is off. The reply is [`Event::Data`](crate::Event::Data).
+    /// Keys must be counted only when all effects so far have been carried out.
+    pub fn data_request(&self) -> Option<DataRequest> {
+        self.is_autopilot_on().then(|| DataRequest {
+            counts_keys: self.gets_no_keys() && !self.is_empty_primary(),
+            export: self.autopilot.export.clone(),
+        })
+    }
+
+    pub(in crate::core) fn take_data_status(&mut self, mut status: DataStatus) {
+        let autopilot = &mut self.autopilot;
+        if let Some((name, outcome)) = status.ended.take()
+            && autopilot.export.take_if(|export| export.name == name).is_some()
+        {
+            autopilot.refusal = outcome.err();
+        }
+        status.has_keys = status.has_keys.or(autopilot.data.has_keys);
+        autopilot.data = status;
+    }
+
+    /// Forgets the count of the keys if it may change.
+    pub(in crate::core) fn doubt_key_count(&mut self) {
+        if self.autopilot.data.has_keys.is_some() && !self.gets_no_keys() {
+            self.autopilot.data.has_keys = None;
+        }
+    }
+
+    fn gets_no_keys(&self) -> bool {
+        let me = self.nodes.me();
+        self.is_autopilot_on()
+            && me.is_primary()
+            && me.slots.is_empty()
+            && self.in_sync.copy.incarnation().is_some()
+            && self.open.importing().is_empty()
+            && !self.autopilot.data.is_migrating
+    }
+
+    pub(super) fn is_empty_primary(&self) -> bool {
+        self.autopilot.data.has_keys == Some(false) && self.gets_no_keys()
+    }
+
+    /// Whether this node has a majority, and sees a live primary for each slot.
+    pub(super) fn are_slots_served(&self) -> bool {
+        let serves = |node: &&Node| {
+            let has_data = !node.reported.is_out_of_sync && !node.reported.is_loading;
+            has_data && node.is_healthy() && self.reaches(node.id)
+        };
+        let served: usize = self.nodes.iter().filter(serves).map(|node| node.slots.len()).sum();
+        served == SLOT_COUNT && !self.is_behind()
+    }
+
+    /// Whether this node's configuration lets it become a primary.
+    pub(super) fn is_eligible(&self) -> bool {
+        let config = self.context.config();
+        !config.replica_no_failover && config.autopilot.is_some_and(|it| it.is_sync_eligible)
+    }
+
+    /// Why this node does not fill its role: a primary must lead, and a replica must keep up.
+    pub(super) fn unreadiness(&self) -> Option<&'static str> {
+        let me = self.nodes.me();
+        if self.in_sync.copy.incarnation().is_none() {
+            return Some("this node is loading its data");
+        }
+        if !self.settings.is_current() {
+            return Some("this node lacks the shared settings");
+        }
+        if me.is_primary() {
+            let has_successor = |node: &Node| node.shard == me.shard && node.serves_slots();
+            let is_unsure = match me.serves_slots() {
+                true => self.withholds_data(),
+                false => self.nodes.others().any(has_successor),
+            };
+            // Slots that came now would not be served.
+            let is_behind = self.is_behind() && self.nodes.size() > 0;
+            let leads =
+                !is_unsure && !is_behind && self.in_sync.can_commit(&self.nodes, &self.context);
+            return (!leads && !me.announced.is_arbiter).then_some("this node does not lead yet");
+        }
+        let primary = me.primary().and_then(|id| self.nodes.get(id));
+        let expected = primary.map(|it| it.reported.samples.replicated_by(self.context.now()));
+        let has_all = self.in_sync.is_member(me.id)
+            || expected.is_some_and(|offset| self.progress.offset() >= offset);
+        if !self.progress.is_up() || !has_all {
+            return Some("this replica has not caught up with its primary");
+        }
+        let config = self.context.config().autopilot?;
+        let has_place = config.is_sync_eligible && self.in_sync.size() <= config.most_in_sync;
+        let is_awaited = has_place && self.in_sync.is_out_of_sync(me.id);
+        is_awaited.then_some("this replica is not in the in-sync set yet")
+    }
+
+    /// Whether this node takes part in a failover or a move of slots, or has just done so.
+    pub(super) fn is_changing(&self) -> bool {
+        let data = &self.autopilot.data;
+        let moves_slots = data.is_migrating
+            || self.autopilot.export.is_some()
+            || !self.open.undecided.all().is_empty();
+        self.manual.is_under_way()
+            || self.nodes.me().is_primary() && moves_slots && !self.in_sync.is_unsure()
+            || self.gets_no_keys() && data.has_keys.is_none()
+    }
+
+    pub(super) fn is_operated(&self) -> bool {
+        let has_open_slots = !self.open.importing().is_empty() || !self.open.migrating().is_empty();
+        let is_recent = |at| self.context.now().since(at) < OPERATOR_PAUSE;
+        self.nodes.me().is_primary() && has_open_slots
+            || self.autopilot.data.is_operated
+            || self.autopilot.operated_at.is_some_and(is_recent)
+    }
+
+    /// The reply to the poll with this stamp; `None` if autopilot is off.
+    pub(super) fn report(&self, poll: u64) -> Option<Report> {
+        let config = self.context.config().autopilot?;
+        let now = self.context.now();
+        let me = self.nodes.me();
+        let autopilot = &self.autopilot;
+        let memory = autopilot.data.memory;
+        Some(Report {
+            poll,
+            stamp: now.0,
+            shape: self.settings.is_current().then_some((config.shards, config.replicas)),
+            least_replicas: config.least_replicas,
+            primary: me.primary(),
+            slots: me.slots.len() as u16,
+            memory: [memory.used, memory.data, memory.limit],
+            joined_ago: autopilot.joined_at.map(|at| now.since(at)),
+            is_stable: autopilot.history.is_stable(now),
+            is_ready: self.unreadiness().is_none(),
+            is_eligible: self.is_eligible(),
+            is_durable: self.context.config().is_durable,
+            is_empty: self.is_empty_primary(),
+            is_busy: self.is_changing(),
+            is_operated: self.is_operated(),
+            exports_to: autopilot.export.as_ref().map(|export| export.target),
+            dismissed: self.in_sync.dismissed(now),
+            counted: self.in_sync.is_committed().then(|| self.in_sync.counted()),
+            refusal: autopilot.refusal.clone(),
+            troubles: autopilot.history.troubles(&self.nodes, now),
+        })
+    }
+}

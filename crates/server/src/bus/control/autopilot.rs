@@ -1,0 +1,31 @@
+//! The control thread's part in autopilot: it tells the core about the data.
+
+use super::{ClusterHandle, Control};
+use crate::system::cgroup;
+use tessera_cluster::Event;
+
+impl Control {
+    pub(super) fn serve_autopilot(&mut self, cluster: &ClusterHandle) {
+        if self.server.persistence.loading.is_under_way() {
+            return;
+        }
+        let mut request = cluster.core.lock().data_request();
+        if let Some(request) = &mut request {
+            request.counts_keys &= !cluster.has_pending_data_effects();
+        }
+        let engine = &self.server.engine;
+        let Some(mut status) = self.planned.step(engine, self.thread, request) else { return };
+        status.is_failing |= self.server.stop.is_asked();
+        if status.memory.limit == 0 {
+            status.memory.limit = machine_memory();
+        }
+        cluster.event(Event::Data(status));
+    }
+}
+
+/// The bytes that the process may use at most.
+fn machine_memory() -> u64 {
+    let system = rustix::system::sysinfo();
+    let total = system.totalram as u64 * u64::from(system.mem_unit);
+    cgroup::memory_limit().map_or(total, |limit| limit.0)
+}
