@@ -45,7 +45,7 @@ pub fn run(cx: &Context<'_>, entry: &Place) -> Result<(), Error> {
     if lost_places(&current) != lost_places(&survey) {
         return Err(Obstacle::Changed.into());
     }
-    // The first Ctrl-C does not leave the recovery half done.
+    // A stop does not leave the recovery half done.
     cx.operator.defer_stops()?;
     recover(cx, &mut cluster, &current)?;
     voters::await_settled(cx, &mut cluster)?;

@@ -1,9 +1,13 @@
 //! `tessera cluster plan` and `apply`: a cluster is made, grows, becomes even, changes a node and
 //! shrinks, and no key is lost.
 
+use std::cell::RefCell;
 use std::process::{Child, Command, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
+use tessera_admin::ops::plan::{Change, Plan};
+use tessera_admin::ops::{Context, Error, Event, Operator, Options, Progress, Question};
+use tessera_client::cluster::Connector;
 
 use crate::common::cluster::{seen_by, tag_in};
 use crate::common::primaries::{await_well, id, join, slots_of};
@@ -242,4 +246,42 @@ fn busy_slots_are_shared_out_by_their_load() {
     run(&["apply", "rebalance", &place(&nodes[0]), "--cluster-by", "load", "--cluster-yes"]);
     let [stayed, others] = nodes.each_ref().map(|node| node.say("DBSIZE").integer());
     assert!((1..8).contains(&stayed) && stayed + others == 16, "{stayed} and {others}");
+}
+
+/// Wants a stop as soon as slots have moved.
+#[derive(Default)]
+struct Impatient(RefCell<Option<Progress>>);
+
+impl Operator for Impatient {
+    fn report(&self, event: Event<'_>) {
+        if let Event::Progress(progress) = event {
+            self.0.replace(Some(progress));
+        }
+    }
+
+    fn confirm(&self, question: Question) -> std::io::Result<bool> {
+        Ok(question == Question::Apply)
+    }
+
+    fn is_stop_wanted(&self) -> bool {
+        self.0.borrow().is_some_and(|progress| progress.done.slots > 0)
+    }
+}
+
+#[test]
+fn a_program_gets_exact_progress_and_can_stop_between_moves() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let [first, second, new] = [(); 3].map(|()| Server::tessera(temp.path(), &NODE));
+    join(&[&first, &second]);
+    let options = Options::default();
+    let operator = Impatient::default();
+    let cx = &Context::new(Connector::new(Default::default()), &options, &operator);
+    let change = Change::Grow(("127.0.0.1".to_owned(), first.port), vec![place(&new)]);
+
+    let outcome = Plan::make(cx, &change).and_then(|plan| plan.apply(cx));
+
+    assert!(matches!(outcome, Err(Error::Stopped)), "{outcome:?}");
+    let Progress { done, all, .. } = operator.0.take().expect("progress");
+    assert_eq!(done.slots, slots_of(&new) as u64);
+    assert!(done.slots < all.slots);
 }

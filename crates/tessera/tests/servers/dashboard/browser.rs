@@ -24,6 +24,14 @@ impl Dashboard {
         (dashboard, Browser::at(&line))
     }
 
+    /// Whether it has a child process.
+    pub(super) fn has_child(&self) -> bool {
+        let parent = format!("PPid:\t{}\n", self.0.id());
+        let processes = std::fs::read_dir("/proc").expect("Linux").flatten();
+        let mut states = processes.flat_map(|it| std::fs::read_to_string(it.path().join("status")));
+        states.any(|status| status.contains(&parent))
+    }
+
     /// Sends SIGTERM, and waits for the end.
     pub(super) fn terminate(&mut self) -> std::process::ExitStatus {
         kill_process(Pid::from_child(&self.0), Signal::TERM).expect("it runs");

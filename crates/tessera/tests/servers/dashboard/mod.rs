@@ -197,6 +197,26 @@ fn nodes_are_added_and_removed() {
 }
 
 #[test]
+fn an_action_runs_in_the_process_and_can_be_stopped() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let [seed, new] = [(); 2].map(|()| Server::tessera(temp.path(), &["--cluster-enabled", "yes"]));
+    crate::common::primaries::join(&[&seed]);
+    // With another secret the node never joins.
+    new.run_all(&["CONFIG SET cluster-bus-secret another"]);
+    let (dashboard, browser) = Dashboard::start(seed.port, &["--allow-actions"]);
+    browser.await_health("ok");
+    let add = json!({ "kind": "add", "address": format!("127.0.0.1:{}", new.port) });
+    browser.post("run", &json!({ "plan": browser.post("plan", &add).body["id"] }));
+    browser.await_reply("run", |run| run["lines"].to_string().contains("Waiting until"));
+    assert!(!dashboard.has_child());
+
+    browser.post("stop", &json!({}));
+
+    let run = browser.await_reply("run", |run| run["state"] == "failed");
+    assert_eq!(run["error"], "It was stopped before its end.");
+}
+
+#[test]
 fn it_returns_to_its_seed_when_no_member_replies() {
     let temp = tempfile::tempdir().expect("a directory");
     // The node announces another address than the seed, as a pod behind a service does.
