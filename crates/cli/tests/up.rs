@@ -28,6 +28,7 @@ fn options(dir: &Path) -> Options {
         metrics: false,
         tls: false,
         durable: None,
+        autopilot: false,
         program_args: Vec::new(),
         masters: None,
         replicas: None,

@@ -55,6 +55,9 @@ pub struct UpArgs {
     /// Turn durable writes off for a directory that has them
     #[arg(long, overrides_with = "durable")]
     pub no_durable: bool,
+    /// The nodes of a new cluster form, heal and resize it by themselves
+    #[arg(long, conflicts_with = "sentinel")]
+    pub autopilot: bool,
     /// Do not ask before many processes are started
     #[arg(long, global = true)]
     pub yes: bool,
@@ -141,6 +144,7 @@ impl UpArgs {
             persistence: !self.no_persistence,
             metrics: true,
             tls: self.tls,
+            autopilot: self.autopilot,
             durable: (self.durable || self.no_durable).then_some(self.durable),
             config: self.password.into_iter().flat_map(secret).collect(),
         }
@@ -314,6 +318,9 @@ fn greet(
             say(out, format_args!("{warning}"));
         }
     }
+    if cluster.plan.autopilot {
+        say(out, format_args!("Autopilot runs this cluster. Try `tessera up scale 4`."));
+    }
     for warning in cluster.nodes.iter().filter_map(Node::proxy_warning) {
         say(out, format_args!("{warning}"));
     }
@@ -361,6 +368,7 @@ pub(super) fn watch(
     let report = |out: &mut dyn Write, what: &dyn Display| {
         say(out, format_args!("[{:>8.1} s] {what}", started.elapsed().as_secs_f64()));
     };
+    let mut explained = None;
     while !ended() {
         if cluster.has_new_plan() {
             match cluster.adapt(options, ended) {
@@ -372,6 +380,13 @@ pub(super) fn watch(
                 }
                 Err(error) => report(out, &format!("`up scale` does not go on: {error}")),
             }
+        }
+        if cluster.plan.autopilot
+            && let Some(text) = super::autopilot::explanation(&mut cluster.nodes)
+            && explained.as_ref() != Some(&text)
+        {
+            report(out, &format!("autopilot: {text}"));
+            explained = Some(text);
         }
         let seen = watch::look(cluster);
         for event in watcher.see(Instant::now(), &seen) {

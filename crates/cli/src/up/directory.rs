@@ -108,6 +108,9 @@ impl Directory {
         if formed.is_some() && options.tls && Certificates::find(&root).is_none() {
             return Err(UpError::Plain(root));
         }
+        if options.autopilot && formed.is_some_and(|marker| !marker.plan.autopilot) {
+            return Err(UpError::Manual(root));
+        }
         let asked = asked(options, marker.as_ref())?;
         let locked = root.join(LOCK).exists().then(|| lock(&root, LOCK)).transpose()?;
         let left = marker.as_ref().map_or(Vec::new(), |marker| left(&root, &marker.plan, options));
@@ -561,6 +564,7 @@ mod tests {
             metrics: true,
             tls: false,
             durable: None,
+            autopilot: false,
             masters: None,
             replicas: Some(0),
             // Bus ports stay below those that the system gives to outgoing connections.
@@ -626,7 +630,7 @@ mod tests {
     #[test]
     fn files_that_an_editor_has_saved_mean_the_same() {
         let temp = tempfile::tempdir().expect("a directory");
-        let plan = Plan { masters: 3, replicas: 0, port: 7000, durable: true };
+        let plan = Plan { masters: 3, replicas: 0, port: 7000, durable: true, autopilot: false };
         let marker = format!("\u{feff}{FIRST_LINE}\n{}formed yes\n", plan.to_text());
         let config = "\u{feff}PORT\t7000\nrequirepass old\n RequirePass \"a b\"\n";
         let files = files_of(temp.path(), 7001);

@@ -13,7 +13,7 @@ use tessera_client::{ClientError, Reply, info_field, restore_functions};
 
 use super::plan::Plan;
 use super::process::Node;
-use super::{UpError, WAIT_TIMEOUT, durable};
+use super::{UpError, WAIT_TIMEOUT, autopilot, durable};
 
 /// How often nodes are asked whether something has come about.
 const ASK_EVERY: Duration = Duration::from_millis(50);
@@ -62,6 +62,9 @@ impl<'a> Formation<'a> {
 
     /// Makes them the cluster of the plan.
     pub fn form(&mut self, plan: &Plan) -> Result<(), UpError> {
+        if plan.autopilot {
+            return autopilot::await_shape(self, plan);
+        }
         create::form(self, &plan.layout().steps())
     }
 
@@ -82,6 +85,9 @@ impl<'a> Formation<'a> {
     /// Has the nodes join that know nobody, and gives each primary its share of the replicas.
     pub(super) fn settle(&mut self, plan: &Plan) -> Result<(), UpError> {
         self.await_replies()?;
+        if plan.autopilot {
+            return self.await_acquaintance(plan.node_count().into());
+        }
         let views = self.views()?;
         let known = views.iter().position(|view| view.len() > 1).unwrap_or_default() as u16;
         for index in (0..plan.node_count()).filter(|at| views[usize::from(*at)].len() == 1) {
@@ -207,7 +213,7 @@ impl<'a> Formation<'a> {
         self.nodes[usize::from(index)].ask_while(args, &keeps_waiting)
     }
 
-    fn command(&mut self, index: u16, args: &[&str]) -> Result<String, UpError> {
+    pub(super) fn command(&mut self, index: u16, args: &[&str]) -> Result<String, UpError> {
         let port = self.nodes[usize::from(index)].port;
         match self.ask(index, args) {
             Ok(reply) => Ok(reply.text().unwrap_or_default()),
@@ -244,7 +250,8 @@ impl<'a> Formation<'a> {
                 return Ok(Some(format!("it sees {well} of {count} nodes well")));
             }
             let following = seen.iter().filter(|node| node.primary.is_some()).count();
-            if following < replicas {
+            // The user may have given autopilot another shape.
+            if following < replicas && !plan.autopilot {
                 return Ok(Some(format!("it sees {following} of {replicas} replicas")));
             }
             if seen.iter().any(|node| node.myself && node.primary.is_some()) {
@@ -423,7 +430,7 @@ mod tests {
         };
         let text: Vec<String> = nodes.iter().enumerate().map(line).collect();
         let seen = view::parse_nodes(&text.join("\n")).expect("nodes");
-        let plan = Plan { masters, replicas: 1, port: 0, durable: false };
+        let plan = Plan { masters, replicas: 1, port: 0, durable: false, autopilot: false };
         share_replicas(&seen.iter().collect::<Vec<_>>(), &plan)
     }
 

@@ -12,6 +12,7 @@
 //! takes a redis.conf and speaks the protocol.
 
 mod act;
+mod autopilot;
 pub mod certificates;
 pub mod command;
 mod dashboard;
@@ -74,6 +75,8 @@ pub struct Options {
     pub tls: bool,
     /// Whether writes are durable; `None`: what the directory says, or no.
     pub durable: Option<bool>,
+    /// A new cluster forms, heals and resizes itself.
+    pub autopilot: bool,
     /// More lines for each node's redis.conf, when it is written.
     pub config: Vec<String>,
 }
@@ -153,6 +156,11 @@ pub enum UpError {
         "{0} holds a cluster without TLS; run without --tls to resume it, or with --reset to start afresh"
     )]
     Plain(PathBuf),
+    /// The directory holds a cluster that `up` has formed itself.
+    #[error(
+        "{0} holds a cluster without autopilot; run without --autopilot to resume it, or with --reset to start afresh"
+    )]
+    Manual(PathBuf),
     /// `up --sentinel` has met the directory of a cluster.
     #[error("{0} holds a cluster; run without --sentinel, or choose another directory with --dir")]
     HoldsCluster(PathBuf),
@@ -369,6 +377,9 @@ impl Checked {
             directory.mark_formed(&plan)?;
         }
         ports::move_buses(plan.ports(), |port| directory.node(port))?;
+        if plan.autopilot && !resumed {
+            autopilot::configure(&directory, &plan)?;
+        }
         let starts_empty = !options.persistence && left.is_empty();
         let mut cluster = RunningCluster { nodes: Vec::new(), plan, resumed, directory };
         for port in cluster.plan.ports() {
@@ -385,7 +396,7 @@ impl Checked {
             formation.form(&cluster.plan)?;
         } else {
             formation.await_in_sync_copies(starts_empty)?;
-            if formation.has_newcomers()? {
+            if !cluster.plan.autopilot && formation.has_newcomers()? {
                 // `up scale` had not come to its end.
                 formation.settle(&cluster.plan)?;
             }
@@ -471,14 +482,17 @@ impl RunningCluster {
                 }
             }
         }
-        let mut leaving = self.nodes.extract_if(.., |node| !self.plan.has(node.port)).collect();
+        let mut leaving: Vec<Node> =
+            self.nodes.extract_if(.., |node| !self.plan.has(node.port)).collect();
         let mut formation = form::Formation::new(&mut self.nodes, WAIT_TIMEOUT, interrupted);
         if let Err(error) = formation.settle(&self.plan) {
             // They go on until the next try.
             self.nodes.append(&mut leaving);
             return Err(error);
         }
-        for node in &mut leaving {
+        // Autopilot forgets a drained node once it has stopped.
+        let to_forget = if self.plan.autopilot { &mut [][..] } else { &mut leaving[..] };
+        for node in to_forget {
             let Ok(Some(id)) = node.ask(&["CLUSTER", "MYID"]).map(|id| id.text()) else { continue };
             for other in &mut self.nodes {
                 // A node that has already forgotten it replies with an error, which is harmless.

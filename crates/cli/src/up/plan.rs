@@ -29,19 +29,22 @@ pub struct Plan {
     pub port: u16,
     /// Whether the nodes are configured for durable writes.
     pub durable: bool,
+    /// Whether the nodes form and resize the cluster themselves.
+    pub autopilot: bool,
 }
 
 impl Plan {
     /// The plan that the options ask for, if it is possible at all. Options that are not given are
     /// as in `before`, the cluster that is to be replaced.
     pub fn asked(options: &Options, before: Option<&Plan>) -> Result<Plan, UpError> {
-        let usual = Plan { masters: 3, replicas: 1, port: 7000, durable: false };
+        let usual = Plan { masters: 3, replicas: 1, port: 7000, durable: false, autopilot: false };
         let before = before.unwrap_or(&usual);
         let plan = Plan {
             masters: options.masters.unwrap_or(before.masters),
             replicas: options.replicas.unwrap_or(before.replicas),
             port: options.port.unwrap_or(before.port),
             durable: options.durable.unwrap_or(before.durable),
+            autopilot: options.autopilot,
         };
         plan.check_size()?;
         Ok(plan)
@@ -123,9 +126,10 @@ impl Plan {
 
     /// The text that the directory keeps.
     pub(super) fn to_text(&self) -> String {
-        let Plan { masters, replicas, port, durable } = self;
+        let Plan { masters, replicas, port, durable, autopilot } = self;
+        let autopilot = if *autopilot { "autopilot yes\n" } else { "" };
         let durable = if *durable { "durable yes\n" } else { "" };
-        format!("masters {masters}\nreplicas {replicas}\nport {port}\n{durable}")
+        format!("masters {masters}\nreplicas {replicas}\nport {port}\n{durable}{autopilot}")
     }
 
     /// Reads [`Plan::to_text`] back; lines of other names are passed over.
@@ -133,7 +137,8 @@ impl Plan {
         let field = |name: &str| super::directory::marker_value(text, name)?.parse::<u16>().ok();
         let (masters, replicas, port) = (field("masters")?, field("replicas")?, field("port")?);
         let durable = super::directory::marker_value(text, "durable") == Some("yes");
-        let plan = Plan { masters, replicas, port, durable };
+        let autopilot = super::directory::marker_value(text, "autopilot") == Some("yes");
+        let plan = Plan { masters, replicas, port, durable, autopilot };
         plan.check_size().is_ok().then_some(plan)
     }
 }
@@ -163,7 +168,7 @@ mod tests {
     use super::*;
 
     fn plan(masters: u16, replicas: u16, port: u16) -> Plan {
-        Plan { masters, replicas, port, durable: false }
+        Plan { masters, replicas, port, durable: false, autopilot: false }
     }
 
     #[test]

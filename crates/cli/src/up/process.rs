@@ -324,9 +324,9 @@ impl Node {
             let path = self.field(&["INFO", "server"], "config_file");
             return path.is_ok_and(|path| fs::canonicalize(path).is_ok_and(|path| path == own));
         }
-        let known = self.id.clone();
         let id = self.ask(&["CLUSTER", "MYID"]).ok().and_then(|reply| reply.text());
-        known.is_some() && id == known
+        // Under autopilot a forgotten node returns with a new id.
+        id.is_some() && (id == self.id || id == own_id(&self.files))
     }
 
     /// Waits for its end; false if it still runs at the deadline.

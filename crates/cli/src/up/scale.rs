@@ -49,6 +49,10 @@ pub(super) fn run(
     let progress = &mut |line: &str| say(out, format_args!("{line}"));
     let mut formation = Formation::new(&mut nodes, WAIT_TIMEOUT, &|| false).reporting_to(progress);
     formation.await_ok(present)?;
+    if wanted.autopilot {
+        super::autopilot::scale(&shared, &wanted, &mut nodes, out)?;
+        return show_result(&mut nodes, &wanted, out);
+    }
     formation.await_end_of_moves()?;
     let shards = formation.await_agreement()?;
     let leaving = leaving(&shards, &wanted);
@@ -72,8 +76,12 @@ pub(super) fn run(
         let mut gone = nodes.split_off(wanted.node_count().into());
         Formation::new(&mut gone, WAIT_TIMEOUT, &|| false).await_silence()?;
     }
-    let mut formation = Formation::new(&mut nodes, WAIT_TIMEOUT, &|| false);
-    formation.await_ok(&wanted)?;
+    show_result(&mut nodes, &wanted, out)
+}
+
+fn show_result(nodes: &mut [Node], wanted: &Plan, out: &mut dyn Write) -> Result<(), UpError> {
+    let mut formation = Formation::new(nodes, WAIT_TIMEOUT, &|| false);
+    formation.await_ok(wanted)?;
     let shards = formation.await_agreement()?;
     say(
         out,
@@ -141,7 +149,13 @@ mod tests {
             primary,
             replicas: replicas.to_vec(),
         };
-        let plan = |masters, replicas| Plan { masters, replicas, port: 0, durable: false };
+        let plan = |masters, replicas| Plan {
+            masters,
+            replicas,
+            port: 0,
+            durable: false,
+            autopilot: false,
+        };
         // As 3 -> 4 has made it: the last shard is what is too much.
         let grown = [shard(0, &[3]), shard(1, &[4]), shard(2, &[5]), shard(6, &[7])];
         assert_eq!(leaving(&grown, &plan(3, 1)), [6]);

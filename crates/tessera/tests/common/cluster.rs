@@ -38,6 +38,7 @@ impl Cluster {
             metrics: false,
             tls: false,
             durable: None,
+            autopilot: false,
             masters: Some(3),
             replicas: Some(replicas),
             port: Some(free_ports(count)),

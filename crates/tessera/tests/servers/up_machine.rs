@@ -17,6 +17,7 @@ fn options(root: &Path, port: u16) -> Options {
         metrics: true,
         tls: false,
         durable: None,
+        autopilot: false,
         masters: Some(3),
         replicas: Some(0),
         port: Some(port),
