@@ -1,5 +1,7 @@
 //! The findings about an autopilot that cannot do its work.
 
+use tessera_slot::SLOT_COUNT;
+
 use super::Find;
 use crate::autopilot::State;
 use crate::survey::Survey;
@@ -26,8 +28,14 @@ pub(super) fn examine(survey: &Survey, find: &mut Find<'_>) {
 
 /// Whether there is no cluster to examine yet.
 pub(super) fn is_unformed(survey: &Survey) -> bool {
-    survey.autopilot().is_some_and(|report| report.state == State::Forming)
-        && survey.nodes.iter().all(|node| node.slots.is_empty())
+    // A node with foreign keys claims their slots.
+    let is_alone = survey.missing.is_empty()
+        && matches!(&survey.nodes[..], [node] if node.slots.len() < SLOT_COUNT);
+    survey.autopilot().is_some_and(|report| match report.state {
+        State::Forming => is_alone || survey.nodes.iter().all(|node| node.slots.is_empty()),
+        State::Waiting => is_alone && report.cluster_id.is_empty(),
+        _ => false,
+    })
 }
 
 #[cfg(test)]

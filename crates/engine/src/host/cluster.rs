@@ -3,7 +3,7 @@
 use crate::{Args, ClientInfo, Fail, Outcome};
 use std::sync::Arc;
 use std::task::Poll;
-use tessera_cluster::{ClusterFigures, RoutingView};
+use tessera_cluster::{AutopilotStatus, ClusterFigures, RoutingView};
 use tessera_resp::Reply;
 use tessera_slot::{NodeId, Offset, SlotSet};
 
@@ -58,6 +58,10 @@ pub trait ClusterHost {
     fn routing(&self) -> Option<Arc<RoutingView>>;
     /// The cluster in numbers; `None` outside cluster mode. Called with no slot locked.
     fn cluster_figures(&self) -> Option<ClusterFigures>;
+    /// The state of autopilot; `None` outside cluster mode. Called with no slot locked.
+    fn autopilot_status(&self) -> Option<AutopilotStatus> {
+        None
+    }
     /// Passes a message on to the subscribers of the other nodes of the cluster, or with `sharded`
     /// of this shard. Called with slots locked: it only leaves it for another thread. The message
     /// waits until the log is committed up to `depends`.

@@ -3,7 +3,7 @@
 use super::ServerHost;
 use std::sync::Arc;
 use std::task::Poll;
-use tessera_cluster::{ClusterFigures, RoutingView};
+use tessera_cluster::{AutopilotStatus, ClusterFigures, RoutingView};
 use tessera_engine::{Args, ClientInfo, ClusterHost, DelayedReply, Fail, Outcome};
 use tessera_resp::Reply;
 use tessera_slot::{NodeId, Offset, SlotSet};
@@ -99,6 +99,10 @@ impl ClusterHost for ServerHost {
 
     fn cluster_figures(&self) -> Option<ClusterFigures> {
         Some(self.server().cluster.as_ref()?.figures())
+    }
+
+    fn autopilot_status(&self) -> Option<AutopilotStatus> {
+        Some(self.server().cluster.as_ref()?.autopilot_status())
     }
 
     fn broadcast(&self, channel: &[u8], message: &[u8], sharded: bool, depends: Option<Offset>) {

@@ -36,6 +36,7 @@ pub(super) fn obstacles(server: &Server) -> Vec<String> {
         // Before the first view there is nothing that could be served.
         let state = cluster.routing().map_or(ClusterState::Fail(FailReason::Settling), |v| v.state);
         all.extend(cluster_down(state, cluster.figures().size));
+        all.extend(cluster.autopilot_status().not_ready.map(|why| format!("autopilot: {why}")));
     }
     all
 }

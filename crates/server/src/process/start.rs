@@ -547,11 +547,13 @@ fn watch_signals(server: &Arc<Server>) -> Result<()> {
                 tracing::warn!("Received SIGALRM. The server goes on, and writes no stack trace.");
                 continue;
             }
-            let general = &server.engine.config().general;
-            let (name, options) = match signal {
+            let config = server.engine.config();
+            let general = &config.general;
+            let (name, mut options) = match signal {
                 SIGINT => ("SIGINT", general.shutdown_on_sigint),
                 _ => ("SIGTERM", general.shutdown_on_sigterm),
             };
+            options.failover |= signal != SIGINT && config.cluster.autopilot;
             tracing::warn!("Received {name} scheduling shutdown...");
             server.stop.ask_by_signal(options);
         }

@@ -19,9 +19,10 @@ fn counters() -> impl Iterator<Item = (&'static str, bool)> {
     let of_servers = tessera_engine::metrics().iter().filter(|(section, _)| *section != "sentinel");
     let all = of_servers.flat_map(|(_, metrics)| metrics.iter());
     let counters = all.filter(|metric| metric.kind == MetricKind::Counter && metric.has_subject);
-    // Only a node of a cluster has these. `durable.rs` and `proxy/` move them.
-    let is_of_cluster =
-        |name: &str| name == "sync_uncommitted_replies" || name.starts_with("proxy_");
+    // Only a node of a cluster has these. `durable.rs`, `autopilot/` and `proxy/` move them.
+    let is_of_cluster = |name: &str| {
+        matches!(name, "sync_uncommitted_replies" | "autopilot_steps") || name.starts_with("proxy_")
+    };
     let counters = counters.filter(move |metric| !is_of_cluster(metric.name));
     // These need much data. `full_cache.rs` moves and resets them.
     let counters = counters.filter(|metric| !metric.name.contains("active_defrag"));

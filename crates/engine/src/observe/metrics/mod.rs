@@ -7,6 +7,7 @@
 //! Not here: counters of single commands and error codes, whose number is not known before
 //! (`metrics/families.rs`), and what INFO says in words.
 
+mod autopilot;
 mod durable;
 mod exposition;
 pub(crate) mod families;
@@ -20,6 +21,7 @@ use crate::client::registry::ClientKind;
 use crate::keys::evict;
 use crate::observe::stats::ThreadStats;
 use crate::{Engine, Health, HostStatus, Replication};
+pub(crate) use autopilot::AUTOPILOT;
 pub(crate) use durable::DURABLE;
 pub use exposition::Exposition;
 pub(crate) use proxy::PROXY;
@@ -30,6 +32,7 @@ use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 pub(crate) use table::{CLIENTS, CPU, MEMORY, PERSISTENCE, REPLICAS, REPLICATION, SERVER};
+use tessera_cluster::AutopilotStatus;
 use tessera_config::Config;
 use tessera_slot::Millis;
 
@@ -133,6 +136,7 @@ pub(crate) struct Source<'a> {
     clients: OnceCell<ClientSums>,
     replication: OnceCell<Replication>,
     overhead: OnceCell<u64>,
+    autopilot: OnceCell<Option<AutopilotStatus>>,
 }
 
 /// Totals over all clients.
@@ -164,6 +168,7 @@ impl<'a> Source<'a> {
             clients: OnceCell::new(),
             replication: OnceCell::new(),
             overhead: OnceCell::new(),
+            autopilot: OnceCell::new(),
         }
     }
 
@@ -184,6 +189,14 @@ impl<'a> Source<'a> {
             let all = engine.memory.startup + engine.log.bytes() + buffers + code + keys;
             all.min(self.memory.0)
         })
+    }
+
+    /// The state of autopilot; `None`: it is off. This locks the cluster core.
+    pub(crate) fn autopilot(&self) -> Option<&AutopilotStatus> {
+        if !self.config.cluster.autopilot {
+            return None;
+        }
+        self.autopilot.get_or_init(|| self.engine.host().autopilot_status()).as_ref()
     }
 
     fn defrag(&self) -> super::defrag::DefragStatus {
@@ -339,6 +352,7 @@ pub(crate) const SECTIONS: &[(&str, Metrics)] = &[
     ("replication", REPLICATION),
     ("replication", DURABLE),
     ("cpu", CPU),
+    ("cluster", AUTOPILOT),
     ("sentinel", SENTINEL),
 ];
 

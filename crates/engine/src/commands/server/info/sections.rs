@@ -323,6 +323,10 @@ fn cluster(_: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
     if source.config.cluster.shared_settings {
         lines.add("shared_settings_failed", source.engine.shared.failure_count());
     }
+    if let Some(status) = source.autopilot() {
+        lines.add("autopilot_state", status.state.word());
+        lines.metrics(metrics::AUTOPILOT, source);
+    }
 }
 
 /// The lines of CLUSTER INFO; none outside cluster mode. No slot is locked while INFO runs.
