@@ -18,7 +18,7 @@ use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 const PROXY_OFFSET: u16 = 12_650;
 
 /// An `up` that is ended, with its nodes, when the test ends.
-struct Up {
+pub(crate) struct Up {
     child: Child,
     out: std::path::PathBuf,
 }
@@ -30,7 +30,13 @@ impl Up {
     }
 
     /// The same with more options.
-    fn start_with(before: &[&str], dir: &Path, port: Option<u16>, name: &str, more: &[&str]) -> Up {
+    pub(crate) fn start_with(
+        before: &[&str],
+        dir: &Path,
+        port: Option<u16>,
+        name: &str,
+        more: &[&str],
+    ) -> Up {
         let out = dir.join(name);
         let file = || std::fs::File::create(&out).expect("writable");
         let port = port.map(|port| port.to_string());
@@ -48,7 +54,7 @@ impl Up {
         Up { child: command.spawn().expect("it can be started"), out }
     }
 
-    fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         std::fs::read_to_string(&self.out).unwrap_or_default()
     }
 
@@ -58,13 +64,13 @@ impl Up {
     }
 
     #[track_caller]
-    fn await_line(&self, line: &str) {
+    pub(crate) fn await_line(&self, line: &str) {
         eventually(line, || if self.text().contains(line) { Ok(()) } else { Err(self.text()) });
     }
 
     /// Waits for its end, which must be a good one.
     #[track_caller]
-    fn await_end(&mut self) -> String {
+    pub(crate) fn await_end(&mut self) -> String {
         let status = eventually("`up` ends", || {
             self.child.try_wait().expect("it is our child").ok_or_else(|| self.text())
         });
@@ -155,7 +161,7 @@ fn it_serves_a_dashboard_that_ends_with_it() {
 }
 
 /// The output of `tessera up` with these arguments, run as from another terminal.
-fn act(dir: &Path, words: &[&str]) -> String {
+pub(crate) fn act(dir: &Path, words: &[&str]) -> String {
     let mut command = Command::new(TESSERA);
     let output = command.arg("up").args(words).args(["--dir", "data"]).current_dir(dir).output();
     let output = output.expect("it runs");
@@ -689,7 +695,7 @@ fn configurations_are_private_and_a_rewrite_keeps_their_mode() {
 
 /// Asserts that each of these nodes is a replica, or keeps the promise with one replica in sync.
 #[track_caller]
-fn assert_durable(ports: std::ops::Range<u16>) {
+pub(crate) fn assert_durable(ports: std::ops::Range<u16>) {
     for port in ports {
         let mut wire = Wire::connect(port).expect("it runs");
         if wire.info("replication", "role") == "master" {

@@ -8,9 +8,9 @@ use std::process::{Command, Stdio};
 
 use rustix::process::Signal;
 
-use crate::common::TESSERA;
 use crate::common::load::{Writer, assert_holds};
 use crate::common::server::Server;
+use crate::common::{TESSERA, free_ports};
 use crate::voters::{create, is_primary, place, run, start};
 
 /// The operator's program. It leaves the work to the test, which replies with the exit code.
@@ -96,13 +96,14 @@ fn it_refuses_what_cannot_be_spared_and_stops_at_the_first_failure() {
     }
     assert_fails(roll(temp.path(), &hasty, |_, _| true), &["same run_id", "Restarted: none"]);
 
-    // When the program fails on the second node, and leaves it down.
+    // When the first node returns at another address, and the program leaves the second one down.
     let mut asked = Vec::new();
     let outcome = roll(temp.path(), &first, |address, _| {
         asked.push(address);
         let node = stop(&mut nodes, address);
         if asked.len() == 1 {
-            node.restart();
+            node.port = free_ports(1);
+            node.restart_with(&["--port", &node.port.to_string()]);
         }
         asked.len() == 1
     });

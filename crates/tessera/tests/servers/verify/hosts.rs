@@ -22,7 +22,7 @@ const DIRECTIVES: &str = "--bind 0.0.0.0 --protected-mode no --cluster-enabled y
 const KEYS: [&str; 3] = ["b", "c", "a"];
 
 /// A node's process, which is killed when this is dropped.
-struct Process(Child);
+pub(crate) struct Process(pub(crate) Child);
 
 impl Drop for Process {
     fn drop(&mut self) {

@@ -1,12 +1,12 @@
 //! `tessera cluster verify`, against single servers and against clusters under faults.
 
 mod durable;
-mod hosts;
+pub(crate) mod hosts;
 mod long_cuts;
 mod moves;
 mod rounds;
 mod transactions;
-mod verifier;
+pub(crate) mod verifier;
 
 use std::process::Command;
 use std::sync::atomic::AtomicBool;

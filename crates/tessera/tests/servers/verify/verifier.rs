@@ -12,14 +12,14 @@ use crate::common::eventually;
 use crate::network::{signal, tessera};
 
 /// The process, which ends when this is dropped.
-pub(super) struct Verifier {
+pub(crate) struct Verifier {
     child: Child,
     json: PathBuf,
     text: PathBuf,
 }
 
 /// The exit code and the output of a run.
-pub(super) struct Verdict {
+pub(crate) struct Verdict {
     pub(super) code: Option<i32>,
     pub(super) json: Value,
     pub(super) text: String,
@@ -44,7 +44,7 @@ impl Verifier {
     }
 
     /// The same with more options.
-    pub(super) fn start_with(dir: &Path, address: SocketAddr, more: &[&str]) -> Verifier {
+    pub(crate) fn start_with(dir: &Path, address: SocketAddr, more: &[&str]) -> Verifier {
         let pause: &[&str] = if more.contains(&"-i") { &[] } else { &["-i", "0.005"] };
         let more = [&["--duration", "3600"], pause, more].concat();
         let verifier = Verifier::spawn(dir, address, &more);
@@ -59,7 +59,7 @@ impl Verifier {
     }
 
     /// Ends the clients as Ctrl-C does.
-    pub(super) fn interrupt(self) -> Verdict {
+    pub(crate) fn interrupt(self) -> Verdict {
         signal(&self.child, Signal::INT);
         self.wait()
     }
@@ -93,7 +93,7 @@ impl Verdict {
     }
 
     #[track_caller]
-    pub(super) fn assert_clean(&self) {
+    pub(crate) fn assert_clean(&self) {
         assert!(self.code == Some(0) && self.json["ok"] == true, "{}", self.text);
     }
 }

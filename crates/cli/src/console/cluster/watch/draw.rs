@@ -166,6 +166,7 @@ mod tests {
 
     use ratatui::Terminal;
     use ratatui::backend::TestBackend;
+    use tessera_admin::autopilot::Autopilot;
     use tessera_admin::durability::Durability;
     use tessera_admin::survey::{NodeStatus, Survey};
     use tessera_slot::{Slot, SlotSet};
@@ -297,6 +298,20 @@ mod tests {
                 "  3      off",
             ]
         );
+    }
+
+    #[test]
+    fn autopilot_shows_its_state_and_its_goal() {
+        let mut scene = scene();
+        scene.survey.nodes[0].autopilot = Some(Autopilot {
+            text: "Why.".to_owned(),
+            shards: 3,
+            draining: vec!["b".to_owned()],
+            ..Autopilot::default()
+        });
+        let (lines, _) = shown(&scene, (100, 23), 0);
+        assert_eq!(lines[11], "  autopilot  idle: Why");
+        assert!(lines[12].ends_with("0 spare(s); draining 10.0.0.2:7000"), "{lines:?}");
     }
 
     #[test]
