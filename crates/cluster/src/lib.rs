@@ -64,8 +64,8 @@ pub use crate::core::{
     Release, ReleaseProgress, SlotCheck, SlotContent, Snapshot,
 };
 pub use autopilot::{
-    AutopilotConfig, AutopilotState, AutopilotStatus, DataRequest, DataStatus, Export,
-    OPERATOR_PAUSE,
+    AUTOPILOT_KEY, AutopilotConfig, AutopilotState, AutopilotStatus, DataRequest, DataStatus,
+    Export, OPERATOR_PAUSE,
 };
 pub use client_address::{ClientAddress, ClientWay};
 pub use config::{ClusterConfig, PreferredEndpoint, WantedVoters};

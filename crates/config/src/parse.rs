@@ -156,6 +156,8 @@ pub struct Loaded {
     pub config: Config,
     /// The warnings for the user, a line each.
     pub warnings: Vec<String>,
+    /// The directives that some line names.
+    pub named: Vec<&'static str>,
 }
 
 impl Directive {
@@ -555,7 +557,7 @@ impl Loader {
             }
             self.config.general.databases = 1;
         }
-        Loaded { config: self.config, warnings }
+        Loaded { config: self.config, warnings, named: self.places.into_keys().collect() }
     }
 }
 

@@ -18,6 +18,7 @@ pub use data::{DataRequest, DataStatus, Export};
 pub(crate) use history::History;
 pub(crate) use leader::Leader;
 use message::{Poll, Standing};
+pub use record::AUTOPILOT_KEY;
 pub(crate) use record::Record;
 pub(crate) use seeds::Seeds;
 pub(crate) use status::Summary;
@@ -82,6 +83,11 @@ pub(crate) struct Autopilot {
 
 impl Autopilot {
     pub(crate) fn new(now: Millis) -> Autopilot {
-        Autopilot { history: History::new(now), ordered_at: now, ..Autopilot::default() }
+        Autopilot {
+            history: History::new(now),
+            ordered_at: now,
+            logged: (Summary::default(), now),
+            ..Autopilot::default()
+        }
     }
 }

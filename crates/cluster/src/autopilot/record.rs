@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use tessera_slot::{NodeId, SLOT_COUNT};
 
-const KEY: &[u8] = b"autopilot";
+/// The key of the shared setting that a cluster has once autopilot has run.
+pub const AUTOPILOT_KEY: &[u8] = b"autopilot";
 /// The most forgotten nodes that are recognized when they return.
 const MOST_RETIRED: usize = 1024;
 
@@ -31,7 +32,7 @@ pub(crate) struct Record {
 impl Record {
     /// The record of a cluster. A node without a cluster id gets whichever it has.
     pub(crate) fn read(settings: &Entries, cluster: Option<NodeId>) -> Record {
-        let stored = settings.get(KEY).and_then(|bytes| postcard::from_bytes(bytes).ok());
+        let stored = settings.get(AUTOPILOT_KEY).and_then(|bytes| postcard::from_bytes(bytes).ok());
         let is_valid = |record: &Record| {
             cluster.is_none_or(|id| id == record.cluster)
                 && record.first_shards.len() <= SLOT_COUNT
@@ -44,7 +45,11 @@ impl Record {
     /// The edit that stores this record, unless another has come first.
     pub(crate) fn to_edit(&self, settings: &Entries) -> Edit {
         let value = postcard::to_allocvec(self).expect("a vector has room");
-        Edit { key: KEY.to_vec(), expected: settings.get(KEY).cloned(), value: Some(value) }
+        Edit {
+            key: AUTOPILOT_KEY.to_vec(),
+            expected: settings.get(AUTOPILOT_KEY).cloned(),
+            value: Some(value),
+        }
     }
 
     pub(crate) fn retire(&mut self, node: NodeId) {

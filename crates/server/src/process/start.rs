@@ -77,6 +77,8 @@ struct Settings {
     config: Config,
     warnings: Vec<String>,
     file: Option<PathBuf>,
+    /// The directives that some line names.
+    named: Vec<&'static str>,
 }
 
 fn settings(args: &[Vec<u8>], defaults: Config) -> Result<Settings> {
@@ -102,7 +104,7 @@ fn settings(args: &[Vec<u8>], defaults: Config) -> Result<Settings> {
     for line in &loaded.config.modules {
         warnings.push(modules::check_line(line).map_err(|error| anyhow::anyhow!("{error}"))?);
     }
-    Ok(Settings { config: loaded.config, warnings, file })
+    Ok(Settings { config: loaded.config, warnings, file, named: loaded.named })
 }
 
 /// The defaults of this machine.
@@ -111,10 +113,12 @@ pub(crate) fn default_config() -> Config {
 }
 
 fn start(name: CalledAs, args: &[Vec<u8>], defaults: Config) -> Result<()> {
-    let Settings { mut config, mut warnings, file } = settings(args, defaults)?;
+    let Settings { mut config, mut warnings, file, named } = settings(args, defaults)?;
     let executable = std::env::current_exe().unwrap_or_default();
     let started_in = std::env::current_dir().unwrap_or_default();
     prepare_process(&mut config, &mut warnings)?;
+    config.cluster.shared_settings |=
+        !named.contains(&"cluster-shared-settings") && had_autopilot(&config);
     let own = config.clone();
     let saved = log_failure(&own, take_saved_settings(&mut config, &mut warnings))?;
 
@@ -185,6 +189,16 @@ fn prepare_process(config: &mut Config, warnings: &mut Vec<String>) -> Result<()
     }
     enter_dir(config)?;
     raise_descriptor_limit(config, warnings)
+}
+
+/// Whether the saved settings date from autopilot, which turned sharing on. Without them a node
+/// whose autopilot is off by now would get old passwords back, and might not load its files.
+fn had_autopilot(config: &Config) -> bool {
+    let cluster = &config.cluster;
+    let read = || SettingsFile::beside(Path::new(&cluster.config_file))?.load(SavedSettings::read);
+    cluster.enabled
+        && cluster.bus_secret.reveal().is_some()
+        && read().is_ok_and(|saved| saved.are_of_autopilot())
 }
 
 /// Reads the saved shared settings, and sets their directives. They decide how the node starts: for

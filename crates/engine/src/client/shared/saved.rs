@@ -27,6 +27,11 @@ impl SavedSettings {
         Ok(SavedSettings(core.settings().clone()))
     }
 
+    /// Whether autopilot has run in the cluster.
+    pub fn are_of_autopilot(&self) -> bool {
+        self.0.contains_key(tessera_cluster::AUTOPILOT_KEY)
+    }
+
     /// Sets the directives in the configuration with which a node is about to start.
     pub fn override_config(&self, config: &mut Config) {
         for (key, stored) in &self.0 {

@@ -233,3 +233,20 @@ fn a_new_shard_has_the_functions_and_a_shrink_waits_for_memory() {
     fleet.nodes[last].signal(Signal::TERM);
     assert!(fleet.nodes[last].await_end().success());
 }
+
+#[test]
+fn shared_settings_outlive_autopilot() {
+    let mut fleet = Fleet::start(2, "--cluster-shards 1 --cluster-replicas 1");
+    fleet.await_idle(1);
+    run_well(&fleet.line("config", "set hz 17"));
+    let node = &mut fleet.nodes[1];
+    node.kill();
+    node.restart_with(&["--cluster-autopilot", "no"]);
+    assert_eq!(node.wire().info("server", "configured_hz"), "17");
+    assert_eq!(cluster_info(node, "cluster_voter_rule"), "named");
+    assert!(
+        node.wire()
+            .ask(&["CONFIG", "SET", "cluster-autopilot", "yes", "cluster-bus-secret", ""])
+            .is_error("ERR")
+    );
+}
