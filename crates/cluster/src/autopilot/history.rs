@@ -2,6 +2,7 @@
 
 use super::message::Trouble;
 use crate::context::Context;
+use crate::node::ShardId;
 use crate::nodes::Nodes;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -26,7 +27,8 @@ struct Outages {
 pub(crate) struct History {
     others: BTreeMap<NodeId, Outages>,
     own_stable_at: Millis,
-    was_serving: bool,
+    /// The shard of this node at the last tick, and whether it was its primary.
+    role: Option<(ShardId, bool)>,
 }
 
 impl History {
@@ -37,8 +39,10 @@ impl History {
     /// Looks at all members. `is_failing`: this node is unfit to become a primary.
     pub(crate) fn tick(&mut self, nodes: &Nodes, context: &Context, is_failing: bool) {
         let now = context.now();
-        let was_serving = std::mem::replace(&mut self.was_serving, nodes.me().serves_slots());
-        if is_failing || was_serving && nodes.me().is_replica() {
+        let me = nodes.me();
+        let before = self.role.replace((me.shard, me.is_primary()));
+        // A failover is not undone at once, whoever has ordered it.
+        if is_failing || before == Some((me.shard, me.is_replica())) {
             self.own_stable_at = now.plus(PROBATION[0]);
         }
         self.others.retain(|id, outages| {
@@ -74,12 +78,18 @@ impl History {
         for (&id, outages) in &self.others {
             let Some(node) = nodes.get(id) else { continue };
             let down_for = outages.down_since.map(|since| now.since(since));
+            // Gossip does not spread such a node, so too few voters may know it to fail it.
+            let is_unshared = node.address.ip.is_none() || node.is_unproven();
+            let failed_for = match node.is_suspected() && is_unshared {
+                true => down_for,
+                false => node.failed_since().map(|since| now.since(since)).min(down_for),
+            };
             if down_for.is_some() || now < outages.stable_at {
                 troubles.push(Trouble {
                     id,
                     shard: node.shard.0,
                     down_for,
-                    failed_for: node.failed_since().map(|since| now.since(since)).min(down_for),
+                    failed_for,
                     is_superseded: node.address.ip.is_none(),
                 });
             }

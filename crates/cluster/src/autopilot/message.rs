@@ -35,7 +35,7 @@ pub(crate) struct Standing {
     pub(crate) knows_slots: bool,
     /// It knows no slots, and has no keys.
     pub(crate) is_vacant: bool,
-    /// A hash of its `cluster-seeds`.
+    /// A hash of its `cluster-seeds`; 0 if it is alone, and so may just have foreign data.
     pub(crate) seeds: u64,
 }
 

@@ -13,7 +13,7 @@ use tessera_slot::{Millis, NodeId};
 /// Why a seed cannot take part in founding a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum SeedFault {
-    #[error("has no address")]
+    #[error("has not been resolved to an address")]
     Unresolved,
     #[error("does not reply on the cluster bus, or has another cluster-bus-secret")]
     Silent,
@@ -70,6 +70,16 @@ impl Seeds {
         if self.contains(address) {
             self.replies.insert(address, (node, standing));
         }
+    }
+
+    /// The bus address of a seed that has another cluster id.
+    pub(crate) fn foreign_to(&self, standing: Standing) -> Option<SocketAddr> {
+        self.replies.iter().find(|(_, reply)| reply.1.is_foreign_to(standing)).map(|it| *it.0)
+    }
+
+    /// Drops an earlier node's reply from an address that a member has now.
+    pub(crate) fn note_member(&mut self, address: SocketAddr, member: NodeId) {
+        self.replies.retain(|at, reply| *at != address || reply.0 == member);
     }
 
     /// Whether other nodes could use this address too. A machine's own name often stands for a

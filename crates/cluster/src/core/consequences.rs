@@ -209,6 +209,8 @@ impl Cluster {
     pub(super) fn leave_shard(&mut self) {
         let shard = ShardId(self.context.rng().node_id());
         self.ownership().leave_for(shard);
+        // After a restart, other nodes take its former primary's epoch for its own.
+        self.ownership().bump_epoch();
         self.end_former_role();
         self.broadcast_pong(|_| true);
     }

@@ -370,7 +370,9 @@ impl Cluster {
         self.autopilot.seeds.note_addresses(host, addresses, &self.context);
         for &address in addresses {
             let seed = self.autopilot.seeds.member_at(address, &self.nodes, &self.context);
-            if seed.is_none() && !search::is_known(&self.nodes, &self.links, address) {
+            if let Some(member) = seed {
+                self.autopilot.seeds.note_member(address, member);
+            } else if !search::is_known(&self.nodes, &self.links, address) {
                 self.membership().look_at(address);
             }
         }

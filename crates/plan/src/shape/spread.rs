@@ -68,12 +68,16 @@ impl Planner<'_> {
         if self.next_failover(&counts, |_| true).is_none() {
             return self.move_primary(&counts, decision);
         }
-        let is_fit = |node| self.can_take_over(node) && condition(node).is_stable;
+        let is_fit = |node: usize| {
+            let primary = self.members[node].replica_of.unwrap_or(node);
+            self.can_take_over(node) && condition(node).is_stable && condition(primary).is_stable
+        };
         if let Some((node, from)) = self.next_failover(&counts, is_fit) {
             return Some((Purpose::Spread, vec![Action::TakeOver { node, from }]));
         }
-        let (node, _) = self.next_failover(&counts, |node| self.can_take_over(node))?;
-        let unstable = [node].into_iter().chain(self.live()).find(|&it| !condition(it).is_stable);
+        let (node, from) = self.next_failover(&counts, |node| self.can_take_over(node))?;
+        let unstable =
+            [node, from].into_iter().chain(self.live()).find(|&it| !condition(it).is_stable);
         decision.obstacles.extend(unstable.map(|node| Obstacle::Unstable(self.place(node))));
         None
     }

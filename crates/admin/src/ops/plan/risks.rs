@@ -15,10 +15,6 @@ use crate::size::sum;
 use crate::survey;
 use crate::voting::will_be_named;
 
-/// The part of `maxmemory` that keys may fill without a warning. Their size is an estimate, and
-/// tables and buffers grow with them.
-const SAFE_PART: f64 = 0.85;
-
 impl Plan {
     /// Compares each node that gets keys with the node that has them now.
     pub(super) fn compare_protection(&mut self) -> Result<(), Error> {
@@ -107,8 +103,10 @@ impl Plan {
             let limit = node.info_number("memory", "maxmemory")?;
             // A replica that takes over has the keys already.
             let coming = if before.replica_of.is_none() { sum(&new, &self.sizes).bytes } else { 0 };
-            let needed = node.info_number("memory", "used_memory")? + coming;
-            if limit > 0 && coming > 0 && needed as f64 > limit as f64 * SAFE_PART {
+            let used = node.info_number("memory", "used_memory")?;
+            let memory = crate::plan::Memory { used, limit, ..Default::default() };
+            if coming > memory.room() {
+                let needed = used + coming;
                 risks.push(Risk::Memory { place: place.clone(), needed, limit });
             }
             let replicas = after.iter().filter(|other| other.replica_of == Some(at)).count() as u64;

@@ -1,5 +1,6 @@
 //! Which nodes become members: empty ones join through the seeds, and other clusters stay apart.
 
+use crate::autopilot::Seeds;
 use crate::autopilot::message::{Message, Regard};
 use crate::bus::{Extension, Header, MessageFlags, PingKind};
 use crate::context::Step;
@@ -124,9 +125,13 @@ impl Cluster {
                     && (regard == Some(Regard::Member) || self.may_join())
             }
             None => {
+                let seeds = &self.autopilot.seeds;
+                let shares_seeds = theirs.seeds != 0
+                    && theirs.seeds == Seeds::hash(&self.context)
+                    && seeds.foreign_to(theirs).is_none();
                 self.may_join()
                     && (theirs.cluster.is_some() || theirs.is_vacant)
-                    && (self.autopilot.seeds.contains(probed) || mine.seeds == theirs.seeds)
+                    && (seeds.contains(probed) || shares_seeds)
             }
         };
         if mine.is_on
@@ -149,9 +154,11 @@ impl Cluster {
         extensions: &[Extension],
         message: Option<&Message>,
     ) {
+        // A node sends Tessera's extensions only after it has seen the receiver's flags.
+        let is_complete = extensions.iter().any(|it| matches!(it, Extension::Voters(_)));
         if let Some(message) = message {
             self.autopilot.peers.insert(sender, message.standing);
-        } else if self.is_autopilot_on() && !extensions.is_empty() {
+        } else if self.is_autopilot_on() && is_complete {
             self.autopilot.peers.insert(sender, Default::default());
         }
         let is_unknown = message.is_some_and(|it| {

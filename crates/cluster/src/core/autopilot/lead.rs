@@ -134,6 +134,10 @@ impl Cluster {
         if summary.state == AutopilotState::Idle {
             self.leader().work.clear();
         }
+        if let Some(seed) = self.autopilot.seeds.foreign_to(self.standing()) {
+            summary.text +=
+                &format!(". Not joining the seed at {seed}, which is in another cluster");
+        }
         if !seen.wanted.is_formed {
             summary.state = AutopilotState::Forming;
         }
@@ -173,7 +177,10 @@ impl Cluster {
             self.context.log(LogLevel::Notice, format!("Autopilot step: {text}."));
             self.autopilot.steps += 1;
             self.leader().stepped_at = now;
-            self.leader().work.clone_from(&text);
+            // Only copies are added while another step is under way.
+            if purpose != Purpose::AddCopy {
+                self.leader().work.clone_from(&text);
+            }
             outcome = Some((AutopilotState::Working, text));
         }
         outcome.expect("the planner gives no empty list of steps")

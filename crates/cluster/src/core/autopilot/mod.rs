@@ -36,12 +36,13 @@ impl Cluster {
 
     fn standing(&self) -> Standing {
         let knows_slots = self.nodes.iter().any(Node::serves_slots);
+        let invites = self.is_autopilot_on() && self.nodes.members().nth(1).is_some();
         Standing {
             cluster: self.voters.cluster_id,
             is_on: self.is_autopilot_on(),
             knows_slots,
             is_vacant: !knows_slots && self.is_empty_primary(),
-            seeds: if self.is_autopilot_on() { Seeds::hash(&self.context) } else { 0 },
+            seeds: if invites { Seeds::hash(&self.context) } else { 0 },
         }
     }
 
@@ -131,7 +132,7 @@ impl Cluster {
             let is_idle = self.nodes.get(id).is_some_and(|node| node.slots.is_empty());
             // A removal would change the local majority, and this node's records may be old.
             if is_idle && id != self.id() && !self.counts_on(id) {
-                let text = format!("Autopilot: Forgetting node {}.", self.names_of(&[id]));
+                let text = format!("Autopilot: Forgetting node {id}.");
                 self.context.log(LogLevel::Notice, text);
                 self.remove_node(id);
             }
@@ -173,7 +174,9 @@ impl Cluster {
         if !self.is_autopilot_on() || self.voters.cluster_id.is_none() {
             return Err(CommandError::NoAutopilot);
         }
+        let members: Vec<NodeId> = self.nodes.members().map(|node| node.id).collect();
         self.change_record(|record| {
+            record.draining.retain(|id| members.contains(id));
             if is_wanted {
                 record.draining.insert(id);
             } else {
