@@ -23,6 +23,7 @@ fn is_visible(effect: &Effect) -> bool {
             | Effect::CloseLink { .. }
             | Effect::LinkKnown { .. }
             | Effect::Send { .. }
+            | Effect::Resolve { .. }
             | Effect::Log { .. }
             | Effect::SaveSettings(_)
             | Effect::ApplySettings { .. }
@@ -41,7 +42,12 @@ impl Simulation {
         let mut effects = VecDeque::from(effects);
         while let Some(effect) = effects.pop_front() {
             let was_visible = is_visible(&effect);
-            self.effect(host, effect);
+            match effect {
+                Effect::Promote if effects.contains(&Effect::DropAllKeys) => {
+                    self.stop_replicating(host)
+                }
+                effect => self.effect(host, effect),
+            }
             if self.hosts[host].generation != generation {
                 return;
             }

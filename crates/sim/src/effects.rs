@@ -147,6 +147,7 @@ impl Simulation {
                 }
                 self.data_effect(host, &effect);
             }
+            Effect::Resolve { host: name, port } => self.resolve(host, name, port),
             Effect::Promote => self.promote(host),
             Effect::SaveSettings(save) => self.save_settings(host, save),
             Effect::ApplySettings { revision, changes } => {
@@ -204,6 +205,14 @@ impl Simulation {
         if !self.is_durable() {
             self.invariants.promoted(host, &self.hosts, self.now, self.seed);
         }
+        if self.data.is_some() {
+            self.judge_promotion(host);
+        }
+        self.stop_replicating(host);
+    }
+
+    /// A replica becomes a primary: by an election, or by leaving its shard and its data.
+    pub(crate) fn stop_replicating(&mut self, host: HostId) {
         if self.data.is_some() {
             self.data_effect(host, &Effect::Promote);
         }

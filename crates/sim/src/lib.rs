@@ -15,6 +15,7 @@
 //!
 //! Deliberately not here: real time, threads, the server's drivers of sockets and files.
 
+mod autopilot;
 mod batches;
 mod connections;
 mod data;

@@ -131,7 +131,7 @@ impl Simulation {
         changes: Vec<(Vec<u8>, Option<Vec<u8>>)>,
     ) {
         let Some(process) = &mut self.hosts[host].process else { return };
-        for (key, value) in changes {
+        for (key, value) in changes.into_iter().filter(|(key, _)| key != b"autopilot") {
             let value = value.unwrap_or_default();
             let has_one_history = extend(&mut self.settings.longest, &key, &value);
             assert!(has_one_history, "host {host} applies another history, seed {}", self.seed);

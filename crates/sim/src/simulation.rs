@@ -456,6 +456,7 @@ impl Simulation {
     /// Replaces the node of a host by a new one with an empty disk, and so with a new name.
     pub fn replace_node(&mut self, host: HostId) {
         self.kill(host);
+        self.note(host, "Fault: the disk is replaced");
         self.hosts[host].disk = Default::default();
         self.invariants.disk_replaced(host);
         self.start(host);
@@ -533,6 +534,7 @@ impl Simulation {
         } else {
             self.replicate(host);
         }
+        self.serve_autopilot(host);
         // First, since the tick may set a timer that is due earlier.
         let next = self.now + 95 + self.rng.below(10);
         self.schedule_tick(host, next);

@@ -36,6 +36,7 @@ static VALID: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
         Extension::Handover("request 7 3".to_owned()),
         Extension::Voters("named 7 host ".to_owned()),
         Extension::Settings(vec![7; 21]),
+        Extension::Autopilot(vec![1; 30]),
     ];
     let slots: SlotSet = (0..5461).map(Slot::from_low_bits).collect();
     let publish = |sharded| Publish { sharded, channel: b"ch".to_vec(), message: b"msg".to_vec() };

@@ -1,5 +1,6 @@
-//! The registers of voters and shared settings: whatever a member sends, the node's files can be
-//! read again. A damaged file of settings is refused or read, without a panic.
+//! The registers of voters and shared settings, and autopilot's messages: whatever a member sends,
+//! the node's files can be read again. A damaged file of settings is refused or read, without a
+//! panic.
 
 use crate::Vary;
 use std::net::SocketAddr;
@@ -7,7 +8,7 @@ use tessera_cluster::bus::{
     self, Body, Extension, Header, MessageFlags, NodeFlags, Packet, PingKind,
 };
 use tessera_cluster::{
-    Cluster, ClusterConfig, Effect, Event, LinkId, Now, SettingsKey, SettingsSave,
+    AutopilotConfig, Cluster, ClusterConfig, Effect, Event, LinkId, Now, SettingsKey, SettingsSave,
 };
 use tessera_slot::{Epoch, Millis, NodeId, Offset, SlotSet};
 
@@ -24,7 +25,15 @@ fn key() -> SettingsKey {
 }
 
 fn start(nodes_conf: &str) -> Cluster {
-    let config = ClusterConfig { settings_key: Some(key()), ..ClusterConfig::default() };
+    let autopilot = Some(AutopilotConfig {
+        shards: Some(2),
+        replicas: None,
+        replace_after: 0,
+        least_replicas: 0,
+        most_in_sync: 1,
+        is_sync_eligible: true,
+    });
+    let config = ClusterConfig { autopilot, settings_key: Some(key()), ..ClusterConfig::default() };
     Cluster::new(config, Some(nodes_conf), at(0), 1).expect("the node has written it")
 }
 
@@ -42,7 +51,17 @@ fn settings_message() -> Vec<u8> {
     [&status[..], &length, register.as_bytes(), &pending, &snapshot].concat()
 }
 
-fn ping(announcement: &[u8], message: &[u8]) -> Event {
+/// A poll with a summary and an order to move slots, and a report about a node that is down.
+fn autopilot_message() -> Vec<u8> {
+    let standing = [&[1][..], &PEER.0, &[1, 1, 0, 7, 0]].concat();
+    let summary = [1, 5, 1, b'x', 0, 2, 1, 0, 0];
+    let order = [&[1, 2, 0, 4][..], &PEER.0, &[1, 0, 5, 9]].concat();
+    let report = [1, 1, 1, 1, 1, 2, 0, 0, 0, 0, 3, 2, 9, 0, 1, 1, 1, 0, 1, 0, 0, 0, 0, 0, 0, 1];
+    let trouble = [&[3; 40][..], &[1, 9, 1, 9, 0]].concat();
+    [&standing[..], &[1], &PEER.0, &[1], &summary, &order, &report, &trouble].concat()
+}
+
+fn ping(announcement: &[u8], message: &[u8], autopilot: Vec<u8>) -> Event {
     let header = Header {
         sender: PEER,
         current_epoch: Epoch(1),
@@ -58,11 +77,13 @@ fn ping(announcement: &[u8], message: &[u8]) -> Event {
         cluster_ok: true,
         message_flags: MessageFlags::EXT_DATA
             | MessageFlags::NAMED_VOTERS
+            | MessageFlags::AUTOPILOT
             | MessageFlags::SHARED_SETTINGS,
     };
     let extensions = vec![
         Extension::Voters(String::from_utf8_lossy(announcement).into_owned()),
         Extension::Settings(key().encrypt(PEER, ME, message)),
+        Extension::Autopilot(autopilot),
     ];
     let body = Body::Ping { kind: PingKind::Ping, gossip: Vec::new(), extensions };
     Event::Packet { link: LINK, bytes: bus::encode(&Packet::Full(Box::new(header), body)) }
@@ -81,11 +102,15 @@ pub fn voters_and_settings(bytes: &[u8]) {
     let announcement = [format!("named 7 host {}", register("switching")).into_bytes()];
     let message = [settings_message()];
     if bytes.len().is_multiple_of(2) {
-        node.handle(at(1), ping(&announcement[0], &message[0]));
+        node.handle(at(1), ping(&announcement[0], &message[0], autopilot_message()));
+        assert_eq!(node.autopilot_status().text, "x.", "the sound poll is understood");
         assert_eq!(node.settings().len(), 1, "the sound message is understood");
     }
     let varied = |valid: &[Vec<u8>]| Vary::new(bytes).input(valid);
-    node.handle(at(2), ping(&varied(&announcement), &varied(&message)));
+    node.handle(
+        at(2),
+        ping(&varied(&announcement), &varied(&message), varied(&[autopilot_message()])),
+    );
     for tick in 1..=3 {
         node.handle(at(tick * 900), Event::Tick);
     }

@@ -178,6 +178,7 @@ pub(crate) struct Ctx<'a> {
     pub(crate) id: NodeId,
     /// The node timeout, in milliseconds.
     pub(crate) node_timeout: u64,
+    pub(crate) has_autopilot: bool,
     pub(crate) bug: Option<Bug>,
     pub(crate) file: &'a mut Option<DataFile>,
     net: &'a Network,
@@ -238,6 +239,7 @@ impl Simulation {
             is_core_busy: is_saving || process.has_acted,
             id,
             node_timeout: self.config.node_timeout,
+            has_autopilot: self.config.autopilot.is_some(),
             bug: data.options.bug,
             file: &mut machine.disk.data,
             net: &self.net,
@@ -373,13 +375,10 @@ impl Simulation {
 
     /// The core wants something of the data.
     pub(crate) fn data_effect(&mut self, host: HostId, effect: &Effect) {
-        if *effect == Effect::Promote {
-            self.judge_promotion(host);
-        }
         self.with_node(host, |node, ctx| node.effect(effect, ctx));
     }
 
-    fn judge_promotion(&mut self, host: HostId) {
+    pub(crate) fn judge_promotion(&mut self, host: HostId) {
         let process = self.hosts[host].process.as_ref();
         if process.and_then(|process| process.data.as_ref()).is_some_and(|node| node.incomplete)
             && let Some(data) = &mut self.data

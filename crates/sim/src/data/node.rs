@@ -51,6 +51,7 @@ pub(crate) struct Node {
     pub(crate) waiting: Vec<Arc<Pipe>>,
     /// The slots that leave this node as a whole.
     pub(crate) exports: Vec<Export>,
+    pub(crate) planned: tessera_engine::PlannedMoves,
     /// A full synchronisation has begun to replace the data, and has not ended well.
     pub(crate) incomplete: bool,
     /// The data is that of another shard: the link to this one's primary was not up yet.
@@ -133,6 +134,7 @@ impl Node {
             job: None,
             waiting: Vec::new(),
             exports: Vec::new(),
+            planned: Default::default(),
             incomplete: false,
             has_other_data: false,
             last_io: None,
@@ -340,6 +342,10 @@ impl Node {
             }
             Effect::DropAllKeys => {
                 self.flush();
+                let before = self.engine.log.offset();
+                self.engine.log.append_control(&["FLUSHALL"]);
+                self.engine.end_inherited_imports(|_| false, &SlotSet::FULL);
+                self.note_append(before, ctx);
                 self.replace_file(None, ctx);
             }
             Effect::PauseWrites { until } => {

@@ -147,6 +147,9 @@ impl Node {
                 }
                 self.unpark(link, reply, ctx);
             }
+            // Only runs with autopilot give an address to another node while coordinators work.
+            Effect::Warn(text)
+                if ctx.has_autopilot && text.ends_with("another server has its address") => {}
             Effect::Warn(text) => panic!("host {} warns: {text}", ctx.me.0),
         }
     }

@@ -17,7 +17,7 @@ use tessera_engine::{
     SourceOrder, SourceView, TargetWord, may_lack,
 };
 use tessera_log::Reader;
-use tessera_slot::{NodeId, Offset, Slot, SlotSet};
+use tessera_slot::{Millis, NodeId, Offset, Slot, SlotSet};
 
 /// Bytes that a socket takes while nothing of them arrives.
 const SOCKET: usize = 4 << 10;
@@ -52,6 +52,7 @@ pub(crate) struct Export {
     hold: Option<SlotHold>,
     drains_to: Option<Offset>,
     is_over: bool,
+    begun: Millis,
 }
 
 impl Export {
@@ -128,6 +129,7 @@ impl Node {
                 hold: None,
                 drains_to: None,
                 is_over: false,
+                begun: ctx.now.mono,
             });
         }
     }
@@ -198,6 +200,9 @@ impl Node {
                     self.handle(&mut export, SourceEvent::SnapshotSent, ctx);
                 }
                 self.handle(&mut export, SourceEvent::Tick, ctx);
+            } else if ctx.now.mono.since(export.begun) > self.options.repl_timeout {
+                let end = SourceEnd::Failed(tessera_engine::SILENT.to_owned());
+                self.obey(&mut export, SourceOrder::End(end), ctx);
             }
             self.go_on_with(export, ctx);
         }

@@ -2,6 +2,7 @@
 
 mod night;
 
+mod autopilot;
 mod better_replica;
 mod closed_log;
 mod compact;

@@ -9,6 +9,7 @@
 //! `sweep.rs` runs many seeds on all cores.
 
 mod anomalies;
+mod autopilot;
 mod coincidences;
 mod handover;
 mod nemesis;
@@ -50,7 +51,7 @@ fn config() -> ClusterConfig {
     ClusterConfig { node_timeout: 2000, allow_replica_migration: false, ..ClusterConfig::default() }
 }
 
-fn options(append_fsync: Option<AppendFsync>) -> DataOptions {
+pub(crate) fn options(append_fsync: Option<AppendFsync>) -> DataOptions {
     DataOptions {
         workload: Workload::Strict,
         append_fsync,
@@ -126,7 +127,7 @@ fn begin_with(seed: u64, setup: Setup, config: ClusterConfig, options: DataOptio
 }
 
 #[track_caller]
-fn must_be_safe(sim: &mut Simulation) {
+pub(crate) fn must_be_safe(sim: &mut Simulation) {
     if let Some(first) = sim.verdict().first() {
         fail(sim, &format!("{:?} at {}: {}", first.rule, first.at, first.text));
     }

@@ -13,7 +13,7 @@ use tessera_sim::Simulation;
 /// The number of seeds between two lines of progress.
 const PROGRESS_EVERY: usize = 500;
 
-pub(super) fn run(seeds: &[u64], run_seed: fn(u64) -> (Simulation, bool)) {
+pub(super) fn run(seeds: &[u64], run_seed: fn(u64) -> (Simulation, bool)) -> Tally {
     let next = AtomicUsize::new(0);
     let tally = Mutex::new(Tally::default());
     let work = || {
@@ -39,6 +39,7 @@ pub(super) fn run(seeds: &[u64], run_seed: fn(u64) -> (Simulation, bool)) {
     report(&tally.to_string());
     let failed = seeds.len() as u64 - tally.runs;
     assert!(failed == 0, "{failed} of {} seeds have failed", seeds.len());
+    tally
 }
 
 pub(super) fn with_moves(seed: u64) -> (Simulation, bool) {

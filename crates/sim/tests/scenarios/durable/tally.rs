@@ -29,8 +29,13 @@ impl Tally {
     }
 
     #[track_caller]
-    pub(super) fn must_have_reached_every_path(&self) {
+    pub(super) fn must_have_tested_something(&self) {
         assert!(2 * self.kept > self.runs && self.promotions > 0 && self.moves > 0, "{self}");
+    }
+
+    #[track_caller]
+    pub(super) fn must_have_reached_every_path(&self) {
+        self.must_have_tested_something();
         assert_eq!(self.marks.missed(), [], "no run has reached these paths");
     }
 }
