@@ -43,6 +43,7 @@ fn control_from(mut config: Config, nodes_conf: Option<&str>) -> Control {
         second_at: Millis(0),
         empty_slots_at: Millis(0),
         disk_failover: Default::default(),
+        planned: Default::default(),
         certificates_at: Millis(0),
         tick_at: None,
         seen: None,
