@@ -123,6 +123,8 @@ pub struct Commit {
     noted: (Millis, Offset),
     /// The node is shutting down, and acknowledges nothing beyond this offset.
     limit: Option<Offset>,
+    /// The node is about to shut down, and asks to be taken out of the set.
+    is_leaving: bool,
     /// When a reply last waited on this replica.
     readers_at: Option<Millis>,
 }
@@ -140,6 +142,7 @@ impl Commit {
             told: Stored::Memory,
             noted: (now, Offset(0)),
             limit: None,
+            is_leaving: false,
             readers_at: None,
         }
     }
@@ -211,6 +214,11 @@ impl Commit {
     /// The node acknowledges nothing beyond `limit`, since it shuts down; `None`: it goes on.
     pub fn set_limit(&mut self, limit: Option<Offset>) {
         self.limit = limit;
+    }
+
+    /// Whether this replica asks its primary to take it out of the set.
+    pub fn set_leaving(&mut self, is_leaving: bool) {
+        self.is_leaving = is_leaving;
     }
 
     /// Moves the commit offset on, and appends the requests for the cluster core. To be called
@@ -365,7 +373,9 @@ impl Commit {
             incarnation: self.duty.incarnation.filter(|_| is_leader)?,
             offset: self.own_offset(local),
             stamp: None,
-            is_eligible: config.is_eligible && !(config.syncs_always && local.file.is_none()),
+            is_eligible: config.is_eligible
+                && !self.is_leaving
+                && !(config.syncs_always && local.file.is_none()),
             has_readers: self.readers_at.is_some_and(|at| local.now.since(at) <= READERS_STAY),
         })
     }

@@ -17,7 +17,7 @@ use parking_lot::{Condvar, Mutex};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
-use tessera_cluster::Event;
+use tessera_cluster::{Event, SyncState};
 use tessera_config::special::ShutdownOptions;
 use tessera_engine::{ClientInfo, Departure, Level, Mode, Promise, ShutdownMode};
 use tessera_resp::Value;
@@ -32,6 +32,8 @@ const DISK_TIMEOUT: Duration = Duration::from_secs(60);
 const SCRIPT_TIMEOUT: u64 = 200;
 /// How long clients that are told of a failover get to leave this node, in milliseconds.
 const CLIENTS_LEAVE: u64 = 1000;
+/// How long a replica waits to be taken out of the in-sync set, in milliseconds.
+const REMOVAL_TIMEOUT: u64 = 500;
 /// The error that a client gets when its SHUTDOWN fails.
 const REFUSED: &str = "ERR Errors trying to SHUTDOWN. Check logs.";
 
@@ -181,6 +183,7 @@ fn prepare(server: &Arc<Server>) -> Option<Ending> {
             linger(server, engine.has_maintenance_listeners());
         }
     }
+    leave_in_sync_set(server);
     engine.set_mode(Mode::WRITES_PAUSED, true);
     if let Some(ending) = await_commands(server)
         && await_replicas(server, ending)
@@ -204,13 +207,31 @@ fn prepare(server: &Arc<Server>) -> Option<Ending> {
             "Errors trying to shut down the server. Check the logs for more information."
         );
     }
-    server.change_commit(usize::MAX, |commit, _| commit.set_limit(None));
+    server.change_commit(usize::MAX, |commit, _| {
+        commit.set_limit(None);
+        commit.set_leaving(false);
+    });
     engine.set_mode(Mode::WRITES_PAUSED, false);
     server.wake_waiting();
     for client in clients {
         server.complete(&client, Value::Error(REFUSED.to_owned()));
     }
     None
+}
+
+/// Under autopilot, a replica has its primary remove it. Writes would otherwise wait for a timeout.
+fn leave_in_sync_set(server: &Server) {
+    let Some(cluster) = &server.cluster else { return };
+    let is_member = || cluster.sync_status().state == SyncState::InSync;
+    let may_wait = || server.stop.current().is_some_and(|request| !request.now);
+    if !server.engine.config().cluster.autopilot || !is_member() {
+        return;
+    }
+    server.change_commit(usize::MAX, |commit, _| commit.set_leaving(true));
+    let deadline = time::monotonic().plus(REMOVAL_TIMEOUT);
+    while is_member() && may_wait() && time::monotonic() < deadline {
+        std::thread::sleep(LOOK_EVERY);
+    }
 }
 
 /// Makes the log's present end the last offset that this node acknowledges, and gives it.
@@ -333,6 +354,7 @@ fn fail_over_to_replica(server: &Server, cluster: &ClusterHandle) -> bool {
     // Clients whose writes wait are told who serves them now.
     engine.set_mode(Mode::WRITES_PAUSED, false);
     server.wake_waiting();
+    leave_in_sync_set(server);
     linger(server, has_listeners);
     true
 }
