@@ -5,7 +5,7 @@ use crate::keys::evict::uncounted_memory;
 use crate::{Engine, Mode};
 use std::sync::Arc;
 use tessera_cluster::{DataRequest, DataStatus, Export, Memory, OPERATOR_PAUSE};
-use tessera_slot::{Slot, SlotSet};
+use tessera_slot::{NodeId, Slot, SlotSet};
 use tessera_store::{SharedGuard, SlotGuard, used_memory};
 
 /// One migration takes slots until it has about this many bytes, so a failure loses little work...
@@ -21,6 +21,8 @@ const SAMPLED_ELEMENTS: usize = 5;
 #[derive(Default)]
 pub struct PlannedMoves {
     job: Option<Arc<SlotMigration>>,
+    /// The name of the last import that has succeeded.
+    imported: Option<NodeId>,
 }
 
 impl PlannedMoves {
@@ -57,6 +59,14 @@ impl PlannedMoves {
             is_failing: engine.mode().intersects(Mode::DISK_ERROR),
             ended,
         })
+    }
+
+    /// Whether this node or its primary has imported slots since the last call.
+    pub fn take_import(&mut self, engine: &Engine) -> bool {
+        let mut jobs = engine.migration.slots.all().into_iter();
+        let last =
+            jobs.find(|it| it.operation == Operation::Import && it.phase() == Phase::Success);
+        last.is_some_and(|job| self.imported.replace(job.name) != Some(job.name))
     }
 
     /// The outcome of a migration; `None` while it runs.

@@ -56,7 +56,7 @@ struct State {
     saved_at: u64,
     /// Changes of the data up to what was saved last.
     saved_dirty: u64,
-    /// A full synchronisation has replaced the data, and no snapshot holds the new data yet.
+    /// A full synchronisation or autopilot has brought data that no snapshot holds yet.
     is_outdated: bool,
     /// When a snapshot was begun last, by the monotonic clock.
     tried_at: Option<Millis>,
@@ -219,6 +219,18 @@ impl Saves {
         }
     }
 
+    /// Slots have come that may have been in their source's snapshot. The next one is due now.
+    pub(crate) fn note_imported(&self, config: &Config) {
+        if config.persistence.appendonly || config.persistence.save.0.is_empty() {
+            return;
+        }
+        let mut state = self.state.lock();
+        state.is_outdated = true;
+        if let Some(running) = &mut state.running {
+            running.is_followed = true;
+        }
+    }
+
     /// Gives up the snapshot under way; false if there is none.
     pub(crate) fn cancel(&self) -> bool {
         let state = self.state.lock();
@@ -270,7 +282,9 @@ impl Saves {
         }
         let rules = &config.persistence.save.0;
         if state.is_outdated && !rules.is_empty() {
-            return Some("The data of the last full synchronisation is not on disk".to_owned());
+            return Some(
+                "The data of the last full synchronisation or import is not on disk".to_owned(),
+            );
         }
         let changes = dirty(server).saturating_sub(state.saved_dirty);
         let seconds = (time::unix().0 / 1000).saturating_sub(state.saved_at);

@@ -15,6 +15,10 @@ impl Control {
         }
         let engine = &self.server.engine;
         let Some(mut status) = self.planned.step(engine, self.thread, request) else { return };
+        if self.planned.take_import(engine) {
+            self.server.persistence.saves.note_imported(&engine.config());
+            self.server.persistence.saves.tick(&self.server);
+        }
         status.is_failing |= self.server.stop.is_asked();
         if status.memory.limit == 0 {
             status.memory.limit = machine_memory();
