@@ -18,8 +18,8 @@ pub(super) fn examine(survey: &Survey, find: &mut Find<'_>) {
              moves slots."
         }
         State::Waiting => {
-            "It continues by itself. If it lacks nodes or memory, start empty nodes, or change the \
-             shape with `tessera cluster config`."
+            "It continues as soon as that is resolved. If it lacks nodes or memory, start empty \
+             nodes, or change the shape with `tessera cluster config`."
         }
         State::Working | State::Idle => return,
     };

@@ -47,7 +47,11 @@ pub(super) fn silent_nodes(survey: &Survey, find: &mut Find<'_>) {
     {
         what.push_str(&format!(". Meanwhile no replica follows {alone}"));
     }
-    let advice = if !down.is_empty() {
+    let advice = if !down.is_empty() && survey.autopilot().is_some() {
+        "Start it again with its files, or let a replica take over. If it runs, open its ports. If \
+         all copies are gone for good, give their keys up with `tessera cluster fix \
+         --cluster-fix-with-unreachable-masters`."
+    } else if !down.is_empty() {
         "Start it again, or let a replica take over. If it runs, open its ports."
     } else if handover::lacks_source(survey) {
         "Start it again. If it runs, open its ports. Do not remove it while released slots wait."

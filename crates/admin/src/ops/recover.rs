@@ -49,7 +49,9 @@ pub fn run(cx: &Context<'_>, entry: &Place) -> Result<(), Error> {
     cx.operator.defer_stops()?;
     recover(cx, &mut cluster, &current)?;
     voters::await_settled(cx, &mut cluster)?;
-    cx.ok("The cluster serves all slots again. Restore its replicas with `add-node`.");
+    let how =
+        if current.autopilot().is_some() { "by starting empty nodes" } else { "with `add-node`" };
+    cx.ok(&format!("The cluster serves all slots again. Restore its replicas {how}."));
     Ok(())
 }
 
