@@ -488,6 +488,13 @@ impl Node {
         refused && self.links.hung_up && self.links.inbound.is_none()
     }
 
+    /// As [`Node::is_gone`], if a new node has taken its address before any connection was refused.
+    pub(crate) fn is_superseded(&self, now: Millis) -> bool {
+        let has_ended = self.links.hung_up
+            && self.links.hung_up_at.is_some_and(|at| now.since(at) >= GONE_AFTER);
+        has_ended && self.address.ip.is_none() && self.links.inbound.is_none()
+    }
+
     /// The flags as they stand in packets; `myself` for the node's own record.
     pub(crate) fn flags(&self, myself: bool) -> NodeFlags {
         let mut flags = NodeFlags::default();

@@ -53,7 +53,7 @@ fn settings_message() -> Vec<u8> {
 
 /// A poll with a summary and an order to move slots, and a report about a node that is down.
 fn autopilot_message() -> Vec<u8> {
-    let standing = [&[1][..], &PEER.0, &[1, 1, 0, 7, 0]].concat();
+    let standing = [&[1][..], &PEER.0, &[1, 1, 0, 0, 7, 0]].concat();
     let summary = [1, 5, 1, b'x', 0, 2, 1, 0, 0];
     let order = [&[1, 2, 0, 4][..], &PEER.0, &[1, 0, 5, 9]].concat();
     let report = [1, 1, 1, 1, 1, 2, 0, 0, 0, 0, 3, 2, 9, 0, 1, 1, 1, 0, 1, 0, 0, 0, 0, 0, 0, 1];

@@ -3,6 +3,7 @@
 use super::message::{Report, Task};
 use super::{Summary, VALID_FOR};
 use std::collections::BTreeMap;
+use tessera_plan::shape::Obstacle;
 use tessera_slot::{Millis, NodeId};
 
 /// An order is repeated after this many milliseconds, and then after twice as many each time...
@@ -34,6 +35,8 @@ pub(crate) struct Leader {
     pub(crate) summary: Option<Summary>,
     /// The dead nodes that are to be replaced as voters.
     pub(crate) retiring: Vec<NodeId>,
+    /// The first obstacle, and since when it has been that.
+    obstacle: (Option<Obstacle>, Millis),
     /// Each node's last order.
     attempts: BTreeMap<NodeId, Attempt>,
 }
@@ -54,6 +57,14 @@ impl Leader {
     pub(crate) fn expire(&mut self, now: Millis, interval: u64) {
         self.reports.retain(|_, report| now.since(Millis(report.poll)) < VALID_FOR + interval);
         self.attempts.retain(|_, attempt| now.since(attempt.retry_at) < LONGEST_RETRY);
+    }
+
+    /// Returns for how many milliseconds this has been the first obstacle.
+    pub(crate) fn note_obstacle(&mut self, obstacle: Option<&Obstacle>, now: Millis) -> u64 {
+        if self.obstacle.0.as_ref() != obstacle {
+            self.obstacle = (obstacle.cloned(), now);
+        }
+        now.since(self.obstacle.1)
     }
 
     pub(crate) fn has_reported(&self, node: NodeId) -> bool {

@@ -35,6 +35,8 @@ pub(crate) struct Standing {
     pub(crate) knows_slots: bool,
     /// It knows no slots, and has no keys.
     pub(crate) is_vacant: bool,
+    /// It is in no cluster, and has keys or is still loading.
+    pub(crate) has_own_data: bool,
     /// A hash of its `cluster-seeds`; 0 if it is alone, and so may just have foreign data.
     pub(crate) seeds: u64,
 }
@@ -45,10 +47,13 @@ impl Standing {
         self.cluster.zip(other.cluster).is_some_and(|(one, other)| one != other)
     }
 
-    /// Whether a handshake would merge a cluster that has an id with another cluster.
+    /// Whether a handshake would merge a cluster that has an id with another cluster, or would
+    /// bring in foreign data.
     pub(crate) fn would_merge_with(self, other: Standing) -> bool {
         let is_cluster = |it: Standing| it.cluster.is_some() || it.knows_slots;
-        self.cluster != other.cluster && is_cluster(self) && is_cluster(other)
+        self.has_own_data
+            || other.has_own_data
+            || self.cluster != other.cluster && is_cluster(self) && is_cluster(other)
     }
 }
 

@@ -19,7 +19,7 @@ pub(crate) enum SeedFault {
     Silent,
     #[error("does not have cluster-autopilot on")]
     Off,
-    #[error("has keys or slots of its own")]
+    #[error("is loading, or has keys or slots of its own")]
     NotEmpty,
     #[error("is in a cluster that has not admitted this node yet")]
     InCluster,
@@ -127,7 +127,9 @@ impl Seeds {
             Some((_, standing)) if !standing.is_on => SeedFault::Off,
             Some((id, _)) if nodes.get(*id).is_some() => SeedFault::Silent,
             Some((_, standing)) if standing.cluster.is_some() => SeedFault::InCluster,
-            Some((_, standing)) if !standing.is_vacant => SeedFault::NotEmpty,
+            Some((_, standing)) if standing.has_own_data || standing.knows_slots => {
+                SeedFault::NotEmpty
+            }
             _ => SeedFault::Silent,
         })
     }

@@ -188,6 +188,11 @@ impl Cluster {
                 now.since(node.heartbeat.data_received.unwrap_or(node.handshake.created));
             if silent_for > timeout && self.attention.may_suspect(now) {
                 self.suspect(id, false);
+            } else if node.is_superseded(now)
+                && self.context.config().fast_failover
+                && self.context.config().autopilot.is_some()
+            {
+                self.suspect(id, true);
             }
             return;
         }

@@ -76,13 +76,13 @@ impl fmt::Display for Purpose {
 #[allow(missing_docs, reason = "each variant's message says what it is")]
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
-    #[error("Waiting for the last step to finish")]
-    Busy,
+    #[error("Waiting for {0} to finish a failover or a move of slots")]
+    Busy(String),
     #[error("Waiting for {node} to catch up with its primary {primary}")]
     Syncing { node: String, primary: String },
     #[error(
         "Waiting for the primary {0} to return, or for a replica to take over. Only an operator \
-         can accept a loss of data"
+         can accept a loss of data, and `tessera cluster doctor` says how"
     )]
     PrimaryDown(String),
     #[error("Waiting for the primary {0} to serve its slots")]

@@ -143,8 +143,8 @@ impl<'a> Planner<'a> {
         if copies.is_some() || outage.is_some() {
             return copies;
         }
-        if self.live().any(|node| self.conditions[node].is_busy) {
-            decision.obstacles.insert(0, Obstacle::Busy);
+        if let Some(node) = self.live().find(|&node| self.conditions[node].is_busy) {
+            decision.obstacles.insert(0, Obstacle::Busy(self.place(node)));
             return None;
         }
         let priorities = [
@@ -170,7 +170,7 @@ impl<'a> Planner<'a> {
         };
         Some(match (0..self.members.len()).find(is_unserved) {
             Some(node) if self.members[node].is_down => Obstacle::PrimaryDown(self.place(node)),
-            Some(node) if self.conditions[node].is_busy => Obstacle::Busy,
+            Some(node) if self.conditions[node].is_busy => Obstacle::Busy(self.place(node)),
             Some(node) => Obstacle::PrimaryUnready(self.place(node)),
             None => Obstacle::Unassigned(SLOT_COUNT - served),
         })

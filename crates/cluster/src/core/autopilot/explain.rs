@@ -11,6 +11,8 @@ use tessera_slot::NodeId;
 
 /// The summary is logged at most this often, in milliseconds.
 const LOG_EVERY: u64 = 1000;
+/// A replica that has not caught up after this many milliseconds may need an operator.
+const SLOW_SYNC: u64 = 60_000;
 
 impl Cluster {
     /// The state of autopilot, as far as this node knows it.
@@ -142,8 +144,13 @@ impl Cluster {
         text.to_owned()
     }
 
-    /// The leader's summary, unless it takes a step.
-    pub(super) fn summarize(&self, seen: &Observation, decision: &Decision) -> Summary {
+    /// The leader's summary, unless it takes a step. It has `waited` for the first obstacle.
+    pub(super) fn summarize(
+        &self,
+        seen: &Observation,
+        decision: &Decision,
+        waited: u64,
+    ) -> Summary {
         let wanted = &seen.wanted;
         let shards = wanted.shards.or(wanted.resizing_to).unwrap_or(self.nodes.size());
         let replicas = wanted.replicas.max(wanted.least_replicas);
@@ -152,7 +159,12 @@ impl Cluster {
             draining.partition(|&node| seen.is_removable(node));
         let waiting = |text| (AutopilotState::Waiting, text);
         let (state, text) = match (decision.obstacles.first(), seen.disputed, undrained.first()) {
-            (Some(obstacle @ (Obstacle::Busy | Obstacle::Syncing { .. })), ..) => {
+            (Some(obstacle @ Obstacle::Syncing { .. }), ..) if waited >= SLOW_SYNC => {
+                waiting(format!(
+                    "{obstacle}, which is taking long. If its log shows a fault, fix that or drain it"
+                ))
+            }
+            (Some(obstacle @ (Obstacle::Busy(_) | Obstacle::Syncing { .. })), ..) => {
                 (AutopilotState::Working, obstacle.to_string())
             }
             (Some(obstacle), ..) => waiting(obstacle.to_string()),

@@ -174,7 +174,8 @@ impl Cluster {
     }
 
     fn turn_away(&mut self, link: LinkId, sender: NodeId) {
-        let text = format!("Refusing node {sender}: it belongs to a cluster with another id.");
+        let text =
+            format!("Refusing node {sender}: the two nodes have data of different clusters.");
         self.context.log_limited(LogTopic::Handshake, LogLevel::Warning, text);
         if let Some(handshake) = self.handshake_of(link).map(|node| node.id) {
             self.remove_node(handshake);

@@ -123,12 +123,16 @@ impl Cluster {
             decision = Decision::default();
         }
         self.leader().retiring = decision.retiring.iter().map(|&node| seen.ids[node]).collect();
-        let mut summary = self.summarize(&seen, &decision);
+        let now = self.context.now();
+        let waited = self.leader().note_obstacle(decision.obstacles.first(), now);
+        let mut summary = self.summarize(&seen, &decision, waited);
         if let Some((purpose, actions)) = &decision.steps {
             (summary.state, summary.text) = self.take_steps(&seen, *purpose, actions, orders);
         } else if decision.obstacles.is_empty() {
             self.leader().note_success();
-        } else if decision.obstacles[0] == Obstacle::Busy && !self.leader().work.is_empty() {
+        } else if matches!(decision.obstacles[0], Obstacle::Busy(_))
+            && !self.leader().work.is_empty()
+        {
             summary.text = self.leader().work.clone();
         }
         if summary.state == AutopilotState::Idle {

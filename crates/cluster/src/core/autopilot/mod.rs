@@ -36,12 +36,17 @@ impl Cluster {
 
     fn standing(&self) -> Standing {
         let knows_slots = self.nodes.iter().any(Node::serves_slots);
+        let has_data = self.autopilot.data.has_keys == Some(true) || self.lost_data.is_loading();
         let invites = self.is_autopilot_on() && self.nodes.members().nth(1).is_some();
         Standing {
             cluster: self.voters.cluster_id,
             is_on: self.is_autopilot_on(),
             knows_slots,
             is_vacant: !knows_slots && self.is_empty_primary(),
+            has_own_data: self.is_autopilot_on()
+                && has_data
+                && !knows_slots
+                && self.voters.cluster_id.is_none(),
             seeds: if invites { Seeds::hash(&self.context) } else { 0 },
         }
     }

@@ -3,6 +3,7 @@
 use crate::autopilot::message::Report;
 use crate::core::Cluster;
 use crate::node::Node;
+use crate::ownership::entry::Owner;
 use crate::{DataRequest, DataStatus, OPERATOR_PAUSE};
 use tessera_slot::SLOT_COUNT;
 
@@ -55,7 +56,9 @@ impl Cluster {
             has_data && node.is_healthy() && self.reaches(node.id)
         };
         let served: usize = self.nodes.iter().filter(serves).map(|node| node.slots.len()).sum();
-        served == SLOT_COUNT && !self.is_behind()
+        let is_released = |owner| matches!(owner, Owner::Released { .. });
+        let is_decided = self.open.versions.table().iter().all(|(_, it)| !is_released(it.owner));
+        served == SLOT_COUNT && is_decided && !self.is_behind()
     }
 
     /// Whether this node's configuration lets it become a primary.
@@ -86,10 +89,11 @@ impl Cluster {
             return (!leads && !me.announced.is_arbiter).then_some("this node does not lead yet");
         }
         let primary = me.primary().and_then(|id| self.nodes.get(id));
+        let primary = primary.filter(|it| it.address.ip.is_some());
         let expected = primary.map(|it| it.reported.samples.replicated_by(self.context.now()));
         let has_all = self.in_sync.is_member(me.id)
             || expected.is_some_and(|offset| self.progress.offset() >= offset);
-        if !self.progress.is_up() || !has_all {
+        if !self.progress.is_up() || !has_all || primary.is_none() {
             return Some("this replica has not caught up with its primary");
         }
         let config = self.context.config().autopilot?;

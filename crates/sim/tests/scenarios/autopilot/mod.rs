@@ -1,4 +1,4 @@
-//! Autopilot: founding a cluster, and keeping its shape. `durable/autopilot.rs` has the random runs.
+//! Autopilot: founding a cluster, and keeping its shape. `durable/autopilot.rs` has random runs.
 
 mod founding;
 mod shape;

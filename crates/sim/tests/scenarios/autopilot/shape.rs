@@ -92,6 +92,8 @@ fn each_machine_is_replaced_by_an_empty_one() {
     for machine in 0..MACHINES {
         sim.domain_of(machine).into_iter().for_each(|host| sim.replace_node(host));
         let replaced_at = sim.now;
+        sim.run_for(1500);
+        assert_eq!(primaries(&sim).len(), 3, "the failover waits for the node timeout");
         must_settle(&mut sim, SIX);
         assert!(is_spread(&sim) && sim.now - replaced_at < REPLACE_AFTER);
     }

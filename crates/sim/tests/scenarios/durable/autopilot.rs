@@ -1,4 +1,4 @@
-//! Autopilot under random faults, with lost disks and changing shapes. No operator repairs anything.
+//! Autopilot under random faults, with lost disks and changing shapes. Nobody repairs anything.
 
 use super::nemesis::Nemesis;
 use super::{WHOLE_WITHIN, fail, hosts, must_be_safe, must_end_well, options, pick, sweep};

@@ -190,6 +190,9 @@ fn a_node_with_foreign_keys_stays_out() {
     stranger.kill();
     stranger.restart_with(&["--cluster-enabled", "yes", "--cluster-autopilot", "yes"]);
 
+    let meet = format!("CLUSTER MEET 127.0.0.1 {}", stranger.port);
+    await_text(&format!("status {}", place(stranger)), "Not joining");
+    fleet.nodes[0].run_all(&[&meet]);
     // A node that starts later has joined by now.
     fleet.add("");
     let stranger = fleet.nodes.remove(2);
@@ -229,6 +232,10 @@ fn a_new_shard_has_the_functions_and_a_shrink_waits_for_memory() {
     fleet.await_idle(1);
     let last = fleet.owner("a");
     assert_eq!(fleet.nodes[last].say("DBSIZE").integer(), 2);
+    eventually("the imported key is in a snapshot", || {
+        let saves = fleet.nodes[last].wire().info("persistence", "rdb_changes_since_last_save");
+        if saves == "0" { Ok(()) } else { Err(saves) }
+    });
     // A primary without a replica has no failover to wait for.
     fleet.nodes[last].signal(Signal::TERM);
     assert!(fleet.nodes[last].await_end().success());
