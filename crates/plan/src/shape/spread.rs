@@ -1,6 +1,7 @@
 //! Spreads the copies of each shard, and the primaries, over zones and hosts.
 
 use super::{Action, Decision, Obstacle, Planner, Purpose, Shard, Steps, without};
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 fn relocate(node: usize, spare: usize) -> Steps {
@@ -90,7 +91,7 @@ impl Planner<'_> {
         let mut pairs = Vec::new();
         for shard in &self.serving {
             let better = decision.spares.iter().filter(|&&spare| {
-                counts.is_improved(self, shard.primary, spare)
+                counts.compare(self, shard.primary, spare).is_lt()
                     && self.can_replace(shard, shard.primary, spare)
             });
             pairs.extend(better.map(|&spare| (shard.primary, spare)));
@@ -99,34 +100,34 @@ impl Planner<'_> {
     }
 
     /// A replica and its primary. They end the shortest chain of failovers that takes a primary
-    /// from a crowded host to an emptier one.
+    /// from a crowded host to an emptier one. Taken from its end, no link of the chain worsens
+    /// the spread, so none is undone.
     fn next_failover(
         &self,
         counts: &PrimaryCounts,
         is_fit: impl Fn(usize) -> bool,
     ) -> Option<(usize, usize)> {
         let host = |node: usize| (&self.members[node].zone, &self.members[node].host);
-        let mut shards_on: BTreeMap<_, Vec<&Shard>> = BTreeMap::new();
+        let mut failovers_to: BTreeMap<_, Vec<(usize, usize)>> = BTreeMap::new();
         for shard in &self.serving {
-            shards_on.entry(host(shard.primary)).or_default().push(shard);
-        }
-        let origins = shards_on.values().map(|shards| shards[0].primary);
-        let is_crowded = |&it: &usize| self.live().any(|to| counts.is_improved(self, it, to));
-        let mut queue: VecDeque<_> = origins.filter(is_crowded).map(|it| (it, host(it))).collect();
-        let mut seen: BTreeSet<_> = queue.iter().copied().collect();
-        let may_lead = |it: &&usize| {
-            self.conditions[**it].is_eligible && !self.is_leaving(**it) && is_fit(**it)
-        };
-        while let Some((origin, reached)) = queue.pop_front() {
-            for shard in shards_on.get(&reached).into_iter().flatten() {
-                for &node in shard.replicas().iter().filter(may_lead) {
-                    if counts.is_improved(self, origin, node) {
-                        return Some((node, shard.primary));
-                    }
-                    if seen.insert((origin, host(node))) {
-                        queue.push_back((origin, host(node)));
-                    }
+            for &node in shard.replicas() {
+                if self.conditions[node].is_eligible && !self.is_leaving(node) && is_fit(node) {
+                    failovers_to.entry(host(node)).or_default().push((node, shard.primary));
                 }
+            }
+        }
+        // Each chain is given by its last failover, and the primary at which it begins.
+        let mut chains: VecDeque<_> =
+            failovers_to.values().flatten().map(|&it| (it, it.1)).collect();
+        let mut seen = BTreeSet::new();
+        while let Some((last @ (end, _), start)) = chains.pop_front() {
+            match counts.compare(self, start, end) {
+                Ordering::Less => return Some(last),
+                Ordering::Equal if seen.insert((host(start), host(end))) => {
+                    let earlier = failovers_to.get(&host(start)).into_iter().flatten();
+                    chains.extend(earlier.map(|&(_, from)| (last, from)));
+                }
+                Ordering::Equal | Ordering::Greater => {}
             }
         }
         None
@@ -143,10 +144,10 @@ impl PrimaryCounts {
         PrimaryCounts(nodes.map(|node| planner.neighbours(node, &primaries)).collect())
     }
 
-    /// Whether the spread is better with one primary less at `from`, and one more at `to`.
-    fn is_improved(&self, planner: &Planner<'_>, from: usize, to: usize) -> bool {
+    /// How crowded the place of `to` would be for the primary `from`, compared with its own.
+    fn compare(&self, planner: &Planner<'_>, from: usize, to: usize) -> Ordering {
         let (same_zone, same_host) = planner.neighbours(to, &[from]);
         let (in_zone, on_host) = self.0[to];
-        (in_zone - same_zone, on_host - same_host) < self.0[from]
+        (in_zone - same_zone, on_host - same_host).cmp(&self.0[from])
     }
 }

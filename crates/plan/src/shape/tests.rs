@@ -196,8 +196,19 @@ fn a_shrink_that_would_not_fit_is_not_begun_but_a_full_cluster_heals_and_grows()
     assert_eq!(model.shards().len(), 4);
 }
 
+#[test]
+fn a_chain_of_failovers_brings_a_primary_to_an_empty_host() {
+    let mut model = Model::formed(&THREE_HOSTS, 3, 1);
+    for (shard, hosts) in model.shards().iter().zip([["a", "b"], ["a", "b"], ["b", "c"]]) {
+        for (&node, host) in shard.nodes.iter().zip(hosts) {
+            model.members[node].host = host.to_owned();
+        }
+    }
+    assert_eq!(model.settle(), []);
+    assert_eq!(model.primary_hosts(), ["a", "b", "c"]);
+}
+
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(100))]
     #[test]
     fn every_shape_is_reached_and_then_left_alone(
         hosts in proptest::collection::vec(0..6usize, 16..19),
