@@ -115,7 +115,10 @@ impl Node {
             let link = self.fresh_link();
             let view = self.host.noted().routing.clone();
             let ip = view.and_then(|view| view.node(job.target)?.ip);
-            let Some(host) = ip.and_then(crate::net::host_at) else { continue };
+            let Some(host) = ip.and_then(crate::net::host_at) else {
+                job.enter_with(Phase::Failed, "The target has no address", ctx.now.unix);
+                continue;
+            };
             ctx.out.push(Output::Connect { link, host });
             self.exports.push(Export {
                 job,
