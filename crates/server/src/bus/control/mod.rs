@@ -71,6 +71,8 @@ pub(crate) struct Control {
     save_failed: bool,
     /// `unsaved` is not written before this time.
     save_at: Millis,
+    /// Whether this node suspected its primary when a write at leisure was last due.
+    suspected_primary: bool,
     /// Limits how often durable saves replace nodes.conf.
     replacements: Limit,
     /// The state of replication that was last reported.
@@ -133,6 +135,7 @@ impl Control {
             unsaved: None,
             save_failed: false,
             save_at: Millis(0),
+            suspected_primary: false,
             replacements: Limit::new(REPLACED_IN_A_ROW, REPLACED_EVERY),
             reported: (None, None),
             applier: applier.clone(),
@@ -504,8 +507,14 @@ impl Control {
         if self.unsaved.is_none() || (!now && time < self.save_at) {
             return;
         }
-        let Some(conf) = self.unsaved.take() else { return };
         self.save_at = time.plus(LEISURE);
+        // A replica that waits for a slow disk just now could lose the election to a stale one.
+        let suspects = self.server.cluster.as_ref().is_some_and(|it| it.suspects_primary());
+        let suspected = std::mem::replace(&mut self.suspected_primary, suspects);
+        if suspects && !suspected && !now {
+            return;
+        }
+        let Some(conf) = self.unsaved.take() else { return };
         if !self.write(&conf.text, false) {
             self.unsaved = Some(conf);
         }

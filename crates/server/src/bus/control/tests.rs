@@ -44,6 +44,7 @@ fn control_from(mut config: Config, nodes_conf: Option<&str>) -> Control {
         empty_slots_at: Millis(0),
         disk_failover: Default::default(),
         planned: Default::default(),
+        suspected_primary: false,
         certificates_at: Millis(0),
         tick_at: None,
         seen: None,
