@@ -67,17 +67,20 @@ impl Conn {
         }
     }
 
-    /// Takes the output that the gate lets go.
-    fn release(&mut self, gate: &Gate, now: Millis) -> Vec<u8> {
+    /// Takes the output that the gate lets go. True: the connection must end after it.
+    fn release(&mut self, gate: &Gate, now: Millis) -> (Vec<u8>, bool) {
+        let mut must_close = false;
         let len = loop {
             match self.held.release(gate, now.0 * 1000, drop) {
                 Release::All => break self.output.len(),
                 Release::Until(end) => break (end - self.gone) as usize,
-                Release::Failed => self.held.fail(&mut self.output, self.gone, gate, now.0 * 1000),
-            };
+                Release::Failed => {
+                    must_close |= self.held.fail(&mut self.output, self.gone, gate, now.0 * 1000).1;
+                }
+            }
         };
         self.gone += len as u64;
-        self.output.drain(..len).collect()
+        (self.output.drain(..len).collect(), must_close)
     }
 
     pub(crate) fn is_replica(&self) -> bool {
@@ -142,11 +145,14 @@ impl Node {
     pub(super) fn send_reply(&mut self, link: LinkId, reply: Reply, ctx: &mut Ctx<'_>) {
         let Some(conn) = self.conns.get_mut(&link) else { return };
         conn.output.extend(reply.buf);
-        let bytes = conn.release(&self.gate, ctx.now.mono);
+        let (bytes, must_close) = conn.release(&self.gate, ctx.now.mono);
         if let Some((_, response)) = self.request.as_mut().filter(|(of, _)| *of == link) {
             response.extend(bytes);
         } else if !bytes.is_empty() {
             ctx.out.push(Output::Send { link, bytes });
+        }
+        if must_close {
+            self.close(link, ctx);
         }
     }
 

@@ -152,6 +152,9 @@ impl Run {
             if self.needs_operator(sim) || !self.is_durable && self.has_lost_primary(sim) {
                 return false;
             }
+            for host in hosts(sim) {
+                eprintln!("host {host} moves {:?}", sim.order(host, "CLUSTER GETSLOTMIGRATIONS"));
+            }
             fail(sim, &format!("the cluster does not reach {:?}: {flaw}", self.shape));
         }
         // The last summary may be a second old.
