@@ -78,9 +78,12 @@ impl Cluster {
         }
         if me.is_primary() {
             let has_successor = |node: &Node| node.shard == me.shard && node.serves_slots();
+            // A node that has just joined stays down for a moment, although nothing has failed.
+            let has_outage = self.nodes.iter().any(|node| node.serves_slots() && node.has_failed());
+            let is_settling = !self.state.is_ok() && !has_outage && self.nodes.size() > 0;
             let is_unsure = match me.serves_slots() {
                 true => self.withholds_data(),
-                false => self.nodes.others().any(has_successor),
+                false => is_settling || self.nodes.others().any(has_successor),
             };
             // Slots that came now would not be served.
             let is_behind = self.is_behind() && self.nodes.size() > 0;
