@@ -44,6 +44,7 @@ fuzz!(
     json_paths,
     aof_files,
     aof_manifests,
+    backup_files,
     lua_sources,
     script_inputs,
     function_payloads,

@@ -21,6 +21,7 @@ pub mod random;
 pub mod recovery;
 pub mod settings;
 pub mod size;
+pub mod storage;
 pub mod survey;
 pub mod survival;
 pub mod verify;

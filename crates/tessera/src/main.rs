@@ -1,5 +1,5 @@
 //! The multi-call binary: `tessera server`, `sentinel`, `cli`, `cluster`, `bench`, `up`,
-//! `dashboard`, `check-rdb`, `check-aof`, `health`, `version`. Started under the name of a server
+//! `dashboard`, the `check-*` commands, `health`, `version`. Started under the name of a server
 //! (`redis-server`, `valkey-server`, `tessera-server`) it is the server. Under that of a Sentinel
 //! (`redis-sentinel`), a client (`redis-cli`, `valkey-cli`), a load generator (`redis-benchmark`,
 //! `valkey-benchmark`) or a checker (`redis-check-rdb`, `valkey-check-aof`) it is that.
@@ -65,6 +65,8 @@ enum Command {
     Dashboard(Box<tessera_cli::dashboard::DashboardArgs>),
     /// Check an append-only file, and cut off what is not valid.
     CheckAof(tessera_cli::check::aof::CheckAofArgs),
+    /// Check a cluster's backup, in a directory or in S3.
+    CheckBackup(tessera_cli::check::backup::CheckBackupArgs),
     /// Check a snapshot file, and say what it holds or what is wrong.
     CheckRdb {
         /// The file, such as dump.rdb.
@@ -113,6 +115,7 @@ fn main() -> ExitCode {
             let mut trial = CommandTrial::default();
             tessera_cli::check::aof::main(&args, &mut |command| trial.objection(command))
         }
+        Command::CheckBackup(args) => tessera_cli::check::backup::main(&args),
         Command::CheckRdb { file } => tessera_cli::check::rdb::main(&file),
         Command::Health(args) => tessera_cli::health::main(&args),
         Command::Version => {

@@ -1,6 +1,7 @@
 //! The targets. Each takes a fuzzer's bytes and panics if a promise of its crate is broken.
 
 mod aof;
+mod backup;
 mod bloom;
 mod bus;
 mod cgroup;
@@ -25,6 +26,7 @@ mod tls;
 mod users;
 
 pub use aof::{aof_files, aof_manifests};
+pub use backup::backup_files;
 pub use bloom::bloom_headers;
 pub use bus::{bus_packets, compact_bus_packets};
 pub use cgroup::cgroup_files;

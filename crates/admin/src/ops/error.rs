@@ -57,6 +57,10 @@ pub enum Error {
     AlwaysSaving { place: String },
     #[error("Error writing data to '{path}': {why}")]
     Unwritten { path: String, why: String },
+    #[error("{0}")]
+    InvalidStorage(String),
+    #[error("Interrupted. No backup was written.")]
+    BackupStopped,
     #[error("There is no data: {why}.")]
     NoData { why: String },
     #[error(
@@ -204,6 +208,10 @@ pub enum Obstacle {
     NoDirectory { path: String, why: String },
     #[error("The backup in {path} is partial: it lacks a shard.")]
     BackupPartial { path: String },
+    #[error("Cannot write a backup to {path}: {why}")]
+    NoStorage { path: String, why: String },
+    #[error("The backup in {path} is written, but an older one could not be removed: {why}")]
+    OldBackupStays { path: String, why: String },
     #[error("No backup could be taken: {why}")]
     NoBackup { why: String },
 }

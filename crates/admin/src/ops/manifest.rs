@@ -3,13 +3,14 @@
 //! `backup` writes it last, so a directory with a manifest holds a whole backup. Until then the
 //! directory has the file [`INCOMPLETE`]. Fields may be added within one format.
 
-use std::fs::{self, File};
-use std::io::{self, Read, Write};
-use std::path::Path;
+use std::io;
 
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
-use tessera_slot::{Slot, SlotSet};
+use tessera_slot::{NodeId, SLOT_COUNT, Slot, SlotSet};
+
+use crate::storage::{Listing, Location, if_found};
 
 /// The manifest's name in the directory.
 pub(super) const NAME: &str = "manifest.json";
@@ -17,11 +18,14 @@ pub(super) const NAME: &str = "manifest.json";
 /// The file that marks a directory whose backup is being written, or was interrupted.
 pub(super) const INCOMPLETE: &str = "backup.incomplete";
 
+/// The nodes and their slots, in redis-cli's format. In S3 a tag may precede the name.
+pub(super) const NODES: &str = "nodes.json";
+
+/// The shared users and directives. In S3 a tag may precede the name.
+pub(super) const SETTINGS: &str = "shared-settings.json";
+
 /// The format that is written, and the highest that is read.
 const FORMAT: u64 = 1;
-
-/// The largest JSON file that is read, in bytes.
-const JSON_MAX: u64 = 16 << 20;
 
 /// How the snapshots of the shards relate in time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,6 +59,48 @@ pub struct Manifest {
     pub(super) time_ms: u64,
     pub(super) cut: Cut,
     pub(super) files: Vec<Listed>,
+    /// Only a dated backup has one.
+    pub(super) claim: Option<Claim>,
+}
+
+/// The record that `--keep` has written a folder, and for which cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Claim {
+    /// The folder's name. A copy has another.
+    pub(super) folder: String,
+    /// The id of the shared settings, which outlives all nodes.
+    pub(super) settings_id: Option<String>,
+    pub(super) nodes: Vec<String>,
+}
+
+impl Claim {
+    pub(super) fn is_same_cluster(&self, other: &Claim) -> bool {
+        self.settings_id.is_some() && self.settings_id == other.settings_id
+            || self.nodes.iter().any(|id| other.nodes.contains(id))
+    }
+
+    /// Whether a backup of these nodes gives a file this name.
+    pub(super) fn may_have_written(&self, name: &str) -> bool {
+        is_backup_file(name)
+            && (!is_snapshot(name) || self.nodes.iter().any(|id| name.contains(id)))
+    }
+
+    pub(super) fn to_bytes(&self) -> Vec<u8> {
+        json!(self).to_string().into_bytes()
+    }
+}
+
+/// Whether backups give a file this name.
+pub(super) fn is_backup_file(name: &str) -> bool {
+    [NAME, NODES, SETTINGS].contains(&name) || is_snapshot(name)
+}
+
+/// Whether a name is `PRODUCT-node-HOST-PORT-ID.rdb`.
+pub(super) fn is_snapshot(name: &str) -> bool {
+    match name.strip_suffix(".rdb").unwrap_or_default().split('-').collect::<Vec<_>>()[..] {
+        ["tessera" | "redis" | "valkey", "node", _, .., _, id] => id.parse::<NodeId>().is_ok(),
+        _ => false,
+    }
 }
 
 /// A file that the manifest lists.
@@ -111,29 +157,46 @@ impl Sum {
 }
 
 impl Manifest {
-    /// Writes it durably. After a crash the directory has all of it or none of it.
-    pub(super) fn write(&self, directory: &Path) -> io::Result<()> {
-        let temporary = directory.join(format!("{NAME}.tmp"));
-        let mut file = File::create(&temporary)?;
-        file.write_all(format!("{:#}\n", self.to_json()).as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&temporary, directory.join(NAME))?;
-        File::open(directory)?.sync_all()
+    /// The manifest of a folder; `None` if it has none.
+    pub(super) fn read(folder: &Location) -> io::Result<Option<Manifest>> {
+        if_found(folder.join(NAME).read())?.map(|bytes| Manifest::parse(&bytes)).transpose()
     }
 
-    /// The manifest of a directory; `None` if it has none.
-    pub(super) fn read(directory: &Path) -> io::Result<Option<Manifest>> {
-        let json = read_json(&directory.join(NAME))?;
-        json.map(|json| Manifest::from_json(&json)).transpose()
+    /// The number of slots that no snapshot is for.
+    pub(super) fn missing_slots(&self) -> usize {
+        let shards = self.files.iter().filter_map(|file| file.shard.as_ref());
+        SLOT_COUNT - shards.flat_map(|shard| shard.slots.iter()).collect::<SlotSet>().len()
+    }
+
+    pub(super) fn is_partial(&self) -> bool {
+        self.cut == Cut::Partial
+    }
+
+    pub(super) fn lists(&self, name: &str) -> bool {
+        self.files.iter().any(|file| file.name == name)
+    }
+
+    /// The name of a file that the folder lacks, or that has another size there.
+    pub(super) fn missing_file(&self, folder: &Listing) -> Option<&str> {
+        let size = |name| folder.file(name).map(|file| file.bytes);
+        self.files.iter().find(|it| size(&it.name) != Some(it.sum.bytes)).map(|it| &*it.name)
     }
 
     /// The content of its file.
     pub fn to_json(&self) -> Value {
         let files: Value = self.files.iter().map(Listed::to_json).collect();
-        json!({ "format": FORMAT, "time_ms": self.time_ms, "cut": self.cut.name(), "files": files })
+        let cut = self.cut.name();
+        let mut json =
+            json!({ "format": FORMAT, "time_ms": self.time_ms, "cut": cut, "files": files });
+        if let Some(claim) = &self.claim {
+            json["dated"] = json!(claim);
+        }
+        json
     }
 
-    fn from_json(json: &Value) -> io::Result<Manifest> {
+    /// Reads the content of its file.
+    pub fn parse(bytes: &[u8]) -> io::Result<Manifest> {
+        let json = &parse_json(bytes)?;
         let format = field(json, "format", Value::as_u64)?;
         if format > FORMAT {
             return Err(invalid(format!(
@@ -153,7 +216,8 @@ impl Manifest {
             files.push(file);
         }
         let time_ms = field(json, "time_ms", Value::as_u64)?;
-        Ok(Manifest { time_ms, cut: cut.unwrap_or(Cut::Separate), files })
+        let claim = field(json, "dated", |claim| Option::deserialize(claim).ok())?;
+        Ok(Manifest { time_ms, cut: cut.unwrap_or(Cut::Separate), files, claim })
     }
 }
 
@@ -185,14 +249,9 @@ impl Listed {
     }
 }
 
-/// The content of a JSON file, which may begin with a byte order mark; `None` if there is no file.
-pub(super) fn read_json(path: &Path) -> io::Result<Option<Value>> {
-    let mut bytes = Vec::new();
-    match File::open(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        file => file?.take(JSON_MAX).read_to_end(&mut bytes)?,
-    };
-    let text = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes);
+/// The content of a JSON file, which may begin with a byte order mark.
+pub(super) fn parse_json(bytes: &[u8]) -> io::Result<Value> {
+    let text = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
     serde_json::from_slice(text).map_err(|why| invalid(format!("it is not valid JSON: {why}")))
 }
 
@@ -234,21 +293,23 @@ mod tests {
             Listed { name: "a.rdb".into(), shard: Some(shard), sum: Sum::of(b"abc") },
             Listed { name: "nodes.json".into(), shard: None, sum: Sum::of(b"") },
         ];
-        Manifest { time_ms: 7, cut: Cut::Paused, files }
+        Manifest { time_ms: 7, cut: Cut::Paused, files, claim: None }
     }
 
     fn read(text: &str) -> io::Result<Option<Manifest>> {
         let directory = tempfile::tempdir()?;
-        fs::write(directory.path().join(NAME), text)?;
-        Manifest::read(directory.path())
+        std::fs::write(directory.path().join(NAME), text)?;
+        Manifest::read(&Location::Local(directory.path().into()))
     }
 
     #[test]
     fn a_manifest_is_read_as_it_was_written() {
         let directory = tempfile::tempdir().expect("a directory");
-        assert_eq!(Manifest::read(directory.path()).expect("no file"), None);
-        example().write(directory.path()).expect("written");
-        assert_eq!(Manifest::read(directory.path()).expect("read"), Some(example()));
+        assert_eq!(
+            Manifest::read(&Location::Local(directory.path().into())).expect("no file"),
+            None
+        );
+        assert_eq!(read(&example().to_json().to_string()).expect("read"), Some(example()));
         let file = &example().to_json()["files"][0];
         assert_eq!(file["slots"], "0-5460,6000");
         assert!(file["sha256"].as_str().is_some_and(|sum| sum.starts_with("ba7816bf8f01cfea")));

@@ -27,6 +27,8 @@ mod released;
 mod replicas;
 pub mod reshard;
 pub mod restore;
+mod saved_settings;
+mod series;
 mod unreachable;
 mod values;
 pub mod verify;
@@ -43,6 +45,7 @@ pub use finding::{Finding, Gap, Risk};
 pub use manifest::Manifest;
 pub use options::{Options, Share};
 pub use progress::{Phase, Progress};
+pub use saved_settings::SavedSettings;
 
 /// How long a node may take to reply, for those who want to know what is wrong.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -64,6 +67,11 @@ pub trait Operator {
     /// Is called before work that should end at a safe point, rather than with the process.
     fn defer_stops(&self) -> io::Result<()> {
         Ok(())
+    }
+
+    /// The same for work that must also clean up when a service manager terminates it.
+    fn defer_termination(&self) -> io::Result<()> {
+        self.defer_stops()
     }
 }
 
@@ -115,8 +123,8 @@ pub enum Event<'a> {
     Losses(&'a [String]),
     /// A backup writes the list of nodes to this file.
     SavingNodes(&'a str),
-    /// A backup is complete, and has held writes for so long.
-    Saved(&'a Manifest, Duration),
+    /// A backup is complete in this folder, and has held writes for so long.
+    Saved(&'a Manifest, &'a str, Duration),
 }
 
 impl fmt::Display for Event<'_> {

@@ -57,6 +57,12 @@ pub struct Options {
     pub verifies_transactions: bool,
     /// Durable keys may move to a node that is not durable or not persistent.
     pub allows_durability_loss: bool,
+    /// How many dated backups stay; `None`: a backup replaces the one at its place.
+    pub keep: Option<usize>,
+    /// S3 credentials may come from the cloud's metadata address.
+    pub uses_instance_credentials: bool,
+    /// A restore also applies the shared users and directives.
+    pub restores_settings: bool,
 }
 
 impl Default for Options {
@@ -81,6 +87,9 @@ impl Default for Options {
             keys: 64,
             verifies_transactions: false,
             allows_durability_loss: false,
+            keep: None,
+            uses_instance_credentials: false,
+            restores_settings: false,
         }
     }
 }

@@ -4,4 +4,5 @@
 //! Deliberately not here: what is right and wrong (`rdb`, `persist`).
 
 pub mod aof;
+pub mod backup;
 pub mod rdb;

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use signal_hook::consts::SIGINT;
+use signal_hook::consts::{SIGINT, SIGTERM};
 
 /// Whether the user wants the end.
 #[derive(Debug)]
@@ -18,6 +18,13 @@ impl Stop {
         signal_hook::flag::register_conditional_shutdown(SIGINT, 1, Arc::clone(&wanted))?;
         signal_hook::flag::register(SIGINT, Arc::clone(&wanted))?;
         Ok(Stop(wanted))
+    }
+
+    /// The same, and SIGTERM asks for the end too.
+    pub(crate) fn at_termination() -> io::Result<Stop> {
+        let stop = Stop::at_interrupt()?;
+        signal_hook::flag::register(SIGTERM, Arc::clone(&stop.0))?;
+        Ok(stop)
     }
 
     pub(crate) fn is_wanted(&self) -> bool {

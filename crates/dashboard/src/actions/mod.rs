@@ -214,10 +214,6 @@ fn carry_out(
         }
         Work::AddReplica(new) => Ok(ops::members::add(cx, &entry, (new.host.clone(), new.port))?),
         Work::Backup(directory) => {
-            // A backup holds all data, so only this account may read it.
-            let mut builder = std::fs::DirBuilder::new();
-            std::os::unix::fs::DirBuilderExt::mode(builder.recursive(true), 0o700)
-                .create(directory)?;
             let outcome = ops::backup::run(cx, &entry, directory);
             // This removes only the empty directory of a backup that has failed.
             let _ = std::fs::remove_dir(directory);

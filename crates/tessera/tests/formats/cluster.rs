@@ -154,6 +154,8 @@ fn restore(fixture: &Fixture, node: &Server) -> Output {
 #[test]
 fn a_backup_restores_every_value() {
     for fixture in copies("backup", 2) {
+        let check = Command::new(TESSERA).arg("check-backup").arg(fixture.dir()).output().unwrap();
+        assert!(check.status.success(), "{check:?}");
         let (_temp, node) = start(&["--cluster-enabled", "yes"]);
         join(&[&node]);
         let output = restore(&fixture, &node);

@@ -1,8 +1,8 @@
 //! Receives the snapshots side by side, since each node keeps old values until its own has left.
 
-use std::fs::File;
-use std::io::{self, Write as _};
-use std::path::{Path, PathBuf};
+use std::io;
+use std::net::{Shutdown, TcpStream};
+use std::os::fd::AsFd as _;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
@@ -12,65 +12,46 @@ use tessera_client::{info_field, reason};
 
 use super::Setback;
 use super::cut::Source;
-use crate::ops::manifest::{Hasher, Sum};
+use super::output::Output;
+use crate::ops::manifest::{Hasher, Listed, Shard, Sum};
 use crate::ops::nodes::{Cluster, Node};
 use crate::ops::{Context, Error, Event, Phase, Progress};
+use crate::storage::Location;
 
 /// How long a node may send nothing.
 const SILENCE: Duration = Duration::from_secs(60);
 /// How often the nodes are asked how far they are.
 const ASK_EVERY: Duration = Duration::from_secs(1);
+/// A node may give up on a reader that pauses for so long.
+const LONG_STALL: Duration = Duration::from_secs(1);
 
-/// A file that is not yet in its place. Dropping it removes it.
-pub(super) struct Part {
-    /// Its final name.
-    pub(super) name: String,
-    pub(super) path: PathBuf,
-}
-
-impl Part {
-    pub(super) fn new(directory: &Path, name: String) -> Part {
-        Part { path: directory.join(format!("{name}.part")), name }
-    }
-}
-
-impl Drop for Part {
-    fn drop(&mut self) {
-        // It is gone already if it has been put in its place.
-        let _ = std::fs::remove_file(&self.path);
-    }
-}
-
-/// A snapshot that has arrived.
-pub(super) struct Fetched {
-    /// The place of its primary among the cluster's nodes.
-    pub(super) node: usize,
-    pub(super) part: Part,
-    pub(super) sum: Sum,
-}
-
-/// Writes all snapshots into the directory, and shows the progress.
+/// Writes all snapshots, and shows the progress.
 pub(super) fn all(
     cx: &Context<'_>,
     cluster: &mut Cluster,
     sources: Vec<Source>,
-    directory: &Path,
-) -> Result<Vec<Fetched>, Setback> {
+    output: &mut Output,
+) -> Result<Vec<Listed>, Setback> {
     let product = cx.connector.product.to_lowercase();
     let counts: Vec<(usize, AtomicU64)> = sources.iter().map(|it| (it.node, 0.into())).collect();
     let (has_failed, waiter) = (&AtomicBool::new(false), &std::thread::current());
+    let sockets = sources.iter().map(|it| it.stream.connection.as_fd().try_clone_to_owned());
+    let mut sockets = sockets.collect::<io::Result<Vec<_>>>()?;
     let outcomes: Vec<_> = std::thread::scope(|scope| {
         let mut threads = Vec::new();
         for (source, (at, count)) in sources.into_iter().zip(&counts) {
             let node = &cluster.nodes[*at];
             cx.step(&format!("Node {} -> Saving RDB...", node.place()));
             let name = format!("{product}-node-{}-{}-{}.rdb", node.host, node.port, node.id);
-            let (part, place) = (Part::new(directory, name), node.place());
+            let (name, file) = output.add(&name);
+            let place = node.place();
+            let shard = Some(Shard { node: node.id.clone(), slots: node.slots.clone() });
             threads.push(scope.spawn(move || {
-                let outcome = receive(source, &place, part, count, has_failed);
-                has_failed.fetch_or(outcome.is_err(), Relaxed);
+                let outcome = receive(source, &place, &file, count, has_failed);
+                // Only the first failure counts, since it causes the others.
+                let is_cancelled = has_failed.fetch_or(outcome.is_err(), Relaxed);
                 waiter.unpark();
-                outcome
+                (!is_cancelled).then(|| outcome.map(|sum| Listed { name, shard, sum }))
             }));
         }
         let begun = Instant::now();
@@ -87,13 +68,18 @@ pub(super) fn all(
             let progress = Progress::of_bytes(Phase::Fetching, done, total, begun.elapsed());
             cx.report(Event::Progress(progress));
             has_failed.fetch_or(cx.operator.is_stop_wanted(), Relaxed);
+            if has_failed.load(Relaxed) {
+                // This wakes the threads that wait for a node. It fails if the node is gone.
+                for socket in sockets.drain(..) {
+                    let _ = TcpStream::from(socket).shutdown(Shutdown::Both);
+                }
+            }
         }
         threads.into_iter().map(|thread| thread.join().expect("it does not panic")).collect()
     });
     cx.check_stop()?;
-    let fetched: Vec<Fetched> =
-        outcomes.into_iter().filter_map(Result::transpose).collect::<Result<_, _>>()?;
-    for Fetched { sum, .. } in &fetched {
+    let fetched: Vec<Listed> = outcomes.into_iter().flatten().collect::<Result<_, _>>()?;
+    for Listed { sum, .. } in &fetched {
         cx.aside(&format!("Transfer finished with success after {} bytes", sum.bytes));
     }
     Ok(fetched)
@@ -110,31 +96,46 @@ fn size(node: &mut Node, count: &AtomicU64) -> u64 {
     }
 }
 
-/// Writes one snapshot; `None`: another has failed.
+/// Writes one snapshot, unless another fails.
 fn receive(
     mut source: Source,
     place: &str,
-    part: Part,
+    target: &Location,
     count: &AtomicU64,
     has_failed: &AtomicBool,
-) -> Result<Option<Fetched>, Setback> {
-    let torn = |failure: LinkError| Setback::Torn(format!("node {place}: {failure}"));
+) -> Result<Sum, Setback> {
     let unwritten = |error: io::Error| {
-        let (path, why) = (part.path.display(), reason(&error));
-        Setback::Fatal(Error::Unwritten { path: path.to_string(), why })
+        Setback::Fatal(Error::Unwritten { path: target.to_string(), why: reason(&error) })
     };
+    let mut stall = Duration::ZERO;
     let connection = &mut source.stream.connection;
     connection.set_timeout(SILENCE)?;
-    let mut snapshot = Snapshot::after(source.first_line, connection).map_err(torn)?;
-    let (mut file, mut hasher) = (File::create(&part.path).map_err(unwritten)?, Hasher::default());
-    while let Some(piece) = snapshot.next(connection).map_err(torn)? {
+    let mut snapshot =
+        Snapshot::after(source.first_line, connection).map_err(|why| torn(place, &why, stall))?;
+    let mut file = target.create(source.used_memory, has_failed).map_err(unwritten)?;
+    let mut hasher = Hasher::default();
+    while let Some(piece) = snapshot.next(connection).map_err(|why| torn(place, &why, stall))? {
         if has_failed.load(Relaxed) {
-            return Ok(None);
+            return Err(Error::Stopped.into());
         }
-        file.write_all(&piece).map_err(unwritten)?;
+        let begun = Instant::now();
+        file.append(&piece).map_err(unwritten)?;
+        stall = stall.max(begun.elapsed());
         hasher.update(&piece);
         count.fetch_add(piece.len() as u64, Relaxed);
     }
-    file.sync_all().map_err(unwritten)?;
-    Ok(Some(Fetched { node: source.node, part, sum: hasher.finish() }))
+    file.finish().map_err(unwritten)?;
+    Ok(hasher.finish())
+}
+
+/// `stall` is the longest time for which the storage has kept the node waiting.
+fn torn(place: &str, why: &LinkError, stall: Duration) -> Setback {
+    if stall < LONG_STALL {
+        return Setback::Torn(format!("node {place}: {why}"));
+    }
+    Setback::Torn(format!(
+        "node {place}: {why}. The storage took no data for {} s. A node waits for repl-timeout, \
+         or less if it needs another snapshot",
+        stall.as_secs()
+    ))
 }

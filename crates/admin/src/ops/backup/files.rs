@@ -1,88 +1,65 @@
-//! Puts a backup's files in their places: the snapshots, `nodes.json`, and the manifest.
+//! Writes the files that accompany the snapshots: `nodes.json`, the settings, and the manifest.
 
-use std::fs::{self, File};
-use std::io::{self, Write as _};
-use std::path::Path;
+use std::io;
 use std::time::UNIX_EPOCH;
 
 use tessera_client::reason;
-use tessera_slot::NodeId;
 
 use super::cut::Taken;
-use super::fetch::{Fetched, Part};
-use crate::ops::manifest::{self, INCOMPLETE, Listed, Manifest, Shard, Sum};
+use super::output::Output;
+use super::shared::Shared;
+use crate::ops::manifest::{Listed, Manifest, NODES, SETTINGS, Sum};
 use crate::ops::nodes::{Cluster, Node};
 use crate::ops::{Context, Error, Event, Obstacle};
 use crate::view::show_slots;
 
-/// Completes the directory. `problems` is the number that the check has found.
-pub(super) fn put(
+/// Writes the list of nodes. `problems` is the number that the check has found.
+pub(super) fn put_nodes(
     cx: &Context<'_>,
     cluster: &Cluster,
     problems: usize,
-    taken: &Taken,
-    fetched: Vec<Fetched>,
-    directory: &Path,
-) -> Result<Manifest, Error> {
-    let (mut files, mut parts) = (Vec::new(), Vec::new());
-    for Fetched { node, part, sum } in fetched {
-        let Node { id, slots, .. } = &cluster.nodes[node];
-        let shard = Some(Shard { node: id.clone(), slots: slots.clone() });
-        files.push(Listed { name: part.name.clone(), shard, sum });
-        parts.push(part);
-    }
-    let nodes = Part::new(directory, "nodes.json".to_owned());
-    let path = directory.join(&nodes.name).display().to_string();
+    output: &mut Output,
+) -> Result<Listed, Error> {
+    let (name, file) = output.add(NODES);
+    let path = output.folder.join(&name).to_string();
     cx.report(Event::SavingNodes(&path));
     let descriptions: Vec<String> = cluster.nodes.iter().map(|it| describe(it, problems)).collect();
     let text = format!("[\n{}\n]", descriptions.join(",\n"));
-    if let Err(error) = write(&nodes.path, text.as_bytes()) {
+    if let Err(error) = file.write(text.as_bytes()) {
         return Err(Obstacle::NodesUnsaved { path, why: reason(&error) }.into());
     }
-    files.push(Listed { name: nodes.name.clone(), shard: None, sum: Sum::of(text.as_bytes()) });
-    parts.push(nodes);
-    let time_ms = taken.time.duration_since(UNIX_EPOCH).map_or(0, |time| time.as_millis() as u64);
-    let manifest = Manifest { time_ms, cut: taken.kind, files };
-    if let Err(error) = replace(directory, &parts, &manifest) {
-        let (path, why) = (directory.display(), reason(&error));
-        return Err(Obstacle::BackupIncomplete { path: path.to_string(), why }.into());
-    }
-    Ok(manifest)
+    Ok(Listed { name, shard: None, sum: Sum::of(text.as_bytes()) })
 }
 
-fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut file = File::create(path)?;
-    file.write_all(bytes).and_then(|()| file.sync_all())
-}
-
-/// Replaces an earlier backup. The mark keeps a mix of both from being restored.
-fn replace(directory: &Path, parts: &[Part], manifest: &Manifest) -> io::Result<()> {
-    let (mark, sync) = (directory.join(INCOMPLETE), || File::open(directory)?.sync_all());
-    write(&mark, b"").and_then(|()| sync())?;
-    match fs::remove_file(directory.join(manifest::NAME)) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
-    parts.iter().try_for_each(|part| fs::rename(&part.path, directory.join(&part.name)))?;
-    sync()?;
-    manifest.write(directory)?;
-    fs::remove_file(mark).and_then(|()| sync())?;
-    for entry in fs::read_dir(directory)? {
-        let Ok(name) = entry?.file_name().into_string() else { continue };
-        if is_snapshot(&name) && parts.iter().all(|part| part.name != name) {
-            fs::remove_file(directory.join(name))?;
+/// Adds the settings to these files, and completes the backup.
+pub(super) fn complete(
+    cx: &Context<'_>,
+    mut files: Vec<Listed>,
+    shared: &Shared,
+    taken: &Taken,
+    output: &mut Output,
+) -> Result<Manifest, Error> {
+    let path = output.folder.to_string();
+    let failed =
+        |error: io::Error| Obstacle::BackupIncomplete { path: path.clone(), why: reason(&error) };
+    match shared {
+        Shared::Off => {}
+        Shared::Refused(why) => cx.warn(&format!(
+            "The shared users and settings are left out. Saving them needs +config|shared \
+             +config|get +acl|shared +acl|list. The node replied: {why}"
+        )),
+        Shared::Saved(settings) => {
+            cx.step(&format!("Saving {settings}"));
+            let (name, file) = output.add(SETTINGS);
+            let bytes = settings.to_bytes();
+            file.write(&bytes).map_err(failed)?;
+            files.push(Listed { name, shard: None, sum: Sum::of(&bytes) });
         }
     }
-    sync()
-}
-
-/// Whether a backup has given a file its name: `PRODUCT-node-HOST-PORT-ID.rdb`, or its `.part`.
-fn is_snapshot(name: &str) -> bool {
-    let stem = name.strip_suffix(".rdb").or(name.strip_suffix(".rdb.part")).unwrap_or_default();
-    match stem.split('-').collect::<Vec<_>>()[..] {
-        ["tessera" | "redis" | "valkey", "node", _, .., _, id] => id.parse::<NodeId>().is_ok(),
-        _ => false,
-    }
+    let time_ms = taken.time.duration_since(UNIX_EPOCH).map_or(0, |time| time.as_millis() as u64);
+    let manifest = Manifest { time_ms, cut: taken.kind, files, claim: output.claim().cloned() };
+    output.commit(&manifest).map_err(failed)?;
+    Ok(manifest)
 }
 
 /// A node as a JSON object; nothing in it needs escapes.

@@ -1,23 +1,28 @@
 //! `backup`: fetches the snapshots of all primaries, as one cut of the cluster.
 //!
-//! `cut.rs` makes the snapshots begin, `fetch.rs` receives them, and `files.rs` puts them in place.
-//! An earlier backup in the directory stays whole until all of the new one has arrived.
+//! `cut.rs` makes the snapshots begin, `fetch.rs` receives them, and `files.rs` adds the rest.
+//! `output.rs` keeps earlier backups whole until all of the new one has arrived.
 
 mod cut;
 mod fetch;
 mod files;
+mod output;
+mod retention;
+mod shared;
 
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use tessera_client::reason;
-use tessera_slot::SlotSet;
+use tessera_slot::{Slot, SlotSet};
 
 use super::check::{Verdict, check};
-use super::manifest::{Cut, Manifest};
+use super::manifest::{Cut, Manifest, NODES};
 use super::nodes::Cluster;
 use super::{Context, Error, Event, Obstacle, Place};
+use crate::storage::Location;
+use output::Output;
 
 /// How long a node may take to reply.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -52,8 +57,8 @@ impl<E: Into<Error>> From<E> for Setback {
 }
 
 /// A backup over its attempts.
-struct Backup<'a> {
-    directory: &'a Path,
+struct Backup {
+    output: Output,
     /// The addresses at which the cluster may be found.
     places: Vec<(String, u16)>,
     /// The slots that had a primary, or a replica to replace it.
@@ -70,19 +75,19 @@ struct Backup<'a> {
     is_separate: bool,
 }
 
-/// Writes the files into a directory, which is made if need be.
-pub fn run(cx: &Context<'_>, entry: &Place, directory: &Path) -> Result<(), Error> {
+/// Writes a backup to `s3://bucket/prefix`, or to a directory, which is made if need be.
+pub fn run(cx: &Context<'_>, entry: &Place, place: &Path) -> Result<(), Error> {
     let cx = &Context { connector: cx.connector.with_timeout(REPLY_TIMEOUT), ..*cx };
-    let cluster = Cluster::load(cx, entry)?;
-    if let Err(error) = std::fs::create_dir_all(directory) {
-        let (path, why) = (directory.display(), reason(&error));
-        return Err(Obstacle::NoDirectory { path: path.to_string(), why }.into());
-    }
+    let destination = Location::named(place, cx.options.uses_instance_credentials)
+        .map_err(Error::InvalidStorage)?;
+    let mut cluster = Cluster::load(cx, entry)?;
+    let output = open(cx, &mut cluster, destination)?;
+    let path = output.folder.to_string();
     let has_replica = |id: &String| cluster.nodes.iter().any(|it| it.primary.as_ref() == Some(id));
     let replaceable = cluster.missing.iter().filter(|node| has_replica(&node.id));
     let owned = cluster.nodes.iter().map(|node| &node.slots);
     let mut backup = Backup {
-        directory,
+        output,
         places: cluster.nodes.iter().map(|node| (node.host.clone(), node.port)).collect(),
         slots: owned.chain(replaceable.map(|node| &node.slots)).flat_map(SlotSet::iter).collect(),
         verdict: None,
@@ -92,9 +97,13 @@ pub fn run(cx: &Context<'_>, entry: &Place, directory: &Path) -> Result<(), Erro
         kind: Cut::Consistent,
         is_separate: false,
     };
-    if backup.persist(cx, cluster)? == Cut::Partial {
-        let path = directory.display();
-        return Err(Obstacle::BackupPartial { path: path.to_string() }.into());
+    let manifest = match backup.persist(cx, cluster) {
+        Err(Error::Stopped) => return Err(Error::BackupStopped),
+        outcome => outcome?,
+    };
+    let removed = backup.output.remove_older(cx, &manifest);
+    if manifest.is_partial() {
+        return Err(Obstacle::BackupPartial { path }.into());
     }
     if backup.verdict.is_some_and(|verdict| !verdict.is_well) {
         cx.warn(
@@ -102,13 +111,29 @@ pub fn run(cx: &Context<'_>, entry: &Place, directory: &Path) -> Result<(), Erro
              this backup.",
         );
     }
-    cx.ok(&format!("Backup created into: {}", directory.display()));
-    Ok(())
+    cx.ok(&format!("Backup created into: {path}"));
+    removed.map_err(|error| Obstacle::OldBackupStays { path, why: reason(&error) }.into())
 }
 
-impl Backup<'_> {
-    /// Makes attempts until one succeeds. Gives the kind of its cut.
-    fn persist(&mut self, cx: &Context<'_>, cluster: Cluster) -> Result<Cut, Error> {
+/// Checks the storage before any write has to wait for the backup.
+fn open(cx: &Context<'_>, cluster: &mut Cluster, destination: Location) -> Result<Output, Error> {
+    let path = destination.to_string();
+    if let Err(error) = destination.create_folder() {
+        return Err(Obstacle::NoDirectory { path, why: reason(&error) }.into());
+    }
+    let unusable = |error| Obstacle::NoStorage { path: path.clone(), why: reason(&error) };
+    destination.list().map_err(unusable)?;
+    cx.operator.defer_termination()?;
+    let output = match cx.options.keep {
+        Some(keep) => Output::dated(cx, destination, shared::claim(cluster), keep),
+        None => Output::replacing(destination),
+    };
+    Ok(output.map_err(unusable)?)
+}
+
+impl Backup {
+    /// Makes attempts until one succeeds.
+    fn persist(&mut self, cx: &Context<'_>, cluster: Cluster) -> Result<Manifest, Error> {
         let (mut loaded, mut since) = (Ok(cluster), None);
         let (mut transfers, mut said) = (0, String::new());
         loop {
@@ -116,7 +141,7 @@ impl Backup<'_> {
             let mut rest = Duration::from_millis(100);
             self.attempts += 1;
             let why = match outcome {
-                Ok(kind) => return Ok(kind),
+                Ok(manifest) => return Ok(manifest),
                 Err(Setback::Fatal(failure)) => return Err(failure),
                 Err(Setback::Changed(why)) => why,
                 Err(Setback::Late(why)) => {
@@ -142,6 +167,9 @@ impl Backup<'_> {
             if said != why {
                 cx.warn(&format!("Starting again: {why}"));
                 said = why;
+            }
+            if let Err(error) = self.output.discard() {
+                cx.warn(&format!("Cannot remove the files of that attempt: {}", reason(&error)));
             }
             std::thread::sleep(rest);
             cx.check_stop()?;
@@ -170,16 +198,21 @@ impl Backup<'_> {
     fn is_partial(&self, cluster: &Cluster) -> Result<bool, Setback> {
         let is_lacking = |slot| !cluster.nodes.iter().any(|node| node.slots.contains(slot));
         let gone = cluster.missing.iter().find(|node| node.slots.iter().any(is_lacking));
-        let replaces_more = match Manifest::read(self.directory) {
+        let replaces_more = match Manifest::read(&self.output.folder) {
             Ok(Some(earlier)) => {
                 let mut shards = earlier.files.iter().filter_map(|file| file.shard.as_ref());
                 shards.any(|shard| shard.slots.iter().any(is_lacking))
             }
-            _ => gone.is_some() && self.directory.join("nodes.json").exists(),
+            Ok(None) => gone.is_some() && self.output.folder.list()?.has(NODES),
+            Err(_) => gone.is_some(),
         };
+        // A dated backup that lacks slots must not evict one that has them.
+        let needs_all = self.output.claim().is_some();
         let why = match gone {
             Some(gone) => format!("primary {} does not reply", gone.place),
-            None if replaces_more => "some slots have no primary".to_owned(),
+            None if replaces_more || needs_all && Slot::all().any(is_lacking) => {
+                "some slots have no primary".to_owned()
+            }
             None => return Ok(false),
         };
         if self.attempts < LEAST_ATTEMPTS || self.slots.iter().any(is_lacking) {
@@ -191,32 +224,35 @@ impl Backup<'_> {
         if replaces_more {
             return Err(Setback::Fatal(Error::WouldLackShard {
                 why,
-                path: self.directory.display().to_string(),
+                path: self.output.folder.to_string(),
             }));
         }
         Ok(true)
     }
 
-    fn attempt(&mut self, cx: &Context<'_>, mut cluster: Cluster) -> Result<Cut, Setback> {
+    fn attempt(&mut self, cx: &Context<'_>, mut cluster: Cluster) -> Result<Manifest, Setback> {
         let verdict = match self.verdict {
             Some(verdict) => verdict,
             None => *self.verdict.insert(check(cx, &mut cluster, false, false)?),
         };
         let is_partial = self.is_partial(&cluster)?;
         let is_separate = self.is_separate || is_partial;
+        let shared = shared::settings(&mut cluster)?;
         let mut sources = cut::prepare(cx, &mut cluster, is_separate, &mut self.delays)?;
         self.kind = cut::kind_of(&sources);
         let mut taken = cut::take(&mut cluster, &mut sources, &self.slots, self.late)?;
         if is_partial {
             taken.kind = Cut::Partial;
         }
-        let fetched = fetch::all(cx, &mut cluster, sources, self.directory)?;
+        let output = &mut self.output;
+        let mut listed = fetch::all(cx, &mut cluster, sources, output)?;
         let problems = if verdict.is_well { 0 } else { verdict.problems };
-        let manifest = files::put(cx, &cluster, problems, &taken, fetched, self.directory)
-            .map_err(Setback::Fatal)?;
-        cx.report(Event::Saved(&manifest, taken.held));
+        listed.push(files::put_nodes(cx, &cluster, problems, output).map_err(Setback::Fatal)?);
+        let manifest =
+            files::complete(cx, listed, &shared, &taken, output).map_err(Setback::Fatal)?;
+        cx.report(Event::Saved(&manifest, &output.folder.to_string(), taken.held));
         say_kind(cx, &taken);
-        Ok(taken.kind)
+        Ok(manifest)
     }
 }
 

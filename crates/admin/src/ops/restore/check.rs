@@ -5,7 +5,6 @@
 use std::cell::Cell;
 use std::collections::{BTreeMap, HashMap};
 use std::io::{self, Read};
-use std::path::Path;
 use std::time::Instant;
 
 use sha2::{Digest as _, Sha256};
@@ -14,9 +13,10 @@ use tessera_slot::{Millis, Slot};
 
 use super::super::manifest::{Hasher, Sum};
 use super::counts::Tally;
-use super::source::{Backup, OpenFile, Snapshot, unreadable};
+use super::source::{Backup, Snapshot, damaged, unreadable};
 use super::{Error, append_only, shown};
-use crate::ops::{Context, Event, Phase, Progress};
+use crate::ops::{Event, Operator, Phase, Progress};
+use crate::storage::{Location, OpenFile};
 
 /// The expiry of what never expires.
 pub(super) const NEVER: Millis = Millis(u64::MAX);
@@ -62,12 +62,13 @@ pub(super) struct Watched<'a> {
 }
 
 /// A function that adds up the bytes read of all files, and reports the progress.
-pub(super) fn meter(cx: &Context<'_>, phase: Phase, total: u64) -> impl Fn(u64) {
+pub(super) fn meter(operator: &dyn Operator, phase: Phase, total: u64) -> impl Fn(u64) {
     let begun = Instant::now();
     let done = Cell::new(0);
     move |bytes| {
         done.set(done.get() + bytes);
-        cx.report(Event::Progress(Progress::of_bytes(phase, done.get(), total, begun.elapsed())));
+        let progress = Progress::of_bytes(phase, done.get(), total, begun.elapsed());
+        operator.report(Event::Progress(progress));
     }
 }
 
@@ -83,13 +84,13 @@ impl Read for Watched<'_> {
 }
 
 /// Reads all files. Keys that expire by `now` count as expired.
-pub(super) fn check(cx: &Context<'_>, backup: &Backup, now: Millis) -> Result<Contents, Error> {
+pub(super) fn check(
+    operator: &dyn Operator,
+    backup: &Backup,
+    now: Millis,
+) -> Result<Contents, Error> {
     let mut contents = Contents::new(now);
-    let progress = meter(cx, Phase::Checking, backup.bytes());
-    for (path, expected) in &backup.others {
-        let file = OpenFile::open(path).map_err(|error| unreadable(path, &error))?;
-        finish_sum(path, &file, Hasher::default(), Some(expected))?;
-    }
+    let progress = meter(operator, Phase::Checking, backup.bytes());
     let mut sums = Vec::new();
     for (index, snapshot) in backup.files.iter().enumerate() {
         let (file, mut hasher) = (snapshot.file.at(0), Hasher::default());
@@ -113,7 +114,7 @@ pub(super) fn check(cx: &Context<'_>, backup: &Backup, now: Millis) -> Result<Co
 
 /// Adds the unread rest of a file to its checksum, and compares that with the manifest's.
 fn finish_sum(
-    path: &Path,
+    path: &Location,
     file: &OpenFile,
     mut hasher: Hasher,
     expected: Option<&Sum>,
@@ -124,8 +125,7 @@ fn finish_sum(
     }
     let sum = hasher.finish();
     if expected.is_some_and(|expected| *expected != sum) {
-        let path = path.display();
-        return Err(Error::Said(format!("{path} is damaged: its SHA-256 is not the manifest's.")));
+        return Err(damaged(path));
     }
     Ok(sum)
 }
@@ -226,7 +226,7 @@ impl Contents {
         append_only::check_rest(&file.path, Read::chain(&buffered[..], source))?;
         self.left_out += left_out;
         self.warnings.extend(example.map(|key| {
-            let path = file.path.display();
+            let path = &file.path;
             format!(
                 "Left out {left_out} keys of {path}, such as {key}: its node lacked their slots."
             )
@@ -235,7 +235,7 @@ impl Contents {
     }
 
     fn note_item(&mut self, file: &Snapshot, item: Item, database: &mut u32) -> Result<(), Error> {
-        let path = file.path.display();
+        let path = &file.path;
         match item {
             Item::SelectDb(number) => *database = number,
             Item::Function(code) => {

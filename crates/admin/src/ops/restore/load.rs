@@ -50,7 +50,7 @@ pub(super) fn keys(
         file.owned.iter().chain(file.imported.iter()).any(|slot| slots.contains(slot))
     };
     let files = || backup.files.iter().enumerate().filter(|(_, file)| is_needed(file));
-    let progress = meter(cx, Phase::Restoring, files().map(|(_, file)| file.bytes).sum());
+    let progress = meter(cx.operator, Phase::Restoring, files().map(|(_, file)| file.bytes).sum());
     for (index, file) in files() {
         let source = Watched { file: file.file.at(0), progress: &progress, hasher: None };
         let mut reader = file.reader(source)?;

@@ -1,6 +1,6 @@
 //! `restore`: loads a backup or an RDB file into a cluster of any number of shards.
 //!
-//! `source` finds the files, `check` reads them through, and `target` asks whether the
+//! `newest` and `source` find the files, `check` reads them through, and `target` asks whether the
 //! cluster can take them. Then `load` reads them again and sends each key through `pipeline`.
 //!
 //! Every key is written in a way that replaces it, so writing it again does no harm. That is all
@@ -13,8 +13,10 @@ mod commands;
 mod counts;
 mod links;
 mod load;
+mod newest;
 mod pipeline;
 mod reread;
+mod settings;
 mod source;
 mod target;
 
@@ -27,10 +29,13 @@ use tessera_client::Fault;
 use tessera_client::cluster::LinkError;
 use tessera_slot::{Millis, Slot, SlotSet};
 
-use super::{Context, Place};
+use super::{Context, Event, Operator, Options, Place};
+use crate::storage::Location;
 use links::Links;
 use load::Plan;
+use newest::Choice;
 use pipeline::Pipeline;
+use settings::Changes;
 use source::Backup;
 use target::{Marker, Start};
 
@@ -66,6 +71,10 @@ pub type ModuleTypes = fn(u64) -> (String, bool);
 /// How far a restore has come, even if it fails.
 #[derive(Default, Serialize)]
 pub struct Summary {
+    /// The backup that was chosen.
+    source: Option<String>,
+    #[serde(rename = "settings_applied")]
+    has_applied_settings: bool,
     /// `None` until the files are checked.
     pub counts: Option<Counts>,
     warnings: Vec<String>,
@@ -74,6 +83,13 @@ pub struct Summary {
     /// Whether the cluster was changed.
     #[serde(skip)]
     pub has_written: bool,
+}
+
+impl Summary {
+    fn warn(&mut self, operator: &dyn Operator, warning: String) {
+        operator.report(Event::Notice(&warning));
+        self.warnings.push(warning);
+    }
 }
 
 /// The contents of a backup.
@@ -93,6 +109,94 @@ pub struct Counts {
     in_cluster: Option<u64>,
 }
 
+/// Checks the backup at `path` as a restore does, and also that it has all slots.
+pub fn verify(operator: &dyn Operator, options: &Options, path: &Path) -> Result<(), Error> {
+    let summary = &mut Summary::default();
+    let (choice, backup) = find(operator, options, path, summary)?;
+    let contents = read(operator, &choice, &backup, now(), summary)?;
+    let place = &choice.place;
+    if backup.missing_slots > 0 {
+        let why = format!("The backup in {place} is partial, though its files are intact.");
+        return Err(choice.explain(Error::Said(why)));
+    }
+    if backup.files.iter().any(|file| file.sum.is_none()) {
+        summary.warn(operator, "There is no manifest with sizes and SHA-256 sums.".to_owned());
+    }
+    let Counts { keys, expired, functions, .. } = contents.counts();
+    let settings = backup.settings.map_or("no shared settings".to_owned(), |it| it.to_string());
+    operator.report(Event::Ok(&format!(
+        "The backup in {place} is whole: {keys} keys, {expired} expired keys, {functions} function \
+         libraries, {settings}."
+    )));
+    Ok(())
+}
+
+fn find(
+    operator: &dyn Operator,
+    options: &Options,
+    path: &Path,
+    summary: &mut Summary,
+) -> Result<(Choice, Backup), Error> {
+    let place = Location::named(path, options.uses_instance_credentials).map_err(Error::Said)?;
+    let choice = Choice::newest(&place)?;
+    summary.source = Some(choice.place.to_string());
+    if choice.is_dated {
+        operator
+            .report(Event::Step(&format!("Using the newest complete backup: {}", choice.place)));
+    }
+    for warning in &choice.warnings {
+        summary.warn(operator, warning.clone());
+    }
+    let backup = Backup::find(&choice.place).map_err(|error| choice.explain(error))?;
+    Ok((choice, backup))
+}
+
+/// Reads all files through.
+fn read(
+    operator: &dyn Operator,
+    choice: &Choice,
+    backup: &Backup,
+    now: Millis,
+    summary: &mut Summary,
+) -> Result<check::Contents, Error> {
+    operator.report(Event::Step(&format!("Checking {} file(s)", backup.files.len())));
+    let contents = check::check(operator, backup, now).map_err(|error| choice.explain(error))?;
+    if let missing @ 1.. = backup.missing_slots {
+        summary.warn(operator, format!("The backup has no primary for {missing} slots."));
+    }
+    for warning in backup.warnings.iter().chain(&contents.warnings) {
+        summary.warn(operator, warning.clone());
+    }
+    Ok(contents)
+}
+
+/// The changes that `--settings` asks for.
+fn plan_settings<'a>(
+    cx: &Context<'_>,
+    links: &mut Links,
+    backup: &'a Backup,
+    summary: &mut Summary,
+) -> Result<Option<Changes<'a>>, Error> {
+    if !cx.options.restores_settings {
+        if let Some(saved) = backup.settings.as_ref().filter(|saved| !saved.is_empty()) {
+            let warning = format!("The backup has {saved}, which only --settings applies.");
+            summary.warn(cx.operator, warning);
+        }
+        return Ok(None);
+    }
+    let none = || Error::Said("The backup has no shared settings. Omit --settings.".to_owned());
+    let changes = Changes::plan(cx, links, backup.settings.as_ref().ok_or_else(none)?)?;
+    if !changes.skipped.is_empty() {
+        let warning = format!(
+            "The cluster keeps its shape, the nodes' login and this command's login. Not applied: \
+             {}. `tessera cluster config` can change them.",
+            changes.skipped.join(", ")
+        );
+        summary.warn(cx.operator, warning);
+    }
+    Ok(Some(changes))
+}
+
 /// Restores the backup or the RDB file at `path`.
 pub fn run(
     cx: &Context<'_>,
@@ -103,18 +207,14 @@ pub fn run(
 ) -> Result<(), Error> {
     let now = now();
     let (host, port) = super::nodes::resolve_proxy(cx, entry);
-    let backup = Backup::find(path)?;
+    let (choice, backup) = find(cx.operator, cx.options, path, summary)?;
     let mut links = Links::open(cx, host, port)?;
-    cx.step(&format!("Checking {} file(s)", backup.files.len()));
-    let contents = check::check(cx, &backup, now)?;
-    let counts = summary.counts.insert(contents.counts());
-    for warning in backup.warnings.iter().chain(&contents.warnings) {
-        cx.warn(warning);
-        summary.warnings.push(warning.clone());
-    }
+    let contents = read(cx.operator, &choice, &backup, now, summary)?;
+    summary.counts = Some(contents.counts());
     // The check may have taken long.
     links.discover()?;
     let formats = target::check_abilities(&mut links, &contents, modules)?;
+    let changes = plan_settings(cx, &mut links, &backup, summary)?;
     let marker = Marker::of(&contents);
     let start = Start::decide(&mut links, &contents, &marker, cx.options.replaces, now)?;
     let evicted = counts::evictions(&mut links)?;
@@ -127,8 +227,14 @@ pub fn run(
         cx.ok(&format!("Would restore {keys} keys into {shards} shard(s). Nothing was written."));
         return Ok(());
     }
-    cx.step(&format!("Restoring {keys} keys into {shards} shard(s)"));
     summary.has_written = true;
+    // Settings come first, so that the final count notices keys that their limits evict.
+    if let Some(changes) = changes {
+        cx.step("Applying the shared users and settings");
+        changes.apply(&mut links)?;
+        summary.has_applied_settings = true;
+    }
+    cx.step(&format!("Restoring {keys} keys into {shards} shard(s)"));
     let plan = Plan { contents: &contents, formats, now, first_start: start.first };
     let mut pipeline = Pipeline::new(links);
     write(cx, &mut pipeline, &backup, &plan, (&marker, &start))?;
@@ -136,7 +242,7 @@ pub fn run(
     cx.step("Comparing counts");
     pipeline.links.discover()?;
     let found = counts::compare(&mut pipeline.links, &contents.tally, start.is_exact, &evicted)?;
-    counts.in_cluster = Some(found);
+    summary.counts = Some(Counts { in_cluster: Some(found), ..contents.counts() });
     if let Some((_, why)) = pipeline.end_round()? {
         return Err(Error::Said(format!("{why}. Its successor may lack writes.")));
     }

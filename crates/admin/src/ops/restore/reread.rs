@@ -9,7 +9,7 @@ use super::Error;
 use super::commands::{Commands, PART_BYTES, RESTORE_TAIL, header};
 use super::pipeline::Request;
 use super::source::LIMITS;
-use super::source::OpenFile;
+use crate::storage::OpenFile;
 
 /// The size of an RDB file's header, in bytes.
 const HEADER_LEN: usize = 9;
@@ -193,7 +193,8 @@ mod tests {
         std::fs::write(&file, [b"REDIS0010\x07\x01k", &value[..], b"\xff"].concat())
             .expect("written");
         let (range, head) = (12..12 + value.len() as u64, b"head".to_vec());
-        let file = &OpenFile::open(file.path()).expect("it is there");
+        let (file, _) =
+            &crate::storage::Location::Local(file.path().into()).open().expect("it is there");
         let mut request = RawRestore { head, range, file, cursor: &mut None };
         for _ in 0..2 {
             let mut sent = Vec::new();

@@ -1,20 +1,17 @@
 //! The files of a backup, and the slots that each has keys for.
 
-use std::fs::{self, File};
+use std::fmt::Display;
 use std::io::{self, Read};
-use std::os::unix::fs::FileExt as _;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use serde_json::Value;
 use tessera_client::reason;
 use tessera_rdb::{Limits, Reader, Unwrapped};
 use tessera_slot::{SLOT_COUNT, Slot, SlotSet};
 
-use super::super::manifest::{self, Cut, Manifest, Sum};
+use super::super::manifest::{self, Cut, Manifest, NODES, SETTINGS, Sum};
 use super::{Error, append_only, shown};
-
-const NODES: &str = "nodes.json";
+use crate::ops::SavedSettings;
+use crate::storage::{Listing, Location, OpenFile};
 
 /// The longest key or listpack that is read. Strings and elements have no limit.
 pub(super) const LIMITS: Limits = Limits { string: u32::MAX as u64 };
@@ -22,8 +19,9 @@ pub(super) const LIMITS: Limits = Limits { string: u32::MAX as u64 };
 /// A backup whose files are there.
 pub(super) struct Backup {
     pub(super) files: Vec<Snapshot>,
-    /// The files of the manifest that are no snapshots.
-    pub(super) others: Vec<(PathBuf, Sum)>,
+    pub(super) settings: Option<SavedSettings>,
+    /// The number of slots that had no primary.
+    pub(super) missing_slots: usize,
     /// Slots that a file imports, so that a key may be in two files.
     pub(super) moving: SlotSet,
     pub(super) warnings: Vec<String>,
@@ -31,7 +29,7 @@ pub(super) struct Backup {
 
 /// An RDB file.
 pub(super) struct Snapshot {
-    pub(super) path: PathBuf,
+    pub(super) path: Location,
     pub(super) file: OpenFile,
     pub(super) bytes: u64,
     /// Its size and checksum in the manifest.
@@ -41,47 +39,30 @@ pub(super) struct Snapshot {
     pub(super) imported: SlotSet,
 }
 
-/// A file that stays the same even if a server saves another under its name. Each copy has its own
-/// position.
-#[derive(Clone)]
-pub(super) struct OpenFile(Arc<File>, u64);
-
-impl OpenFile {
-    pub(super) fn open(path: &Path) -> io::Result<OpenFile> {
-        Ok(OpenFile(Arc::new(File::open(path)?), 0))
-    }
-
-    pub(super) fn at(&self, offset: u64) -> OpenFile {
-        OpenFile(Arc::clone(&self.0), offset)
-    }
-}
-
-impl Read for OpenFile {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.0.read_at(buffer, self.1).inspect(|&count| self.1 += count as u64)
-    }
-}
-
 /// The error for a file that cannot be used.
-pub(super) fn unreadable(path: &Path, error: &io::Error) -> Error {
-    Error::Said(format!("Cannot read {}: {}.", path.display(), reason(error)))
+pub(super) fn unreadable(path: &impl Display, error: &io::Error) -> Error {
+    Error::Said(format!("Cannot read {path}: {}.", reason(error)))
+}
+
+/// The error for a file with the wrong checksum.
+pub(super) fn damaged(path: &Location) -> Error {
+    Error::Said(format!("{path} is damaged: its SHA-256 is not the manifest's."))
 }
 
 impl Backup {
     /// The backup in a directory, or in a single file.
-    pub(super) fn find(path: &Path) -> Result<Backup, Error> {
-        let is_directory = fs::metadata(path).map_err(|error| unreadable(path, &error))?.is_dir();
-        if !is_directory {
-            let snapshot = Snapshot::whole(path.to_owned())?;
+    pub(super) fn find(path: &Location) -> Result<Backup, Error> {
+        if !path.is_folder().map_err(|error| unreadable(path, &error))? {
+            let snapshot = Snapshot::whole(path.clone())?;
             // An append-only file may have no snapshot at all.
             append_only::check_rest(path, snapshot.file.at(0))?;
             append_only::check_increments(path)?;
             return Ok(Backup::of(vec![snapshot]));
         }
-        let place = path.display();
-        if path.join(manifest::INCOMPLETE).exists() {
+        let listing = path.list().map_err(|error| unreadable(path, &error))?;
+        if listing.has(manifest::INCOMPLETE) {
             return Err(Error::Said(format!(
-                "The backup in {place} is being written or was interrupted: it has the file {}.",
+                "The backup in {path} is being written or was interrupted: it has the file {}.",
                 manifest::INCOMPLETE
             )));
         }
@@ -90,15 +71,18 @@ impl Backup {
         if let Some(manifest) = manifest {
             return Backup::with_manifest(path, manifest);
         }
-        if let Some(primaries) = primaries(path)? {
-            return Backup::without_manifest(path, primaries);
+        if listing.has(NODES) {
+            let nodes = path.join(NODES);
+            let bytes = nodes.read().map_err(|error| unreadable(&nodes, &error))?;
+            return Backup::without_manifest(path, &listing, primaries(&nodes, &bytes)?);
         }
-        match &snapshot_names(path)?[..] {
-            [name] if name == "dump.rdb" => {
+        match listing.names().filter(|name| name.ends_with(".rdb")).collect::<Vec<_>>()[..] {
+            [name @ "dump.rdb"] => {
                 let mut backup = Backup::of(vec![Snapshot::whole(path.join(name))?]);
-                if ["appendonlydir", "appendonly.aof"].iter().any(|name| path.join(name).exists()) {
+                let is_log = |name| matches!(name, "appendonlydir" | "appendonly.aof");
+                if listing.names().chain(listing.folders.iter().map(String::as_str)).any(is_log) {
                     backup.warnings.push(format!(
-                        "Only dump.rdb is restored. The append-only file in {place} may have newer \
+                        "Only dump.rdb is restored. The append-only file in {path} may have newer \
                          writes. {}",
                         append_only::REMEDY
                     ));
@@ -106,31 +90,41 @@ impl Backup {
                 Ok(backup)
             }
             _ => Err(Error::Said(format!(
-                "{place} is no backup: it has neither {} nor {NODES}, nor dump.rdb as its only RDB \
+                "{path} is no backup: it has neither {} nor {NODES}, nor dump.rdb as its only RDB \
                  file. To restore one RDB file, name it.",
                 manifest::NAME
             ))),
         }
     }
 
-    fn with_manifest(directory: &Path, manifest: Manifest) -> Result<Backup, Error> {
-        let primaries = primaries(directory)?.unwrap_or_default();
-        let (mut files, mut others) = (Vec::new(), Vec::new());
+    fn with_manifest(directory: &Location, manifest: Manifest) -> Result<Backup, Error> {
+        let mut nodes = Vec::new();
+        let mut settings = None;
+        for listed in manifest.files.iter().filter(|listed| listed.shard.is_none()) {
+            let path = directory.join(&listed.name);
+            let bytes = path.read().map_err(|error| unreadable(&path, &error))?;
+            if Sum::of(&bytes) != listed.sum {
+                return Err(damaged(&path));
+            }
+            if listed.name.ends_with(NODES) {
+                nodes = primaries(&path, &bytes)?;
+            } else if listed.name.ends_with(SETTINGS) {
+                let wrong = || Error::Said(format!("{path} does not list users and directives."));
+                settings = Some(SavedSettings::parse(&bytes).ok_or_else(wrong)?);
+            }
+        }
+        let missing_slots = manifest.missing_slots();
+        let mut files = Vec::new();
         for listed in manifest.files {
+            let Some(shard) = listed.shard else { continue };
             let mut file = Snapshot::whole(directory.join(&listed.name))?;
             if file.bytes != listed.sum.bytes {
                 return Err(Error::Said(format!(
                     "{} is damaged: it has {} bytes, and the manifest says {}.",
-                    file.path.display(),
-                    file.bytes,
-                    listed.sum.bytes
+                    file.path, file.bytes, listed.sum.bytes
                 )));
             }
-            let Some(shard) = listed.shard else {
-                others.push((file.path, listed.sum));
-                continue;
-            };
-            file.imported = imported_by(&shard.node, &primaries);
+            file.imported = imported_by(&shard.node, &nodes);
             // A consistent cut has no orphaned keys, so a key counts in whichever file it is.
             file.owned = match manifest.cut {
                 Cut::Consistent => Slot::all()
@@ -143,19 +137,23 @@ impl Backup {
         if files.is_empty() {
             return Err(Error::Said(format!("{} lists no snapshot.", manifest::NAME)));
         }
-        Ok(Backup { others, ..Backup::of(files) })
+        Ok(Backup { settings, missing_slots, ..Backup::of(files) })
     }
 
-    fn without_manifest(directory: &Path, primaries: Vec<Primary>) -> Result<Backup, Error> {
-        let (names, mut files) = (snapshot_names(directory)?, Vec::new());
+    fn without_manifest(
+        directory: &Location,
+        listing: &Listing,
+        primaries: Vec<Primary>,
+    ) -> Result<Backup, Error> {
+        let mut files = Vec::new();
         for primary in &primaries {
             // The name begins with the product that made the backup.
             let ending = format!("-node-{}-{}.rdb", primary.address, primary.id);
-            let found: Vec<_> = names.iter().filter(|name| name.ends_with(&ending)).collect();
+            let found: Vec<_> = listing.names().filter(|name| name.ends_with(&ending)).collect();
             let [name] = found[..] else {
                 return Err(Error::Said(format!(
                     "{} has {} files named *{ending}, and needs one: {NODES} names that primary.",
-                    directory.display(),
+                    directory,
                     found.len()
                 )));
             };
@@ -171,10 +169,8 @@ impl Backup {
     fn of(files: Vec<Snapshot>) -> Backup {
         let moving = files.iter().flat_map(|file| file.imported.iter()).collect();
         let covered: SlotSet = files.iter().flat_map(|file| file.owned.iter()).collect();
-        let missing = SLOT_COUNT - covered.len();
-        let warning = format!("The backup has no primary for {missing} slots.");
-        let warnings = (missing > 0).then_some(warning).into_iter().collect();
-        Backup { files, others: Vec::new(), moving, warnings }
+        let missing_slots = SLOT_COUNT - covered.len();
+        Backup { files, settings: None, missing_slots, moving, warnings: Vec::new() }
     }
 
     /// The size of all snapshots, in bytes.
@@ -185,15 +181,9 @@ impl Backup {
 
 impl Snapshot {
     /// A file all of whose keys count.
-    fn whole(path: PathBuf) -> Result<Snapshot, Error> {
-        let metadata = fs::metadata(&path).map_err(|error| unreadable(&path, &error))?;
-        if !metadata.is_file() {
-            let path = path.display();
-            return Err(Error::Said(format!("{path} is no regular file, and must be read twice.")));
-        }
+    fn whole(path: Location) -> Result<Snapshot, Error> {
         let (owned, imported) = (Slot::all().collect(), SlotSet::EMPTY);
-        let opened = OpenFile::open(&path).and_then(|file| Ok((file.0.metadata()?.len(), file)));
-        let (bytes, file) = opened.map_err(|error| unreadable(&path, &error))?;
+        let (file, bytes) = path.open().map_err(|error| unreadable(&path, &error))?;
         Ok(Snapshot { path, file, bytes, sum: None, owned, imported })
     }
 
@@ -206,7 +196,7 @@ impl Snapshot {
     /// Adds the file's name to an error of its data, and the key that was being read.
     pub(super) fn explain(&self, error: Error, key: Option<&[u8]>) -> Error {
         let Error::Rdb(error) = error else { return error };
-        let path = self.path.display();
+        let path = &self.path;
         Error::Said(match (error, key.map(shown)) {
             (tessera_rdb::Error::UnsupportedPayload { kind }, Some(key)) => {
                 format!("{path}: key {key} has the type \"{kind}\", which cannot be restored.")
@@ -227,16 +217,14 @@ struct Primary {
     migrating: Vec<(Slot, String)>,
 }
 
-/// The primaries in the directory's nodes.json; `None` if there is no such file.
-fn primaries(directory: &Path) -> Result<Option<Vec<Primary>>, Error> {
-    let path = directory.join(NODES);
-    let json = manifest::read_json(&path).map_err(|error| unreadable(&path, &error))?;
-    let Some(json) = json else { return Ok(None) };
+/// The primaries in the content of a nodes.json.
+fn primaries(path: &Location, bytes: &[u8]) -> Result<Vec<Primary>, Error> {
+    let json = manifest::parse_json(bytes).map_err(|error| unreadable(path, &error))?;
     let nodes = json.as_array().into_iter().flatten();
     let primaries: Option<Vec<Primary>> =
         nodes.filter(|node| node["replicate"].is_null()).map(primary).collect();
-    let wrong = || Error::Said(format!("{} does not describe a cluster's nodes.", path.display()));
-    primaries.filter(|primaries| !primaries.is_empty()).map(Some).ok_or_else(wrong)
+    let wrong = || Error::Said(format!("{path} does not describe a cluster's nodes."));
+    primaries.filter(|primaries| !primaries.is_empty()).ok_or_else(wrong)
 }
 
 fn primary(node: &Value) -> Option<Primary> {
@@ -268,12 +256,4 @@ fn imported_by(id: &str, primaries: &[Primary]) -> SlotSet {
     let own = primaries.iter().filter(|node| node.id == id).flat_map(|node| &node.importing);
     let given = primaries.iter().flat_map(|node| &node.migrating).filter(|(_, to)| to == id);
     own.chain(given).map(|(slot, _)| *slot).collect()
-}
-
-/// The names of the directory's RDB files.
-fn snapshot_names(directory: &Path) -> Result<Vec<String>, Error> {
-    let entries = fs::read_dir(directory).and_then(Iterator::collect::<io::Result<Vec<_>>>);
-    let entries = entries.map_err(|error| unreadable(directory, &error))?;
-    let names = entries.iter().filter_map(|entry| entry.file_name().into_string().ok());
-    Ok(names.filter(|name| name.ends_with(".rdb")).collect())
 }

@@ -28,6 +28,8 @@ const OBEYED_BY: &[(&str, &[&str])] = &[
     ("--cluster-replicas", &["create", "apply create", "apply grow"]),
     ("--cluster-slave", &["add-node"]),
     ("--cluster-master-id", &["add-node"]),
+    ("--keep", &["backup"]),
+    ("--settings", &["restore"]),
     ("--exec", &["restart"]),
     ("--cancel", &["drain"]),
     ("--duration", &["verify"]),
@@ -101,7 +103,7 @@ mod tests {
                       --cluster-use-empty-masters --cluster-replace --cluster-from-user \
                       --cluster-use-atomic-slot-migration --cluster-allow-durability-loss \
                       --cluster-from-pass --cluster-from-askpass --cluster-search-multiple-owners \
-                      --cluster-fix-with-unreachable-masters --transactions";
+                      --cluster-fix-with-unreachable-masters --transactions --instance-credentials";
         for name in CLUSTER.iter().map(|option| option.names[0]) {
             let is_limit = OBEYED_BY.iter().any(|(known, _)| *known == name);
             assert_ne!(is_limit, others.split(' ').any(|other| other == name), "{name}");

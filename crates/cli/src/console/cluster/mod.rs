@@ -231,8 +231,9 @@ static SUBCOMMANDS: &[Subcommand] = &[
     Subcommand {
         name: "backup",
         arity: 2,
-        words: "host:port directory",
-        help: "Fetch the snapshots of all primaries, as one cut of the cluster",
+        words: "host:port place",
+        help: "Fetch the snapshots of all primaries, as one cut of the cluster, into a directory \
+               or s3://bucket/prefix. --keep, --instance-credentials",
         run: |manager, words| {
             Ok(backup::run(&manager.context(), &place(&words[..1])?, &path(&words[1]))?)
         },
@@ -240,10 +241,11 @@ static SUBCOMMANDS: &[Subcommand] = &[
     Subcommand {
         name: "restore",
         arity: 2,
-        words: "host:port directory|file",
-        help: "Load a backup or an RDB file into a cluster of any number of shards. The same \
+        words: "host:port place|file",
+        help: "Load a backup or an RDB file, local or at s3://bucket/prefix, into a cluster of any \
+               number of shards. Of dated backups it takes the newest complete one. The same \
                command finishes an interrupted restore. --cluster-replace, --cluster-timeout, \
-               --cluster-simulate",
+               --cluster-simulate, --settings, --instance-credentials",
         run: restore::run,
     },
     Subcommand {

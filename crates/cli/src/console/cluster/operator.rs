@@ -34,8 +34,9 @@ impl Operator for Manager {
                 losses.iter().for_each(|loss| self.print(format!("  {loss}\n")));
                 self.report.borrow_mut().note("losses", losses.into());
             }
-            Event::Saved(manifest, held) => {
+            Event::Saved(manifest, place, held) => {
                 let mut json = manifest.to_json();
+                json["place"] = place.into();
                 json["writes_held_ms"] = (held.as_secs_f64() * 1000.0).into();
                 self.report.borrow_mut().note("backup", json);
             }
@@ -59,6 +60,11 @@ impl Operator for Manager {
 
     fn defer_stops(&self) -> io::Result<()> {
         self.stop.replace(Some(Stop::at_interrupt()?));
+        Ok(())
+    }
+
+    fn defer_termination(&self) -> io::Result<()> {
+        self.stop.replace(Some(Stop::at_termination()?));
         Ok(())
     }
 }

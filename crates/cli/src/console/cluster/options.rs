@@ -234,6 +234,25 @@ pub(crate) static CLUSTER: &[Choice] = &[
         set!(options => options.cluster_options.ops.ignores_unreachable = true),
     ),
     value(
+        &["--keep"],
+        "number",
+        "backup: write a dated backup below the place, and keep this many",
+        |options, value| {
+            options.cluster_options.ops.keep = Some(count("--keep", value, 1..=100_000)?);
+            Ok(())
+        },
+    ),
+    flag(
+        &["--instance-credentials"],
+        "backup, restore: ask the cloud's metadata address for S3 credentials if none are set",
+        set!(options => options.cluster_options.ops.uses_instance_credentials = true),
+    ),
+    flag(
+        &["--settings"],
+        "restore: also apply the shared users and settings",
+        set!(options => options.cluster_options.ops.restores_settings = true),
+    ),
+    value(
         &["--exec"],
         "program",
         "restart: restarts the node whose host and port it gets as arguments",

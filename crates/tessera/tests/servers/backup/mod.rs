@@ -1,5 +1,11 @@
 //! A backup of a durable cluster has only committed writes. `proxy/backup.rs` tests the cut.
 
+mod keep;
+mod relay;
+mod s3;
+mod settings;
+mod tool;
+
 use std::fs::{self, File};
 use std::path::Path;
 use std::process::{Child, Command};

@@ -1,0 +1,99 @@
+//! Chooses among the dated backups of a destination.
+//!
+//! A damaged backup is never skipped, because restoring older data is the user's decision.
+
+use super::Error;
+use super::source::unreadable;
+use crate::ops::manifest::{self, Manifest};
+use crate::ops::series::{self, Dated, State};
+use crate::storage::Location;
+
+/// How many older backups an error names.
+const NAMED_MAX: usize = 10;
+
+/// The backup that a place stands for.
+pub(super) struct Choice {
+    pub(super) place: Location,
+    pub(super) is_dated: bool,
+    pub(super) warnings: Vec<String>,
+    older: Vec<String>,
+}
+
+impl Choice {
+    /// The newest complete backup below `place`, or else `place` itself. A manifest stands for the
+    /// backup that it describes.
+    pub(super) fn newest(place: &Location) -> Result<Choice, Error> {
+        let mut choice = Choice {
+            place: place.clone(),
+            is_dated: false,
+            warnings: Vec::new(),
+            older: Vec::new(),
+        };
+        let (folder, name) = place.split();
+        if name == manifest::NAME {
+            return Ok(Choice { place: folder, ..choice });
+        }
+        if !place.is_folder().map_err(|error| unreadable(place, &error))? {
+            return Ok(choice);
+        }
+        let series = series::read(place).map_err(|error| unreadable(place, &error))?;
+        if series.is_empty() {
+            return Ok(choice);
+        }
+        let file = place.join(manifest::NAME);
+        // A manifest that cannot be read may be another program's.
+        let undated = Manifest::read(place).unwrap_or_else(|error| {
+            choice.warnings.push(unreadable(&file, &error).to_string());
+            None
+        });
+        let skipped: Vec<String> = series.iter().map_while(reason_to_skip).collect();
+        choice.warnings.extend_from_slice(&skipped);
+        let Some((newest, older)) = series[skipped.len()..].split_first() else {
+            let why = format!("{place} has no complete backup. {}", skipped.join(" "));
+            return if undated.is_some() { Ok(choice) } else { Err(Error::Said(why)) };
+        };
+        let older: Vec<&Dated> = older.iter().filter(|dated| dated.is_complete()).collect();
+        choice.older = older.iter().take(NAMED_MAX).map(|it| it.folder.to_string()).collect();
+        let (claim, manifest) = match &newest.state {
+            State::Finished(claim, manifest) => (claim, manifest),
+            State::Unreadable(why) => {
+                let why = format!("Cannot read {}: {why}.", newest.folder.join(manifest::NAME));
+                return Err(choice.explain(Error::Said(why)));
+            }
+            State::Unfinished(_) => unreachable!("it was skipped"),
+        };
+        if let Some(undated) = undated {
+            if undated.time_ms > manifest.time_ms && !undated.is_partial() {
+                choice.older.insert(0, newest.folder.to_string());
+                choice.warnings.push(format!("Using {file}, which is newer than {}.", newest.name));
+                return Ok(choice);
+            }
+            choice.warnings.push(format!("There is an undated backup too. Name {file} to use it."));
+        }
+        let is_foreign = |it: &&Dated| it.claim().is_some_and(|it| !it.is_same_cluster(claim));
+        if let Some(Dated { folder, .. }) = older.into_iter().find(is_foreign) {
+            choice.warnings.push(format!("The older backup {folder} is of another cluster."));
+        }
+        Ok(Choice { place: newest.folder.clone(), is_dated: true, ..choice })
+    }
+
+    /// Adds the alternatives to an error of the chosen backup.
+    pub(super) fn explain(&self, error: Error) -> Error {
+        if self.older.is_empty() {
+            return error;
+        }
+        Error::Said(format!(
+            "{error}\nTo use an older backup, name it:\n  {}",
+            self.older.join("\n  ")
+        ))
+    }
+}
+
+fn reason_to_skip(dated: &Dated) -> Option<String> {
+    let why = match &dated.state {
+        State::Unfinished(_) => "is being written or was interrupted",
+        State::Finished(_, manifest) if manifest.is_partial() => "is partial",
+        State::Finished(..) | State::Unreadable(_) => return None,
+    };
+    Some(format!("Skipped {}, which {why}.", dated.folder))
+}

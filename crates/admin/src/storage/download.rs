@@ -1,0 +1,56 @@
+//! Reads an object in ranges.
+//!
+//! No request stays open while the reader works, so a slow restore never meets the request timeout.
+//! The library resumes a range that breaks off.
+
+use std::io;
+
+use object_store::{GetOptions, ObjectStore as _, ObjectStoreExt as _};
+
+use super::bucket::Object;
+
+/// Ranges grow between these sizes, so that reading one value fetches little.
+const RANGE_MIN: usize = 128 << 10;
+const RANGE_MAX: usize = 8 << 20;
+
+/// One version of an object, and the range that was fetched last.
+#[derive(Clone)]
+pub(super) struct Download {
+    object: Object,
+    e_tag: Option<String>,
+    pub(super) size: u64,
+    start: u64,
+    range: Vec<u8>,
+}
+
+impl Download {
+    pub(super) fn open(object: &Object) -> io::Result<Download> {
+        let head = object.bucket.call(object.bucket.store.head(&object.key))?;
+        let object = object.clone();
+        Ok(Download { object, e_tag: head.e_tag, size: head.size, start: 0, range: Vec::new() })
+    }
+
+    pub(super) fn read_at(&mut self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        if offset >= self.size {
+            return Ok(0);
+        }
+        if !(self.start..self.start + self.range.len() as u64).contains(&offset) {
+            self.fetch(offset)?;
+        }
+        io::Read::read(&mut &self.range[(offset - self.start) as usize..], buffer)
+    }
+
+    fn fetch(&mut self, start: u64) -> io::Result<()> {
+        let len = (4 * std::mem::take(&mut self.range).len()).clamp(RANGE_MIN, RANGE_MAX);
+        let options = GetOptions {
+            if_match: self.e_tag.clone(),
+            range: Some((start..self.size.min(start + len as u64)).into()),
+            ..GetOptions::default()
+        };
+        let Object { bucket, key } = &self.object;
+        let request = async { bucket.store.get_opts(key, options).await?.bytes().await };
+        self.range = bucket.call(request)?.into();
+        self.start = start;
+        Ok(())
+    }
+}
