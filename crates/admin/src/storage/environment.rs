@@ -71,6 +71,9 @@ pub(super) fn read(
         let is_valid = match key {
             Key::AccessKeyId | Key::Token => value.bytes().all(|byte| byte.is_ascii_graphic()),
             Key::Region | Key::DefaultRegion => is_word(value, "._-"),
+            Key::Client(ClientConfigKey::Timeout) if value.parse::<f64>().is_ok() => {
+                return Err(format!("{name} needs a unit, as in 30s."));
+            }
             _ => true,
         };
         if !is_valid {
@@ -157,6 +160,7 @@ mod tests {
             ("ACCESS_KEY_ID=a SECRET_ACCESS_KEY=", "without AWS_SECRET_ACCESS_KEY"),
             ("SECRET_ACCESS_KEY=hush", "without AWS_ACCESS_KEY_ID"),
             ("SESSION_TOKEN=hush\nhush", "AWS_SESSION_TOKEN"),
+            ("TIMEOUT=5", "AWS_TIMEOUT needs a unit"),
             ("REGION=a/b", "AWS_REGION"),
             ("ENDPOINT=http://127.0.0.1", "AWS_ALLOW_HTTP"),
             ("ENDPOINT_URL_S3=HTTP://127.0.0.1 ALLOW_HTTP=false", "AWS_ALLOW_HTTP"),

@@ -114,10 +114,14 @@ impl Output {
         if let Some(name) = manifest.missing_file(&self.folder.list()?) {
             return Err(io::Error::other(format!("{name} was removed or changed meanwhile")));
         }
-        // A request that fails may still take effect, so the files must stay from here on.
+        // The last request may take effect even if it fails, so the files must stay from then on.
+        if self.claim().is_none() {
+            self.is_committed = true;
+            return self.folder.join(manifest::NAME).write(text.as_bytes());
+        }
+        self.add(manifest::NAME).1.write(text.as_bytes())?;
         self.is_committed = true;
-        self.folder.join(manifest::NAME).write(text.as_bytes())?;
-        if self.claim().is_some() { self.remove_marker() } else { Ok(()) }
+        self.remove_marker()
     }
 
     /// The marker keeps a mix of the old and the new backup from being restored.

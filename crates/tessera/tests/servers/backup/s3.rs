@@ -4,7 +4,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 
 use object_store::aws::{AmazonS3, AmazonS3Builder};
-use object_store::{ObjectStore as _, ObjectStoreExt as _};
+use object_store::{ClientOptions, HeaderMap, ObjectStore as _, ObjectStoreExt as _};
 use rustix::process::Signal;
 use tempfile::TempDir;
 use tessera_testkit::installed;
@@ -52,7 +52,11 @@ impl S3 {
             .stdout(Stdio::null())
             .spawn()
             .unwrap();
+        // MinIO gives this date to the objects that the test itself writes.
+        let mut headers = HeaderMap::new();
+        headers.insert("x-minio-source-mtime", "2020-01-01T00:00:00Z".parse().unwrap());
         let store = AmazonS3Builder::new()
+            .with_client_options(ClientOptions::new().with_default_headers(headers))
             .with_endpoint(format!("http://{}", relay::SERVER))
             .with_allow_http(true)
             .with_access_key_id(KEY)
@@ -175,6 +179,7 @@ fn a_failed_backup_aborts_its_uploads_and_leaves_the_earlier_ones_whole() {
     }
     s3.relay.set(Fault::Truncate, "PUT manifest.json");
     lines.iter().for_each(|line| drop(s3.tool(line).fails("Could not complete the backup")));
+    assert_eq!(s3.keys("all").len(), 4);
     for place in ["one", "all"] {
         s3.tool(&format!("check-backup s3://bkt/{place}")).says("is whole: 0 keys");
     }
@@ -194,5 +199,27 @@ fn a_failed_backup_aborts_its_uploads_and_leaves_the_earlier_ones_whole() {
         assert_eq!(s3.relay.count(""), 0);
         keyless(&format!("{line} --instance-credentials")).fails("s3://bkt/one");
         assert_eq!(s3.relay.count("/latest/api/token"), 1);
+    }
+}
+
+#[test]
+fn the_files_of_a_killed_backup_are_removed_only_when_they_are_old() {
+    let Some(s3) = S3::isolated() else { return };
+    let [node] = cluster(s3.temp.path(), "");
+    for (prefix, option) in [("one", ""), ("all", " --keep 1")] {
+        let line = backup(&node, &format!("s3://bkt/{prefix}{option}"));
+        s3.relay.set(Fault::HangOnce, "PUT manifest.json");
+        let killed = s3.tool(&line).start();
+        s3.await_request("PUT manifest.json");
+        drop(killed);
+        let leftovers = s3.keys(prefix);
+        assert!(leftovers.len() >= 2, "{leftovers:?}");
+        s3.tool(&line).creates();
+        assert_eq!(s3.keys(prefix).len(), 3 + leftovers.len());
+
+        leftovers.iter().for_each(|key| s3.put(key, s3.get(key)));
+        s3.tool(&line).creates();
+        assert_eq!(s3.keys(prefix).len(), 3);
+        s3.tool(&format!("check-backup s3://bkt/{prefix}")).says("is whole");
     }
 }
