@@ -44,17 +44,39 @@ impl Planner<'_> {
         None
     }
 
-    pub(super) fn separate_copies(&self, decision: &mut Decision) -> Steps {
+    /// Pairs each replica with the candidates that would be further from the rest of its shard.
+    fn better_places(&self, candidates: &[usize]) -> Vec<(usize, usize)> {
         let mut pairs = Vec::new();
         for shard in &self.serving {
             for &node in shard.replicas() {
                 let others = without(&shard.nodes, node);
-                let better = decision.spares.iter().filter(|&&spare| {
-                    self.neighbours(spare, &others) < self.neighbours(node, &others)
-                        && self.can_replace(shard, node, spare)
+                let overlap = self.neighbours(node, &others);
+                if overlap == (0, 0) {
+                    continue;
+                }
+                let better = candidates.iter().filter(|&&candidate| {
+                    !shard.nodes.contains(&candidate)
+                        && self.neighbours(candidate, &others) < overlap
+                        && self.can_replace(shard, node, candidate)
                 });
-                pairs.extend(better.map(|&spare| (node, spare)));
+                pairs.extend(better.map(|&candidate| (node, candidate)));
             }
+        }
+        pairs
+    }
+
+    pub(super) fn separate_copies(&self, decision: &mut Decision) -> Steps {
+        let mut pairs = self.better_places(&decision.spares);
+        if pairs.is_empty() && !decision.spares.is_empty() && self.slotless.is_empty() {
+            // A spare in the wrong place can free a node of another shard that is in a better one.
+            let wanted = self.better_places(&self.occupied()).into_iter().map(|pair| pair.1);
+            for node in BTreeSet::from_iter(wanted) {
+                let Some(shard) = self.shard_of(node) else { continue };
+                let fit = decision.spares.iter().filter(|&&it| self.can_replace(shard, node, it));
+                pairs.extend(fit.map(|&spare| (node, spare)));
+            }
+            // Freeing a replica takes no failover.
+            pairs.sort_by_key(|&(node, _)| self.members[node].replica_of.is_none());
         }
         self.relocate_if_stable(&pairs, decision)
     }

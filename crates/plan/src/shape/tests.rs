@@ -210,6 +210,18 @@ fn a_chain_of_failovers_brings_a_primary_to_an_empty_host() {
 
 proptest! {
     #[test]
+    fn one_spare_separates_copies_wherever_their_nodes_have_moved(
+        hosts in Just(vec![0, 0, 0, 1, 1, 2, 2]).prop_shuffle(),
+    ) {
+        let mut model = Model::formed(&[0, 1, 2, 3, 4, 5, 6], 3, 1);
+        for (member, host) in model.members.iter_mut().zip(hosts) {
+            member.host = host.to_string();
+        }
+        prop_assert_eq!(model.settle(), []);
+        prop_assert!(model.are_copies_apart());
+    }
+
+    #[test]
     fn every_shape_is_reached_and_then_left_alone(
         hosts in proptest::collection::vec(0..6usize, 16..19),
         zones in 0..4usize,
