@@ -296,6 +296,7 @@ mod tests {
         let seen = |node: &NodeStatus| SeenNode {
             id: node.id.clone(),
             host: node.host.clone(),
+            hostname: String::new(),
             port: 7000,
             bus_port: 17_000,
             flags: silent.iter().filter(|id| **id == node.id).map(|_| "fail".to_owned()).collect(),

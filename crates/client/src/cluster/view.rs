@@ -11,6 +11,8 @@ pub struct SeenNode {
     pub id: String,
     /// Its address; empty if the node that was asked does not know it.
     pub host: String,
+    /// The host name that it announces; empty if it has none.
+    pub hostname: String,
     /// Its port for clients.
     pub port: u16,
     /// Its port for other nodes; 0 if that is not said.
@@ -58,7 +60,8 @@ pub fn parse_nodes(text: &str) -> Option<Vec<SeenNode>> {
 fn parse_node(line: &str) -> Option<SeenNode> {
     let mut fields = line.split_ascii_whitespace();
     let id = fields.next()?.to_owned();
-    let address = fields.next()?.split(',').next()?;
+    let mut names = fields.next()?.split(',');
+    let address = names.next()?;
     let (address, bus_port) = address.split_once('@').unwrap_or((address, "0"));
     let (host, port) = address.rsplit_once(':')?;
     let flags: Vec<&str> = fields.next()?.split(',').collect();
@@ -72,6 +75,7 @@ fn parse_node(line: &str) -> Option<SeenNode> {
     Some(SeenNode {
         id,
         host: host.to_owned(),
+        hostname: names.next().unwrap_or_default().to_owned(),
         port: port.parse().ok()?,
         bus_port: bus_port.parse().ok()?,
         flags: flags.iter().map(|flag| (*flag).to_owned()).collect(),

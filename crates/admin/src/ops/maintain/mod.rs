@@ -1,10 +1,10 @@
-//! Planned work on a serving cluster: a rolling [`restart`], and the drain of one node.
+//! Planned work on a serving cluster: a rolling [`restart`], a [`resize`], and the drain of a node.
 //!
-//! Both look at all members again and again
-//! (`roster.rs`), and wait a bounded time for each condition. `spare.rs` decides whether the
-//! cluster can do without a node.
+//! Each looks at all members again and again (`roster.rs`), and waits a bounded time for each
+//! condition. `spare.rs` decides whether the cluster can do without a node.
 
 mod drain;
+mod resize;
 mod restart;
 mod roster;
 mod spare;
@@ -17,6 +17,7 @@ use tessera_client::cluster::LinkError;
 use super::{Context, Event, Operator, Place};
 use crate::autopilot::State;
 pub use drain::{Member, await_drained, set_draining};
+pub use resize::{Shape, resize};
 pub use restart::{Tally, Target, restart};
 use roster::{Picture, Roster};
 pub use spare::Reason;
@@ -43,7 +44,7 @@ pub enum Step {
     },
     /// A node is back and in sync.
     Restarted(String),
-    /// The cluster has committed the request to drain a node.
+    /// The drain of a node begins.
     Draining(String),
     /// The operation waits, or waits for something else than before.
     Waiting(Reason),
@@ -88,6 +89,20 @@ pub enum Error {
     /// Several ids have this prefix.
     #[error("Several members match {0}. Give the whole id")]
     AmbiguousNode(String),
+    /// The members that are to stay cannot hold the shape.
+    #[error("The shape needs {needed} nodes, and the list has {found} member(s)")]
+    TooFewNodes {
+        /// The members that would stay.
+        found: usize,
+        /// The nodes of all shards.
+        needed: usize,
+    },
+    /// A resize has failed, and was withdrawn.
+    #[error("{0}\nThe earlier shape and drains are back in force. Remove no node.")]
+    Reverted(Box<Error>),
+    /// A resize has failed, and so has its withdrawal.
+    #[error("{0}\nThe request may still be in force ({1}). Remove no node, and resize again.")]
+    NotReverted(Box<Error>, Box<Error>),
     /// The caller wants the end.
     #[error("Interrupted")]
     Interrupted,
@@ -99,6 +114,8 @@ pub struct Maintenance<'a> {
     operator: &'a dyn Operator,
     /// How long a wait may last while no node loads, synchronises or moves data.
     timeout: Duration,
+    /// False while an interrupted operation is reverted.
+    is_interruptible: bool,
 }
 
 impl<'a> Maintenance<'a> {
@@ -108,6 +125,7 @@ impl<'a> Maintenance<'a> {
             roster: Roster::open(&context.connector, host, *port)?,
             operator: context.operator,
             timeout: Duration::from_millis(context.options.timeout.try_into().unwrap_or(0)),
+            is_interruptible: true,
         })
     }
 
@@ -129,15 +147,23 @@ impl<'a> Maintenance<'a> {
         &mut self,
         mut check: impl FnMut(&Picture) -> Result<T, Reason>,
     ) -> Result<(T, Picture), Error> {
+        self.drive(|_, picture| check(picture))
+    }
+
+    /// Like [`Self::until`], for a `check` that also sends commands.
+    fn drive<T>(
+        &mut self,
+        mut check: impl FnMut(&mut Roster, &Picture) -> Result<T, Reason>,
+    ) -> Result<(T, Picture), Error> {
         let begun = Instant::now();
         let mut last_busy = begun;
         let mut reported = None;
         loop {
             let picture = self.roster.look();
-            if self.operator.is_stop_wanted() {
+            if self.is_interruptible && self.operator.is_stop_wanted() {
                 return Err(Error::Interrupted);
             }
-            let reason = match check(&picture) {
+            let reason = match check(&mut self.roster, &picture) {
                 Ok(value) => return Ok((value, picture)),
                 Err(reason) => reason,
             };

@@ -50,6 +50,13 @@ impl Picture {
         replying.chain(self.survey.missing.iter().map(|node| (&node.id, &node.place)))
     }
 
+    /// The host name that a member announces, or else the one that others remember.
+    pub(super) fn hostname(&self, id: &str) -> Option<&str> {
+        let views = self.details.get(id).into_iter().chain(self.details.values());
+        let seen = views.flat_map(|details| &details.seen).filter(|node| node.id == id);
+        seen.map(|node| node.hostname.as_str()).find(|name| !name.is_empty())
+    }
+
     pub(super) fn is_member(&self, id: &str) -> bool {
         self.members().any(|(member, _)| member == id)
     }

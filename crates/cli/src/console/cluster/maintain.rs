@@ -1,14 +1,22 @@
-//! `restart` and `drain`: planned work on a cluster that keeps serving.
+//! `restart`, `resize` and `drain`: planned work on a cluster that keeps serving.
 
 use std::io;
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use tessera_admin::ops::Operator as _;
-use tessera_admin::ops::maintain::{self, Error, Maintenance, Tally, Target};
+use tessera_admin::ops::maintain::{self, Error, Maintenance, Shape, Tally, Target};
+use tessera_client::cluster::LinkError;
+use tessera_slot::SLOT_COUNT;
 
 use super::{Manager, place};
 use crate::console::options::text;
 use crate::console::session::Failure;
+
+/// The highest value of `cluster-replicas`.
+const REPLICAS_MAX: u8 = 30;
+
+const CONNECT_EVERY: Duration = Duration::from_secs(1);
 
 /// Restarts all nodes through the program of `--exec`.
 pub(super) fn restart(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failure> {
@@ -50,13 +58,52 @@ pub(super) fn drain(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Fail
     Ok(())
 }
 
+/// Sets the shape, and drains the members that are not listed.
+pub(super) fn resize(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failure> {
+    let is_possible = |shards: &u16| (1..=SLOT_COUNT).contains(&usize::from(*shards));
+    let shards = text(&words[1]).parse().ok().filter(is_possible);
+    let replicas = text(&words[2]).parse().ok().filter(|replicas| *replicas <= REPLICAS_MAX);
+    let Some((shards, replicas)) = shards.zip(replicas) else {
+        let why = "[ERR] resize takes 1 to 16384 shards, and 0 to 30 replicas for each.";
+        return Err(Failure::Blocked(why.to_owned()));
+    };
+    let staying: Vec<String> = words[3..].iter().map(|word| text(word)).collect();
+    manager.defer_termination()?;
+    await_connection(manager, words)?;
+    let cluster = &mut open(manager, words)?;
+    maintain::resize(cluster, Shape { shards, replicas }, &staying)?;
+    manager.ok(&format!(
+        "Autopilot maintains {shards} shard(s) with {replicas} replica(s) each. Nodes that are not \
+         listed may be stopped."
+    ));
+    Ok(())
+}
+
+/// Waits up to `--cluster-timeout` for the address, which may be a load balancer without a ready
+/// node. The caller reports the error when it connects itself.
+fn await_connection(manager: &Manager, words: &[Vec<u8>]) -> Result<(), Failure> {
+    let (host, port) = place(&words[..1])?;
+    let timeout = Duration::from_millis(manager.options.ops.timeout.try_into().unwrap_or(0));
+    let begun = Instant::now();
+    while let Err(error @ LinkError::Unreachable(..)) = manager.connector.open(&host, port)
+        && begun.elapsed() < timeout
+        && !manager.is_stop_wanted()
+    {
+        manager.warn(&format!("{error}. Trying again."));
+        std::thread::sleep(CONNECT_EVERY);
+    }
+    Ok(())
+}
+
 fn open<'a>(manager: &'a Manager, words: &[Vec<u8>]) -> Result<Maintenance<'a>, Failure> {
     if manager.options.ops.timeout <= 0 {
         let why = "[ERR] --cluster-timeout takes a number of milliseconds above 0.";
         return Err(Failure::Blocked(why.to_owned()));
     }
     let first = manager.resolve_proxy(place(&words[..1])?);
-    manager.defer_stops()?;
+    if manager.stop.borrow().is_none() {
+        manager.defer_stops()?;
+    }
     Ok(Maintenance::open(&manager.context(), &first)?)
 }
 

@@ -190,6 +190,14 @@ static SUBCOMMANDS: &[Subcommand] = &[
         run: maintain::drain,
     },
     Subcommand {
+        name: "resize",
+        arity: -4,
+        words: "host:port shards replicas node ...",
+        help: "Have autopilot fit this shape on the listed nodes and drain all others, or else \
+               restore the earlier shape. --cluster-timeout",
+        run: maintain::resize,
+    },
+    Subcommand {
         name: "restart",
         arity: 1,
         words: NODE,

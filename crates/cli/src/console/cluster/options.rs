@@ -100,7 +100,7 @@ pub(crate) static CLUSTER: &[Choice] = &[
     value(
         &["--cluster-timeout"],
         "ms",
-        "How long the move of some keys may take, or restore, drain and restart wait (60000)",
+        "How long the move of some keys may take, or restore, drain, resize and restart wait (60000)",
         set!(options, value =>
         options.cluster_options.ops.timeout = number(value)),
     ),

@@ -1,6 +1,7 @@
 //! Autopilot and its tools, on real processes.
 
 mod hosts;
+mod resize;
 mod restart;
 mod up;
 
