@@ -17,7 +17,7 @@ VOLUME /data
 # Clients, the cluster bus, metrics and health.
 EXPOSE 6379 16379 9121
 HEALTHCHECK --interval=10s --timeout=3s --start-period=10s --retries=3 \
-    CMD ["/usr/bin/tessera", "health", "--port", "9121"]
+    CMD ["/usr/bin/tessera", "health", "--local"]
 # Docker ends what still runs ten seconds later: `docker stop --time 60` gives replicas and disk time.
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["/usr/bin/tessera"]

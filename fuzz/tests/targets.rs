@@ -38,6 +38,7 @@ fuzz!(
     peer_replies,
     config_text,
     cgroup_files,
+    socket_tables,
     hyperloglogs,
     json_texts,
     json_cbor,

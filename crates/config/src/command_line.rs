@@ -58,6 +58,43 @@ pub fn command_line(args: &[Vec<u8>]) -> CommandLine {
     CommandLine { file, stdin, options: Source::new("command line", lines) }
 }
 
+/// Why `--from-env` cannot be replaced.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum VariableError {
+    /// The option lacks its argument, or that has another form.
+    #[error("--from-env takes DIRECTIVE=VARIABLE")]
+    Malformed,
+    /// An empty value is refused too, since it would turn a password off.
+    #[error("--from-env: the environment variable {0} is not set, or is empty")]
+    Unset(String),
+}
+
+/// Replaces each `--from-env DIRECTIVE=VARIABLE` with that directive and the value that `lookup`
+/// returns. It keeps secrets out of the arguments of a process that no shell starts.
+///
+/// # Errors
+/// If the option is malformed, or its variable has no value.
+pub fn expand_variables(
+    args: &[Vec<u8>],
+    lookup: impl Fn(&str) -> Option<Vec<u8>>,
+) -> Result<Vec<Vec<u8>>, VariableError> {
+    let mut expanded = Vec::new();
+    let mut args = args.iter();
+    while let Some(arg) = args.next() {
+        if arg != b"--from-env" {
+            expanded.push(arg.clone());
+            continue;
+        }
+        let pair = args.next().and_then(|pair| str::from_utf8(pair).ok()?.split_once('='));
+        let pair = pair.filter(|(directive, name)| !directive.is_empty() && !name.is_empty());
+        let (directive, name) = pair.ok_or(VariableError::Malformed)?;
+        let value = lookup(name).filter(|value| !value.is_empty());
+        let value = value.ok_or_else(|| VariableError::Unset(name.to_owned()))?;
+        expanded.push([format!("--{directive} ").into_bytes(), quote(&value)].concat());
+    }
+    Ok(expanded)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

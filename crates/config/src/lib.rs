@@ -26,7 +26,7 @@ pub mod text;
 pub mod value;
 
 pub use args::{UnbalancedQuotes, quote, split_args};
-pub use command_line::{CommandLine, command_line};
+pub use command_line::{CommandLine, VariableError, command_line, expand_variables};
 pub use glob::{Glob, glob_match};
 pub use parse::{
     Checked, IncludeError, Loaded, ModuleLine, ParseError, RenamedCommand, SentinelLine, Source,

@@ -72,7 +72,7 @@ enum Command {
         /// The file, such as dump.rdb.
         file: std::path::PathBuf,
     },
-    /// Ask a server with a metrics-port how it is; the exit code is the answer.
+    /// Ask a server how it is; the exit code is the answer.
     Health(tessera_cli::health::HealthArgs),
     /// Print the version.
     Version,

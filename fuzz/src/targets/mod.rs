@@ -22,6 +22,7 @@ mod scripts;
 mod sealed;
 mod sentinel;
 mod settings;
+mod sockets;
 mod tls;
 mod users;
 
@@ -46,5 +47,6 @@ pub use scripts::{function_payloads, lua_sources, script_inputs};
 pub use sealed::sealed_links;
 pub use sentinel::sentinel_messages;
 pub use settings::voters_and_settings;
+pub use sockets::socket_tables;
 pub use tls::tls_records;
 pub use users::acl_files;

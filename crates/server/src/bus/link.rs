@@ -283,7 +283,10 @@ async fn shake_hands<T>(
     match tokio::time::timeout(HANDSHAKE, shaking).await {
         Ok(Ok(stream)) => Ok(stream),
         Ok(Err(error)) => {
-            limited!(warn, "Cluster bus: no TLS connection with {peer}: {error}");
+            // `tessera health --local` connects and hangs up every few seconds.
+            if !peer.ip().is_loopback() || error.kind() != std::io::ErrorKind::UnexpectedEof {
+                limited!(warn, "Cluster bus: no TLS connection with {peer}: {error}");
+            }
             Err(reason(&error))
         }
         Err(_) => Err(LinkDownReason::TimedOut),

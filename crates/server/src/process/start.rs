@@ -25,7 +25,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use tessera_cluster::{Cluster, Event};
-use tessera_config::{Config, Source, command_line, load};
+use tessera_config::{Config, Source, command_line, expand_variables, load};
 use tessera_engine::commands::check_renamed;
 use tessera_engine::{Engine, EngineOptions, Mode, SavedSettings, Users, modules};
 use tessera_sentinel::Sentinel;
@@ -82,7 +82,8 @@ struct Settings {
 }
 
 fn settings(args: &[Vec<u8>], defaults: Config) -> Result<Settings> {
-    let line = command_line(args);
+    let variable = |name: &str| Some(std::env::var_os(name)?.into_encoded_bytes());
+    let line = command_line(&expand_variables(args, variable)?);
     let mut sources = Vec::new();
     let mut file = None;
     if let Some(path) = &line.file {

@@ -87,6 +87,7 @@ fn help(name: CalledAs) -> Information {
          FILE is a configuration file in the syntax of redis.conf; '-' reads more of it from \
          standard input.\n\
          Each '--DIRECTIVE VALUE' is a line of such a file and goes before it.\n\
+         --from-env DIRECTIVE=VARIABLE takes a directive's value from the environment.\n\
          --check-config tells whether a server would start with these files, and which lines have \
          no effect.\n\
          --default-config prints such a file with every directive, explained.\n\n\

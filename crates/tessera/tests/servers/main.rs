@@ -25,6 +25,7 @@ mod full_cache;
 mod full_sync;
 mod gauges;
 mod hostile;
+mod image;
 mod lost_data;
 mod maintenance;
 mod module_dialects;

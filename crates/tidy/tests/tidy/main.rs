@@ -140,6 +140,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     (
         "fuzz",
         &[
+            "cli",
             "slot",
             "resp",
             "config",

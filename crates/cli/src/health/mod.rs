@@ -3,10 +3,14 @@
 //! The exit code is the result, as HEALTHCHECK of a Dockerfile wants it; the server's words are
 //! printed.
 
+mod local;
+
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::process::ExitCode;
 use std::time::Duration;
+
+pub use local::Listener;
 
 /// How long the server may take for each step.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -25,24 +29,32 @@ pub struct HealthArgs {
     /// Ask whether it serves clients, not only whether it runs
     #[arg(long)]
     pub ready: bool,
+    /// Check every socket on which this executable listens here; needs no metrics-port
+    #[arg(long, conflicts_with_all = ["port", "host", "ready"])]
+    pub local: bool,
 }
 
 /// Runs the command: success if all is well.
 pub fn main(args: &HealthArgs) -> ExitCode {
-    let path = if args.ready { "/readyz" } else { "/healthz" };
-    match ask(&args.host, args.port, path) {
-        Ok((true, words)) => {
+    let outcome = if args.local { local::check().map(|()| "ok".to_owned()) } else { check(args) };
+    match outcome {
+        Ok(words) => {
             println!("{words}");
             ExitCode::SUCCESS
         }
-        Ok((false, words)) => {
+        Err(words) => {
             eprintln!("{words}");
             ExitCode::FAILURE
         }
-        Err(error) => {
-            eprintln!("no answer from {}:{}: {error}", args.host, args.port);
-            ExitCode::FAILURE
-        }
+    }
+}
+
+fn check(args: &HealthArgs) -> Result<String, String> {
+    let path = if args.ready { "/readyz" } else { "/healthz" };
+    match ask(&args.host, args.port, path) {
+        Ok((true, words)) => Ok(words),
+        Ok((false, words)) => Err(words),
+        Err(error) => Err(format!("no answer from {}:{}: {error}", args.host, args.port)),
     }
 }
 
