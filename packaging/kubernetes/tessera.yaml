@@ -1,5 +1,5 @@
-# A cluster of three primaries with a replica each. docs/operating.md says how to create it, scale it
-# and upgrade it.
+# A cluster of three primaries with a replica each, which autopilot forms. The Helm chart adds TLS,
+# durable writes and safe scaling. docs/kubernetes.md describes both.
 #
 #   kubectl create secret generic tessera --from-literal=password=... --from-literal=bus-secret=...
 #   kubectl apply -f tessera.yaml
@@ -42,7 +42,7 @@ spec:
     - {name: redis, port: 6379}
     - {name: bus, port: 16379}
 ---
-# Where clients begin. They learn of all other nodes from the one that they reach.
+# Cluster clients begin at port 6379. All other clients use the proxy port.
 apiVersion: v1
 kind: Service
 metadata:
@@ -52,6 +52,7 @@ spec:
   selector: {app: tessera}
   ports:
     - {name: redis, port: 6379}
+    - {name: proxy, port: 6380, targetPort: proxy}
 ---
 # A drain takes one node at a time.
 apiVersion: policy/v1
@@ -61,6 +62,7 @@ metadata:
   labels: {app: tessera}
 spec:
   maxUnavailable: 1
+  unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels: {app: tessera}
 ---
@@ -83,7 +85,8 @@ spec:
         prometheus.io/scrape: "true"
         prometheus.io/port: "9121"
     spec:
-      # The replicas' patience, and time for the disk.
+      automountServiceAccountToken: false
+      # Covers shutdown-timeout, and leaves time for the disk.
       terminationGracePeriodSeconds: 120
       securityContext:
         runAsNonRoot: true
@@ -99,19 +102,32 @@ spec:
             matchLabels: {app: tessera}
       containers:
         - name: tessera
-          image: tessera:latest
+          image: tessera:0.3.0
           args:
             - server
             - /etc/tessera/tessera.conf
             - --cluster-announce-ip
             - $(POD_IP)
-            - --requirepass
-            - $(PASSWORD)
-            - --masterauth
-            - $(PASSWORD)
-            - --cluster-bus-secret
-            - $(BUS_SECRET)
+            - --cluster-host-id
+            - $(NODE_NAME)
+            - --availability-zone
+            - $(ZONE)
+            # These two are not in the ConfigMap, which older pods still read during an upgrade.
+            - --cluster-autopilot
+            - "yes"
+            - --proxy-port
+            - "6380"
+            - --from-env
+            - requirepass=PASSWORD
+            - --from-env
+            - primaryauth=PASSWORD
+            - --from-env
+            - cluster-bus-secret=BUS_SECRET
           env:
+            - name: NODE_NAME
+              valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
+            - name: ZONE
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             - name: POD_IP
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - name: PASSWORD
@@ -120,6 +136,7 @@ spec:
               valueFrom: {secretKeyRef: {name: tessera, key: bus-secret}}
           ports:
             - {name: redis, containerPort: 6379}
+            - {name: proxy, containerPort: 6380}
             - {name: bus, containerPort: 16379}
             - {name: metrics, containerPort: 9121}
           startupProbe:
@@ -154,36 +171,3 @@ spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests: {storage: 4Gi}
----
-# Forms the cluster once. Afterwards it does nothing: the nodes know each other.
-apiVersion: batch/v1
-kind: Job
-metadata:
-  name: tessera-create
-  labels: {app: tessera-create}
-spec:
-  backoffLimit: 20
-  template:
-    metadata:
-      labels: {app: tessera-create}
-    spec:
-      restartPolicy: OnFailure
-      containers:
-        - name: create
-          image: valkey/valkey:8
-          env:
-            - name: REDISCLI_AUTH
-              valueFrom: {secretKeyRef: {name: tessera, key: password}}
-          command:
-            - sh
-            - -ec
-            - |
-              if valkey-cli -h tessera-0.tessera-nodes cluster info | grep -q cluster_state:ok; then
-                exit 0
-              fi
-              nodes=
-              for number in 0 1 2 3 4 5; do
-                ip=$(getent hosts "tessera-$number.tessera-nodes" | cut -d ' ' -f 1)
-                nodes="$nodes $ip:6379"
-              done
-              valkey-cli --cluster create $nodes --cluster-replicas 1 --cluster-yes

@@ -10,6 +10,7 @@ mod admin;
 mod autopilot;
 mod backup;
 mod bus_secret;
+mod chart;
 mod client_memory;
 mod cluster;
 mod counters;

@@ -45,7 +45,6 @@ fn the_service_starts_as_its_unit_says() {
     assert_eq!(server.say("CONFIG GET appendonly").array()[1].text(), "yes");
     assert_eq!(server.say("CONFIG GET supervised").array()[1].text(), "systemd");
 
-    // The program that HEALTHCHECK of the Dockerfile runs.
     let health = |more: &[&str]| {
         let output = Command::new(TESSERA).args(["health", "--port", &metrics]).args(more).output();
         let output = output.expect("it can be started");
@@ -157,21 +156,28 @@ fn the_manifests_belong_together() {
     std::fs::write(temp.path().join("tessera.conf"), here).expect("writable");
     let (status, said) = run_to_end(&["--check-config", "tessera.conf"], temp.path());
     assert_eq!((status.code(), &*said), (Some(0), "tessera.conf: 0 errors, 0 warnings\n"));
+    check_node(container, temp.path());
+}
 
-    // A node starts by its arguments.
+/// Starts a node with a container's arguments, in the directory of its tessera.conf.
+fn check_node(container: &Value, dir: &Path) {
     let args = container["args"].as_array().expect("arguments").iter();
     let args: Vec<String> = args
         .map(|arg| arg.as_str().expect("text").to_owned())
-        .map(|arg| arg.replace("$(POD_IP)", "127.0.0.1").replace("$(PASSWORD)", "secret"))
-        .map(|arg| arg.replace("$(BUS_SECRET)", "sealed"))
+        .map(|arg| arg.replace("$(POD_IP)", "127.0.0.1").replace("$(ZONE)", ""))
+        .map(|arg| arg.replace("$(NODE_NAME)", "machine"))
         .collect();
     assert_eq!(args[..2], ["server", "/etc/tessera/tessera.conf"]);
-    let file = temp.path().join("tessera.conf");
-    let metrics = free_ports(1).to_string();
-    let mut options: Vec<&str> = args[2..].iter().map(String::as_str).collect();
-    options.extend(["--metrics-port", &metrics]);
-    let file = file.to_str().expect("text");
-    let server = Server::tessera_with_file(temp.path(), file, &options);
+    let port = free_ports(3);
+    let line = format!(
+        "--port {port} --metrics-port {} --proxy-port {} --cluster-seeds 127.0.0.1:{port}",
+        port + 1,
+        port + 2
+    );
+    let words = ["PASSWORD=secret", "BUS_SECRET=sealed", TESSERA, "server", "tessera.conf"];
+    let words = words.into_iter().chain(args[2..].iter().map(String::as_str));
+    let words = words.chain(line.split(' ')).map(str::to_owned).collect();
+    let server = Server::run(Path::new("env"), words, port, dir.to_owned());
     let mut wire = server.wire();
     assert!(wire.say("CLUSTER MYID").is_error("NOAUTH"));
     assert_eq!(wire.say("AUTH secret").text(), "OK");
@@ -180,6 +186,7 @@ fn the_manifests_belong_together() {
     let maxmemory: u64 = wire.info("memory", "maxmemory").parse().expect("a number");
     assert!((limit / 2..=limit / 4 * 3).contains(&maxmemory), "{maxmemory} of {limit}");
     assert_eq!(wire.say("CONFIG GET cluster-bus-secret").array()[1].text(), "sealed");
+    assert!(wire.say("CLUSTER INFO").text().contains("cluster_autopilot:forming"));
     assert!(wire.say("CLUSTER NODES").text().contains(" 127.0.0.1:"));
 }
 

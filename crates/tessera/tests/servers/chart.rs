@@ -1,0 +1,119 @@
+//! Lints and renders the Helm chart. `programs/kubernetes` installs it.
+
+use std::process::Command;
+
+use serde::Deserialize as _;
+use serde_json::{Value, json};
+use serde_yaml_ng::Deserializer;
+
+use crate::common::installed;
+
+const CHART: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../packaging/helm/tessera");
+const MANIFEST: &str = include_str!("../../../../packaging/kubernetes/tessera.yaml");
+const ALL_PODS: &str = "dashboard.enabled=true,backup.enabled=true,backup.existingClaim=backups";
+
+fn helm(words: &[&str], values: &str) -> Result<String, String> {
+    let mut command = Command::new(installed("helm"));
+    command.args(words).args([CHART, "--kube-version", "1.30.0", "--set", values]);
+    let output = command.env("KUBECONFIG", "/dev/null").output().unwrap();
+    let text = String::from_utf8(output.stdout).unwrap();
+    match output.status.success() {
+        true => Ok(text),
+        false => Err(text + &String::from_utf8_lossy(&output.stderr)),
+    }
+}
+
+fn parse(text: &str) -> Vec<Value> {
+    Deserializer::from_str(text).map(|it| Value::deserialize(it).unwrap()).collect()
+}
+
+fn render(values: &str) -> Vec<Value> {
+    parse(&helm(&["template", "tessera"], values).unwrap())
+}
+
+fn find<'a>(objects: &'a [Value], kind: &str) -> &'a Value {
+    objects.iter().find(|object| object["kind"] == kind).expect(kind)
+}
+
+#[test]
+fn helm_and_kubernetes_accept_the_chart_under_any_name() {
+    helm(&["lint", "--strict"], ALL_PODS).unwrap();
+    let text = helm(&["template", &format!("1.{}", "x".repeat(51))], ALL_PODS).unwrap();
+    let objects = parse(&text);
+    let name = find(&objects, "CronJob")["metadata"]["name"].as_str().unwrap();
+    assert!(name.len() <= 52 && name.starts_with("tessera-1-x"), "{name}");
+
+    let temp = tempfile::tempdir().unwrap();
+    let file = temp.path().join("all.yaml");
+    std::fs::write(&file, text).unwrap();
+    let mut validate = Command::new(installed("kubernetes-validate"));
+    let output = validate.args(["--strict", "-k", "1.30"]).arg(file).output().unwrap();
+    let said = String::from_utf8_lossy(&output.stdout);
+    assert_eq!(said.matches(" passed ").count(), objects.len(), "{said}");
+}
+
+#[test]
+fn all_pods_are_restricted_and_evictable_and_run_this_version() {
+    let version = env!("CARGO_PKG_VERSION");
+    let chart = std::fs::read_to_string(format!("{CHART}/Chart.yaml")).unwrap();
+    assert_eq!(parse(&chart)[0]["version"], version);
+    for (objects, count) in [(render(ALL_PODS), 4), (parse(MANIFEST), 1)] {
+        let budget = &find(&objects, "PodDisruptionBudget")["spec"];
+        assert_eq!(budget["unhealthyPodEvictionPolicy"], "AlwaysAllow");
+        let owners = objects.iter().map(|it| it.pointer("/spec/jobTemplate").unwrap_or(it));
+        let pods: Vec<_> = owners.filter_map(|it| it.pointer("/spec/template/spec")).collect();
+        assert_eq!(pods.len(), count);
+        for pod in pods {
+            assert_eq!(pod["securityContext"]["runAsNonRoot"], true);
+            assert_eq!(pod["securityContext"]["seccompProfile"]["type"], "RuntimeDefault");
+            let container = &pod["containers"][0];
+            assert_eq!(container["image"], format!("tessera:{version}"));
+            assert_eq!(container["securityContext"]["allowPrivilegeEscalation"], false);
+            assert_eq!(container["securityContext"]["capabilities"], json!({"drop": ["ALL"]}));
+        }
+    }
+}
+
+#[test]
+fn a_new_shape_restarts_no_pod_but_a_new_directive_does() {
+    let set = |values| find(&render(values), "StatefulSet")["spec"].clone();
+    let small = set("shards=1,spares=0");
+    let large = set("shards=4,replicas=2");
+    assert_eq!([&small["replicas"], &large["replicas"]], [3, 13]);
+    assert_eq!(small["template"], large["template"]);
+    assert_ne!(small["template"], set("config.hz=20")["template"]);
+}
+
+#[test]
+fn values_reach_their_objects() {
+    let objects = render(
+        "resources.limits.memory=1.5Gi,config.activedefrag=false,serviceMonitor.enabled=true,\
+         auth.existingSecret=mine,tls.existingSecret=mine,\
+         backup.enabled=true,backup.s3.url=s3://bucket/prefix,backup.s3.existingSecret=aws",
+    );
+    let backup = find(&objects, "CronJob").to_string();
+    assert!(backup.contains(r#""s3://bucket/prefix","--keep","7","--tls""#), "{backup}");
+    assert!(backup.contains(r#""envFrom":[{"secretRef":{"name":"aws"}}]"#), "{backup}");
+    let config = find(&objects, "ConfigMap")["data"]["tessera.conf"].as_str().unwrap();
+    assert!(config.contains("\nmaxmemory 1104mb\nactivedefrag no\n"), "{config}");
+    assert!(objects.iter().all(|object| object["kind"] != "Secret"));
+    let label = find(&objects, "ServiceMonitor")["spec"]["jobLabel"].as_str().unwrap();
+    let nodes = objects.iter().find(|object| object["spec"]["clusterIP"] == "None").unwrap();
+    assert_eq!(nodes["metadata"]["labels"][label], "tessera");
+}
+
+#[test]
+fn wrong_values_are_refused() {
+    for (values, why) in [
+        ("shard=4", "shard"),
+        ("shards=0", "shards"),
+        ("resources.limits.memory=512m", "memory"),
+        ("resources.limits.memory=64Mi", "at least 128Mi"),
+        ("config.requirepass=x", "set by the chart"),
+        ("config.tls-port=1", "set by the chart"),
+        ("backup.enabled=true", "exactly one"),
+    ] {
+        let said = helm(&["template", "tessera"], values).expect_err(values);
+        assert!(said.contains(why), "{values}: {said}");
+    }
+}

@@ -1,0 +1,116 @@
+# docs/kubernetes.md explains the chart.
+
+image:
+  # Build packaging/Dockerfile, and push it to your registry.
+  repository: tessera
+  # Empty: the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  # Names of Secrets.
+  pullSecrets: []
+
+# There are shards * (1 + replicas) + spares pods, and at least three, so that a majority survives.
+shards: 3
+replicas: 1
+# A spare replaces a pod whose machine is down, and lets autopilot separate copies that share one.
+spares: 1
+
+# maxmemory follows the memory limit. io-threads follows the CPU limit, or else the CPU request.
+resources:
+  requests:
+    cpu: 500m
+  limits:
+    memory: 1Gi
+
+# Kubernetes cannot change these after the installation.
+storage:
+  size: 4Gi
+  # Empty: the default class.
+  className: ""
+
+# More directives, such as `maxmemory-policy: allkeys-lru`. A list repeats its directive.
+config: {}
+
+auth:
+  # A Secret with the keys `password` and `bus-secret`. Empty: the chart generates one.
+  existingSecret: ""
+
+tls:
+  # A Secret with the keys `tls.crt`, `tls.key` and `ca.crt`. Empty: the chart generates one.
+  existingSecret: ""
+  # The lifetime of a generated certificate. An upgrade in its second half renews it.
+  days: 1825
+  # More names and addresses for it, such as those of a load balancer.
+  extraNames: []
+  extraIPs: []
+
+# The Service for the proxy port.
+service:
+  type: ClusterIP
+  annotations: {}
+
+# The Job that sets the shape and drains pods during an upgrade or a rollback.
+resize:
+  # Without it, scaling in loses data.
+  enabled: true
+  # Keep it below helm's --timeout.
+  timeoutSeconds: 270
+
+dashboard:
+  enabled: false
+  allowActions: false
+  # Names that browsers use, besides localhost and those of its Service.
+  hosts: []
+
+backup:
+  enabled: false
+  schedule: "17 3 * * *"
+  keep: 7
+  timeoutSeconds: 21600
+  # Set either a PersistentVolumeClaim or s3.url.
+  existingClaim: ""
+  s3:
+    # s3://bucket/prefix
+    url: ""
+    # A Secret whose keys are AWS_* variables.
+    existingSecret: ""
+    # Lets the Job ask the cloud's metadata or container address for credentials.
+    instanceCredentials: false
+  serviceAccountName: ""
+
+serviceMonitor:
+  enabled: false
+  interval: 30s
+  labels: {}
+
+# For the dashboard and the Jobs.
+toolResources:
+  requests:
+    cpu: 50m
+    memory: 128Mi
+  limits:
+    memory: 512Mi
+
+# Before Kubernetes 1.35, helm reads the zones from the Nodes, which needs permission to list them.
+lookupZones: true
+clusterDomain: cluster.local
+
+# For all pods.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+nodeSelector: {}
+tolerations: []
+
+# For the servers' pods.
+podAnnotations: {}
+podLabels: {}
+priorityClassName: ""
+affinity: {}
+# Empty: pods prefer machines and zones that have the fewest of them.
+topologySpreadConstraints: []
