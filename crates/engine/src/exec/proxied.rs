@@ -47,7 +47,7 @@ pub(super) fn dispatch<'k>(
     }
     if route.is_forwarded() && !is_queued {
         session.info.activity.last_command.store(prepared.index as usize + 1, Relaxed);
-        engine.monitor_forwarded(session, command, args, iteration.now);
+        engine.observe_forwarded(session, command, args, iteration.now);
         let call = call_of(engine, session.db, command, args);
         return leave(session, Work::Calls(vec![call]), false);
     }
@@ -150,7 +150,7 @@ impl Engine {
             calls.len() > 1 || calls[0].entry().is_some_and(|it| is_plain(it, calls[0].args()));
         if joins {
             calls.push(call);
-            self.monitor_forwarded(session, entry.0, args, iteration.now);
+            self.observe_forwarded(session, entry.0, args, iteration.now);
         }
         joins
     }

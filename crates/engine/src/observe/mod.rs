@@ -13,6 +13,7 @@
 //!
 //! Not here: the commands (`commands/server/`), counters (`stats.rs`).
 
+mod audit;
 mod cluster_wide;
 pub(crate) mod command_log;
 pub(crate) mod defrag;

@@ -83,15 +83,16 @@ impl Engine {
         self.set_mode(Mode::MONITORED, is_monitored);
     }
 
-    /// Notifies the monitors on proxy ports of a command that the coordinator runs.
+    /// Notifies the log and the monitors on proxy ports of a command that the coordinator runs.
     #[inline]
-    pub(crate) fn monitor_forwarded(
+    pub(crate) fn observe_forwarded(
         &self,
         session: &Session,
         command: &Command,
         args: Args<'_>,
         now: Millis,
     ) {
+        self.log_forwarded_flush(session, command);
         if self.mode().intersects(Mode::MONITORED) && !command.flags.intersects(Flags::ADMIN) {
             let write =
                 |line: &mut Vec<u8>| write_call(line, session, command, args, Origin::Client);

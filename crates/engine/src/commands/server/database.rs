@@ -61,6 +61,7 @@ fn flush(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>, index: Option<usi
     cx.engine.fail_flushed_imports(&tessera_slot::SlotSet::FULL);
     // Replicas get it even if there was nothing here.
     cx.changed((flushed.keys() as u64).max(1));
+    cx.engine.log_flush(cx.session, index, flushed.keys());
     cx.engine.host().free_later(flushed);
     Ok(())
 }

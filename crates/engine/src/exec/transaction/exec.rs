@@ -461,7 +461,7 @@ fn run_plan<'w>(
     while let Some((queued, keys)) = plan.next() {
         let (start, position) = (reply.buf.len(), count - plan.len() - 1);
         if !take_source(&queued.source, session, reply) {
-            engine.monitor_forwarded(session, queued.command, queued.args(), iteration.now);
+            engine.observe_forwarded(session, queued.command, queued.args(), iteration.now);
             continue;
         }
         let allowed = check_queued(engine, session, iteration, queued, own_name);
