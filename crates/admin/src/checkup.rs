@@ -1,4 +1,4 @@
-//! A node's certificates, undecided transactions and settings, which only the doctor asks for.
+//! A node's certificates, undecided transactions, settings and last backup, for the doctor.
 
 use std::time::Duration;
 
@@ -16,6 +16,29 @@ pub struct Checkup {
     pub(crate) transactions: Vec<Undecided>,
     /// `None`: it does not share settings.
     pub(crate) sharing: Option<Sharing>,
+    /// `None`: it does not record backups.
+    pub(crate) backup: Option<LastBackup>,
+}
+
+/// A node's record of the last complete backup, in seconds by its own clock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LastBackup {
+    /// `None`: it knows of none.
+    pub(crate) age: Option<u64>,
+    pub(crate) uptime: u64,
+}
+
+impl LastBackup {
+    fn ask<Q: Query>(session: &mut Q, cluster: &str) -> Result<Option<LastBackup>, Q::Error> {
+        let number = |info: &str, name| info_field(info, name)?.parse::<u64>().ok();
+        let Some(time) = number(cluster, "cluster_last_backup_time") else { return Ok(None) };
+        let info = session.ask(&["INFO", "server"])?.text().unwrap_or_default();
+        let now = number(&info, "server_time_usec").unwrap_or(0) / 1_000_000;
+        Ok(Some(LastBackup {
+            age: (time > 0).then(|| now.saturating_sub(time)),
+            uptime: number(&info, "uptime_in_seconds").unwrap_or(0),
+        }))
+    }
 }
 
 /// A TLS certificate that a node has loaded.
@@ -46,7 +69,12 @@ impl Checkup {
             true => session.ask(&["CLUSTER", "TRANSACTIONS"])?,
             false => Reply::Null,
         };
-        Ok(Checkup { sharing: Sharing::ask(session)?, ..Checkup::read(&info, &transactions) })
+        let cluster = session.ask(&["CLUSTER", "INFO"])?.text().unwrap_or_default();
+        Ok(Checkup {
+            sharing: Sharing::ask(session, &cluster)?,
+            backup: LastBackup::ask(session, &cluster)?,
+            ..Checkup::read(&info, &transactions)
+        })
     }
 
     /// Reads the replies to INFO tls and CLUSTER TRANSACTIONS.
@@ -57,6 +85,7 @@ impl Checkup {
             certificates: kinds.filter_map(|kind| read_certificate(info, kind)).collect(),
             transactions: transactions.filter_map(read_transaction).collect(),
             sharing: None,
+            backup: None,
         }
     }
 }

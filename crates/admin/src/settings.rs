@@ -22,14 +22,13 @@ pub(crate) struct Sharing {
 }
 
 impl Sharing {
-    /// Asks a node; `None`: it has sharing off.
-    pub(crate) fn ask<Q: Query>(session: &mut Q) -> Result<Option<Sharing>, Q::Error> {
-        let info = session.ask(&["CLUSTER", "INFO"])?.text().unwrap_or_default();
-        let state = info_field(&info, "cluster_shared_settings").unwrap_or("no");
+    /// Asks the node with this CLUSTER INFO; `None`: it has sharing off.
+    pub(crate) fn ask<Q: Query>(session: &mut Q, info: &str) -> Result<Option<Sharing>, Q::Error> {
+        let state = info_field(info, "cluster_shared_settings").unwrap_or("no");
         if state == "no" {
             return Ok(None);
         }
-        let id = if state == "yes" { info_field(&info, "cluster_settings_id") } else { None };
+        let id = if state == "yes" { info_field(info, "cluster_settings_id") } else { None };
         let status = session.ask(&["CONFIG", "SHARED", "STATUS"])?;
         let list = |name| status.field(name).and_then(Reply::array);
         Ok(Some(Sharing {

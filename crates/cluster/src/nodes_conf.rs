@@ -40,6 +40,7 @@ pub(crate) struct Loaded {
     pub(crate) orphans: OrphanedKeys,
     pub(crate) in_sync: in_sync::Saved,
     pub(crate) voters: Voters,
+    pub(crate) last_backup: u64,
     pub(crate) fresh: bool,
 }
 
@@ -59,6 +60,7 @@ impl Loaded {
             orphans,
             in_sync,
             voters: Voters::default(),
+            last_backup: 0,
             fresh: true,
         }
     }
@@ -73,6 +75,7 @@ pub(crate) fn write(
     orphans: &OrphanedKeys,
     in_sync: &InSync,
     voters: &Voters,
+    last_backup: u64,
 ) -> String {
     let mut text = String::new();
     for node in register.nodes.iter().filter(|node| !node.in_handshake()) {
@@ -103,6 +106,9 @@ pub(crate) fn write(
     if !entries.is_empty() {
         text.push_str(&format!(" slotVersions {}", entries.to_text()));
     }
+    if last_backup > 0 {
+        text.push_str(&format!(" lastBackup {last_backup}"));
+    }
     text + &in_sync.to_vars() + &voters.to_vars() + "\n"
 }
 
@@ -120,6 +126,7 @@ struct Parser<'a> {
     last_vote: Epoch,
     has_vars: bool,
     voters: Voters,
+    last_backup: u64,
     voting: Voting,
     open: OpenSlots,
     orphans: OrphanedKeys,
@@ -144,6 +151,7 @@ pub(crate) fn parse(
         last_vote: Epoch(0),
         has_vars: false,
         voters: Voters::default(),
+        last_backup: 0,
         voting: Voting::default(),
         open: OpenSlots::default(),
         orphans: OrphanedKeys::default(),
@@ -211,6 +219,7 @@ impl Parser<'_> {
                     self.voters.cluster_id =
                         Some(value.parse().ok().ok_or("clusterId is malformed")?);
                 }
+                "lastbackup" => self.last_backup = number(value, "backup's time")?,
                 "proposalterm" => self.in_sync.proposed_in = Some(number(value, "term")?),
                 "slotversions" => {
                     let table = SlotTable::parse(value).ok_or("slotVersions is malformed")?;
@@ -438,6 +447,7 @@ impl Parser<'_> {
             orphans,
             in_sync: self.in_sync,
             voters: self.voters,
+            last_backup: self.last_backup,
             fresh: false,
         })
     }

@@ -1,6 +1,7 @@
 //! Finds the problems of a cluster in its survey, each with advice.
 
 mod autopilot;
+mod backup;
 mod checkup;
 mod durable;
 mod handover;
@@ -68,6 +69,7 @@ pub fn examine(survey: &Survey) -> Vec<Finding> {
     durable::examine(survey, &mut find);
     checkup::examine(survey, &mut find);
     memory::examine(survey, &mut find);
+    backup::examine(survey, &mut find);
     versions(survey, &mut find);
     shared_settings::examine(survey, &mut find);
     findings.sort_by_key(|finding| !finding.is_urgent);

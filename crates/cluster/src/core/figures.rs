@@ -15,6 +15,12 @@ pub struct ClusterFigures {
     pub slots_suspected: usize,
     /// Slots whose owner has failed.
     pub slots_failed: usize,
+    /// Slots that this node owns.
+    pub my_slots: usize,
+    /// The cluster would stop serving if this node's host failed.
+    pub is_host_critical: bool,
+    /// The Unix time in seconds of the last complete backup that this node was told of, or 0.
+    pub last_backup: u64,
     /// Nodes, this one included.
     pub known_nodes: usize,
     /// Primaries with slots.
@@ -51,11 +57,16 @@ impl Cluster {
             }
         }
         let stats = self.links.stats();
+        let config = self.context.config();
+        let least_replicas = if config.is_durable { config.min_sync_replicas } else { 0 };
         ClusterFigures {
             state: self.state.get(),
             slots_ok: fine,
             slots_suspected: suspected,
             slots_failed: failed,
+            my_slots: self.nodes.me().slots.len(),
+            is_host_critical: self.nodes.depend_on_own_host(least_replicas as usize),
+            last_backup: self.last_backup,
             known_nodes: self.nodes.iter().filter(|node| !node.is_probe()).count(),
             size: self.nodes.size(),
             current_epoch: self.epochs.current(),

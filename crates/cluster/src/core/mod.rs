@@ -83,6 +83,8 @@ pub struct Cluster {
     lost_data: LostData,
     in_sync: InSync,
     voters: Voters,
+    /// The Unix time in seconds of the last complete backup, or 0.
+    last_backup: u64,
     settings: Settings,
     autopilot: Autopilot,
     /// The nodes that this shard was last logged to wait for.
@@ -121,6 +123,7 @@ impl Cluster {
             in_sync: InSync::new(loaded.in_sync, loaded.nodes.me().shard, now.mono, seed),
             awaited_copies: None,
             voters: loaded.voters,
+            last_backup: loaded.last_backup,
             settings: Settings::default(),
             autopilot: Autopilot::new(now.mono),
             nodes: loaded.nodes,
@@ -333,6 +336,7 @@ impl Cluster {
             &self.orphans,
             &self.in_sync,
             &self.voters,
+            self.last_backup,
         );
         NodesConf { text, durable, way: SaveWay::Either }
     }

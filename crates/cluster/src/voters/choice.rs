@@ -17,14 +17,14 @@ const MIN_DEAD_AFTER: u64 = 1000;
 
 /// Nodes that may fail together.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum Domain<'a> {
+pub(super) enum Domain<'a> {
     Zone(&'a str),
     Host(&'a str),
     Address(IpAddr),
     Node(NodeId),
 }
 
-fn host_of(node: &Node) -> Domain<'_> {
+pub(super) fn host_of(node: &Node) -> Domain<'_> {
     match node.announced.voting.as_ref().filter(|it| !it.host.is_empty()) {
         Some(announcement) => Domain::Host(&announcement.host),
         None => node.address.ip.map_or(Domain::Node(node.id), Domain::Address),

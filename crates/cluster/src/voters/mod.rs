@@ -13,6 +13,7 @@
 mod announcement;
 mod choice;
 mod electorate;
+mod survival;
 
 use crate::WantedVoters;
 use crate::context::{Context, Step};

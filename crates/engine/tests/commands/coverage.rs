@@ -167,6 +167,7 @@ pub(crate) const CALLS: &[(&str, &str)] = &[
     ("cluster bumpepoch", "+CORE"),
     ("cluster autopilot status", "+CORE"),
     ("cluster recover", "+CORE"),
+    ("cluster set-backup-time 1", "+CORE"),
     ("cluster cancelslotmigrations", "-ERR No migrations ongoing"),
     ("cluster count-failure-reports x", "+CORE"),
     ("cluster countkeysinslot 1", ":0"),

@@ -7,6 +7,7 @@ mod cut;
 mod fetch;
 mod files;
 mod output;
+mod record;
 mod retention;
 mod shared;
 
@@ -252,6 +253,7 @@ impl Backup {
             files::complete(cx, listed, &shared, &taken, output).map_err(Setback::Fatal)?;
         cx.report(Event::Saved(&manifest, &output.folder.to_string(), taken.held));
         say_kind(cx, &taken);
+        record::time_of(cx, &cluster, &manifest);
         Ok(manifest)
     }
 }

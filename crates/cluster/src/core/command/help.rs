@@ -46,6 +46,7 @@ static TEXT: &[(&str, &str)] = &[
     ("REPLICATE NO ONE", "Make this replica an empty primary in a shard of its own."),
     ("RESET [HARD|SOFT]", "Forget the cluster; with HARD also this node's name and epochs."),
     ("SAVECONFIG", "Write nodes.conf now."),
+    ("SET-BACKUP-TIME <unix-time>", "Record the time of the last complete backup; 0 clears it."),
     ("SET-CONFIG-EPOCH <epoch>", "Set the config epoch of a node that knows no other."),
     (
         "SETSLOT <slot> (IMPORTING|MIGRATING|NODE <node-id>|STABLE) [TIMEOUT <ms>]",

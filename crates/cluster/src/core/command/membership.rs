@@ -105,6 +105,19 @@ pub(super) fn set_config_epoch(
     ok()
 }
 
+/// A time in the future counts as now, so that a wrong clock cannot silence an alert.
+pub(super) fn set_backup_time(
+    cluster: &mut Cluster,
+    _: &CommandContext<'_>,
+    argv: &[&[u8]],
+) -> CommandResult {
+    let seconds = integer(argv[0]).and_then(|seconds| u64::try_from(seconds).ok());
+    let now = cluster.context.clocks().unix.0 / 1000;
+    cluster.last_backup = seconds.ok_or(CommandError::NotInteger)?.min(now);
+    cluster.context.save_durably();
+    ok()
+}
+
 pub(super) fn save_config(
     cluster: &mut Cluster,
     _: &CommandContext<'_>,
@@ -135,6 +148,7 @@ pub(super) fn reset(
     let had_entries = cluster.has_entries();
     cluster.leave_cluster();
     cluster.voters.cluster_id = None;
+    cluster.last_backup = 0;
     if hard {
         reset_identity(cluster);
     } else if was_replica || had_entries {

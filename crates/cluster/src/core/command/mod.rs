@@ -69,6 +69,7 @@ static SUBCOMMANDS: &[Subcommand] = &[
     subcommand("replicate", 1, 2, replication::replicate),
     subcommand("reset", 0, 1, membership::reset),
     subcommand("saveconfig", 0, 0, membership::save_config),
+    subcommand("set-backup-time", 1, 1, membership::set_backup_time),
     subcommand("set-config-epoch", 1, 1, membership::set_config_epoch),
     subcommand("setslot", 2, ANY, set_slot::set),
     subcommand("shards", 0, 0, shards::shards),

@@ -98,6 +98,7 @@ pub(super) fn info(
     if let Some(id) = autopilot.cluster_id {
         line("cluster_id", &id);
     }
+    line("cluster_last_backup_time", &figures.last_backup);
     line("total_cluster_links_buffer_limit_exceeded", &stats.overfull);
     Ok(Value::Verbatim("txt", text))
 }

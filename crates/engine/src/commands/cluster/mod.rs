@@ -265,6 +265,7 @@ const SUBCOMMANDS: &[Command] = &[
     )
     .costs(N_NODES),
     sub("saveconfig", 2, CHANGE, "3.0.0", "Writes nodes.conf.", ""),
+    sub("set-backup-time", 3, CHANGE, "7.2.0", "Records the time of the last backup.", "unix-time"),
     sub(
         "set-config-epoch",
         3,

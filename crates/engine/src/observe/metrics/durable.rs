@@ -13,6 +13,9 @@ pub(crate) const DURABLE: Metrics = &[
     Metric::flag("sync_durable", "Whether acknowledged writes survive any failover.", |source| {
         of(source, |it| it.sync.flaw.is_none().into())
     }),
+    Metric::flag("sync_enabled", "Whether target-sync-replicas asks for durability.", |source| {
+        of(source, |_| (source.config.replication.target_sync_replicas != 0).into())
+    }),
     Metric::gauge("sync_term", "The in-sync set's term.", |source| of(source, |it| it.sync.term)),
     Metric::gauge("sync_replicas", "In-sync replicas.", |source| {
         of(source, |it| it.sync.set.len().saturating_sub(1) as u64)

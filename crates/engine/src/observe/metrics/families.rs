@@ -37,6 +37,7 @@ pub fn expose(engine: &Engine, thread: usize, now: Millis, out: &mut Exposition)
     databases(engine, thread, out);
     replicas(&source, out);
     primary(&source, out);
+    certificates(&source, out);
     cluster(engine, out);
     slots(engine, out);
     migrations(engine, out);
@@ -212,6 +213,8 @@ fn primary(source: &Source<'_>, out: &mut Exposition) {
     let last_io = primary.link.and_then(|link| link.last_io_seconds).map_or(-1, |ago| ago as i64);
     add("redis_master_link_up", "Whether the link is up and synced.", i64::from(primary.is_up));
     add("redis_master_last_io_seconds_ago", "Seconds since the primary sent data.", last_io);
+    let is_halted = i64::from(primary.error.is_some());
+    add("redis_replica_halted", "Whether it has stopped at data it cannot apply.", is_halted);
     let is_syncing = i64::from(primary.is_synchronising());
     add("redis_master_sync_in_progress", "Whether a full sync is running.", is_syncing);
     let offset = source.engine.log.offset().0 as i64;
@@ -219,6 +222,16 @@ fn primary(source: &Source<'_>, out: &mut Exposition) {
     let read_only = u8::from(source.config.replication.replica_read_only).to_string();
     let labels = [labels[0], labels[1], ("read_only", &*read_only)];
     out.family("redis_slave_info", GAUGES, "Replica information.").value(&labels, 1);
+}
+
+fn certificates(source: &Source<'_>, out: &mut Exposition) {
+    let name = "redis_tls_cert_expiry_timestamp_seconds";
+    let mut family = out.family(name, GAUGES, "Unix time when a loaded certificate expires.");
+    for (kind, loaded) in ["server", "client", "ca"].into_iter().zip(&source.status.certificates) {
+        if let Some(certificate) = loaded {
+            family.value(&[("cert", kind)], certificate.ends);
+        }
+    }
 }
 
 /// The cluster as CLUSTER INFO shows it.
@@ -238,6 +251,17 @@ fn cluster(engine: &Engine, out: &mut Exposition) {
         ("slots_ok", "Slots with a healthy owner.", figures.slots_ok as u64),
         ("slots_pfail", "Slots whose owner may have failed.", figures.slots_suspected as u64),
         ("slots_fail", "Slots whose owner has failed.", figures.slots_failed as u64),
+        ("my_slots", "Slots that this node owns.", figures.my_slots as u64),
+        (
+            "host_critical",
+            "Whether losing this node's host would stop the cluster.",
+            u64::from(figures.is_host_critical),
+        ),
+        (
+            "last_backup_timestamp_seconds",
+            "Unix time of the last complete backup; 0: none is known.",
+            figures.last_backup,
+        ),
         ("known_nodes", "Known nodes.", figures.known_nodes as u64),
         ("size", "Primaries with slots.", figures.size as u64),
         ("current_epoch", "The current epoch.", figures.current_epoch.0),

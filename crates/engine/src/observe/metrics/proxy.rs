@@ -1,12 +1,22 @@
 //! The metrics of the proxy port. A node outside a cluster has none.
 
 use super::MetricValue::{Nothing, Whole};
-use super::{Metric, MetricValue, Metrics, Source};
+use super::{Metric, MetricValue, Metrics, Source, Unit};
 use crate::observe::stats::ThreadStats;
 use std::sync::atomic::AtomicU64;
+use tessera_slot::Millis;
 
 fn sum(source: &Source<'_>, counter: impl Fn(&ThreadStats) -> &AtomicU64) -> MetricValue {
     if source.config.cluster.enabled { Whole(source.sum(counter)) } else { Nothing }
+}
+
+fn oldest_in_doubt(source: &Source<'_>) -> MetricValue {
+    if !source.config.cluster.enabled {
+        return Nothing;
+    }
+    let parts = source.engine.transactions.lock().prepared();
+    let ages = parts.iter().map(|prepared| source.now.since(Millis(prepared.now)));
+    Whole(ages.max().unwrap_or(0) / 1000)
 }
 
 /// The work of this node as a coordinator, and its open parts as a participant.
@@ -47,4 +57,10 @@ pub(crate) const PROXY: Metrics = &[
             false => Nothing,
         },
     ),
+    Metric::gauge(
+        "proxy_oldest_in_doubt_seconds",
+        "Age of the oldest transaction in doubt.",
+        oldest_in_doubt,
+    )
+    .unit(Unit::Seconds),
 ];
