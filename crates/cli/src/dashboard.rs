@@ -14,14 +14,14 @@ use tessera_tls::Contexts;
 
 use crate::console::options::{Options, text};
 use crate::console::session::{Disk, Failure, Session};
-use crate::console::{Names, find_password};
+use crate::console::{Names, UP_PORT, find_password};
 
 /// The command's arguments.
 #[derive(Clone, Debug, clap::Args)]
 pub struct DashboardArgs {
-    /// Any node of the cluster
-    #[arg(value_name = "HOST:PORT", default_value = "127.0.0.1:7000")]
-    node: String,
+    /// Any node of the cluster [default: that of the options file, or 127.0.0.1:7000]
+    #[arg(value_name = "HOST:PORT")]
+    node: Option<String>,
     /// The IP address and port for browsers; a port alone is on loopback, and 0 is any free one
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:8461", value_parser = listen_address)]
     listen: SocketAddr,
@@ -48,6 +48,9 @@ pub struct DashboardArgs {
 /// The options that `tessera cluster` has too.
 #[derive(Clone, Debug, clap::Args)]
 struct Connecting {
+    /// Read connection and TLS options from this file [default: $TESSERA_OPTIONS]
+    #[arg(long = "options", value_name = "FILE")]
+    file: Option<PathBuf>,
     /// Record the history from the start with this password; browsers log in all the same. The
     /// environment variable REDISCLI_AUTH is safer
     #[arg(short = 'a', long = "pass", value_name = "PASSWORD", allow_hyphen_values = true)]
@@ -101,20 +104,35 @@ pub fn main(args: DashboardArgs) -> ExitCode {
     }
 }
 
+impl Connecting {
+    /// These options, on top of those in the options file.
+    fn into_options(self, node: Option<&str>) -> Result<Options, Failure> {
+        let mut options =
+            Options::new(Names { program: "tessera dashboard", product: "Tessera" }, false);
+        options.port = UP_PORT;
+        let user = self.user.map(String::into_bytes);
+        let given = Options { file: self.file, user, ..options.clone() };
+        options.read_file(&given).map_err(|error| Failure::Said(error.to_string()))?;
+        if let Some(node) = node {
+            let invalid = || Failure::Said(format!("{} is not host:port", without_login(node)));
+            let place = Place::parse(node).ok_or_else(invalid)?;
+            options.host = place.host;
+            options.port = place.port;
+        }
+        options.tls |= self.tls;
+        options.asks_password |= self.askpass;
+        options.user = given.user.or(options.user);
+        options.password = self.password.map(String::into_bytes);
+        options.tls_files.ca_cert_file = self.cacert.unwrap_or(options.tls_files.ca_cert_file);
+        options.tls_files.cert_file = self.cert.unwrap_or(options.tls_files.cert_file);
+        options.tls_files.key_file = self.key.unwrap_or(options.tls_files.key_file);
+        find_password(&mut options)?;
+        Ok(options)
+    }
+}
+
 fn start(args: DashboardArgs) -> Result<Dashboard, Failure> {
-    let Some(Place { host, port }) = Place::parse(&args.node) else {
-        return Err(Failure::Said(format!("{} is not host:port", without_login(&args.node))));
-    };
-    let mut options =
-        Options::new(Names { program: "tessera dashboard", product: "Tessera" }, false);
-    let Connecting { password, user, askpass, tls, cacert, cert, key } = args.connecting;
-    (options.host, options.port, options.tls, options.asks_password) = (host, port, tls, askpass);
-    (options.user, options.password) =
-        (user.map(String::into_bytes), password.map(String::into_bytes));
-    options.tls_files.ca_cert_file = cacert.unwrap_or_default();
-    options.tls_files.cert_file = cert.unwrap_or_default();
-    options.tls_files.key_file = key.unwrap_or_default();
-    find_password(&mut options)?;
+    let options = args.connecting.into_options(args.node.as_deref())?;
     // The first process of a container gets only the signals that it has a handler for.
     for signal in [SIGTERM, SIGINT] {
         let always = Arc::new(AtomicBool::new(true));

@@ -17,7 +17,9 @@ pub mod check;
 pub mod console;
 pub mod dashboard;
 pub mod health;
+mod init;
 pub mod load;
+mod secret;
 mod table;
 pub mod up;
 

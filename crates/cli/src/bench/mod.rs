@@ -63,7 +63,7 @@ pub fn main_as(name: &str, args: Vec<OsString>, version: &str) -> ExitCode {
         _ => Names { program: "tessera bench", product: "Tessera" },
     };
     let args: Vec<Vec<u8>> = args.into_iter().map(OsString::into_vec).collect();
-    let wanted = match Wanted::new(names).parse(&args) {
+    let wanted = match Wanted::new(names).parse_with_file(&args) {
         Ok(Parsed::Run(wanted)) => *wanted,
         Ok(Parsed::Help) => {
             screen::print(options::usage(names, version));

@@ -127,6 +127,14 @@ impl Wanted {
         }
     }
 
+    /// Reads the command line, on top of the options file if there is one.
+    pub(crate) fn parse_with_file(mut self, args: &[Vec<u8>]) -> Result<Parsed, UsageError> {
+        match self.clone().parse(args)? {
+            Parsed::Run(given) if self.server.read_file(&given.server)? => self.parse(args),
+            parsed => Ok(parsed),
+        }
+    }
+
     /// Reads the command line.
     pub(crate) fn parse(mut self, args: &[Vec<u8>]) -> Result<Parsed, UsageError> {
         let mut words = args.iter().enumerate();

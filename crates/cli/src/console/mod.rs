@@ -18,6 +18,7 @@ mod history;
 pub(crate) mod input;
 mod lines;
 pub(crate) mod options;
+mod options_file;
 mod password;
 mod sample;
 mod scan;
@@ -42,6 +43,8 @@ use session::{Failure, Session};
 
 /// Set: the output is treated as a terminal, for tests.
 const FAKE_TERMINAL: &str = "FAKETTY";
+/// The first port of `tessera up`.
+pub(crate) const UP_PORT: u16 = 7000;
 
 /// The program's name, and its name for a server. Scripts look for these words.
 #[derive(Clone, Copy, Debug)]
@@ -75,7 +78,14 @@ pub fn cluster_main(mut args: Vec<OsString>, version: &str) -> ExitCode {
     if args.first().is_none_or(|word| word == "--help" || word == "-h") {
         args = vec!["help".into()];
     }
-    let first = ["-p", "7000", "--cluster"].map(OsString::from);
+    match &args[..] {
+        [name, rest @ ..] if name == "init" => return crate::init::main(rest.to_vec()),
+        [help, name] if help == "help" && name == "init" => {
+            return crate::init::main(["--help".into()]);
+        }
+        _ => {}
+    }
+    let first = [OsString::from("--cluster")];
     main_as("tessera", first.into_iter().chain(args).collect(), version)
 }
 
@@ -96,7 +106,11 @@ pub fn main_as(name: &str, args: Vec<OsString>, version: &str) -> ExitCode {
     let names = Names::of(name);
     let on_terminal = std::io::stdout().is_terminal() || std::env::var_os(FAKE_TERMINAL).is_some();
     let args: Vec<Vec<u8>> = args.into_iter().map(OsString::into_vec).collect();
-    let options = match Options::new(names, on_terminal).parse(&args) {
+    let mut defaults = Options::new(names, on_terminal);
+    if name == "tessera" {
+        defaults.port = UP_PORT;
+    }
+    let options = match defaults.parse_with_file(&args) {
         Ok(Parsed::Run(options)) => *options,
         Ok(Parsed::Help) => {
             screen::print(help::usage(names, version));
@@ -172,12 +186,13 @@ fn run(mut options: Options) -> Result<(), Failure> {
     }
 }
 
-/// Takes the password from the terminal or the environment, unless it is there.
+/// Takes the password from the terminal, the options file or the environment, unless it is there.
 pub(crate) fn find_password(options: &mut Options) -> Result<(), Failure> {
     if options.asks_password {
         options.password = Some(password::ask("Please input password: ")?);
     } else if options.password.is_none() {
-        options.password = options.names.variable("AUTH").map(OsString::into_vec);
+        let variable = options.names.variable("AUTH").map(OsString::into_vec);
+        options.password = options.file_password.take().or(variable);
     }
     Ok(())
 }

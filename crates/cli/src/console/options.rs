@@ -76,6 +76,10 @@ pub(crate) struct Options {
     pub(crate) reply_timeout: Option<Duration>,
     pub(crate) user: Option<Vec<u8>>,
     pub(crate) password: Option<Vec<u8>>,
+    /// The value of `--options`.
+    pub(crate) file: Option<PathBuf>,
+    /// The password in the options file.
+    pub(crate) file_password: Option<Vec<u8>>,
     /// Ask for the password.
     pub(crate) asks_password: bool,
     /// Do not warn of a password that others may see.
@@ -172,6 +176,8 @@ pub(crate) enum UsageError {
          say what it does by redis.log()."
     )]
     NoDebugger,
+    #[error("Cannot use the options file {}: {why}", file.display())]
+    File { file: PathBuf, why: String },
     #[error("Invalid URI scheme")]
     UriScheme,
     #[error("Incomplete URI encoding")]
@@ -204,6 +210,8 @@ impl Options {
             reply_timeout: None,
             user: None,
             password: None,
+            file: None,
+            file_password: None,
             asks_password: false,
             hides_warning: false,
             database: 0,
@@ -234,6 +242,14 @@ impl Options {
             cluster_options: ClusterOptions::default(),
             given: Vec::new(),
             words: Vec::new(),
+        }
+    }
+
+    /// Reads the command line, on top of the options file if there is one.
+    pub(crate) fn parse_with_file(mut self, args: &[Vec<u8>]) -> Result<Parsed, UsageError> {
+        match self.clone().parse(args)? {
+            Parsed::Run(given) if self.read_file(&given)? => self.parse(args),
+            parsed => Ok(parsed),
         }
     }
 

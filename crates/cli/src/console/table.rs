@@ -92,6 +92,12 @@ pub(crate) static CONNECTION: &[Choice] = &[
         set!(options, value =>
         options.user = Some(value.to_vec())),
     ),
+    value(
+        &["--options"],
+        "file",
+        "Read connection and TLS options from this file, one on each line (TESSERA_OPTIONS)",
+        set!(options, value => options.file = Some(path(value))),
+    ),
     flag(&["--askpass"], "Ask for the password", set!(options => options.asks_password = true)),
     flag(
         &["--no-auth-warning"],

@@ -11,10 +11,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use rcgen::{
-    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
-    KeyPair, KeyUsagePurpose, date_time_ymd,
-};
 use rustls::ClientConfig;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
@@ -24,17 +20,13 @@ use tessera_tls::{Certificate, tool_config};
 use super::UpError;
 use super::directory::quoted;
 use crate::console::session::Disk;
+use crate::secret::{Authority, VALIDITY, YEAR, new_key};
 
 /// The directory of the certificates, beside those of the nodes.
 const FOLDER: &str = "tls";
 
-const DAY: Duration = Duration::from_secs(24 * 60 * 60);
-
-/// How long certificates hold.
-const VALIDITY: Duration = Duration::from_secs(2 * 365 * DAY.as_secs());
-
 /// For how long they must still hold when a cluster starts, which may then run for a while.
-const LEFT_MIN: Duration = Duration::from_secs(365 * DAY.as_secs());
+const LEFT_MIN: Duration = YEAR;
 
 /// Where the certificates of a cluster are.
 #[derive(Clone, Debug)]
@@ -66,8 +58,7 @@ impl Certificates {
     /// Makes new ones, which hold from this moment on.
     pub(super) fn make(&self, now: SystemTime) -> Result<(), UpError> {
         fs::create_dir_all(&self.dir).map_err(UpError::file(&self.dir))?;
-        let (authority, certificate, key) =
-            sign(now).map_err(io::Error::other).map_err(UpError::file(&self.dir))?;
+        let (authority, certificate, key) = sign(now).map_err(UpError::file(&self.dir))?;
         // The authority's comes last: without it there are none.
         let files =
             [(&self.key, key), (&self.certificate, certificate), (&self.authority, authority)];
@@ -107,30 +98,11 @@ impl Certificates {
 }
 
 /// The authority's certificate, that of the nodes, and its key, all in PEM.
-fn sign(now: SystemTime) -> Result<(String, String, String), rcgen::Error> {
-    let since = now.duration_since(UNIX_EPOCH).unwrap_or_default();
-    let named = |mut params: CertificateParams, name: &str| {
-        params.distinguished_name = rcgen::DistinguishedName::new();
-        params.distinguished_name.push(DnType::CommonName, name);
-        // Containers and virtual machines may have a clock that is behind.
-        params.not_before = date_time_ymd(1970, 1, 1) + since.saturating_sub(DAY);
-        params.not_after = date_time_ymd(1970, 1, 1) + since + VALIDITY;
-        params
-    };
-    let mut authority = named(CertificateParams::default(), "Authority of a cluster by up");
-    authority.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    authority.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    let authority = CertifiedIssuer::self_signed(authority, KeyPair::generate()?)?;
-
-    let mut node = named(CertificateParams::new(names())?, "Node of a cluster by up");
-    node.use_authority_key_identifier_extension = true;
-    node.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-    // Nodes are each other's clients.
-    node.extended_key_usages =
-        vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-    let key = KeyPair::generate()?;
-    let certificate = node.signed_by(&key, &authority)?;
-    Ok((authority.pem(), certificate.pem(), key.serialize_pem()))
+fn sign(now: SystemTime) -> io::Result<(String, String, String)> {
+    let authority = Authority { name: "Authority of a cluster by up", key: new_key()? };
+    let key = new_key()?;
+    let certificate = authority.sign(&key, names(), now)?;
+    Ok((authority.certificate(now, VALIDITY)?, certificate, key.serialize_pem()))
 }
 
 /// By what names clients may know the nodes.
@@ -162,6 +134,8 @@ mod tests {
     use std::os::unix::fs::MetadataExt as _;
 
     use super::*;
+
+    const DAY: Duration = Duration::from_hours(24);
 
     #[test]
     fn certificates_are_renewed_before_they_run_out() {

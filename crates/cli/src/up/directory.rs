@@ -26,6 +26,7 @@ use super::certificates::Certificates;
 use super::plan::Plan;
 use super::process::Node;
 use super::{Options, UpError, durable, ports, proxy, sentinel};
+use crate::secret;
 
 pub(super) const MARKER: &str = "tessera-up.conf";
 pub(super) const LOCK: &str = "tessera-up.lock";
@@ -502,11 +503,7 @@ pub(super) fn lock(root: &Path, name: &str) -> Result<File, UpError> {
 
 /// A secret that nobody guesses.
 fn random_secret() -> Result<String, UpError> {
-    let path = Path::new("/dev/urandom");
-    let mut bytes = [0; 16];
-    let read = File::open(path).and_then(|mut file| file.read_exact(&mut bytes));
-    read.map_err(UpError::file(path))?;
-    Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
+    secret::random_secret().map_err(UpError::file(Path::new(secret::RANDOM_DEVICE)))
 }
 
 /// A path as redis.conf has it.

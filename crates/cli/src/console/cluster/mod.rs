@@ -103,6 +103,14 @@ static SUBCOMMANDS: &[Subcommand] = &[
         run: |manager, words| plan::run(manager, words, true),
     },
     Subcommand {
+        name: "init",
+        arity: 0,
+        words: "directory host ...",
+        help: "Write configuration, certificates and secrets for a cluster on these hosts",
+        // It has its own options, so `cluster_main` runs it.
+        run: |manager, _| manager.fail("[ERR] Run this command as `tessera cluster init`."),
+    },
+    Subcommand {
         name: "create",
         arity: -1,
         words: "host:port ...",
@@ -368,7 +376,7 @@ pub(crate) fn help_on(names: Names, name: &str) -> String {
         .filter(|one| named().any(|word| word == one.names[0]));
     own.for_each(|choice| help::explain_choice(&mut text, choice));
     help::explain(&mut text, "--json", "Print JSON, and all other text to standard error");
-    let common = ["-a", "--user", "--askpass", "--tls", "--cacert", "--cert", "--key"];
+    let common = ["--options", "-a", "--user", "--askpass", "--tls", "--cacert", "--cert", "--key"];
     let connecting = super::table::CONNECTION.iter().chain(super::table::ENCRYPTION);
     let connecting = connecting.filter(|one| one.names.iter().any(|name| common.contains(name)));
     connecting.for_each(|choice| help::explain_choice(&mut text, choice));
