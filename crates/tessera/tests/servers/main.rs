@@ -40,6 +40,7 @@ mod packaging;
 mod persistence;
 mod pipelines;
 mod planned_failover;
+mod production;
 mod proxy;
 mod pubsub;
 mod replication;

@@ -65,6 +65,9 @@ fn the_service_starts_as_its_unit_says() {
 fn systemd_accepts_the_units() {
     check_unit("tessera.service");
     check_unit("tessera-sentinel.service");
+    check_unit("tessera@.service");
+    check_unit("tessera-backup.service");
+    check_unit("tessera-backup.timer");
 }
 
 fn check_unit(name: &str) {
@@ -213,7 +216,7 @@ fn the_debian_package_has_what_it_names() {
     for path in named {
         assert!(folder.join(path).exists(), "{path}");
     }
-    for script in ["postinst", "postrm"] {
+    for script in ["postinst", "prerm", "postrm"] {
         let path = root().join("packaging/debian").join(script);
         assert!(text(&format!("packaging/debian/{script}")).contains("\n#DEBHELPER#\n"));
         let checked = Command::new("sh").arg("-n").arg(path).status().expect("there is a shell");

@@ -1,0 +1,158 @@
+# Alerts for Tessera. Scrape every node's metrics-port, with one job for each cluster.
+# `runbook` names a section of the manual. Test changes with: promtool test rules alerts_test.yml
+groups:
+  - name: tessera
+    rules:
+      # A stopped node has no metrics, so the job is recognized by its name or by its past ones.
+      - alert: TesseraNodeDown
+        expr: >-
+          up{job=~".*tessera.*"} == 0
+          or (up == 0 and on (job, namespace) last_over_time(redis_cluster_my_slots[1d]))
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not reply."
+          runbook: docs/troubleshooting.md#a-node-is-down
+
+      # A node that is joining knows no slots. It counts only if no other node serves.
+      - alert: TesseraSlotsDown
+        expr: >-
+          max by (job, namespace) (redis_cluster_slots_ok * redis_cluster_state) < 16384
+          or min by (job, namespace) (redis_cluster_state and redis_cluster_my_slots > 0) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} does not serve all slots."
+          runbook: docs/troubleshooting.md#slots-are-down
+
+      - alert: TesseraNotDurable
+        expr: >-
+          redis_sync_durable == 0 and redis_cluster_my_slots > 0
+          and on (job, namespace) redis_sync_enabled == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "A failover of {{ $labels.instance }} can lose acknowledged writes."
+          runbook: docs/troubleshooting.md#writes-are-not-durable
+
+      - alert: TesseraSingleCopy
+        expr: redis_sync_replicas == 0 and redis_sync_durable == 1 and redis_cluster_my_slots > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has the only copy of its new writes."
+          runbook: docs/troubleshooting.md#writes-are-not-durable
+
+      - alert: TesseraDiskFailing
+        expr: redis_aof_last_write_status == 0 or redis_aof_last_bgrewrite_status == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write its append-only file."
+          runbook: docs/troubleshooting.md#writes-are-not-durable
+
+      - alert: TesseraHostCritical
+        expr: redis_cluster_host_critical == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Losing the host of {{ $labels.instance }} would stop the cluster."
+          runbook: docs/troubleshooting.md#the-cluster-depends-on-one-host
+
+      - alert: TesseraReplicaHalted
+        expr: redis_replica_halted == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has stopped following its primary."
+          runbook: docs/troubleshooting.md#a-replica-has-halted
+
+      - alert: TesseraReplicaLagging
+        expr: >-
+          redis_connected_slave_lag_seconds{slave_state="online"} > 10
+          or redis_master_repl_offset - ignoring (slave_ip, slave_port, slave_state) group_right
+          redis_connected_slave_offset_bytes{slave_state="online"} > 64 * 1024 * 1024
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The replica {{ $labels.slave_ip }}:{{ $labels.slave_port }} lags."
+          runbook: docs/troubleshooting.md#a-replica-lags
+
+      - alert: TesseraReplicaDisconnected
+        expr: redis_master_link_up == 0 unless redis_replica_halted == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has not synchronized with its primary."
+          runbook: docs/troubleshooting.md#a-replica-lags
+
+      # A busy node always has some transactions in doubt, so their age counts.
+      - alert: TesseraTransactionInDoubt
+        expr: redis_proxy_oldest_in_doubt_seconds > 30 and redis_cluster_my_slots > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "An undecided transaction blocks keys on {{ $labels.instance }}."
+          runbook: docs/troubleshooting.md#keys-stay-held
+
+      # A cache that evicts is meant to be full.
+      - alert: TesseraMemoryNearlyFull
+        expr: >-
+          (redis_memory_used_bytes - redis_mem_not_counted_for_eviction_bytes)
+          / (redis_memory_max_bytes > 0) > 0.85
+          and on (job, namespace, instance) (
+          redis_instance_info{maxmemory_policy="noeviction"}
+          or increase(redis_errors_total{err="OOM"}[5m]) > 0)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of maxmemory."
+          runbook: docs/troubleshooting.md#memory-is-nearly-full
+
+      - alert: TesseraMemoryNearSystemLimit
+        expr: >-
+          redis_memory_used_rss_bytes
+          / (redis_cgroup_memory_limit_bytes > 0 or redis_total_system_memory_bytes) > 0.9
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The kernel may kill {{ $labels.instance }} for lack of memory."
+          runbook: docs/troubleshooting.md#memory-is-nearly-full
+
+      - alert: TesseraCertificateExpiring
+        expr: redis_tls_cert_expiry_timestamp_seconds - time() < 30 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.cert }} certificate of {{ $labels.instance }} needs renewal."
+          runbook: docs/troubleshooting.md#a-certificate-expires
+
+      # A node that has joined since the last backup reports 0.
+      - alert: TesseraBackupOld
+        expr: >-
+          time() - max by (job, namespace) (redis_cluster_last_backup_timestamp_seconds > 0)
+          > 26 * 3600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has had no complete backup for 26 hours."
+          runbook: docs/troubleshooting.md#the-last-backup-is-old
+
+      - alert: TesseraBackupMissing
+        expr: >-
+          max by (job, namespace) (redis_cluster_last_backup_timestamp_seconds) == 0
+          and on (job, namespace) redis_sync_enabled == 1
+        for: 26h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} is durable, but has no backup on record."
+          runbook: docs/troubleshooting.md#the-last-backup-is-old
+
+      - alert: TesseraAutopilotStuck
+        expr: >-
+          max by (job, namespace)
+          (redis_autopilot_waiting + redis_autopilot_paused + redis_autopilot_forming) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The autopilot of {{ $labels.job }} cannot do its work."
+          runbook: docs/troubleshooting.md#autopilot-does-nothing
