@@ -91,7 +91,7 @@ fn reshape(context: &Context<'_>, wanted: &Plan, leaving: &[Node]) -> Result<(),
     }
     let mut members = Vec::new();
     for node in leaving {
-        members.push(maintain::set_draining(cluster, &format!("127.0.0.1:{}", node.port), true)?);
+        members.extend(maintain::set_draining(cluster, &format!("127.0.0.1:{}", node.port), true)?);
     }
     members.iter().try_for_each(|member| maintain::await_drained(cluster, member))?;
     cluster.await_shards(wanted.masters.into())

@@ -25,18 +25,34 @@ pub fn await_drained(cluster: &mut Maintenance<'_>, member: &Member) -> Result<(
     cluster.until(|picture| check(picture, id, |report| report.drained.contains(id))).map(drop)
 }
 
-/// Commits whether the member with this address or id prefix drains.
+/// Commits whether the members drain that have this host, address or id prefix.
 pub fn set_draining(
     cluster: &mut Maintenance<'_>,
     name: &str,
     drains: bool,
-) -> Result<Member, Error> {
-    let begun = Instant::now();
+) -> Result<Vec<Member>, Error> {
     let mut picture = cluster.roster.look();
-    let (id, place) = find(&picture, name)?;
-    let words = ["CLUSTER", "AUTOPILOT", if drains { "DRAIN" } else { "UNDRAIN" }, &id];
+    let members = find(&picture, name)?;
+    if drains && members.len() > 1 && members.len() == picture.members().count() {
+        return Err(Error::OnlyHost(name.to_owned()));
+    }
+    for member in &members {
+        picture = commit(cluster, picture, &member.id, drains)?;
+    }
+    Ok(members)
+}
+
+/// Returns the picture that shows the change.
+fn commit(
+    cluster: &mut Maintenance<'_>,
+    mut picture: Picture,
+    id: &str,
+    drains: bool,
+) -> Result<Picture, Error> {
+    let begun = Instant::now();
+    let words = ["CLUSTER", "AUTOPILOT", if drains { "DRAIN" } else { "UNDRAIN" }, id];
     let is_committed = |report: &Autopilot| {
-        drains == (report.draining.contains(&id) || report.drained.contains(&id))
+        drains == report.draining.iter().chain(&report.drained).any(|other| other == id)
     };
     loop {
         let mut nodes = picture.survey.nodes.iter();
@@ -48,14 +64,18 @@ pub fn set_draining(
                 _ => Error::NoAutopilot,
             });
         };
-        cluster.roster.call(&picture, node, &words)?;
+        match cluster.roster.call(&picture, node, &words) {
+            // A dead member may have been forgotten since the look.
+            Err(error) if error.to_string().contains("ERR Unknown node") => {}
+            outcome => outcome?,
+        }
         let sent = Instant::now();
-        let (outcome, last) = cluster.until(|picture| match check(picture, &id, is_committed) {
+        let (outcome, last) = cluster.until(|picture| match check(picture, id, is_committed) {
             Err(why) if sent.elapsed() < REPEAT_EVERY => Err(why),
             outcome => Ok(outcome),
         })?;
         match outcome {
-            Ok(()) => return Ok(Member { id, place }),
+            Ok(()) => return Ok(last),
             Err(why) if begun.elapsed() > cluster.timeout => {
                 return Err(Error::Timeout(why));
             }
@@ -72,8 +92,18 @@ fn check(picture: &Picture, id: &str, holds: impl Fn(&Autopilot) -> bool) -> Res
     }
 }
 
-/// The id and the address of the only member that matches a name.
-fn find(picture: &Picture, name: &str) -> Result<(String, String), Error> {
+/// All members on the host of this name, or else the only one with this address or id prefix.
+fn find(picture: &Picture, name: &str) -> Result<Vec<Member>, Error> {
+    let member = |(id, place): (&String, &String)| Member { id: id.clone(), place: place.clone() };
+    // The announced name works even when a dead host has left the DNS.
+    let on_host = picture.members().filter(|(id, place)| {
+        let ip = place.rsplit_once(':').map(|(ip, _)| ip).filter(|ip| !ip.is_empty());
+        ip.into_iter().chain(picture.hostname(id)).any(|host| host.eq_ignore_ascii_case(name))
+    });
+    let on_host: Vec<Member> = on_host.map(member).collect();
+    if !on_host.is_empty() {
+        return Ok(on_host);
+    }
     let resolved = name.to_socket_addrs().into_iter().flatten();
     let mut places: Vec<String> = resolved.map(|it| format!("{}:{}", it.ip(), it.port())).collect();
     places.push(name.to_owned());
@@ -82,7 +112,7 @@ fn find(picture: &Picture, name: &str) -> Result<(String, String), Error> {
         places.contains(place) || (!prefix.is_empty() && id.starts_with(&prefix))
     });
     match (matching.next(), matching.next()) {
-        (Some((id, place)), None) => Ok((id.clone(), place.clone())),
+        (Some(only), None) => Ok(vec![member(only)]),
         (Some(_), Some(_)) => Err(Error::AmbiguousNode(name.to_owned())),
         (None, _) => Err(Error::UnknownNode(name.to_owned())),
     }

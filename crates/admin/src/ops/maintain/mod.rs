@@ -83,9 +83,12 @@ pub enum Error {
     /// Only autopilot drains nodes.
     #[error("This cluster has no autopilot. `tessera cluster apply shrink` removes nodes")]
     NoAutopilot,
-    /// No member has this address, or an id with this prefix.
-    #[error("No member has the address or id {0}")]
+    /// No member has this host or address, or an id with this prefix.
+    #[error("No member has the host, address or id {0}")]
     UnknownNode(String),
+    /// No node would be left.
+    #[error("All members are on {0}. Name one by its port or id")]
+    OnlyHost(String),
     /// Several ids have this prefix.
     #[error("Several members match {0}. Give the whole id")]
     AmbiguousNode(String),

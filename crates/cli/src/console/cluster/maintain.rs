@@ -40,21 +40,26 @@ pub(super) fn restart(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Fa
     Ok(())
 }
 
-/// Drains a node, or cancels that.
+/// Drains a node or host, or cancels that.
 pub(super) fn drain(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failure> {
     let cluster = &mut open(manager, words)?;
-    let member = maintain::set_draining(cluster, &text(&words[1]), !manager.options.cancels)?;
+    let members = maintain::set_draining(cluster, &text(&words[1]), !manager.options.cancels)?;
     if manager.options.cancels {
-        manager.ok(&format!("{} is not draining.", member.place));
+        for member in &members {
+            manager.ok(&format!("{} is not draining.", member.place));
+        }
         return Ok(());
     }
-    maintain::await_drained(cluster, &member).map_err(|error| {
+    let drained = members.iter().try_for_each(|member| maintain::await_drained(cluster, member));
+    drained.map_err(|error| {
         Failure::Blocked(format!(
             "[ERR] {error}\nThe request stays in force. The same command waits again, and --cancel \
              withdraws it."
         ))
     })?;
-    manager.ok(&format!("{} is drained. Stop it, and autopilot forgets it.", member.place));
+    for member in &members {
+        manager.ok(&format!("{} is drained. Stop it, and autopilot forgets it.", member.place));
+    }
     Ok(())
 }
 

@@ -193,8 +193,8 @@ static SUBCOMMANDS: &[Subcommand] = &[
         name: "drain",
         arity: 2,
         words: "host:port node",
-        help: "Have autopilot empty a node, given by its address or the start of its id, so that \
-               it can be removed. --cancel, --cluster-timeout",
+        help: "Have autopilot empty a node, given by its address or the start of its id, or all \
+               nodes of a host, so that they can be removed. --cancel, --cluster-timeout",
         run: maintain::drain,
     },
     Subcommand {

@@ -124,6 +124,7 @@ fn a_drain_waits_for_a_spare_and_can_be_cancelled_and_repeated() {
     let id = fleet.nodes[primary].say("CLUSTER MYID").text();
     let drain = fleet.line("drain", &place(&fleet.nodes[primary]));
     assert!(run(&fleet.line("drain", "xyz")).1.contains("No member"));
+    assert!(run(&fleet.line("drain", "127.0.0.1")).1.contains("All members are on"));
 
     let text = await_text(&format!("{drain} --cluster-timeout 2000"), "stays in force");
     assert!(text.contains("[ERR] Gave up waiting: autopilot is"), "{text}");

@@ -31,10 +31,11 @@ await() {
 
 # Whether the cluster of a directory has so many shards, on as many hosts of which any may fail.
 has_shape() {
-    tessera cluster doctor --options "$1/tools.conf" | tee doctor &&
-        test "$(grep -c survives doctor)" = "$2" &&
-        tessera cluster call "$3:6379" cluster info --options "$1/tools.conf" > info &&
-        test "$(grep -c "^cluster_size:$2" info)" = $((2 * $2))
+    tessera cluster call "$3:6379" cluster info --options "$1/tools.conf" | tee info &&
+        test "$(grep -c "^cluster_size:$2" info)" = $((2 * $2)) &&
+        test "$(grep -c "^cluster_known_nodes:$((2 * $2))" info)" = $((2 * $2)) &&
+        tessera cluster doctor --options "$1/tools.conf" | tee doctor &&
+        test "$(grep -c survives doctor)" = "$2"
 }
 
 # Whether a host's first node has a metric that matches a pattern.
@@ -77,8 +78,9 @@ kill -KILL $(cat /run/hosts/host3/*.pid)
 await has_metric host1 "redis_cluster_host_critical 1"
 page "init prod host4"
 copy_and_start prod host4
+sed -i /host3/d /etc/hosts
+page "drain host1:6379 host3"
 await has_shape prod 3 host1
-rm -r prod/host3
 
 tessera cluster init prod host5
 copy_and_start prod host5
@@ -93,7 +95,7 @@ page "--renew"
 ssh root@host2 systemctl reload tessera@6379
 await has_new_certificate
 has_keys
-kill -TERM "$verifier"
+kill -INT "$verifier"
 wait "$verifier" || { cat verdict; false; }
 kill -KILL $(cat /run/hosts/host[124]/*.pid)
 
