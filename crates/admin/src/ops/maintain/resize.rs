@@ -127,19 +127,22 @@ impl Request {
         let Shape { shards, replicas } = self.shape;
         // `min-sync-replicas` can raise the reported number of replicas.
         let has_shape = self.is_shared && shape.shards == shards && shape.replicas >= replicas;
-        // The drains come first, so that autopilot dissolves the shards that lose most nodes.
-        let mut ids = picture.members().map(|(id, _)| id);
-        match ids.find(|id| report.draining.contains(id) != draining.contains(*id)) {
-            Some(id) if draining.contains(id) => send(&["CLUSTER", "AUTOPILOT", "DRAIN", id])?,
-            Some(id) => send(&["CLUSTER", "AUTOPILOT", "UNDRAIN", id])?,
-            None if has_shape => return Ok(()),
-            None => {
-                let line = format!(
-                    "CONFIG SHARED SET cluster-shards {shards} cluster-replicas {replicas}"
-                );
-                send(&Vec::from_iter(line.split(' ')))?;
-                self.is_shared = true;
-            }
+        let ids = || picture.members().map(|(id, _)| id);
+        let missing = ids().find(|id| draining.contains(*id) && !report.draining.contains(id));
+        let surplus = ids().find(|id| !draining.contains(*id) && report.draining.contains(id));
+        // Drains begin first, so that autopilot dissolves the shards that lose most nodes. They end
+        // last, so that it does not use the returning nodes for the old shape.
+        if let Some(id) = missing {
+            send(&["CLUSTER", "AUTOPILOT", "DRAIN", id])?;
+        } else if !has_shape {
+            let line =
+                format!("CONFIG SHARED SET cluster-shards {shards} cluster-replicas {replicas}");
+            send(&Vec::from_iter(line.split(' ')))?;
+            self.is_shared = true;
+        } else if let Some(id) = surplus {
+            send(&["CLUSTER", "AUTOPILOT", "UNDRAIN", id])?;
+        } else {
+            return Ok(());
         }
         Err(Reason::of_autopilot(Some(report)))
     }
