@@ -39,6 +39,7 @@ fuzz!(
     config_text,
     cgroup_files,
     socket_tables,
+    environment_variables,
     hyperloglogs,
     json_texts,
     json_cbor,

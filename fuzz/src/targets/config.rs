@@ -2,7 +2,9 @@
 
 use crate::Vary;
 use std::sync::LazyLock;
-use tessera_config::{Config, IncludeError, ParseError, Source, load};
+use tessera_config::{
+    Config, IncludeError, ParseError, Source, command_line, expand_variables, load, split_args,
+};
 
 static VALID: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
     let mut texts: Vec<Vec<u8>> = [
@@ -73,6 +75,19 @@ pub fn config_text(bytes: &[u8]) {
         }
         assert!(again == expected, "{:?}\n---\n{shown}", differences(&again, &expected));
     }
+}
+
+/// Arguments of `--from-env`. Whatever a variable holds, it stays the one value of its directive.
+pub fn environment_variables(bytes: &[u8]) {
+    let input = Vary::new(bytes).input(&[b"requirepass=A".to_vec(), b"a \"b\"\n\\x41".to_vec()]);
+    let expand = |pair: &[u8]| {
+        expand_variables(&[b"--from-env".to_vec(), pair.to_vec()], |_| Some(input.to_vec()))
+    };
+    assert!(expand(&input).is_err() || input.contains(&b'='));
+    let Ok(args) = expand(b"requirepass=A") else { return };
+    let line = command_line(&args).options.text;
+    assert!(!line.contains(&b'\n'));
+    assert_eq!(split_args(&line), Ok(vec![b"requirepass".to_vec(), input.to_vec()]));
 }
 
 /// The directives, by name, that two configurations show differently.

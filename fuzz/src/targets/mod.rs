@@ -32,7 +32,7 @@ pub use bloom::bloom_headers;
 pub use bus::{bus_packets, compact_bus_packets};
 pub use cgroup::cgroup_files;
 pub use commit::commit_messages;
-pub use config::config_text;
+pub use config::{config_text, environment_variables};
 pub use dashboard::dashboard_inputs;
 pub use doctor::doctor_replies;
 pub use hll::hyperloglogs;
