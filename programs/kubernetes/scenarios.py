@@ -85,6 +85,11 @@ def restarts(kubelet: Kubelet) -> None:
         eventually("it has a new id", lambda: cluster.ask(at, "CLUSTER MYID") != old)
         cluster.await_idle(3, 7)
         cluster.assert_copies_apart()
+    with cluster.under_load("a machine is drained"):
+        kubectl("drain machine-a --timeout=5m")
+        cluster.await_idle(3, 7)
+        kubectl("uncordon machine-a")
+        cluster.assert_copies_apart()
     with cluster.under_load("eviction of an unready pod"):
         evict_unready(cluster)
         cluster.await_idle(3, 7)
@@ -158,6 +163,12 @@ def options(kubelet: Kubelet) -> None:
         login = urllib.request.Request(f"{url}/api/login", body, headers)
         tls = ssl.create_default_context(cadata=cluster.options["ssl_ca_data"])
         eventually("a login succeeds", lambda: urllib.request.urlopen(login, context=tls))
+    with cluster.under_load("a wrong directive, and a rollback"):
+        chart = str(ROOT / "packaging/helm/tessera")
+        run("helm", "upgrade", "one", chart, "--reuse-values", "--set", "config.unknown=1")
+        eventually("a pod crashes", lambda: any(it.restarts for it in cluster.pods().values()))
+        run("helm", "rollback", "one", "--wait")
+        cluster.await_idle(1, 3)
     long = "2." + "x" * 51
     with cluster.under_load("a new certificate, without a restart"):
         pods = cluster.pods()
