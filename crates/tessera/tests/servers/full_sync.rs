@@ -5,6 +5,7 @@ use crate::common::eventually;
 use crate::common::primaries::{await_well, id, join};
 use crate::common::server::{Server, start};
 use crate::common::wire::{Reply, Wire};
+use crate::voters;
 use rustix::process::Signal;
 use std::io::Write;
 use std::net::TcpListener;
@@ -498,4 +499,28 @@ fn a_walk_for_a_replica_counts_as_a_background_save_and_a_rewrite_does_not() {
         server.say("BGSAVE");
         assert_eq!(server.wire().info("persistence", "rdb_bgsave_in_progress"), "1", "it waits");
     }
+}
+
+#[test]
+fn a_replica_that_may_not_drop_its_in_sync_copy_tries_again() {
+    let temp = tempfile::tempdir().unwrap();
+    let more = "--target-sync-replicas -1 --cluster-node-timeout 30000 --enable-debug-command yes";
+    let nodes = ["a", "b", "c", "d", "e", "f"].map(|host| voters::start(&temp, host, more));
+    voters::create("create", &nodes, 1);
+    let primary = eventually("the key is written", || {
+        nodes.iter().find(|node| !node.say("SET k v").is_error("")).ok_or(String::new())
+    });
+    let line = format!("master_port:{}\r", primary.port);
+    let follows = |node: &&Server| node.say("INFO replication").text().contains(&line);
+    let replica = nodes.iter().find(follows).unwrap();
+    let others = || nodes.iter().filter(|node| ![primary.port, replica.port].contains(&node.port));
+
+    // Without a majority, the replica cannot leave the in-sync set.
+    others().for_each(|node| node.signal(Signal::STOP));
+    primary.run_all(&["DEBUG CHANGE-REPL-ID", "CLIENT KILL TYPE replica"]);
+    replica.await_log("may have the last in-sync copy");
+    others().for_each(|node| node.signal(Signal::CONT));
+    await_link(replica);
+    replica.await_info("sync_state", "in-sync");
+    assert!(replica.say("INFO keyspace").text().contains("keys=1,"));
 }

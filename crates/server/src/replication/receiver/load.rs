@@ -233,6 +233,10 @@ impl Receiver {
         if !gives_up_data(&server) {
             server.receiver.end_loading();
             self.lost(ELECTED);
+            // A link that has the whole payload reconnects only after the outcome of its load.
+            self.payload.clear();
+            self.event(LinkEvent::LoadFailed, &[]);
+            self.publish();
             return;
         }
         self.announce_load();
