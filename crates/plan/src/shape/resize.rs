@@ -179,6 +179,10 @@ impl Planner<'_> {
             *bytes = bytes.saturating_add(per_slot * slots.len() as u64);
             let (room, node) = self.room_of(target, source);
             if *bytes > room {
+                if self.serving.len() > count {
+                    // The shrink would free nodes for the draining ones, so memory is the cause.
+                    decision.obstacles.retain(|it| !matches!(it, Obstacle::NoSuccessor(_)));
+                }
                 decision.obstacles.push(Obstacle::NoRoom { node: self.place(node), bytes: *bytes });
                 return None;
             }

@@ -186,6 +186,10 @@ fn a_shrink_that_would_not_fit_is_not_begun_but_a_full_cluster_heals_and_grows()
     model.wanted.shards = Some(2);
     assert_eq!(model.decide().steps, None);
     assert!(matches!(model.decide().obstacles[..], [Obstacle::NoRoom { .. }]));
+    let leaving = model.shards()[0].nodes[1];
+    model.conditions[leaving].is_draining = true;
+    assert!(matches!(model.decide().obstacles[0], Obstacle::NoRoom { .. }));
+    model.conditions[leaving].is_draining = false;
     for host in 3..6 {
         let spare = model.add(host);
         model.conditions[spare].memory = Memory { used: 1 << 20, data: 0, ..full };
