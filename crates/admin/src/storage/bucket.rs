@@ -84,7 +84,8 @@ impl Object {
     pub(super) fn new(address: Address, access: Access) -> Result<Object, String> {
         let Access { builder, secrets } = access;
         let failed = |error: &dyn Error| format!("Cannot use S3: {}.", describe(error, &secrets));
-        let backoff = BackoffConfig::default();
+        // With the default of 100 ms, all retries are spent before a server has restarted.
+        let backoff = BackoffConfig { init_backoff: Duration::from_secs(1), ..Default::default() };
         let retry = RetryConfig { backoff, max_retries: 10, retry_timeout: RETRY_TIMEOUT };
         let builder = builder.with_bucket_name(&address.bucket).with_retry(retry);
         let store = builder.build().map_err(|error| failed(&error))?;

@@ -56,15 +56,23 @@ pub(super) fn all(
         }
         let begun = Instant::now();
         let mut asked = begun;
-        let mut total = 0;
+        let mut sizes = vec![0; counts.len()];
         while !threads.iter().all(|thread| thread.is_finished()) {
             std::thread::park_timeout(Duration::from_millis(20));
             if asked.elapsed() >= ASK_EVERY {
-                let size = |(at, count): &(usize, AtomicU64)| size(&mut cluster.nodes[*at], count);
-                total = counts.iter().map(size).sum();
+                for (index, (at, count)) in counts.iter().enumerate() {
+                    let bytes = count.load(Relaxed);
+                    sizes[index] = match threads[index].is_finished() {
+                        true => bytes,
+                        false => {
+                            size(&mut cluster.nodes[*at], bytes).unwrap_or(sizes[index]).max(bytes)
+                        }
+                    };
+                }
                 asked = Instant::now();
             }
             let done = counts.iter().map(|(_, count)| count.load(Relaxed)).sum();
+            let total = sizes.iter().sum();
             let progress = Progress::of_bytes(Phase::Fetching, done, total, begun.elapsed());
             cx.report(Event::Progress(progress));
             has_failed.fetch_or(cx.operator.is_stop_wanted(), Relaxed);
@@ -86,13 +94,12 @@ pub(super) fn all(
 }
 
 /// An estimate of a snapshot's size, by the share of its keys that the node has written.
-fn size(node: &mut Node, count: &AtomicU64) -> u64 {
+fn size(node: &mut Node, bytes: u64) -> Option<u64> {
     let info = node.try_ask(&["INFO", "persistence"]).ok().and_then(|reply| reply.text());
     let keys = |field| info_field(info.as_deref()?, field)?.parse::<f64>().ok();
-    let bytes = count.load(Relaxed);
     match (keys("current_save_keys_processed"), keys("current_save_keys_total")) {
-        (Some(done @ 1.0..), Some(total)) => bytes.max((bytes as f64 * total / done) as u64),
-        _ => bytes,
+        (Some(done @ 1.0..), Some(total)) => Some((bytes as f64 * total / done) as u64),
+        _ => None,
     }
 }
 
