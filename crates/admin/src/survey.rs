@@ -214,6 +214,7 @@ pub fn ask<Q: Query>(
     let now = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64;
     let seen = parse_nodes(&ask(&["CLUSTER", "NODES"])?).unwrap_or_default();
     let unreached = seen.iter().filter(|other| (!other.linked || other.failing) && other.port != 0);
+    let unreached = unreached.filter(|other| !other.host.is_empty());
     let unreached = unreached.map(|other| format!("{}:{}", other.host, other.port)).collect();
     let mut status = read(&info, now);
     let cluster = session.ask(&["CLUSTER", "INFO"])?.text().unwrap_or_default();

@@ -48,7 +48,8 @@ mod tests {
     fn piloted(state: State) -> Survey {
         let mut survey = healthy();
         for node in &mut survey.nodes {
-            node.autopilot = Some(Autopilot { state, text: "why".into(), ..Autopilot::default() });
+            node.autopilot =
+                Some(Autopilot { state, text: "why".into(), replicas: 1, ..Autopilot::default() });
         }
         survey
     }
@@ -57,6 +58,18 @@ mod tests {
     fn only_an_autopilot_that_stands_still_is_a_finding() {
         assert_eq!(examine(&piloted(State::Working)), []);
         assert_eq!(examine(&piloted(State::Paused))[0].what, "Autopilot is paused: why");
+    }
+
+    #[test]
+    fn a_failed_node_is_urgent_until_it_is_replaced() {
+        let mut survey = piloted(State::Idle);
+        let mut successor = survey.nodes[4].clone();
+        kill(&mut survey, 4);
+        assert!(examine(&survey)[0].is_urgent);
+        successor.id = "new".into();
+        successor.place = "10.0.0.4:7001".into();
+        survey.nodes.push(successor);
+        assert!(!examine(&survey)[0].is_urgent);
     }
 
     #[test]

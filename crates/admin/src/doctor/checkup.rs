@@ -40,8 +40,8 @@ fn certificates(survey: &Survey, find: &mut Find<'_>) {
         find(
             days == 0,
             format!("The TLS {kind} certificate of {} {when}", places(nodes.into_iter())),
-            "New connections fail with an expired certificate. Renew it, and load the file with \
-             CONFIG SET.",
+            "New connections fail with an expired certificate. Renew it. Without \
+             tls-auto-reload-interval, load the file with SIGHUP or CONFIG SET.",
         );
     }
 }

@@ -3,6 +3,7 @@
 use tessera_slot::SlotSet;
 
 use super::{Find, handover, places, without_replica};
+use crate::autopilot::State;
 use crate::recovery::best_copy;
 use crate::survey::{Missing, NodeStatus, Survey};
 use crate::view::show_slots;
@@ -28,6 +29,24 @@ pub(super) fn is_down(survey: &Survey, node: &Missing) -> bool {
     has_no_address || survey.nodes.iter().any(|other| other.unreached.contains(&node.place))
 }
 
+/// Whether autopilot has its shape, and no missing node has slots or a vote.
+fn is_whole_without_missing(survey: &Survey) -> bool {
+    let Some(report) = survey.autopilot().filter(|it| it.state == State::Idle) else {
+        return false;
+    };
+    let voting = survey.voting();
+    let is_needed = |node: &Missing| {
+        !node.slots.is_empty()
+            || voting.voters.contains(&node.id)
+            || voting.arbiters.contains(&node.id)
+    };
+    // The report can be a second old.
+    let has_copies = survey.shards().iter().all(|(primary, replicas)| {
+        primary.slots.is_empty() || replicas.len() >= report.replicas as usize
+    });
+    has_copies && !survey.missing.iter().any(is_needed)
+}
+
 /// The nodes that do not reply, in one finding with all that follows from it.
 pub(super) fn silent_nodes(survey: &Survey, find: &mut Find<'_>) {
     let silent = || survey.missing.iter().filter(|node| node.refusal.is_none());
@@ -36,6 +55,11 @@ pub(super) fn silent_nodes(survey: &Survey, find: &mut Find<'_>) {
         return;
     }
     let mut what = format!("No answer from {}", names.join(", "));
+    if is_whole_without_missing(survey) && silent().all(|node| is_down(survey, node)) {
+        let advice = "All shards are whole without it. Autopilot forgets it after \
+                      cluster-replace-after, or sooner if it is drained.";
+        return find(false, what, advice);
+    }
     let served: SlotSet = survey.nodes.iter().flat_map(|node| node.slots.iter()).collect();
     let down = silent().filter(|node| is_down(survey, node)).flat_map(|node| node.slots.iter());
     let down: SlotSet = down.filter(|slot| !served.contains(*slot)).collect();

@@ -348,7 +348,11 @@ impl Cluster {
         }
         let has_address = !other.flags.iter().any(|flag| flag == "noaddr");
         let host = if has_address && other.host.is_empty() { first_host } else { &other.host };
-        let place = format!("{host}:{}", other.port);
+        let place = match (host, other.port) {
+            // Another node has taken its address, and a port alone would not identify it.
+            ("", 1..) => other.id.clone(),
+            _ => format!("{host}:{}", other.port),
+        };
         let mut refusal = None;
         if !host.is_empty() && other.port != 0 && (!is_absent || cx.asks_failed_nodes) {
             match Node::open(cx, host, other.port) {
@@ -497,6 +501,7 @@ pub fn read_place(word: &[u8]) -> Option<Place> {
     let word = text(word);
     let word = word.split('@').next().filter(|word| !word.contains("://"))?;
     let (host, port) = word.rsplit_once(':')?;
+    let host = host.strip_prefix('[').and_then(|it| it.strip_suffix(']')).unwrap_or(host);
     // redis-cli ignores any text after the digits.
     let digits: String = port.chars().take_while(char::is_ascii_digit).collect();
     Some((host.to_owned(), format!("0{digits}").parse().ok()?))

@@ -1,5 +1,6 @@
 //! Asks autopilot to empty a node, and follows its work. The request outlives the caller.
 
+use std::collections::BTreeSet;
 use std::net::ToSocketAddrs as _;
 use std::time::{Duration, Instant};
 
@@ -92,15 +93,25 @@ fn check(picture: &Picture, id: &str, holds: impl Fn(&Autopilot) -> bool) -> Res
     }
 }
 
+fn ip_of(place: &str) -> Option<&str> {
+    place.rsplit_once(':').map(|(ip, _)| ip).filter(|ip| !ip.is_empty())
+}
+
 /// All members on the host of this name, or else the only one with this address or id prefix.
 fn find(picture: &Picture, name: &str) -> Result<Vec<Member>, Error> {
     let member = |(id, place): (&String, &String)| Member { id: id.clone(), place: place.clone() };
     // The announced name works even when a dead host has left the DNS.
     let on_host = picture.members().filter(|(id, place)| {
-        let ip = place.rsplit_once(':').map(|(ip, _)| ip).filter(|ip| !ip.is_empty());
-        ip.into_iter().chain(picture.hostname(id)).any(|host| host.eq_ignore_ascii_case(name))
+        ip_of(place)
+            .into_iter()
+            .chain(picture.hostname(id))
+            .any(|host| host.eq_ignore_ascii_case(name))
     });
     let on_host: Vec<Member> = on_host.map(member).collect();
+    let ips: BTreeSet<&str> = on_host.iter().filter_map(|member| ip_of(&member.place)).collect();
+    if ips.len() > 1 {
+        return Err(Error::AmbiguousHost(name.to_owned(), Vec::from_iter(ips).join(", ")));
+    }
     if !on_host.is_empty() {
         return Ok(on_host);
     }

@@ -86,6 +86,9 @@ pub enum Error {
     /// No member has this host or address, or an id with this prefix.
     #[error("No member has the host, address or id {0}")]
     UnknownNode(String),
+    /// A machine has taken the name of one that is still a member.
+    #[error("Several hosts have the name {0}. Give one of their addresses: {1}")]
+    AmbiguousHost(String, String),
     /// No node would be left.
     #[error("All members are on {0}. Name one by its port or id")]
     OnlyHost(String),
