@@ -14,6 +14,16 @@ groups:
           summary: "{{ $labels.instance }} does not reply."
           runbook: docs/troubleshooting.md#a-node-is-down
 
+      - alert: TesseraClusterDown
+        expr: >-
+          max by (job, namespace) (up{job=~".*tessera.*"}
+          or (up and on (job, namespace) last_over_time(redis_cluster_my_slots[1d]))) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No node of {{ $labels.job }} replies."
+          runbook: docs/troubleshooting.md#a-node-is-down
+
       # A node that is joining knows no slots. It counts only if no other node serves.
       - alert: TesseraSlotsDown
         expr: >-
@@ -25,14 +35,16 @@ groups:
           summary: "{{ $labels.job }} does not serve all slots."
           runbook: docs/troubleshooting.md#slots-are-down
 
+      # If durable writes or the append-only file are turned off everywhere, it fires for a day.
       - alert: TesseraNotDurable
         expr: >-
-          redis_sync_durable == 0 and redis_cluster_my_slots > 0
-          and on (job, namespace) redis_sync_enabled == 1
+          (redis_sync_durable == 0 or redis_aof_enabled < max_over_time(redis_aof_enabled[1d]))
+          and redis_cluster_my_slots > 0
+          and on (job, namespace) max_over_time(redis_sync_enabled[1d]) == 1
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "A failover of {{ $labels.instance }} can lose acknowledged writes."
+          summary: "The shard of {{ $labels.instance }} can lose acknowledged writes."
           runbook: docs/troubleshooting.md#writes-are-not-durable
 
       - alert: TesseraSingleCopy
@@ -109,14 +121,17 @@ groups:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of maxmemory."
           runbook: docs/troubleshooting.md#memory-is-nearly-full
 
+      # The nodes on a host, whose instances differ only in the port, share its memory.
       - alert: TesseraMemoryNearSystemLimit
         expr: >-
-          redis_memory_used_rss_bytes
-          / (redis_cgroup_memory_limit_bytes > 0 or redis_total_system_memory_bytes) > 0.9
+          redis_memory_used_rss_bytes / (redis_cgroup_memory_limit_bytes > 0) > 0.9
+          or sum by (job, namespace, host) (label_replace(
+          redis_memory_used_rss_bytes / redis_total_system_memory_bytes,
+          "host", "$1", "instance", "(.*?)(:[0-9]+)?")) > 0.9
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "The kernel may kill {{ $labels.instance }} for lack of memory."
+          summary: "The kernel may kill nodes on {{ or $labels.instance $labels.host }}."
           runbook: docs/troubleshooting.md#memory-is-nearly-full
 
       - alert: TesseraCertificateExpiring

@@ -8,7 +8,7 @@ tests:
       - series: up{job="a", instance="down"}
         values: 0+0x60
       - series: up{job="a", instance="restarted"}
-        values: 1+0x8 0 0
+        values: 1+0x8 0 1
       - series: redis_cluster_my_slots{job="a", instance="down"}
         values: 5 stale
       - series: up{job="web", instance="other"}
@@ -22,6 +22,8 @@ tests:
           - labels: '{alertname="TesseraNodeDown", job="a", instance="down"}'
             value: 1
           - labels: '{alertname="TesseraNodeDown", job="tessera", instance="never"}'
+            value: 1
+          - labels: '{alertname="TesseraClusterDown", job="tessera"}'
             value: 1
 
   - name: slots are down, but not when a node joins
@@ -262,4 +264,50 @@ tests:
         eval_time: 40m
         exp_samples:
           - labels: '{alertname="TesseraAutopilotStuck", job="a"}'
+            value: 1
+
+  - name: durable writes or the append-only file are turned off
+    interval: 1m
+    input_series:
+      - series: redis_sync_enabled{job="a", instance="1"}
+        values: 1 0+0x10
+      - series: redis_sync_durable{job="a", instance="1"}
+        values: 1 0+0x10
+      - series: redis_cluster_my_slots{job="a", instance="1"}
+        values: 5000+0x10
+      - series: redis_sync_enabled{job="b", instance="1"}
+        values: 1+0x10
+      - series: redis_aof_enabled{job="b", instance="1"}
+        values: 1 0+0x10
+      - series: redis_cluster_my_slots{job="b", instance="1"}
+        values: 5000+0x10
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - labels: '{alertname="TesseraNotDurable", job="a"}'
+            value: 1
+          - labels: '{alertname="TesseraNotDurable", job="b"}'
+            value: 1
+
+  - name: two nodes together fill a host
+    interval: 1m
+    input_series:
+      - series: redis_memory_used_rss_bytes{job="a", instance="one:9121"}
+        values: 46+0x10
+      - series: redis_total_system_memory_bytes{job="a", instance="one:9121"}
+        values: 100+0x10
+      - series: redis_memory_used_rss_bytes{job="a", instance="one:9122"}
+        values: 46+0x10
+      - series: redis_total_system_memory_bytes{job="a", instance="one:9122"}
+        values: 100+0x10
+      - series: redis_memory_used_rss_bytes{job="a", instance="two:9121"}
+        values: 46+0x10
+      - series: redis_total_system_memory_bytes{job="a", instance="two:9121"}
+        values: 100+0x10
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - labels: '{alertname="TesseraMemoryNearSystemLimit", job="a"}'
             value: 1
