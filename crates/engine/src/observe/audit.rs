@@ -40,6 +40,7 @@ fn describe_client(session: &Session) -> String {
     let user = user.escape_ascii();
     let addr = &info.socket.addr;
     match info.via {
+        Some(_) if addr.ends_with(":0") => format!("user={user} on this node's proxy port"),
         Some(_) => format!("user={user} on the proxy port of the node that connects from {addr}"),
         None => {
             let name = &info.names.lock().name;
