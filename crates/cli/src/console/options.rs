@@ -12,6 +12,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use rustls::pki_types::ServerName;
+use tessera_admin::ops::Place;
+use tessera_admin::ops::nodes::read_place;
 use tessera_config::table::tls::Tls;
 use tessera_config::{quote, split_args};
 
@@ -76,7 +78,9 @@ pub(crate) struct Options {
     pub(crate) reply_timeout: Option<Duration>,
     pub(crate) user: Option<Vec<u8>>,
     pub(crate) password: Option<Vec<u8>>,
-    /// The value of `--options`.
+    /// Other nodes to try, for a cluster command without an address.
+    pub(crate) fallbacks: Vec<Place>,
+    /// The options file.
     pub(crate) file: Option<PathBuf>,
     /// The password in the options file.
     pub(crate) file_password: Option<Vec<u8>>,
@@ -210,6 +214,7 @@ impl Options {
             reply_timeout: None,
             user: None,
             password: None,
+            fallbacks: Vec::new(),
             file: None,
             file_password: None,
             asks_password: false,
@@ -375,6 +380,12 @@ impl Options {
     /// Takes the value of `-p`.
     pub(crate) fn set_port(&mut self, value: &[u8]) -> Result<(), UsageError> {
         self.port = port(value)?;
+        Ok(())
+    }
+
+    pub(crate) fn add_fallback(&mut self, value: &[u8]) -> Result<(), UsageError> {
+        let place = read_place(value).filter(|(host, port)| !host.is_empty() && *port != 0);
+        self.fallbacks.push(place.ok_or(UsageError::Invalid("host:port for --fallback"))?);
         Ok(())
     }
 

@@ -43,7 +43,12 @@ impl Options {
         let lines = read.map_err(|error| invalid(reason(&error)))?;
         let real = file.canonicalize().unwrap_or_else(|_| file.clone());
         self.take_lines(&lines, real.parent().unwrap_or(&real)).map_err(invalid)?;
-        let is_other_user = given.user.is_some() && given.user != self.user;
+        if given.given.iter().any(|option| ["-h", "-p", "-u"].contains(option)) {
+            self.fallbacks.clear();
+        }
+        self.file = Some(file);
+        let user = self.user.as_deref().unwrap_or(b"default");
+        let is_other_user = given.user.as_ref().is_some_and(|given| given != user);
         self.file_password = self.password.take().filter(|_| !is_other_user);
         Ok(true)
     }
@@ -109,6 +114,9 @@ mod tests {
         assert!(Path::new(&options.tls_files.ca_cert_file).is_absolute());
         assert_eq!(options.file_password.unwrap(), b"x y");
         assert_eq!(parse(file, "--user app").unwrap().file_password, None);
+        assert!(parse(file, "--user default").unwrap().file_password.is_some());
+        assert_eq!(parse("--fallback [::1]:7", "").unwrap().fallbacks, [("::1".to_owned(), 7)]);
+        assert_eq!(parse("--fallback b:7", "-h a").unwrap().fallbacks, []);
     }
 
     #[test]

@@ -98,6 +98,12 @@ pub(crate) static CONNECTION: &[Choice] = &[
         "Read connection and TLS options from this file, one on each line (TESSERA_OPTIONS)",
         set!(options, value => options.file = Some(path(value))),
     ),
+    value(
+        &["--fallback"],
+        "host:port",
+        "Another node to try for a cluster command that names none; may be repeated",
+        Options::add_fallback,
+    ),
     flag(&["--askpass"], "Ask for the password", set!(options => options.asks_password = true)),
     flag(
         &["--no-auth-warning"],

@@ -95,13 +95,15 @@ cluster-seeds{seeds}
 pub(super) fn tools(layout: &Layout, password: &str) -> String {
     let host = &layout.first_hosts[0];
     let port = layout.port;
+    let fallback = |host| format!("--fallback {host}:{port}\n");
+    let fallbacks: String = layout.first_hosts.iter().map(fallback).collect();
     format!(
         "\
 # The tools read this file if --options or the variable TESSERA_OPTIONS names it.
 --tls
 --cacert ca.crt
 --pass {password}
--c
+{fallbacks}-c
 -p {port}
 -h {host}
 "

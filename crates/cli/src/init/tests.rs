@@ -39,7 +39,9 @@ fn verifies(dir: &Path, authority: &str, certificate: &str, name: &str, years: u
     let read = |file| CertificateDer::from_pem_file(dir.join(file)).unwrap();
     let mut roots = rustls::RootCertStore::empty();
     roots.add(read(authority)).unwrap();
-    let verifier = WebPkiServerVerifier::builder(roots.into()).build().unwrap();
+    let provider = rustls::crypto::aws_lc_rs::default_provider();
+    let builder = WebPkiServerVerifier::builder_with_provider(roots.into(), provider.into());
+    let verifier = builder.build().unwrap();
     let then = UnixTime::since_unix_epoch(UNIX_EPOCH.elapsed().unwrap() + YEAR * years);
     let name = name.try_into().unwrap();
     verifier.verify_server_cert(&read(certificate), &[], &name, &[], then).is_ok()

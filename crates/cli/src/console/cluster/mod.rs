@@ -9,6 +9,7 @@ mod check;
 mod config;
 mod create;
 mod doctor;
+mod entry;
 mod every;
 mod import;
 mod limits;
@@ -291,7 +292,8 @@ pub(crate) fn run(mut options: Options, call: Call) -> Result<(), Failure> {
         }
         return Err(Failure::Said(why));
     };
-    let words = arguments(&options, call.words)?;
+    let mut words = arguments(&options, call.words)?;
+    entry::complete(&options, subcommand.name, &mut words);
     let (count, arity) = (words.len(), subcommand.arity);
     // Where none is needed, more do no harm.
     if (arity > 0 && count != arity as usize) || (arity < 0 && count < arity.unsigned_abs()) {

@@ -76,10 +76,12 @@ await test -s verdict
 ip link set host3 down
 kill -KILL $(cat /run/hosts/host3/*.pid)
 await has_metric host1 "redis_cluster_host_critical 1"
+sed 's/^-h .*/-h host3/' prod/tools.conf > prod/lost.conf
+tessera cluster config get maxmemory --options prod/lost.conf | grep $((5 << 30))
 page "init prod host4"
 copy_and_start prod host4
 sed -i /host3/d /etc/hosts
-page "drain host1:6379 host3"
+page "drain host3"
 await has_shape prod 3 host1
 
 tessera cluster init prod host5
