@@ -96,11 +96,11 @@ pub enum Error {
     #[error("Several members match {0}. Give the whole id")]
     AmbiguousNode(String),
     /// The members that are to stay cannot hold the shape.
-    #[error("The shape needs {needed} nodes, and the list has {found} member(s)")]
+    #[error("The shape needs {needed} nodes, and the list has {found} running member(s)")]
     TooFewNodes {
-        /// The members that would stay.
+        /// The running members that would stay.
         found: usize,
-        /// The nodes of all shards.
+        /// The nodes of all shards, or those for a majority.
         needed: usize,
     },
     /// A resize has failed, and was withdrawn.

@@ -45,10 +45,12 @@ pub fn resize(
         Ok((shape, report.clone()))
     })?;
     let leaving = find_leaving(&picture, staying);
-    let found = picture.members().count() - leaving.len();
+    let found = picture.survey.nodes.iter().filter(|node| !leaving.contains(&node.id)).count();
+    // With fewer than three nodes, one of them would be the only voter.
+    let needed = shape.nodes().max(staying.len().min(3));
     let is_in_use = |id: &String| picture.node(id).is_some() && !old.drained.contains(id);
-    if found < shape.nodes() && leaving.iter().any(is_in_use) {
-        return Err(Error::TooFewNodes { found, needed: shape.nodes() });
+    if found < needed && leaving.iter().any(is_in_use) {
+        return Err(Error::TooFewNodes { found, needed });
     }
     for (_, place) in picture.members().filter(|(id, _)| leaving.contains(*id)) {
         cluster.report(Step::Draining(place.clone()));

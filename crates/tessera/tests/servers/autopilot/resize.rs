@@ -29,6 +29,7 @@ fn a_resize_drains_the_unlisted_nodes_or_is_withdrawn() {
     let resize = |words: &str| run(&fleet.line("resize", words)).1;
     assert!(resize("0 1 n0").contains("takes 1 to 16384 shards"));
     assert!(resize("1 1 n0 typo").contains("needs 2 nodes, and the list has 1"));
+    assert!(resize("1 1 n0 n1 down").contains("needs 3 nodes, and the list has 2"));
     let assert_withdrawn = || {
         let text = await_text(&fleet.line("status", ""), "2 shard(s) with 1 replica(s) each");
         assert!(!text.contains("; drain"), "{text}");
