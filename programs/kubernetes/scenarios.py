@@ -203,12 +203,22 @@ def backups(kubelet: Kubelet) -> None:
     claim = kubelet.api.call("POST", f"{PREFIX}/persistentvolumeclaims", body)
     values = "backup.enabled=true,backup.existingClaim=backups,backup.schedule=* * * * *"
     cluster = install(kubelet, "saved", f"shards=2,{values}")
+    cluster.proxy().set("saved", "yes")
     with cluster.under_load("the CronJob"):
         succeeded = "get cronjob saved-tessera-backup -o jsonpath={.status.lastSuccessfulTime}"
         eventually("a backup is complete", lambda: kubectl(succeeded))
         place = kubelet.volume(claim) / cluster.name
         run(str(kubelet.api.directory / "tessera"), "check-backup", str(place))
+    kubectl("create job last --from=cronjob/saved-tessera-backup")
+    kubectl("wait --for=condition=complete job/last --timeout=2m")
+    assert_fails("storage must stay", lambda: helm("upgrade", "saved", "shards=1,storage.size=8Gi"))
     uninstall("saved", cluster)
+    values = "backup.existingClaim=backups,restore.from=/backups/saved-tessera"
+    cluster = install(kubelet, "new", f"shards=1,restore.settings=true,{values}")
+    kubectl("create job restore --from=cronjob/new-tessera-restore")
+    kubectl("wait --for=condition=complete job/restore --timeout=2m")
+    assert cluster.proxy().get("saved") == "yes"
+    uninstall("new", cluster)
 
 
 def apply(kubelet: Kubelet, manifest: str) -> Release:

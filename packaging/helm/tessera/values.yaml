@@ -78,12 +78,20 @@ backup:
     instanceCredentials: false
   serviceAccountName: ""
 
+# A Job template that restores with the claim or the S3 credentials of `backup`.
+restore:
+  # s3://bucket/prefix, or /backups/NAME on the claim.
+  from: ""
+  # Also applies the backup's shared users and settings.
+  settings: false
+
 serviceMonitor:
   enabled: false
   interval: 30s
   labels: {}
 
 # For the dashboard and the Jobs.
+toolAnnotations: {}
 toolResources:
   requests:
     cpu: 50m

@@ -10,7 +10,8 @@ use crate::common::installed;
 
 const CHART: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../packaging/helm/tessera");
 const MANIFEST: &str = include_str!("../../../../packaging/kubernetes/tessera.yaml");
-const ALL_PODS: &str = "dashboard.enabled=true,backup.enabled=true,backup.existingClaim=backups";
+const ALL_PODS: &str = "dashboard.enabled=true,backup.enabled=true,backup.existingClaim=backups,\
+                        restore.from=/backups/old";
 
 fn helm(words: &[&str], values: &str) -> Result<String, String> {
     let mut command = Command::new(installed("helm"));
@@ -57,7 +58,7 @@ fn all_pods_are_restricted_and_evictable_and_run_this_version() {
     let version = env!("CARGO_PKG_VERSION");
     let chart = std::fs::read_to_string(format!("{CHART}/Chart.yaml")).unwrap();
     assert_eq!(parse(&chart)[0]["version"], version);
-    for (objects, count) in [(render(ALL_PODS), 4), (parse(MANIFEST), 1)] {
+    for (objects, count) in [(render(ALL_PODS), 5), (parse(MANIFEST), 1)] {
         let budget = &find(&objects, "PodDisruptionBudget")["spec"];
         assert_eq!(budget["unhealthyPodEvictionPolicy"], "AlwaysAllow");
         let owners = objects.iter().map(|it| it.pointer("/spec/jobTemplate").unwrap_or(it));

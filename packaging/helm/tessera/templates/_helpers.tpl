@@ -4,10 +4,10 @@
 {{- if not (contains .Chart.Name $name) -}}
 {{- $name = printf "%s-%s" $name .Chart.Name -}}
 {{- end -}}
-{{- if regexMatch "^[a-z][a-z0-9-]{0,44}$" $name -}}
+{{- if regexMatch "^[a-z][a-z0-9-]{0,43}$" $name -}}
 {{- $name -}}
 {{- else -}}
-tessera-{{ .Release.Name | replace "." "-" | trunc 28 }}-{{ sha256sum $name | trunc 8 }}
+tessera-{{ .Release.Name | replace "." "-" | trunc 27 }}-{{ sha256sum $name | trunc 8 }}
 {{- end -}}
 {{- end -}}
 

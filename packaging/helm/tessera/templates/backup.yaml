@@ -1,5 +1,7 @@
 {{- $backup := .Values.backup }}
-{{- if $backup.enabled }}
+{{- $tasks := dict "backup" $backup.enabled "restore" .Values.restore.from }}
+{{- range $task, $isWanted := $tasks }}
+{{- with and $isWanted $ }}
 {{- if eq (empty $backup.existingClaim) (empty $backup.s3.url) }}
 {{- fail "Set exactly one of backup.existingClaim and backup.s3.url" }}
 {{- end }}
@@ -7,12 +9,19 @@
 {{- if and $backup.s3.url (not $hasLogin) }}
 {{- fail "backup.s3.url needs s3.existingSecret, s3.instanceCredentials or serviceAccountName" }}
 {{- end }}
+---
 apiVersion: batch/v1
 kind: CronJob
 metadata:
-  {{- include "tessera.metadata" (list . "-backup" "backup") | nindent 2 }}
+  {{- include "tessera.metadata" (list . (print "-" $task) $task) | nindent 2 }}
 spec:
+  {{- if eq $task "restore" }}
+  # Only a template for `kubectl create job --from`, so that no upgrade repeats a restore.
+  suspend: true
+  schedule: "@yearly"
+  {{- else }}
   schedule: {{ quote $backup.schedule }}
+  {{- end }}
   concurrencyPolicy: Forbid
   jobTemplate:
     spec:
@@ -20,7 +29,8 @@ spec:
       activeDeadlineSeconds: {{ int $backup.timeoutSeconds }}
       template:
         metadata:
-          labels: {{- include "tessera.selector" (list . "backup") | nindent 12 }}
+          labels: {{- include "tessera.selector" (list . $task) | nindent 12 }}
+          annotations: {{- toYaml .Values.toolAnnotations | nindent 12 }}
         spec:
           {{- include "tessera.pod" . | nindent 10 }}
           restartPolicy: Never
@@ -28,15 +38,22 @@ spec:
           serviceAccountName: {{ quote . }}
           {{- end }}
           containers:
-            - name: backup
+            - name: {{ $task }}
               {{- include "tessera.container" . | nindent 14 }}
               args:
                 - cluster
-                - backup
+                - {{ $task }}
                 - {{ include "tessera.address" . }}
+                {{- if eq $task "restore" }}
+                - {{ quote .Values.restore.from }}
+                {{- if .Values.restore.settings }}
+                - --settings
+                {{- end }}
+                {{- else }}
                 - {{ $backup.s3.url | default (print "/backups/" (include "tessera.name" .)) | quote }}
                 - --keep
                 - {{ quote $backup.keep }}
+                {{- end }}
                 {{- if and $backup.s3.url $backup.s3.instanceCredentials }}
                 - --instance-credentials
                 {{- end }}
@@ -58,4 +75,5 @@ spec:
             - name: backups
               persistentVolumeClaim: {claimName: {{ quote . }}}
             {{- end }}
+{{- end }}
 {{- end }}

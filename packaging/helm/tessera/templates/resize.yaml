@@ -22,6 +22,7 @@ spec:
   template:
     metadata:
       labels: {{- include "tessera.selector" (list . "resize") | nindent 8 }}
+      annotations: {{- toYaml .Values.toolAnnotations | nindent 8 }}
     spec:
       {{- include "tessera.pod" . | nindent 6 }}
       restartPolicy: Never

@@ -1,9 +1,18 @@
 {{- $name := include "tessera.name" . }}
+{{- /* Kubernetes would refuse the change too, but only after the resize Job has run. */}}
+{{- $storage := toJson .Values.storage }}
+{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- $installed := dig "metadata" "annotations" "tessera/storage" $storage $running }}
+{{- if ne $installed $storage }}
+{{- fail (printf "storage must stay %s. To grow the volumes, edit their claims" $installed) }}
+{{- end }}
 {{- $selector := include "tessera.selector" (list . "server") -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   {{- include "tessera.metadata" (list . "" "server") | nindent 2 }}
+  annotations:
+    tessera/storage: {{ quote $storage }}
 spec:
   serviceName: {{ $name }}-nodes
   replicas: {{ include "tessera.pods" . }}
