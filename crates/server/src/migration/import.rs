@@ -80,6 +80,10 @@ enum ImportError {
 
 /// Asks the owner, and waits until the slots are here.
 fn attempt(server: &Server, task: &ImportTask) -> Result<(), ImportError> {
+    // This node would refuse the owner while it still has the keys of an earlier import.
+    while server.engine.migration.slots.is_cleaning_up(&task.slots) && !task.is_over() {
+        std::thread::sleep(NAP);
+    }
     let Some(source) = tessera_engine::source_of(&server.engine, &task.slots)? else {
         task.finish(time::unix());
         return Ok(());

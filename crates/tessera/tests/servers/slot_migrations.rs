@@ -637,8 +637,10 @@ fn a_node_gets_the_slots_that_it_is_told_to_get() {
     assert_eq!(target.say("CLUSTER MIGRATION CANCEL ID x").integer(), 0);
     assert_eq!(target.say(&format!("CLUSTER MIGRATION CANCEL ID {id}")).integer(), 1);
     assert_eq!(task_field(target.port, &id, "state"), "canceled");
+    assert_eq!(target.say("DBSIZE").integer(), 0);
     await_task(source.port, &id, "failed");
-    assert_eq!((keys_in(source.port, 3), keys_in(target.port, 3)), (100, 0));
+    await_keys(target.port, 3, 0);
+    assert_eq!(keys_in(source.port, 3), 100);
 
     // When it may go to its end, they move.
     source.say("DEBUG SLOTMIGRATION PREVENT-PAUSE 0");
@@ -654,6 +656,27 @@ fn a_node_gets_the_slots_that_it_is_told_to_get() {
     assert_eq!([figure("keys_left"), figure("bytes_left")], [0, 0]);
     assert_eq!(target.say("DBSIZE").integer(), 100);
     assert_eq!(target.say("CLUSTER MIGRATION STATUS ALL").array().len(), 2);
+}
+
+#[test]
+fn an_import_can_be_repeated_as_soon_as_it_is_cancelled() {
+    let (_temp, [source, target]) = begun();
+
+    // When both commands are in one transaction, the first import's keys are still there.
+    let mut wire = target.wire();
+    for line in ["MULTI", "CLUSTER MIGRATION CANCEL ALL", "CLUSTER MIGRATION IMPORT 3 3"] {
+        assert!(!wire.say(line).is_error(""), "{line}");
+    }
+    let replies = wire.say("EXEC");
+    let [cancelled, task] = replies.array() else { panic!("{replies:?}") };
+    assert_eq!(cancelled.integer(), 1);
+    assert!(!task.is_error(""), "{task:?}");
+    assert_eq!(source.say(&format!("DEL {{{}}}:0", tag_in(&[(3, 3)]))).integer(), 1);
+
+    // Then the slot moves, without the key that only the first import has brought.
+    source.say("DEBUG SLOTMIGRATION PREVENT-PAUSE 0");
+    await_task(target.port, &task.text(), "completed");
+    assert_eq!(keys_in(target.port, 3), 99);
 }
 
 #[test]

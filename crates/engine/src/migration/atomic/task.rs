@@ -299,10 +299,13 @@ pub(crate) fn import_slots(engine: &Engine, slots: SlotSet, now: Millis) -> Resu
         .ok_or(Fail::text("ERR this node is already the owner of the slot range"))?;
     let migrations = &engine.migration.slots;
     let mut tasks = migrations.tasks.lock();
+    let mut imports = migrations.active(Operation::Import);
+    // The status of these is already final. The new task waits until their keys are deleted.
+    imports.retain(|job| job.phase() != Phase::CleaningUp);
     let is_taken = |range: &SlotRange| {
         let has = |set: &SlotSet| range.slots().any(|slot| set.contains(slot));
         tasks.iter().any(|task: &Arc<ImportTask>| !task.is_over() && has(&task.slots))
-            || migrations.active(Operation::Import).iter().any(|job| has(&job.slots))
+            || imports.iter().any(|job| has(&job.slots))
     };
     if let Some(range) = slots.ranges().find(is_taken) {
         return Err(refusal(format!(
