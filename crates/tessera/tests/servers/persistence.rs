@@ -225,7 +225,7 @@ fn the_append_only_file_brings_everything_back() {
     assert_eq!(files(&server), [first[0], first[1], "appendonly.aof.manifest"]);
 
     // A rewrite, beside which writing goes on.
-    ok(&mut wire, "CONFIG SET rdb-key-save-delay 20000");
+    ok(&mut wire, "CONFIG SET rdb-key-save-delay 10000000");
     assert!(wire.say("BGREWRITEAOF").text().contains("rewriting started"));
     assert!(wire.say("BGREWRITEAOF").is_error("ERR Background append only file rewriting already"));
     for number in 0..200 {
