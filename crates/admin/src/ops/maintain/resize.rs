@@ -3,11 +3,15 @@
 //! The request describes the whole result, so it also repairs what an earlier run has left behind.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use super::roster::{Picture, Roster};
 use super::{Error, Maintenance, Reason, Step};
 use crate::autopilot::{Autopilot, State};
 use crate::survey::NodeStatus;
+
+/// A withdrawal takes several commits, and a short timeout must not leave it half done.
+const WITHDRAWAL_TIMEOUT_MIN: Duration = Duration::from_secs(30);
 
 /// The values of `cluster-shards` and `cluster-replicas`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,6 +69,7 @@ pub fn resize(
     let Err(error) = outcome else { return Ok(()) };
 
     cluster.is_interruptible = false;
+    cluster.timeout = cluster.timeout.max(WITHDRAWAL_TIMEOUT_MIN);
     let mut request = Request::new(old_shape);
     let draining = BTreeSet::from_iter(old.draining);
     Err(match cluster.drive(|roster, picture| request.commit(roster, picture, &draining)) {

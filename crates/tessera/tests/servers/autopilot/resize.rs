@@ -36,9 +36,11 @@ fn a_resize_drains_the_unlisted_nodes_or_is_withdrawn() {
     };
 
     run_well(&fleet.line("config", "set maxmemory 3mb"));
-    let text = resize("1 1 n0 n1 n2 --cluster-timeout 3000");
-    assert!(text.contains("Gave up waiting") && text.contains("back in force"), "{text}");
-    assert_withdrawn();
+    for timeout in [1, 3000] {
+        let text = resize(&format!("1 1 n0 n1 n2 --cluster-timeout {timeout}"));
+        assert!(text.contains("Gave up waiting") && text.contains("back in force"), "{text}");
+        assert_withdrawn();
+    }
 
     let mut terminated = start_shrinking(&fleet);
     kill_process(Pid::from_child(&terminated), Signal::TERM).unwrap();
