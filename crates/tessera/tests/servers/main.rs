@@ -51,6 +51,7 @@ mod sentinel;
 mod server;
 mod slot_clients;
 mod slot_faults;
+mod slot_imports;
 mod slot_migrations;
 mod slot_pieces;
 mod slot_stats;
