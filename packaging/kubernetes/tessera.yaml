@@ -1,5 +1,5 @@
 # A cluster of three primaries with a replica each, which autopilot forms. The Helm chart adds TLS,
-# durable writes and safe scaling. docs/kubernetes.md describes both.
+# durable writes and safe scaling. docs/guides/kubernetes.md describes both.
 #
 #   kubectl create secret generic tessera --from-literal=password=... --from-literal=bus-secret=...
 #   kubectl apply -f tessera.yaml

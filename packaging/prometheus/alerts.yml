@@ -12,7 +12,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} does not reply."
-          runbook: docs/troubleshooting.md#a-node-is-down
+          runbook: docs/guides/troubleshooting.md#a-node-is-down
 
       - alert: TesseraClusterDown
         expr: >-
@@ -22,7 +22,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "No node of {{ $labels.job }} replies."
-          runbook: docs/troubleshooting.md#a-node-is-down
+          runbook: docs/guides/troubleshooting.md#a-node-is-down
 
       # A node that is joining knows no slots. It counts only if no other node serves.
       - alert: TesseraSlotsDown
@@ -33,7 +33,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }} does not serve all slots."
-          runbook: docs/troubleshooting.md#slots-are-down
+          runbook: docs/guides/troubleshooting.md#slots-are-down
 
       # If durable writes or the append-only file are turned off everywhere, it fires for a day.
       - alert: TesseraNotDurable
@@ -45,7 +45,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The shard of {{ $labels.instance }} can lose acknowledged writes."
-          runbook: docs/troubleshooting.md#writes-are-not-durable
+          runbook: docs/guides/troubleshooting.md#writes-are-not-durable
 
       - alert: TesseraSingleCopy
         expr: redis_sync_replicas == 0 and redis_sync_durable == 1 and redis_cluster_my_slots > 0
@@ -53,7 +53,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has the only copy of its new writes."
-          runbook: docs/troubleshooting.md#writes-are-not-durable
+          runbook: docs/guides/troubleshooting.md#writes-are-not-durable
 
       - alert: TesseraDiskFailing
         expr: redis_aof_last_write_status == 0 or redis_aof_last_bgrewrite_status == 0
@@ -61,7 +61,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot write its append-only file."
-          runbook: docs/troubleshooting.md#writes-are-not-durable
+          runbook: docs/guides/troubleshooting.md#writes-are-not-durable
 
       - alert: TesseraHostCritical
         expr: redis_cluster_host_critical == 1
@@ -69,7 +69,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Losing the host of {{ $labels.instance }} would stop the cluster."
-          runbook: docs/troubleshooting.md#the-cluster-depends-on-one-host
+          runbook: docs/guides/troubleshooting.md#the-cluster-depends-on-one-host
 
       - alert: TesseraReplicaHalted
         expr: redis_replica_halted == 1
@@ -77,7 +77,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has stopped following its primary."
-          runbook: docs/troubleshooting.md#a-replica-has-halted
+          runbook: docs/guides/troubleshooting.md#a-replica-has-halted
 
       - alert: TesseraReplicaLagging
         expr: >-
@@ -88,7 +88,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The replica {{ $labels.slave_ip }}:{{ $labels.slave_port }} lags."
-          runbook: docs/troubleshooting.md#a-replica-lags
+          runbook: docs/guides/troubleshooting.md#a-replica-lags
 
       - alert: TesseraReplicaDisconnected
         expr: redis_master_link_up == 0 unless redis_replica_halted == 1
@@ -96,7 +96,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has not synchronized with its primary."
-          runbook: docs/troubleshooting.md#a-replica-lags
+          runbook: docs/guides/troubleshooting.md#a-replica-lags
 
       # A busy node always has some transactions in doubt, so their age counts.
       - alert: TesseraTransactionInDoubt
@@ -105,7 +105,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "An undecided transaction blocks keys on {{ $labels.instance }}."
-          runbook: docs/troubleshooting.md#keys-stay-held
+          runbook: docs/guides/troubleshooting.md#keys-stay-held
 
       # A cache that evicts is meant to be full.
       - alert: TesseraMemoryNearlyFull
@@ -119,7 +119,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of maxmemory."
-          runbook: docs/troubleshooting.md#memory-is-nearly-full
+          runbook: docs/guides/troubleshooting.md#memory-is-nearly-full
 
       # The nodes on a host, whose instances differ only in the port, share its memory.
       - alert: TesseraMemoryNearSystemLimit
@@ -132,14 +132,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The kernel may kill nodes on {{ or $labels.instance $labels.host }}."
-          runbook: docs/troubleshooting.md#memory-is-nearly-full
+          runbook: docs/guides/troubleshooting.md#memory-is-nearly-full
 
       - alert: TesseraCertificateExpiring
         expr: redis_tls_cert_expiry_timestamp_seconds - time() < 30 * 86400
         labels: {severity: warning}
         annotations:
           summary: "The {{ $labels.cert }} certificate of {{ $labels.instance }} needs renewal."
-          runbook: docs/troubleshooting.md#a-certificate-expires
+          runbook: docs/guides/troubleshooting.md#a-certificate-expires
 
       # A node that has joined since the last backup reports 0.
       - alert: TesseraBackupOld
@@ -150,7 +150,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} has had no complete backup for 26 hours."
-          runbook: docs/troubleshooting.md#the-last-backup-is-old
+          runbook: docs/guides/troubleshooting.md#the-last-backup-is-old
 
       - alert: TesseraBackupMissing
         expr: >-
@@ -160,7 +160,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} is durable, but has no backup on record."
-          runbook: docs/troubleshooting.md#the-last-backup-is-old
+          runbook: docs/guides/troubleshooting.md#the-last-backup-is-old
 
       - alert: TesseraAutopilotStuck
         expr: >-
@@ -170,4 +170,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The autopilot of {{ $labels.job }} cannot do its work."
-          runbook: docs/troubleshooting.md#autopilot-does-nothing
+          runbook: docs/guides/troubleshooting.md#autopilot-does-nothing

@@ -1,4 +1,4 @@
-"""The operations of docs/kubernetes.md. Each runs under a load that must lose no write."""
+"""The operations of docs/guides/kubernetes.md. Each runs under a load that must lose no write."""
 
 import json
 import signal

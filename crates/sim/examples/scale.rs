@@ -4,7 +4,7 @@
 //! loses a primary and gets it back, moves slots, and at last loses 45 % of its primaries at once.
 //! A second cluster with data and clients then moves a slot as a whole; `--no-cutover` leaves that
 //! out. Each figure goes to stderr as soon as it is known, and the table to stdout at the end.
-//! `docs/scale.md` has the results.
+//! `docs/reference/scale.md` has the results.
 
 use std::process::ExitCode;
 use std::time::Instant;

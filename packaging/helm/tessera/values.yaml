@@ -1,4 +1,4 @@
-# docs/kubernetes.md explains the chart.
+# docs/guides/kubernetes.md explains the chart.
 
 image:
   # Build packaging/Dockerfile, and push it to your registry.

@@ -4,7 +4,8 @@
 //! reports to the planner (`tessera_plan::shape`), and orders the resulting steps under its ballot.
 //! Only a [`Record`] in the shared settings outlives it, so a successor simply looks again.
 //!
-//! docs/protocols.md gives the reasons. Not here: acting on any of this (`core/autopilot`).
+//! docs/internals/protocols.md gives the reasons. Not here: acting on any of this
+//! (`core/autopilot`).
 
 mod data;
 mod history;

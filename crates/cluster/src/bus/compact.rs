@@ -3,7 +3,7 @@
 //! The two ends of a link remember what the sender has said of itself, and a packet repeats that
 //! only when it has changed. The receiver rebuilds the full header, so the rules of the protocol
 //! are the same for both kinds of packets. A new link begins with nothing remembered.
-//! docs/protocols.md has the layout.
+//! docs/internals/protocols.md has the layout.
 
 use super::decode::{DecodeError, Reader};
 use super::layout::{self, LIGHT_HEADER_LEN, SLOTS_LEN};

@@ -12,8 +12,8 @@
 //!    a quorum has it and has promised nothing higher. Only then may the primary commit writes.
 //! 4. Each change of the members, the witnesses or the slots (`slots.rs`) is a further record.
 //!
-//! docs/protocols.md gives the reasons. Not here: the commit of writes, the lease, and which
-//! replicas should be members (`tessera_replication::Commit`); the pings (`core/in_sync.rs`).
+//! docs/internals/protocols.md gives the reasons. Not here: the commit of writes, the lease, and
+//! which replicas should be members (`tessera_replication::Commit`); the pings (`core/in_sync.rs`).
 
 mod lead;
 mod own_copy;

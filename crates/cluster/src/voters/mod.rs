@@ -8,7 +8,7 @@
 //! - Named voters follow when every member has stored it without objecting. From then on no member
 //!   admits a node that knows only Redis' rule.
 //!
-//! docs/protocols.md gives the reasons. Not here: the pings (`core/voters.rs`).
+//! docs/internals/protocols.md gives the reasons. Not here: the pings (`core/voters.rs`).
 
 mod announcement;
 mod choice;

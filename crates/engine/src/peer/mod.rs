@@ -4,7 +4,7 @@
 //! The node that a client speaks to is the *coordinator*. It sends requests ([`wire`]) over a
 //! *link* to each shard that the command needs, a *participant*. A participant holds the keys of a
 //! transaction with an *intent* ([`intents`]), and keeps the records of two-phase commit in its log
-//! ([`transactions`]). docs/protocols.md has the rules.
+//! ([`transactions`]). docs/internals/protocols.md has the rules.
 //!
 //! Not here: the coordinator (`tessera-proxy`), and how requests are served (`exec/forwarded`).
 

@@ -4,7 +4,8 @@
 //! still change another goes on: prepared parts end, and MIGRATE delivers the keys that it holds.
 //! No new work of that kind begins. The node is *quiet* when none is left.
 //!
-//! The hold begins and ends under the exclusive global lock. docs/protocols.md has the protocol.
+//! The hold begins and ends under the exclusive global lock. docs/internals/protocols.md has the
+//! protocol.
 
 use crate::{Engine, Mode};
 use parking_lot::Mutex;

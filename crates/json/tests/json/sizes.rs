@@ -14,7 +14,7 @@ fn record(at: usize) -> String {
     format!(r#"{{"id":{id},"name":"user {at}","ok":true,"price":{price}.25,"tags":["a","bc"]}}"#)
 }
 
-/// `--nocapture` shows the figures of docs/json.md.
+/// `--nocapture` shows the figures of docs/reference/json.md.
 #[test]
 fn a_document_takes_at_most_one_and_a_half_times_its_text() {
     let members = |count| format!("{{{}}}", list(count, |at| format!(r#""field{at}":{at}"#)));

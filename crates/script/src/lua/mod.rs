@@ -13,7 +13,7 @@
 //! - An error leaves a native function as a value. `native.rs` raises it when nothing else is left.
 //!
 //! Why not the safe interface of `mlua`: a script's way to a command and back took 2.5 times as
-//! long with it (docs/decisions.md).
+//! long with it (docs/internals/decisions.md).
 //!
 //! Not here: what scripts may do, and what their errors say.
 

@@ -2,9 +2,10 @@
 //!
 //! A cutover of slots needs three promises on disk in a row, and writes to the slots wait
 //! meanwhile. Overwriting the journal in place is several times faster than replacing nodes.conf
-//! (docs/decisions.md). nodes.conf follows some milliseconds later, and the journal is then empty
-//! again. So it matters only if the node ends before nodes.conf could be written. The journal also
-//! takes the many saves of a reshard, which nodes.conf then follows a few times a second.
+//! (docs/internals/decisions.md). nodes.conf follows some milliseconds later, and the journal is
+//! then empty again. So it matters only if the node ends before nodes.conf could be written. The
+//! journal also takes the many saves of a reshard, which nodes.conf then follows a few times a
+//! second.
 //!
 //! The file has two halves, which are written in turn. A torn write leaves the other one whole.
 //!

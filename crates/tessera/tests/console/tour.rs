@@ -1,4 +1,5 @@
-//! The tour of docs/cli.md: each of its commands is run, and must print what stands there.
+//! The tour of docs/reference/cli.md: each of its commands is run, and must print what stands
+//! there.
 
 use std::process::{Command, Stdio};
 
@@ -34,7 +35,10 @@ fn the_tour_shows_what_the_program_prints() {
         };
         text.split_inclusive([' ', ':']).map(real).collect()
     };
-    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/cli.md"));
+    let page = std::fs::read_to_string(concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../docs/reference/cli.md"
+    ));
     let steps = steps(page.as_ref().expect("it is there"));
     assert!(steps.len() >= 10, "{steps:?}");
     for (line, shown) in steps {

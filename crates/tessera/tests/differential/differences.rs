@@ -1,5 +1,5 @@
 //! The differences from the other server that are on purpose. Each entry is as narrow as it can be;
-//! `docs/compatibility.md` says the same to users.
+//! `docs/reference/compatibility.md` says the same to users.
 
 use crate::agree::{name, word};
 use crate::draw::Request;

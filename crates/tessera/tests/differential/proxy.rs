@@ -16,7 +16,7 @@ pub(crate) fn start() -> (Cluster, u16) {
     (cluster, port)
 }
 
-/// Whether the proxy port refuses a command that one server has. `docs/proxy.md` names them.
+/// Whether the proxy port refuses a command that one server has. `docs/guides/proxy.md` names them.
 pub(crate) fn is_refused(request: &Request) -> bool {
     ["MIGRATE", "REPLICAOF", "SLAVEOF", "SWAPDB"].contains(&name(request).as_str())
 }

@@ -1,5 +1,5 @@
 //! A whole cluster changes hands while clients write to it: from Redis or Valkey to Tessera and
-//! back, as `docs/migrating.md` has it.
+//! back, as `docs/guides/migrating.md` has it.
 
 use std::path::Path;
 use std::time::Instant;

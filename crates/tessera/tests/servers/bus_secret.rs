@@ -54,7 +54,7 @@ fn a_node_that_is_no_longer_trusted_loses_its_links() {
     nodes.iter().for_each(|node| await_count(node, "fail", 1));
 }
 
-/// The procedure of docs/security.md.
+/// The procedure of docs/guides/security.md.
 #[test]
 fn a_secret_is_introduced_and_changed_without_a_failover() {
     // Given: three primaries, and a replica of the first.

@@ -53,7 +53,7 @@ fn outside_a_cluster_the_primary_warns_of_what_its_replica_loses() {
     });
 }
 
-/// The steps of "Restoring a shard" in docs/persistence.md.
+/// The steps of "Restoring a shard" in docs/guides/persistence.md.
 #[test]
 fn a_backup_is_restored_on_a_shard_whose_replica_has_newer_data() {
     // Given: a shard with a backup, whose keys were deleted since.

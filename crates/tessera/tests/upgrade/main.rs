@@ -1,4 +1,5 @@
-//! A rolling upgrade from the previous release under load, as docs/operating.md describes it.
+//! A rolling upgrade from the previous release under load, as docs/guides/operating.md describes
+//! it.
 //!
 //! `cargo test --workspace --test upgrade` runs it; a plain `cargo test` does not. The first run
 //! builds the previous release from git. `TESSERA_UPGRADE_FROM` names another commit, which must
@@ -55,7 +56,8 @@ fn await_load(nodes: &Nodes, count: &mut i64) {
     }
 }
 
-/// Leaves named voters as docs/voters.md describes it, and lets the previous release lead a shard.
+/// Leaves named voters as docs/guides/voters.md describes it, and lets the previous release lead a
+/// shard.
 fn downgrade_and_return(nodes: &mut Nodes, previous: &Path, count: &mut i64) {
     nodes.switch_to("named");
     nodes.fail_over(2);

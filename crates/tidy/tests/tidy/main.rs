@@ -220,7 +220,7 @@ const AMBIENT_ALLOWED: &[(&str, &str, &str)] = &[(
 
 /// The places where `unsafe` may stand: the beginning of a path, and the reason.
 const UNSAFE_ALLOWED: &[(&str, &str)] = &[
-    ("crates/store/", "entries are laid out by hand (docs/decisions.md)"),
+    ("crates/store/", "entries are laid out by hand (docs/internals/decisions.md)"),
     ("crates/collections/", "buckets, listpacks and their like are laid out by hand, for memory"),
     (
         "crates/engine/tests/allocations.rs",
@@ -233,7 +233,7 @@ const UNSAFE_ALLOWED: &[(&str, &str)] = &[
     ("crates/server/src/system/ticks.rs", "reads the processor's counter, which changes nothing"),
     ("crates/server/src/system/crash.rs", "handles fatal signals, which no safe interface offers"),
     ("crates/server/src/system/title.rs", "sets environment variables while there is one thread"),
-    ("crates/script/src/lua/", "calls Lua's C interface; measured (docs/decisions.md)"),
+    ("crates/script/src/lua/", "calls Lua's C interface; measured (docs/internals/decisions.md)"),
     ("crates/script/build.rs", "sets a variable for the C compiler while there is one thread"),
     ("crates/log/src/", "writers fill parts of a chunk while readers read those before them"),
     ("fuzz/src/memory.rs", "an allocator that measures what the code under test takes"),

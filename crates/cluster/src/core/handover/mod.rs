@@ -1,4 +1,4 @@
-//! The handover of slots between shards. docs/protocols.md gives the reasons.
+//! The handover of slots between shards. docs/internals/protocols.md gives the reasons.
 //!
 //! 1. The source stops serving the slots, and commits their *release*.
 //! 2. The target commits that it *acquires* them, and serves. Without their keys it *declines*.

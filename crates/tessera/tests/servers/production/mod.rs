@@ -1,4 +1,5 @@
-//! docs/production.md, and what its operators rely on: alerts, the backup's time, and the log.
+//! docs/guides/production.md, and what its operators rely on: alerts, the backup's time, and the
+//! log.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -36,9 +37,9 @@ fn each_alert_passes_promtool_and_has_a_section() {
     let tested = Command::new(installed("promtool")).args(["test", "rules"]).arg(&tests).status();
     assert!(tested.unwrap().success());
     let tests = std::fs::read_to_string(tests).unwrap();
-    let page = std::fs::read_to_string(in_tree("docs/troubleshooting.md")).unwrap();
+    let page = std::fs::read_to_string(in_tree("docs/guides/troubleshooting.md")).unwrap();
     let headings = page.lines().filter_map(|line| line.strip_prefix("## "));
-    let link = |it: &str| format!("docs/troubleshooting.md#{}", it.replace(' ', "-"));
+    let link = |it: &str| format!("docs/guides/troubleshooting.md#{}", it.replace(' ', "-"));
     let links: Vec<String> = headings.map(|heading| link(heading).to_lowercase()).collect();
     for alert in alerts() {
         assert!(tests.contains(&format!("alertname={}", alert["alert"])), "{alert}");

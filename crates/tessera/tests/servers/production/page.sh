@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Runs every shell block of docs/production.md as it is written, and checks its effect.
+# Runs every shell block of docs/guides/production.md as it is written, and checks its effect.
 # Usage: unshare --mount --net --pid --fork --mount-proc page.sh PROGRAM
 set -Eeuo pipefail
 source "$(dirname "$0")/hosts.sh" "$1"
 trap 'echo "line $LINENO failed: $BASH_COMMAND"; tail -n 15 /run/hosts/*/*.log' ERR
 awk '/^```/ { file = /^```sh$/ ? "block" ++count : ""; next } file { print > file }' \
-    "$tree/docs/production.md"
+    "$tree/docs/guides/production.md"
 block=0
 
 # Runs the next block, which must contain this text.
