@@ -44,20 +44,29 @@ impl Document {
             .collect()
     }
 
-    /// The targets of its relative links, without the part behind `#`.
+    /// The targets of its relative links, including any `#anchor`.
     pub fn links(&self) -> Vec<Named> {
         let mut links = Vec::new();
         for (line, text) in self.prose() {
             for (at, _) in text.match_indices("](") {
                 let rest = &text[at + 2..];
                 let target = &rest[..rest.find(')').unwrap_or(rest.len())];
-                let target = target.split('#').next().unwrap_or_default();
                 if !target.is_empty() && !target.contains(':') {
                     links.push(Named { line, name: target.to_owned() });
                 }
             }
         }
         links
+    }
+
+    /// The anchors that GitHub gives its headings, without the numbers of repeated headings.
+    pub fn anchors(&self) -> impl Iterator<Item = String> {
+        self.prose().filter(|(_, line)| line.starts_with('#')).map(|(_, line)| {
+            let title = without_targets(line.trim_start_matches('#').trim());
+            let mut anchor = title.to_lowercase().replace(' ', "-");
+            anchor.retain(|c| c.is_alphanumeric() || "-_".contains(c));
+            anchor
+        })
     }
 
     /// The files and folders that it names between backticks: paths with a `/`, and names of Rust
@@ -125,8 +134,14 @@ mod tests {
     #[test]
     fn links_are_relative() {
         let text = "[a](b/c.md#d) [e](https://f) [g](#h)\n```\n[i](j)\n```\n[k](l/)";
-        let expected = [(1, "b/c.md".to_owned()), (5, "l/".to_owned())];
+        let expected = [(1, "b/c.md#d".to_owned()), (1, "#h".to_owned()), (5, "l/".to_owned())];
         assert_eq!(names(document(text).links()), expected);
+    }
+
+    #[test]
+    fn headings_have_anchors() {
+        let page = document("# A node's `in-sync` set\n```\n# comment\n```\n## [0.3.0](x.md)");
+        assert_eq!(page.anchors().collect::<Vec<_>>(), ["a-nodes-in-sync-set", "030"]);
     }
 
     #[test]

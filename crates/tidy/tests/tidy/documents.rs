@@ -1,11 +1,34 @@
 //! The documents: their width, their links, the files that they name.
 
+use std::fs;
+
 use tessera_tidy::{Document, documents};
 
 use crate::{COLUMNS_MAX, files, none, root};
 
 /// Names between backticks that look like files and are none.
 const NO_FILES: &[&str] = &[];
+
+/// Links in the alerts, systemd units and chart of release 0.3.0. Operators keep copies of those
+/// files, so each of these pages forwards to its successor in `docs/guides`.
+const RELEASED_LINKS: &[&str] = &[
+    "kubernetes.md",
+    "operating.md",
+    "production.md",
+    "troubleshooting.md#a-certificate-expires",
+    "troubleshooting.md#a-node-is-down",
+    "troubleshooting.md#a-replica-has-halted",
+    "troubleshooting.md#a-replica-lags",
+    "troubleshooting.md#autopilot-does-nothing",
+    "troubleshooting.md#keys-stay-held",
+    "troubleshooting.md#memory-is-nearly-full",
+    "troubleshooting.md#slots-are-down",
+    "troubleshooting.md#the-cluster-depends-on-one-host",
+    "troubleshooting.md#the-last-backup-is-old",
+    "troubleshooting.md#writes-are-not-durable",
+];
+
+const INDEX: &str = "docs/README.md";
 
 fn all_documents() -> Vec<Document> {
     let found = documents(&root(), &files()).expect("the documents can be read");
@@ -25,15 +48,84 @@ fn documents_have_a_hundred_columns() {
     none(complaints);
 }
 
+fn read(path: &str) -> Document {
+    let text = fs::read_to_string(root().join(path)).unwrap_or_else(|why| panic!("{path}: {why}"));
+    Document { path: path.to_owned(), text }
+}
+
+fn split_anchor(link: &str) -> (&str, &str) {
+    link.split_once('#').unwrap_or((link, ""))
+}
+
+/// Whether the file and the heading exist that a link in the document at `from` names.
+fn resolves(from: &str, link: &str) -> bool {
+    let (file, anchor) = split_anchor(link);
+    let folder = from.rsplit_once('/').map_or(".", |(folder, _)| folder);
+    let path = if file.is_empty() { from.to_owned() } else { format!("{folder}/{file}") };
+    root().join(&path).exists()
+        && (anchor.is_empty() || read(&path).anchors().any(|found| found == anchor))
+}
+
+fn links_to(from: &str, target: &str) -> bool {
+    read(from).links().iter().any(|link| link.name == target)
+}
+
+#[test]
+fn a_link_needs_its_file_and_its_heading() {
+    for link in ["#start-here", "../README.md#tessera", "guides/"] {
+        assert!(resolves(INDEX, link), "{link}");
+    }
+    for link in ["#tessera", "../README.md#start-here", "guides/missing.md"] {
+        assert!(!resolves(INDEX, link), "{link}");
+    }
+}
+
 #[test]
 fn links_lead_somewhere() {
     let mut complaints = Vec::new();
     for document in all_documents() {
-        let path = root().join(&document.path);
-        let folder = path.parent().expect("a file is in a folder");
         for link in document.links() {
-            if !folder.join(&link.name).exists() {
+            if !resolves(&document.path, &link.name) {
                 complaints.push(format!("{}:{}: no {}", document.path, link.line, link.name));
+            }
+        }
+    }
+    none(complaints);
+}
+
+#[test]
+fn released_links_are_forwarded() {
+    for link in RELEASED_LINKS {
+        assert!(resolves(INDEX, link), "docs/{link} is gone");
+        let page = format!("docs/{}", split_anchor(link).0);
+        assert!(links_to(&page, &format!("guides/{link}")), "docs/{link} does not forward");
+    }
+}
+
+#[test]
+fn every_page_is_in_the_index() {
+    let mut complaints = Vec::new();
+    for Document { path, .. } in all_documents() {
+        let Some(page) = path.strip_prefix("docs/") else { continue };
+        let forwards = RELEASED_LINKS.iter().any(|link| split_anchor(link).0 == page);
+        if path != INDEX && !forwards && !links_to(INDEX, page) {
+            complaints.push(format!("{path}: not in {INDEX}"));
+        }
+    }
+    none(complaints);
+}
+
+/// Comments, messages, alerts and scripts name pages by their path from the workspace's root.
+#[test]
+fn pages_named_outside_the_documents_exist() {
+    let mut complaints = Vec::new();
+    for path in files().iter().filter(|path| !path.ends_with(".md")) {
+        let Ok(text) = fs::read_to_string(root().join(path)) else { continue };
+        for rest in text.split("docs/").skip(1) {
+            let mut words = rest.split(|c: char| !c.is_alphanumeric() && !"/_-.#".contains(c));
+            let link = words.next().unwrap_or_default().trim_end_matches('.');
+            if split_anchor(link).0.ends_with(".md") && !resolves(INDEX, link) {
+                complaints.push(format!("{path}: no docs/{link}"));
             }
         }
     }
