@@ -224,7 +224,7 @@ pub(crate) const STATS: Metrics = &[
         Whole(status.finished_ms + status.current_ms(source.now))
     })
     .unit(Milliseconds),
-    Metric::gauge("current_active_defrag_time", "Time of the present defragmentation.", |source| {
+    Metric::gauge("current_active_defrag_time", "Time of the current defragmentation.", |source| {
         Whole(source.defrag().current_ms(source.now))
     })
     .unit(Milliseconds),
