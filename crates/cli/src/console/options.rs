@@ -326,8 +326,11 @@ impl Options {
             return Err(UsageError::NothingToSimulate);
         }
         let ClusterOptions { only_primaries, only_replicas, .. } = self.cluster_options;
+        let subcommand = self.cluster.as_ref().map(|call| call.name.as_str());
+        let selects_no_node =
+            only_primaries && only_replicas && matches!(subcommand, Some("call" | "set-timeout"));
         let excluded = [
-            (only_primaries && only_replicas, "--cluster-only-masters and --cluster-only-replicas"),
+            (selects_no_node, "--cluster-only-masters and --cluster-only-replicas"),
             (self.socket.is_some() && self.follows, "-c and -s"),
             (self.appends_input && self.input_tag.is_some(), "-x and -X"),
         ];

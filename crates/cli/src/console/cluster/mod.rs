@@ -12,7 +12,6 @@ mod doctor;
 mod entry;
 mod every;
 mod import;
-mod limits;
 mod maintain;
 mod meter;
 mod operator;
@@ -22,6 +21,7 @@ mod report;
 mod reshard;
 mod restore;
 mod status;
+mod unused_options;
 mod verify;
 pub(crate) mod watch;
 
@@ -300,12 +300,16 @@ pub(crate) fn run(mut options: Options, call: Call) -> Result<(), Failure> {
         let why = "[ERR] Wrong number of arguments for specified --cluster sub command";
         return Err(Failure::Said(why.to_owned()));
     }
-    let connector = match limits::refusal(&options, subcommand.name, &words) {
-        Some(why) => Err(Failure::Said(why)),
-        None if subcommand.name == "verify" => {
+    let checked = unused_options::check(&options, subcommand.name, &words);
+    for warning in checked.iter().flatten() {
+        eprintln!("{warning}");
+    }
+    let connector = match checked {
+        Err(why) => Err(Failure::Said(why)),
+        Ok(_) if subcommand.name == "verify" => {
             connector(&options).map_err(|why| Failure::NoVerdict(why.to_string()))
         }
-        None => connector(&options),
+        Ok(_) => connector(&options),
     };
     if let Err(why) = &connector
         && options.output.format.is_json()
