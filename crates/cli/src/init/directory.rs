@@ -56,7 +56,7 @@ impl Directory {
             (CA_CERTIFICATE, authority.certificate(now, CA_VALIDITY)?),
             (COMMON, configuration::common(&layout, &password, &random_secret()?)),
             (TOOLS, configuration::tools(&layout, &password)),
-            (LAYOUT, format!("{:#}\n", serde_json::json!(layout))),
+            (LAYOUT, format!("{:#}\n", layout.to_json())),
         ];
         let hosts = layout.first_hosts.iter().map(String::as_str);
         for name in files.iter().map(|(name, _)| *name).chain(hosts) {
@@ -76,7 +76,7 @@ impl Directory {
         if !path.try_exists().map_err(InitError::file(root))? {
             return Ok(None);
         }
-        let layout: Layout = serde_json::from_slice(&read(&path)?).map_err(invalid(&path))?;
+        let layout = Layout::from_json(&read(&path)?).map_err(invalid(&path))?;
         layout.check().map_err(invalid(&path))?;
         for name in layout.first_hosts.iter().chain(&layout.names) {
             host_name(name).map_err(|why| invalid(&path)(format!("{name:?}: {why}")))?;

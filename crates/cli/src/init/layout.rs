@@ -6,9 +6,12 @@ use std::str::FromStr;
 
 use rustls::pki_types::DnsName;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
 use super::InitError;
 
+/// The format that is written, and the highest that is read. Fields may be added within a format.
+const FORMAT: u64 = 1;
 const PROXY_OFFSET: usize = 1000;
 const BUS_OFFSET: usize = 10_000;
 const FIRST_METRICS_PORT: usize = 9121;
@@ -119,6 +122,26 @@ impl Layout {
         layout.check()?;
         layout.check_hosts(hosts)?;
         Ok(layout)
+    }
+
+    pub(super) fn to_json(&self) -> Value {
+        let mut json = json!(self);
+        json["format"] = json!(FORMAT);
+        json
+    }
+
+    /// Reads cluster.json. Release 0.3.0 writes format 1 without naming it.
+    pub(super) fn from_json(text: &[u8]) -> Result<Layout, String> {
+        let json: Value = serde_json::from_slice(text).map_err(|why| why.to_string())?;
+        if let Some(format) = json.get("format")
+            && format.as_u64().is_none_or(|format| format > FORMAT)
+        {
+            return Err(format!(
+                "it has format {format}, and this program reads up to {FORMAT}; use a newer one"
+            ));
+        }
+        // Errors from the text name their line.
+        serde_json::from_slice(text).map_err(|why| why.to_string())
     }
 
     pub(super) fn check(&self) -> Result<(), InitError> {

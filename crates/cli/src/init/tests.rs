@@ -66,6 +66,19 @@ fn secrets_are_private_and_differ_between_clusters() {
 }
 
 #[test]
+fn a_later_release_may_add_fields_or_raise_the_format() {
+    let temp = tempfile::tempdir().unwrap();
+    let dir = temp.path();
+    init(dir, "a b c").unwrap();
+    let path = dir.join("cluster.json");
+    let text = fs::read_to_string(&path).unwrap();
+    fs::write(&path, text.replace(r#""format": 1"#, r#""format": 2"#)).unwrap();
+    assert!(init(dir, "d").unwrap_err().contains("it has format 2"));
+    fs::write(&path, text.replace(r#""format": 1"#, r#""format": 1, "later": []"#)).unwrap();
+    init(dir, "d").unwrap();
+}
+
+#[test]
 fn a_later_host_changes_no_file_and_gets_the_edits_and_all_seeds() {
     let temp = tempfile::tempdir().unwrap();
     let dir = temp.path();
