@@ -3,8 +3,8 @@
 
 use crate::outbox::{Outbox, Save};
 use crate::rng::Rng;
-use crate::{Batch, ClusterConfig, Effect, LogLevel, LogTopic, NodesConf, Now};
-use tessera_slot::Millis;
+use crate::{Batch, ClusterConfig, Effect, LogLevel, LogTopic, NodesConf, Now, Unreadable};
+use tessera_slot::{Millis, NodeId};
 
 /// How many durable saves unverified nodes may cause in a second.
 const UNVERIFIED_SAVES: u32 = 10;
@@ -100,6 +100,12 @@ impl Context {
         text: impl Into<String>,
     ) {
         self.out.log(level, Some(topic), text.into());
+    }
+
+    /// Reports a message that is skipped because it cannot be read.
+    pub(crate) fn log_unreadable(&mut self, subject: &str, sender: NodeId, why: Unreadable) {
+        let text = format!("Cannot read the {subject} message of node {sender}: {why}.");
+        self.log_limited(LogTopic::Packet, LogLevel::Warning, text);
     }
 
     /// Notes that something shown or stored has changed.

@@ -55,6 +55,7 @@ mod table;
 #[cfg(test)]
 mod testing;
 mod unverified;
+mod versioned;
 mod view;
 mod vote;
 mod voters;
@@ -73,7 +74,10 @@ pub use effect::{Batch, Effect, LogLevel, LogTopic, NodesConf, SaveWay};
 pub use event::{Event, LinkDownReason, LinkId, Now, PrimaryLink};
 pub use in_sync::{SyncFlaw, SyncState, SyncStatus};
 pub use nodes_conf::NodesConfError;
-pub use settings::{ChangeError, Edit, Revision, SettingsFileError, SettingsKey, SettingsSave};
+pub use settings::{
+    ChangeError, Edit, OWN_TICKET, Revision, SettingsFileError, SettingsKey, SettingsSave,
+};
 pub use tessera_plan::Memory;
+pub use versioned::Unreadable;
 pub use view::{ClusterState, FailReason, NodeView, RoutingView, ViewRole};
 pub use voters::{Electorate, VoterRule};

@@ -7,7 +7,9 @@ use crate::net::HostId;
 use crate::process::SaveFault;
 use crate::simulation::{Happening, Simulation};
 use std::collections::BTreeMap;
-use tessera_cluster::{ChangeError, Edit, Event, Revision, SettingsSave};
+use tessera_cluster::{
+    AUTOPILOT_KEY, ChangeError, Edit, Event, OWN_TICKET, Revision, SettingsSave,
+};
 
 type Values = BTreeMap<Vec<u8>, Vec<u8>>;
 
@@ -77,6 +79,14 @@ impl Simulation {
         Some(ticket)
     }
 
+    /// Replaces autopilot's record, as a node of another release would.
+    pub fn store_autopilot_record(&mut self, host: HostId, record: Vec<u8>) {
+        let key = AUTOPILOT_KEY.to_vec();
+        let expected = self.cluster(host).and_then(|it| it.settings().get(&key).cloned());
+        let edits = vec![Edit { key, expected, value: Some(record) }];
+        self.deliver(host, Event::ChangeSettings { ticket: OWN_TICKET, edits });
+    }
+
     /// The reply to a change, once there is one.
     pub fn outcome_of(&self, ticket: u64) -> Option<Result<(), ChangeError>> {
         self.settings.requests[ticket as usize].outcome
@@ -131,7 +141,7 @@ impl Simulation {
         changes: Vec<(Vec<u8>, Option<Vec<u8>>)>,
     ) {
         let Some(process) = &mut self.hosts[host].process else { return };
-        for (key, value) in changes.into_iter().filter(|(key, _)| key != b"autopilot") {
+        for (key, value) in changes.into_iter().filter(|(key, _)| key != AUTOPILOT_KEY) {
             let value = value.unwrap_or_default();
             let has_one_history = extend(&mut self.settings.longest, &key, &value);
             assert!(has_one_history, "host {host} applies another history, seed {}", self.seed);

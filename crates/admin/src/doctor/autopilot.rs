@@ -7,7 +7,10 @@ use crate::autopilot::State;
 use crate::survey::Survey;
 
 pub(super) fn examine(survey: &Survey, find: &mut Find<'_>) {
-    let Some(report) = survey.autopilot() else { return };
+    // The leader does not know of a member that cannot read its record or its messages.
+    let mut reports = survey.nodes.iter().filter_map(|node| node.autopilot.as_ref());
+    let paused = reports.find(|report| report.state == State::Paused && report.leader.is_empty());
+    let Some(report) = paused.or(survey.autopilot()) else { return };
     let advice = match report.state {
         State::Forming => {
             "It forms or joins a cluster by itself. Start all seeds and enough empty nodes, with the \
@@ -15,7 +18,7 @@ pub(super) fn examine(survey: &Survey, find: &mut Find<'_>) {
         }
         State::Paused => {
             "Meanwhile it replaces no node. It resumes when all members run it and nobody else \
-             moves slots."
+             moves slots. Upgrade any node that cannot read its record or its messages."
         }
         State::Waiting => {
             "It continues as soon as that is resolved. If it lacks nodes or memory, start empty \
@@ -58,6 +61,15 @@ mod tests {
     fn only_an_autopilot_that_stands_still_is_a_finding() {
         assert_eq!(examine(&piloted(State::Working)), []);
         assert_eq!(examine(&piloted(State::Paused))[0].what, "Autopilot is paused: why");
+    }
+
+    #[test]
+    fn a_member_that_has_paused_by_itself_is_a_finding() {
+        let mut survey = piloted(State::Idle);
+        let leader = survey.nodes[0].id.clone();
+        survey.nodes[0].autopilot.as_mut().unwrap().leader = leader;
+        survey.nodes[2].autopilot.as_mut().unwrap().state = State::Paused;
+        assert_eq!(examine(&survey)[0].what, "Autopilot is paused: why");
     }
 
     #[test]

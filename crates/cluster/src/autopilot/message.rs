@@ -1,7 +1,8 @@
-//! The ping extension of autopilot: a [`Message`] in postcard's format. Later bytes are ignored.
+//! The ping extension of autopilot: a [`Message`] in the [`versioned`] encoding.
 
 use super::Summary;
 use crate::bus::Extension;
+use crate::versioned::{self, Unreadable};
 use serde::{Deserialize, Serialize};
 use tessera_slot::{NodeId, Slot};
 
@@ -15,14 +16,15 @@ pub(crate) struct Message {
 
 impl Message {
     pub(crate) fn to_extension(&self) -> Extension {
-        Extension::Autopilot(postcard::to_allocvec(self).expect("a vector has room"))
+        Extension::Autopilot(versioned::encode(self))
     }
 
-    pub(crate) fn find(extensions: &[Extension]) -> Option<Message> {
-        extensions.iter().find_map(|extension| match extension {
-            Extension::Autopilot(bytes) => postcard::from_bytes(bytes).ok(),
+    pub(crate) fn find(extensions: &[Extension]) -> Result<Option<Message>, Unreadable> {
+        let found = extensions.iter().find_map(|extension| match extension {
+            Extension::Autopilot(bytes) => Some(versioned::decode(bytes)),
             _ => None,
-        })
+        });
+        found.transpose()
     }
 }
 

@@ -15,6 +15,7 @@ mod record;
 mod seeds;
 mod status;
 
+use crate::Unreadable;
 pub use data::{DataRequest, DataStatus, Export};
 pub(crate) use history::History;
 pub(crate) use leader::Leader;
@@ -24,7 +25,7 @@ pub(crate) use record::Record;
 pub(crate) use seeds::Seeds;
 pub(crate) use status::Summary;
 pub use status::{AutopilotState, AutopilotStatus};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use tessera_slot::{Millis, NodeId};
 
 /// A report, an order or a summary counts for this many milliseconds.
@@ -54,10 +55,14 @@ pub struct AutopilotConfig {
 pub(crate) struct Autopilot {
     /// The committed record, which may be that of a cluster that this node has left.
     pub(crate) record: Record,
+    /// Why the committed record cannot be read. `record` is then out of date.
+    pub(crate) record_error: Option<Unreadable>,
     pub(crate) seeds: Seeds,
     pub(crate) history: History,
     /// Each member's standing, by its last ping with extensions.
     pub(crate) peers: BTreeMap<NodeId, Standing>,
+    /// The members whose last message could not be read.
+    pub(crate) unreadable_peers: BTreeSet<NodeId>,
     pub(crate) data: DataStatus,
     /// When this process joined the cluster.
     pub(crate) joined_at: Option<Millis>,

@@ -194,12 +194,7 @@ impl Cluster {
             Event::InSync(request) => self.take_sync_request(request),
             Event::ShuttingDown(offset) => self.shutting_down(offset),
             Event::Synchronised { open_slots, claimants, retained } => {
-                if self.nodes.me().is_replica() {
-                    self.open.take_field(&open_slots);
-                    self.open.by_epoch.claimants.adopt(&claimants);
-                    self.orphans.adopt(retained.as_deref());
-                    self.context.changed();
-                }
+                self.take_primary_state(&open_slots, &claimants, retained.as_deref());
             }
             Event::WritesPaused { offset } => self.writes_paused(offset),
             Event::SlotChecked(check) => self.take_check(check),
@@ -220,6 +215,20 @@ impl Cluster {
             }
         }
         self.settle();
+    }
+
+    /// Takes the state of slot moves that has come with a full resync.
+    fn take_primary_state(&mut self, open_slots: &str, claimants: &str, retained: Option<&str>) {
+        if !self.nodes.me().is_replica() {
+            return;
+        }
+        self.open.take_field(open_slots);
+        if let Err(why) = self.open.by_epoch.claimants.adopt(claimants) {
+            let text = format!("Cannot read cluster-slot-rivals in the primary's snapshot: {why}.");
+            self.context.log(LogLevel::Warning, text);
+        }
+        self.orphans.adopt(retained);
+        self.context.changed();
     }
 
     fn reconfigure(&mut self, config: ClusterConfig) {

@@ -223,6 +223,15 @@ impl Cluster {
         extensions: Vec<Extension>,
     ) {
         let message = Message::find(&extensions);
+        if let Err(why) = message {
+            self.context.log_unreadable("autopilot", header.sender, why);
+            // The message may say that a stranger belongs to another cluster.
+            if self.nodes.get(header.sender).is_none() {
+                return;
+            }
+        }
+        let is_readable = message.is_ok();
+        let message = message.unwrap_or_default();
         if !self.admits_ping(link, header, kind, message.as_ref()) {
             return;
         }
@@ -232,7 +241,11 @@ impl Cluster {
             self.take_settings(sender, &extensions);
             self.take_registers(sender, &extensions);
             self.take_messages(sender, kind, &extensions);
-            self.note_standing(sender, &extensions, message.as_ref());
+            if is_readable {
+                self.note_standing(sender, &extensions, message.as_ref());
+            } else {
+                self.autopilot.unreadable_peers.insert(sender);
+            }
             if let Some(message) = message {
                 self.take_autopilot(sender, kind, message);
             }

@@ -1,11 +1,11 @@
 //! Named voters: passes their register between pings and `voters/`, and acts on what follows.
 
 use super::{Cluster, CommandError};
-use crate::LogLevel;
 use crate::bus::Extension;
 use crate::context::Step;
 use crate::node::{Node, Support};
 use crate::voters::{self, Announcement, Electorate, VoterRule};
+use crate::{LogLevel, Unreadable};
 use tessera_slot::NodeId;
 
 impl Cluster {
@@ -37,10 +37,14 @@ impl Cluster {
 
     /// Takes the announcement in a known node's ping, before that is answered.
     pub(super) fn take_announcement(&mut self, sender: NodeId, extensions: &[Extension]) {
-        let found = extensions.iter().find_map(|extension| match extension {
-            Extension::Voters(text) => Announcement::parse(text),
+        let text = extensions.iter().find_map(|extension| match extension {
+            Extension::Voters(text) => Some(text.as_str()),
             _ => None,
         });
+        let found = text.and_then(Announcement::parse);
+        if text.is_some() && found.is_none() {
+            self.context.log_unreadable("voters", sender, Unreadable::Malformed);
+        }
         let Some(node) = self.nodes.get_mut(sender) else { return };
         // The first ping after a restart has no extensions.
         if extensions.is_empty() && !node.lacks_named_voters() {

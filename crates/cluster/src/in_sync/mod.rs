@@ -27,7 +27,7 @@ use crate::context::{Context, Step};
 use crate::node::{Node, ShardId};
 use crate::nodes::Nodes;
 use crate::register::Ballot;
-use crate::{Effect, LogLevel};
+use crate::{Effect, LogLevel, Unreadable};
 pub(crate) use lead::Lead;
 pub(crate) use own_copy::{Kept, OwnCopy};
 use register::{Record, Register};
@@ -155,7 +155,10 @@ impl InSync {
         nodes: &Nodes,
         context: &mut Context,
     ) -> bool {
-        let Some((shard, theirs)) = Register::parse_with_slots(text) else { return false };
+        let Some((shard, theirs)) = Register::parse_with_slots(text) else {
+            context.log_unreadable("in-sync", sender, Unreadable::Malformed);
+            return false;
+        };
         if self.registers.len() > 2 * nodes.len() && !self.registers.contains_key(&shard) {
             return false;
         }

@@ -1,12 +1,13 @@
 //! The messages that this node sends and takes with pings.
 
 use super::document::Revision;
-use super::message::{Message, State, encode};
+use super::message::{Message, State};
 use super::{Settings, has_content};
 use crate::LogLevel;
 use crate::context::{Context, Step};
 use crate::nodes::Nodes;
 use crate::register::ClusterRegister;
+use crate::versioned::{self, Unreadable};
 use tessera_slot::{Millis, NodeId};
 
 /// The writer of a record sends at most so many changes without being asked.
@@ -22,6 +23,13 @@ pub(super) struct Peer {
     /// This process has had all that the node had at some time.
     pub(super) was_matched: bool,
     wants_update: bool,
+}
+
+/// A message, and the register in it.
+fn decode(plain: &[u8]) -> Result<(Message, ClusterRegister<Revision>), Unreadable> {
+    let message: Message = versioned::decode(plain)?;
+    let register = ClusterRegister::parse(&message.state.register).ok_or(Unreadable::Malformed)?;
+    Ok((message, register))
 }
 
 impl Settings {
@@ -53,7 +61,7 @@ impl Settings {
             wants_update: self.source.take_if(|source| *source == receiver).is_some(),
             state,
         };
-        Some(key.encrypt(me, receiver, &encode(&message)))
+        Some(key.encrypt(me, receiver, &versioned::encode(&message)))
     }
 
     /// A node has stopped sharing settings with this one.
@@ -70,11 +78,18 @@ impl Settings {
         context: &mut Context,
     ) {
         let Some(key) = &context.config().settings_key else { return };
-        let Some(message) = key.open(sender, nodes.my_id(), bytes) else {
+        let Some(plain) = key.decrypt(sender, nodes.my_id(), bytes) else {
             self.refuse(sender, "has another cluster-bus-secret", context);
             return;
         };
-        let Some(theirs) = ClusterRegister::parse(&message.state.register) else { return };
+        let (message, theirs) = match decode(&plain) {
+            Ok(decoded) => decoded,
+            Err(why) => {
+                context.log_unreadable("settings", sender, why);
+                self.drop_peer(sender);
+                return;
+            }
+        };
         if self.register.is_foreign_to(&theirs) {
             let is_outranked = !message.is_empty || theirs.name() < self.register.name();
             if !self.document.entries.is_empty() || !is_outranked {

@@ -6,7 +6,8 @@
 //! ```
 
 use super::document::{Change, Document, Revision, Update};
-use super::message::{State, encode};
+use super::message::State;
+use crate::versioned::{self, Unreadable};
 use sha2::{Digest, Sha256};
 
 const SIGNATURE: &[u8] = b"TESSERA-SETTINGS 1\n";
@@ -31,8 +32,14 @@ impl std::fmt::Debug for SettingsSave {
 
 /// The file of the shared settings cannot be read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("the shared settings are damaged at byte {0}")]
-pub struct SettingsFileError(pub(super) usize);
+pub enum SettingsFileError {
+    /// The file is damaged at this offset.
+    #[error("the shared settings are damaged at byte {0}")]
+    Damaged(usize),
+    /// Its writer requires a reader of at least this version.
+    #[error("the shared settings have format {0}, which needs a newer release")]
+    Newer(u32),
+}
 
 /// The state of the file.
 #[derive(Clone, Debug, Default)]
@@ -54,21 +61,19 @@ impl SettingsFile {
         let mut state = State { register: register.to_owned(), pending, update };
         self.revision = document.revision;
         if state.update.is_some() && self.room > 0 {
-            let bytes = frame(&state);
+            let bytes = frame(&versioned::encode(&state));
             self.room = self.room.saturating_sub(bytes.len());
             return SettingsSave::Append(bytes);
         }
         state.update = Some(document.snapshot());
         self.room = document.bytes.max(MIN_APPENDED);
-        SettingsSave::Replace([SIGNATURE, &frame(&state)].concat())
+        SettingsSave::Replace([SIGNATURE, &frame(&versioned::encode(&state))].concat())
     }
 }
 
-fn frame(state: &State) -> Vec<u8> {
-    let body = encode(state);
+fn frame(body: &[u8]) -> Vec<u8> {
     let length = body.len() as u32;
-    [&length.to_be_bytes()[..], &(!length).to_be_bytes(), &Sha256::digest(&body)[..8], &body]
-        .concat()
+    [&length.to_be_bytes()[..], &(!length).to_be_bytes(), &Sha256::digest(body)[..8], body].concat()
 }
 
 /// The body of the frame at the start of these bytes, if it is whole.
@@ -86,11 +91,11 @@ fn body_of(bytes: &[u8]) -> Option<&[u8]> {
 /// The settings in a file, and its last state. A damaged last frame is an append that a crash has
 /// interrupted, and on which nobody has relied.
 pub(super) fn read(file: &[u8]) -> Result<(Document, State), SettingsFileError> {
-    let mut rest = file.strip_prefix(SIGNATURE).ok_or(SettingsFileError(0))?;
+    let mut rest = file.strip_prefix(SIGNATURE).ok_or(SettingsFileError::Damaged(0))?;
     let mut document = Document::default();
     let mut last = None;
     loop {
-        let error = SettingsFileError(file.len() - rest.len());
+        let error = SettingsFileError::Damaged(file.len() - rest.len());
         let Some(body) = body_of(rest) else {
             let has_later_frame = (1..rest.len()).any(|at| body_of(&rest[at..]).is_some());
             return match last {
@@ -98,7 +103,10 @@ pub(super) fn read(file: &[u8]) -> Result<(Document, State), SettingsFileError> 
                 _ => Err(error),
             };
         };
-        let mut state: State = postcard::from_bytes(body).map_err(|_| error)?;
+        let mut state: State = versioned::decode(body).map_err(|why| match why {
+            Unreadable::Malformed => error,
+            Unreadable::Newer(version) => SettingsFileError::Newer(version),
+        })?;
         match state.update.take().ok_or(error)? {
             Update::Snapshot(revision, entries) => document.replace(revision, entries),
             changes @ Update::Changes(_) => document.update(changes),
@@ -141,6 +149,17 @@ mod tests {
             let whole = ends.iter().filter(|end| **end <= length).count();
             assert_eq!(entries(&file[..length]), (whole > 0).then_some(whole), "{length}");
         }
+    }
+
+    #[test]
+    fn a_frame_of_a_later_release_is_read_or_refused_but_never_skipped() {
+        let (file, _) = file();
+        let read_with = |oldest_reader: u8| {
+            let body = [1, b'r', 0, 1, 0, 0, 9, oldest_reader, 1, 5, 1, b'x'];
+            read(&[&file[..], &frame(&body)].concat()).map(|(_, state)| state.register)
+        };
+        assert_eq!(read_with(1), Ok("r".to_owned()));
+        assert_eq!(read_with(9), Err(SettingsFileError::Newer(9)));
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! The ping extension about settings: a [`Message`] in postcard's format, encrypted with AES-SIV
-//! (RFC 5297) under a key that is derived from the bus secret.
+//! The ping extension about settings: a [`Message`] in the encoding of `versioned.rs`, encrypted
+//! with AES-SIV (RFC 5297) under a key that is derived from the bus secret.
 //!
 //! The names of sender and receiver are authenticated too, so a valid message proves that its
 //! sender knows the secret, even on a link without seals. The cipher is deterministic, so compact
@@ -57,13 +57,8 @@ impl SettingsKey {
         cipher.encrypt([from.0, to.0], plain).expect("two headers are allowed")
     }
 
-    /// `None`: the sender has another secret, or the message is malformed.
-    pub(super) fn open(&self, from: NodeId, to: NodeId, bytes: &[u8]) -> Option<Message> {
-        let plain = Aes128Siv::new(&self.0.into()).decrypt([from.0, to.0], bytes).ok()?;
-        postcard::from_bytes(&plain).ok()
+    /// `None`: the sender has another secret.
+    pub(super) fn decrypt(&self, from: NodeId, to: NodeId, bytes: &[u8]) -> Option<Vec<u8>> {
+        Aes128Siv::new(&self.0.into()).decrypt([from.0, to.0], bytes).ok()
     }
-}
-
-pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_allocvec(value).expect("a vector has room")
 }

@@ -28,7 +28,7 @@ use file::SettingsFile;
 pub use file::{SettingsFileError, SettingsSave};
 use logins::Logins;
 pub use message::SettingsKey;
-pub(crate) use requests::OWN_TICKET;
+pub use requests::OWN_TICKET;
 use requests::Requests;
 pub use requests::{ChangeError, Edit};
 use std::collections::{BTreeMap, BTreeSet};
@@ -107,7 +107,7 @@ impl Settings {
         let (document, state) = file::read(bytes)?;
         let register = ClusterRegister::parse(&state.register);
         let register = register.filter(|it| has_content(it, &document, state.pending.as_ref()));
-        self.register = register.ok_or(SettingsFileError(bytes.len()))?;
+        self.register = register.ok_or(SettingsFileError::Damaged(bytes.len()))?;
         self.file.revision = document.revision;
         self.document = document;
         self.pending = state.pending;

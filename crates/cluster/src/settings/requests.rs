@@ -25,7 +25,7 @@ const ASK_EVERY: u64 = 50;
 /// How long a node without a link is awaited after a sign of life, in milliseconds.
 const JUST_SEEN: u64 = 1000;
 /// The ticket of the core's own changes, for which no client waits.
-pub(crate) const OWN_TICKET: u64 = u64::MAX;
+pub const OWN_TICKET: u64 = u64::MAX;
 
 /// The change of one shared setting. `None` stands for a key without a value.
 #[derive(Clone, PartialEq, Eq)]

@@ -15,12 +15,12 @@ mod choice;
 mod electorate;
 mod survival;
 
-use crate::WantedVoters;
 use crate::context::{Context, Step};
 use crate::node::{Node, Support};
 use crate::nodes::Nodes;
 use crate::register::{Ballot, ClusterRegister, Record};
 use crate::rng::Rng;
+use crate::{Unreadable, WantedVoters};
 pub(crate) use announcement::Announcement;
 pub(crate) use choice::choose;
 pub use electorate::{Electorate, VoterRule};
@@ -128,7 +128,10 @@ impl Voters {
         }
         // A late packet has replaced the announcement that came with a confirmation.
         self.register.doubt(sender);
-        let Some(theirs) = ClusterRegister::parse(text) else { return };
+        let Some(theirs) = ClusterRegister::parse(text) else {
+            context.log_unreadable("voters", sender, Unreadable::Malformed);
+            return;
+        };
         if theirs.record().is_some() && self.cluster_id.is_some_and(|id| id != theirs.name()) {
             return;
         }

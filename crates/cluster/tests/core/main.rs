@@ -7,6 +7,7 @@ mod dialect;
 mod gone;
 mod grants;
 mod hostile;
+mod later_release;
 mod new_replica;
 mod nodes_conf;
 mod provisional;

@@ -39,8 +39,13 @@ impl SettingsFile {
         if !self.path.exists() {
             return Ok(T::default());
         }
-        load(&self.content).with_context(|| {
-            format!("Can't load {}. Replace it with another node's copy", self.path.display())
+        load(&self.content).map_err(|error| {
+            let advice = match error {
+                SettingsFileError::Damaged(_) => "Replace it with another node's copy",
+                SettingsFileError::Newer(_) => "Upgrade this node",
+            };
+            let context = format!("Can't load {}. {advice}", self.path.display());
+            anyhow::Error::new(error).context(context)
         })
     }
 

@@ -63,12 +63,18 @@ impl Cluster {
         }
     }
 
-    /// The member that stops autopilot, in a sentence.
+    /// The reason why autopilot is paused, in a sentence.
     pub(super) fn pause(&self) -> Option<String> {
+        if let Some(why) = self.autopilot.record_error {
+            let place = self.place_of(self.id());
+            return Some(format!("Paused because {place} cannot read autopilot's record: {why}"));
+        }
         self.nodes.members().find_map(|node| {
             let is_off = self.autopilot.peers.get(&node.id).is_some_and(|it| !it.is_on);
             let why = if node.dialect.autopilot == Support::No {
                 "is a Redis, Valkey or older Tessera node"
+            } else if self.autopilot.unreadable_peers.contains(&node.id) && self.reaches(node.id) {
+                "sends messages that this release cannot read"
             } else if is_off && self.reaches(node.id) {
                 "has cluster-autopilot off"
             } else {

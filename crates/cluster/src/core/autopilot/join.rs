@@ -35,7 +35,8 @@ impl Cluster {
             Some(_) => self.nodes.size() == 0 || self.is_empty_primary(),
             None => self.standing().is_vacant && !self.was_removed(),
         };
-        self.is_autopilot_on() && is_harmless
+        // An unreadable record may say that this node was removed.
+        self.is_autopilot_on() && is_harmless && self.autopilot.record_error.is_none()
     }
 
     /// Looks at a ping before anything in it is believed. False if it is to be ignored.
@@ -52,6 +53,10 @@ impl Cluster {
             return false;
         }
         if !is_known && kind == PingKind::Ping {
+            // The sender may be a replaced node, which would count a reply towards its majority.
+            if self.autopilot.record_error.is_some() {
+                return false;
+            }
             self.look_at_visitor(link, header);
         }
         let is_probe = self.take_probe_reply(link, header, message);
@@ -154,6 +159,7 @@ impl Cluster {
         extensions: &[Extension],
         message: Option<&Message>,
     ) {
+        self.autopilot.unreadable_peers.remove(&sender);
         // A node sends Tessera's extensions only after it has seen the receiver's flags.
         let is_complete = extensions.iter().any(|it| matches!(it, Extension::Voters(_)));
         if let Some(message) = message {

@@ -18,7 +18,7 @@ use crate::autopilot::{Record, Seeds};
 use crate::bus::{Extension, PingKind};
 use crate::node::{Node, ShardId, Support};
 use crate::settings::OWN_TICKET;
-use crate::{LogLevel, VoterRule};
+use crate::{LogLevel, Unreadable, VoterRule};
 use tessera_slot::NodeId;
 
 /// The shape of a new cluster whose directives give none.
@@ -107,6 +107,7 @@ impl Cluster {
             self.follow_record();
         }
         self.autopilot.peers.retain(|id, _| self.nodes.get(*id).is_some());
+        self.autopilot.unreadable_peers.retain(|id| self.nodes.get(*id).is_some());
         if !self.is_autopilot_on() || self.pause().is_some() {
             self.autopilot.export = None;
         }
@@ -123,9 +124,24 @@ impl Cluster {
         self.log_summary();
     }
 
+    /// Reads the committed record. Autopilot is paused for as long as that fails.
+    fn read_record(&mut self) -> Result<Record, Unreadable> {
+        let result = Record::read(self.settings.entries(), self.voters.cluster_id);
+        let error = result.as_ref().err().copied();
+        if error != self.autopilot.record_error
+            && let Some(why) = error
+        {
+            let text = format!("Cannot read autopilot's record in the shared settings: {why}.");
+            self.context.log(LogLevel::Warning, text);
+        }
+        self.autopilot.record_error = error;
+        result
+    }
+
     /// Carries out the committed record.
     fn follow_record(&mut self) {
-        self.autopilot.record = Record::read(self.settings.entries(), self.voters.cluster_id);
+        let Ok(record) = self.read_record() else { return };
+        self.autopilot.record = record;
         if self.voters.cluster_id.is_none() {
             return;
         }
@@ -163,9 +179,10 @@ impl Cluster {
             || self.nodes.me().is_replica_of(id)
     }
 
-    /// Proposes a change of the record. It fails if another has come first.
+    /// Proposes a change of the record. It fails if another has come first. A record that cannot
+    /// be read is never replaced.
     fn change_record(&mut self, change: impl FnOnce(&mut Record)) {
-        let mut record = Record::read(self.settings.entries(), self.voters.cluster_id);
+        let Ok(mut record) = self.read_record() else { return };
         let before = record.clone();
         change(&mut record);
         if record != before {
@@ -179,6 +196,7 @@ impl Cluster {
         if !self.is_autopilot_on() || self.voters.cluster_id.is_none() {
             return Err(CommandError::NoAutopilot);
         }
+        self.read_record().map_err(CommandError::UnreadableAutopilotRecord)?;
         let members: Vec<NodeId> = self.nodes.members().map(|node| node.id).collect();
         self.change_record(|record| {
             record.draining.retain(|id| members.contains(id));

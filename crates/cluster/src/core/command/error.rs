@@ -1,5 +1,6 @@
 //! The errors of the CLUSTER subcommands.
 
+use crate::Unreadable;
 use tessera_slot::Slot;
 
 /// Why a CLUSTER subcommand is refused. The text is the error reply, without its `-`.
@@ -77,6 +78,8 @@ pub enum CommandError {
     HasMajority,
     #[error("ERR This node is not in a cluster with cluster-autopilot on")]
     NoAutopilot,
+    #[error("ERR This node cannot read autopilot's record: {0}")]
+    UnreadableAutopilotRecord(Unreadable),
     #[error("ERR DB must be empty to perform CLUSTER FLUSHSLOTS.")]
     FlushWithKeys,
     #[error("ERR Please use SETSLOT only with masters.")]

@@ -7,6 +7,7 @@
 //! Every ping has the digest of the sender's entries. A node that last showed another digest also
 //! gets the entries of the sender's shard. If the two still differ, they exchange all entries.
 
+use crate::Unreadable;
 use crate::bus::{Extension, Header, MessageFlags, PingKind};
 use crate::core::Cluster;
 use crate::node::{Node, ShardId};
@@ -33,8 +34,7 @@ impl Message {
         })
     }
 
-    fn parse(extension: &Extension) -> Option<Message> {
-        let Extension::Handover(text) = extension else { return None };
+    fn parse(text: &str) -> Option<Message> {
         let slot = |text: &str| Slot::new(text.parse().ok()?);
         Some(match text.splitn(3, ' ').collect::<Vec<_>>()[..] {
             ["entries", digest, table] => {
@@ -87,7 +87,15 @@ impl Cluster {
             return;
         }
         let mut theirs = 0;
-        for message in extensions.iter().filter_map(Message::parse).take(2) {
+        let texts = extensions.iter().filter_map(|extension| match extension {
+            Extension::Handover(text) => Some(text),
+            _ => None,
+        });
+        for text in texts.take(2) {
+            let Some(message) = Message::parse(text) else {
+                self.context.log_unreadable("handover", sender, Unreadable::Malformed);
+                continue;
+            };
             match message {
                 Message::Entries(digest, table) => {
                     theirs = digest;

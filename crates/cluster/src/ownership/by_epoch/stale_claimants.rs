@@ -13,6 +13,7 @@
 //! Slots that come as a whole have stale claimants once their claim is confirmed
 //! (`provisional.rs`).
 
+use crate::Unreadable;
 use crate::nodes::Nodes;
 use crate::slot_sets::{common, minus, parse_range, union};
 use std::collections::BTreeMap;
@@ -104,9 +105,13 @@ impl StaleClaimants {
     }
 
     /// This replica takes the stale claimants of its primary, which has claimed all their slots.
-    pub(crate) fn adopt(&mut self, text: &str) {
-        *self = StaleClaimants::parse(text).unwrap_or_default();
+    pub(crate) fn adopt(&mut self, text: &str) -> Result<(), Unreadable> {
+        *self = match text {
+            "" => StaleClaimants::default(),
+            _ => StaleClaimants::parse(text).ok_or(Unreadable::Malformed)?,
+        };
         self.note_claim(&SlotSet::FULL);
+        Ok(())
     }
 
     /// This replica has another primary, which has claimed nothing yet.

@@ -8,7 +8,7 @@ use tessera_sim::{DataOptions, Outage};
 const REPLACE_AFTER: u64 = 30_000;
 
 /// A stable cluster of three durable shards, with further nodes as spares.
-fn formed(nodes: usize) -> Simulation {
+pub(super) fn formed(nodes: usize) -> Simulation {
     let options = DataOptions { clients: 2, ..options(Some(AppendFsync::Always)) };
     let mut sim = Simulation::with_data(7, nodes, config(SIX, REPLACE_AFTER), SIX, options);
     start_all(&mut sim);
@@ -18,7 +18,7 @@ fn formed(nodes: usize) -> Simulation {
     sim
 }
 
-fn must_have_all_data(sim: &mut Simulation) {
+pub(super) fn must_have_all_data(sim: &mut Simulation) {
     assert_eq!(sim.read_all_keys(60_000), [""; 0]);
     must_be_safe(sim);
 }
