@@ -17,7 +17,7 @@ use tessera_resp::{Limits, Reply, RequestParser, Step};
 use tessera_slot::{Millis, Offset};
 
 /// The limits on a connection's requests.
-pub(crate) const LIMITS: Limits = Limits { max_bulk: 1 << 20, authenticated: true };
+pub(crate) const LIMITS: Limits = Limits { max_bulk: 512 << 20, authenticated: true };
 
 /// A connection.
 pub(crate) struct Conn {
@@ -121,12 +121,18 @@ impl Node {
 
     /// Begins a command of an operator who waits for the reply. An earlier one is given up.
     pub(crate) fn begin_request(&mut self, request: &[u8], ctx: &mut Ctx<'_>) {
+        let link = self.replace_request();
+        self.accepted(link, ctx);
+        self.received(link, request, ctx);
+    }
+
+    /// Drops the operator's last request, and returns the link for the next one.
+    pub(super) fn replace_request(&mut self) -> LinkId {
         let link = self.fresh_link();
         if let Some((earlier, _)) = self.request.replace((link, Vec::new())) {
             self.forget(earlier);
         }
-        self.accepted(link, ctx);
-        self.received(link, request, ctx);
+        link
     }
 
     /// Bytes have come over an accepted connection.

@@ -71,6 +71,21 @@ impl Simulation {
         self.await_reply(host, pass)
     }
 
+    /// Runs one command at the proxy port of a running host, and waits for its reply.
+    pub fn request_at_proxy_port(
+        &mut self,
+        host: HostId,
+        line: &str,
+        pass: Pass<'_>,
+    ) -> Option<String> {
+        self.with_node(host, |node, ctx| {
+            let link = node.replace_request();
+            node.accepted(link, ctx).session.be_proxied();
+            node.received(link, &encoded_line(line), ctx);
+        });
+        self.await_reply(host, pass)
+    }
+
     /// Waits until the source's successors know that a key is leaving.
     fn announce(&mut self, key: &[u8], from: HostId, pass: Pass<'_>) -> Option<()> {
         let (generation, mut noted) = (self.node(from)?.gate.generation, None);

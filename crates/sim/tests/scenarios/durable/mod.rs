@@ -12,6 +12,7 @@ mod anomalies;
 mod autopilot;
 mod coincidences;
 mod handover;
+mod large_values;
 mod nemesis;
 mod operator;
 mod random;

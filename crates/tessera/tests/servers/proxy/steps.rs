@@ -1,9 +1,9 @@
 //! Scripts and combining commands on large values, and their tentative writes.
 
 use super::{Shards, assert_has, await_reply, counter, read, run, send, show, words};
-use crate::common::eventually;
 use crate::common::server::{Server, start};
 use crate::common::wire::{Wire, command};
+use crate::common::{TEST_TIMEOUT, eventually};
 use rustix::process::Signal;
 
 /// With this limit no large value can be copied, whether to another node or for a rollback.
@@ -79,10 +79,11 @@ fn a_chain_of_undeclared_keys_runs_once() {
     assert_eq!(hits, 500);
 }
 
+/// The simulator's `large_values.rs` checks the default hold time, on a virtual clock.
 #[test]
-fn a_value_of_100_megabytes_is_renamed_and_copied_at_default_settings() {
-    let shards = Shards::start("");
-    let mut client = shards.client(1);
+fn a_value_of_100_megabytes_is_renamed_and_copied_within_the_default_size_limits() {
+    let shards = Shards::start("--proxy-max-hold-time 600000 --proxy-timeout 600000");
+    let mut client = Wire::connect_within(shards.proxy_ports[1], 5 * TEST_TIMEOUT).unwrap();
     run(&mut client, "SETRANGE a 104857599 x; EXPIRE a 1000");
     assert_eq!(run(&mut client, "RENAME a b"), "OK");
     assert_eq!(run(&mut client, "COPY b c"), "1");

@@ -1,0 +1,51 @@
+//! The default hold time of a transaction grows with the values that it copies.
+
+use super::{begin_with, options};
+use tessera_cluster::ClusterConfig;
+use tessera_config::table::proxy::DEFAULT_HOLD_TIME;
+use tessera_sim::{DataOptions, HostId, Setup, Simulation, Workload};
+
+/// The key `a` belongs to host 2, and `b` to host 0.
+const SOURCE: HostId = 2;
+const COORDINATOR: HostId = 1;
+
+fn copied_bytes(sim: &mut Simulation) -> String {
+    let info = sim.order(COORDINATOR, "INFO everything").expect("it runs");
+    let value = info.lines().find_map(|line| line.strip_prefix("proxy_copied_bytes:"));
+    value.expect("INFO has the field").to_owned()
+}
+
+/// Renames a value across shards, where each copy takes twice the default hold time. Returns the
+/// reply and the number of copies.
+fn rename_slowly(length: usize) -> (String, usize) {
+    let options = DataOptions { workload: Workload::Transactions, ..options(None) };
+    let setup = Setup { shards: 3, replicas: 0 };
+    let mut sim = begin_with(1, setup, ClusterConfig::default(), options);
+    sim.stop_clients();
+    sim.run_for(1000);
+    let line = format!("SETRANGE a {} x", length - 1);
+    let reply = sim.request(SOURCE, &line, &mut |sim| sim.run_for(1));
+    assert_eq!(reply, Some(format!(":{length}\r\n")));
+
+    let mut copied = copied_bytes(&mut sim);
+    let mut copies = 0;
+    let reply = sim.request_at_proxy_port(COORDINATOR, "RENAME a b", &mut |sim| {
+        sim.run_for(1);
+        let now_copied = copied_bytes(sim);
+        if now_copied != copied {
+            copied = now_copied;
+            copies += 1;
+            sim.pause(COORDINATOR);
+            sim.run_for(2 * u64::from(DEFAULT_HOLD_TIME));
+            sim.resume(COORDINATOR);
+        }
+    });
+    (reply.expect("the command ends"), copies)
+}
+
+#[test]
+fn only_a_large_value_may_outlast_the_default_hold_time() {
+    assert_eq!(rename_slowly(24 << 20), ("+OK\r\n".to_owned(), 1));
+    let (_, copies) = rename_slowly(100 << 10);
+    assert!(copies > 1, "the first attempt has kept its keys");
+}
