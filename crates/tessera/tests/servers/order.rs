@@ -1,56 +1,12 @@
-//! The order of service, and the costs of clients for others: replicas before clients, clients
-//! beside each other.
+//! The costs of clients for each other.
 
 use crate::common::cluster::{Cluster, tag_in};
 use crate::common::eventually;
-use crate::common::server::{Server, start};
-use crate::common::wire::{Reply, Wire, command};
+use crate::common::server::start;
+use crate::common::wire::{Reply, Wire, command, field_of};
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::time::{Duration, Instant};
-
-/// Makes a server follow another, and waits until it does.
-fn follow(replica: &Server, primary: &Server) {
-    replica.say(&format!("REPLICAOF 127.0.0.1 {}", primary.port));
-    eventually("the replica is linked", || {
-        let status = replica.wire().info("replication", "master_link_status");
-        if status == "up" { Ok(()) } else { Err(status) }
-    });
-}
-
-/// The number of stale reads of a replica, each directly after the write of the same key to its
-/// primary.
-fn stale_reads(threads: &str) -> usize {
-    const WRITES: usize = 3000;
-    let temp = tempfile::tempdir().expect("a directory");
-    let [primary, replica] =
-        [(); 2].map(|()| Server::tessera(temp.path(), &["--io-threads", threads]));
-    follow(&replica, &primary);
-    // Connections are dealt out to threads: every pair of a writer's and a reader's thread is
-    // there.
-    let mut pairs: Vec<(Wire, Wire)> = (0..4).map(|_| (primary.wire(), replica.wire())).collect();
-    let mut stale = 0;
-    for number in 0..WRITES {
-        let (writer, reader) = &mut pairs[number % 4];
-        writer.say(&format!("SET key:{} {number}", number % 64));
-        let found = reader.say(&format!("GET key:{}", number % 64));
-        stale += usize::from(found != Reply::Bulk(number.to_string().into_bytes()));
-    }
-    stale
-}
-
-#[test]
-fn a_read_of_the_replica_finds_what_was_just_written() {
-    // Replication is asynchronous, and on a busy machine the replica may be late: Valkey has 0 to 4
-    // of 3000. When clients were answered before replicas were fed, there were 64 to 2000.
-    for threads in ["1", "2", "4"] {
-        let best = (0..3).map(|_| stale_reads(threads)).find(|&stale| stale <= 30);
-        assert!(
-            best.is_some(),
-            "{threads} threads: more than 30 of 3000 reads were old, three times"
-        );
-    }
-}
+use std::time::Duration;
 
 #[test]
 fn two_hundred_clients_at_once_do_not_exceed_maxclients() {
@@ -179,61 +135,60 @@ fn payload_length(replica: &mut TcpStream) -> usize {
     }
 }
 
+/// The number of pongs that a node has sent.
+fn pongs(wire: &mut Wire) -> u64 {
+    let info = wire.say("CLUSTER INFO").text();
+    field_of(&info, "cluster_stats_messages_pong_sent").parse().expect("a number")
+}
+
 #[test]
 fn a_slot_that_is_held_for_seconds_stops_neither_other_clients_nor_the_bus() {
     const CLIENTS: usize = 8;
-    const HELD: Duration = Duration::from_secs(3);
-    // A third of the time for which the slot is held: a node that fell silent would be replaced.
-    let options = ["cluster-node-timeout 1000", "enable-debug-command yes", "io-threads 2"];
+    const ROUNDS: usize = 100;
+    let options = ["cluster-node-timeout 15000", "busy-reply-threshold 0", "io-threads 2"];
     let mut cluster = Cluster::start(&options);
     cluster.await_ok();
-    let before = cluster.shards();
-    let (primary, replica) = (before[0].primary, before[0].replicas[0]);
-    let tag = tag_in(&before[0].ranges);
-    let mut wires: Vec<Wire> =
-        (0..CLIENTS).map(|_| Wire::connect(primary).expect("it listens")).collect();
+    let shard = &cluster.shards()[0];
+    let connect = || Wire::connect(shard.primary).expect("it listens");
+    let tag = tag_in(&shard.ranges);
+    let mut wires: Vec<Wire> = (0..CLIENTS).map(|_| connect()).collect();
     // A key of another slot of the same node.
     let mut keys = (0..).map(|number| format!("t{number}")).filter(|key| *key != tag);
     let is_there = |key: &String| !wires[0].say(&format!("GET {key}")).is_error("MOVED");
     let free = keys.find(is_there).expect("the node has several slots");
 
-    let [mut holding, mut waiting, mut flushing] =
-        [(); 3].map(|()| Wire::connect(primary).expect("it listens"));
-    holding.send(&command(&["DEBUG", "HOLD", &tag, "3"])).expect("it is sent");
-    let started = Instant::now();
+    // Given a slot that is held until the test releases it, so whatever waits for it never ends.
+    let script = "while redis.call('pubsub', 'numpat') == 0 do end return 7";
+    let mut holding = connect();
+    holding.send(&command(&["EVAL", script, "1", &tag])).expect("it is sent");
+    eventually("the script runs", || {
+        let calls = wires[0].say("INFO commandstats").text();
+        if calls.contains("numpat") { Ok(()) } else { Err(calls) }
+    });
+    let mut waiting = connect();
     waiting.send(&command(&["INCR", &tag])).expect("it is sent");
-    std::thread::sleep(Duration::from_millis(100));
-    let (mut slowest, mut rounds) = (Duration::ZERO, 0);
-    while started.elapsed() < HELD - Duration::from_millis(500) {
-        for wire in &mut wires {
-            let asked = Instant::now();
-            let reply = wire.say(&format!("INCR {free}"));
-            assert!(reply.integer() > 0);
-            slowest = slowest.max(asked.elapsed());
-        }
-        rounds += 1;
-        if rounds == 20 {
-            flushing.send(&command(&["FLUSHALL"])).expect("it is sent");
-        }
+    let mut flushing = connect();
+    flushing.send(&command(&["FLUSHALL"])).expect("it is sent");
+
+    // Then other clients are served, their writes reach the replica, and the bus replies.
+    for count in 1..=ROUNDS * CLIENTS {
+        assert_eq!(wires[count % CLIENTS].say(&format!("INCR {free}")).integer(), count as i64);
     }
-    // Then all others are served, all the while.
-    assert!(rounds > 100, "{rounds} rounds in {HELD:?}");
-    assert!(slowest < Duration::from_millis(700), "one command took {slowest:?}");
-    for port in cluster.ports() {
-        let info = Wire::connect(port).expect("it listens").say("CLUSTER INFO").text();
-        assert!(info.contains("cluster_state:ok"), "{port}: {info}");
-    }
-    // Their writes have reached the replica, whatever waits.
-    let mut reader = Wire::connect(replica).expect("it listens");
+    let mut reader = Wire::connect(shard.replicas[0]).expect("it listens");
     reader.say("READONLY");
-    let written = (rounds * CLIENTS) as i64;
-    let found = reader.say(&format!("GET {free}")).text().parse::<i64>().expect("a number");
-    assert!(found >= written - CLIENTS as i64, "{found} of {written}");
+    eventually("the replica has the writes", || match reader.say(&format!("GET {free}")) {
+        Reply::Bulk(found) if found == (ROUNDS * CLIENTS).to_string().as_bytes() => Ok(()),
+        reply => Err(format!("{reply:?}")),
+    });
+    let before = pongs(&mut wires[0]);
+    eventually("the node replies to pings", || match pongs(&mut wires[0]) - before {
+        3.. => Ok(()),
+        count => Err(format!("{count} pongs")),
+    });
 
     // When the slot is free, then what waited for it runs, and what waited for everything.
-    assert_eq!(holding.read_reply().expect("an answer").text(), "OK");
+    wires[0].say("PSUBSCRIBE go");
+    assert_eq!(holding.read_reply().expect("an answer").integer(), 7);
     assert_eq!(waiting.read_reply().expect("an answer").integer(), 1);
     assert_eq!(flushing.read_reply().expect("an answer").text(), "OK");
-    let after = cluster.shards();
-    assert!(before.iter().zip(&after).all(|(was, is)| was.primary == is.primary), "{after:?}");
 }

@@ -18,6 +18,7 @@ mod held;
 mod interleaved;
 mod killed;
 mod large;
+mod order;
 mod spreading;
 
 const HOUR: u64 = 3_600_000;

@@ -8,7 +8,7 @@ use std::io::Write;
 use std::sync::Arc;
 use tessera_config::Config;
 
-fn two_threads() -> [IoThread; 2] {
+pub(super) fn two_threads() -> [IoThread; 2] {
     let mailboxes = [(); 2].map(|()| Arc::new(Mailbox::new().expect("an event descriptor")));
     let mut config = Config::default();
     config.network.io_threads = 2;
