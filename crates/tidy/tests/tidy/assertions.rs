@@ -63,11 +63,11 @@ fn failing_helpers(sources: &[Source]) -> BTreeMap<&str, BTreeSet<String>> {
 #[test]
 fn tests_assert_something() {
     let sources = sources();
-    let helpers = failing_helpers(&sources);
+    let helpers = failing_helpers(sources);
     let none_of_them = BTreeSet::new();
     let mut complaints = Vec::new();
     let mut count = 0;
-    for source in &sources {
+    for source in sources {
         let helpers = helpers.get(crate_of(&source.path)).unwrap_or(&none_of_them);
         let functions = source.functions();
         for test in functions.iter().filter(|function| source.is_test_function(function)) {

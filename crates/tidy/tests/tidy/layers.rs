@@ -26,7 +26,7 @@ const COMMAND_INDEX: &str = "commands::index";
 /// Each import that runs upwards in a crate, as `crate/folder -> path::Name`.
 fn upward_imports(name: &str, layers: &[&str]) -> BTreeSet<String> {
     let files: Vec<_> = sources()
-        .into_iter()
+        .iter()
         .filter(|source| crate_of(&source.path) == name && !source.is_test())
         .collect();
     // A name that `lib.rs` or `commands/mod.rs` passes on counts where it is defined.

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::Command;
+use std::sync::LazyLock;
 
 use tessera_tidy::{Source, all_files, rust_files};
 
@@ -254,10 +255,11 @@ fn root() -> PathBuf {
     here.join("../..").canonicalize().expect("the workspace is there")
 }
 
-fn sources() -> Vec<Source> {
-    let files = rust_files(&root()).expect("the workspace can be read");
-    assert!(files.len() > 20, "only {} files: is this the workspace?", files.len());
-    files
+fn sources() -> &'static [Source] {
+    static FILES: LazyLock<Vec<Source>> =
+        LazyLock::new(|| rust_files(&root()).expect("the workspace can be read"));
+    assert!(FILES.len() > 20, "only {} files: is this the workspace?", FILES.len());
+    &FILES
 }
 
 /// The paths of all files of the workspace.

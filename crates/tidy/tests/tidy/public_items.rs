@@ -28,7 +28,7 @@ fn public_items_are_used_elsewhere() {
     let sources = sources();
     // The files and words of each library. Those of programs and tests are under `None`.
     let mut groups: BTreeMap<Option<&str>, (Vec<&Source>, HashSet<&str>)> = BTreeMap::new();
-    for source in &sources {
+    for source in sources {
         let library = is_library(source).then(|| crate_of(&source.path));
         let (files, words) = groups.entry(library).or_default();
         files.push(source);
