@@ -4,6 +4,7 @@
 //! during a system call.
 
 use super::class::{CLASSES, Class};
+use super::memcheck;
 use super::span::{List, SPAN, Span, lock};
 use crossbeam_utils::CachePadded;
 use std::ops::Range;
@@ -76,9 +77,11 @@ pub(super) fn take(class: Class, blocks: &mut [*mut u8]) -> usize {
         return count;
     }
     let Some(span) = Span::take() else { return 0 };
-    // The bitmap's page fault happens here, and not under the lock.
     // SAFETY: this thread has the span for itself, and gives it this class.
-    (unsafe { span.bitmap(class) })[0].store(0, Relaxed);
+    let bitmap = unsafe { span.bitmap(class) };
+    memcheck::unpoison(bitmap.as_ptr().cast(), size_of_val(bitmap));
+    // The bitmap's page fault happens here, and not under the lock.
+    bitmap[0].store(0, Relaxed);
     let mut bin = Bin::lock(class);
     bin.add(span);
     bin.take_from(span, blocks)

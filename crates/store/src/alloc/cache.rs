@@ -2,6 +2,7 @@
 
 use super::bin::{self, Bin};
 use super::class::{CLASSES, Class};
+use super::memcheck;
 use super::span::Span;
 use std::cell::Cell;
 use std::ptr::null_mut;
@@ -11,6 +12,8 @@ const MOST_BLOCKS: usize = 256;
 const MOST_BYTES: usize = 16 << 10;
 /// The most blocks that move between a cache and a bin at once.
 const BATCH: usize = 32;
+/// The bytes of a free block that link it to the next.
+const LINK: usize = size_of::<*mut u8>();
 
 /// Free blocks of one class. The first word of each points to the next.
 struct Stack {
@@ -63,8 +66,10 @@ impl Stack {
         if block.is_null() {
             return None;
         }
+        memcheck::unpoison(block, LINK);
         // SAFETY: `push` has written this word.
         self.top.set(unsafe { block.cast::<*mut u8>().read() });
+        memcheck::poison(block, LINK);
         self.room.set(self.room.get() + 1);
         Some(block)
     }
@@ -76,8 +81,10 @@ impl Stack {
     #[inline]
     unsafe fn push(&self, block: *mut u8) -> bool {
         let Some(room) = self.room.get().checked_sub(1) else { return false };
+        memcheck::unpoison(block, LINK);
         // SAFETY: every block has at least one aligned word.
         unsafe { block.cast::<*mut u8>().write(self.top.replace(block)) };
+        memcheck::poison(block, LINK);
         self.room.set(room);
         true
     }

@@ -3,18 +3,21 @@
 //! | size of a block | where it comes from |
 //! | --- | --- |
 //! | up to 64 KiB | a [`span`] of its size [`class`], through a [`bin`] and a [`cache`] |
-//! | up to 8 MiB | mimalloc, or the thread's [`recycled`] blocks |
+//! | up to 8 MiB | mimalloc ([`heap`]), or the thread's [`recycled`] blocks |
 //! | larger | [`mapped`] by itself, so that it grows without being copied |
 //!
 //! Spans belong to no thread and know how full they are. Any thread can therefore empty sparse ones
 //! ([`compact`]). mimalloc also serves small blocks if there are no addresses for spans.
+//! Debug builds describe their blocks to valgrind ([`memcheck`]).
 
 mod bin;
 mod cache;
 mod class;
 pub(crate) mod compact;
 mod counters;
+mod heap;
 mod mapped;
+mod memcheck;
 mod recycled;
 mod span;
 
@@ -26,7 +29,6 @@ pub use recycled::renew_recycled;
 use class::{Class, LARGEST, with_room};
 use counters::count;
 use mapped::is_mapped;
-use mimalloc::MiMalloc;
 use span::Span;
 use std::alloc::{GlobalAlloc, Layout};
 use std::ffi::{CStr, c_char, c_void};
@@ -75,13 +77,15 @@ pub fn allocator_report() -> String {
 }
 
 /// A block of a span, counted. The size is a multiple of the alignment, and then so is its class.
+/// The caller may use only the bytes of `layout`.
 #[inline]
-fn take_small(size: usize) -> Option<*mut u8> {
+fn take_small(size: usize, layout: Layout) -> Option<*mut u8> {
     if size > LARGEST {
         return None;
     }
     let class = Class::of(size);
     let block = cache::take(class)?;
+    memcheck::note_allocated(block, layout.size());
     count(class.size() as i64);
     Some(block)
 }
@@ -100,7 +104,7 @@ unsafe fn take_large(layout: Layout) -> *mut u8 {
     }
     collect_before(layout.size());
     // SAFETY: the caller's promises are mimalloc's.
-    counted(unsafe { MiMalloc.alloc(layout) })
+    counted(unsafe { heap::take(layout) })
 }
 
 /// Takes back the blocks that other threads have freed. mimalloc does so at every hundredth
@@ -126,7 +130,7 @@ fn take_mapped(layout: Layout) -> *mut u8 {
 fn counted(ptr: *mut u8) -> *mut u8 {
     if !ptr.is_null() {
         // SAFETY: `ptr` was just allocated by mimalloc.
-        count(unsafe { MiMalloc.usable_size(ptr) } as i64);
+        count(unsafe { heap::usable_size(ptr) } as i64);
     }
     ptr
 }
@@ -143,11 +147,11 @@ unsafe fn give_large(ptr: *mut u8, layout: Layout) {
         return unsafe { mapped::give(ptr, layout.size()) };
     }
     // SAFETY: `ptr` came from this allocator.
-    let size = unsafe { MiMalloc.usable_size(ptr) };
+    let size = unsafe { heap::usable_size(ptr) };
     count(-(size as i64));
     if !recycled::keep(ptr, size) {
         // SAFETY: the caller's promises are mimalloc's.
-        unsafe { MiMalloc.dealloc(ptr, layout) }
+        unsafe { heap::give(ptr) }
     }
 }
 
@@ -158,12 +162,13 @@ unsafe impl GlobalAlloc for CountingAlloc {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         // SAFETY: the caller's promises.
-        take_small(layout.pad_to_align().size()).unwrap_or_else(|| unsafe { take_large(layout) })
+        take_small(layout.pad_to_align().size(), layout)
+            .unwrap_or_else(|| unsafe { take_large(layout) })
     }
 
     #[inline]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        if let Some(block) = take_small(layout.pad_to_align().size()) {
+        if let Some(block) = take_small(layout.pad_to_align().size(), layout) {
             // SAFETY: the block has these bytes.
             unsafe { block.write_bytes(0, layout.size()) };
             return block;
@@ -173,7 +178,7 @@ unsafe impl GlobalAlloc for CountingAlloc {
         }
         collect_before(layout.size());
         // SAFETY: the caller's promises are mimalloc's.
-        counted(unsafe { MiMalloc.alloc_zeroed(layout) })
+        counted(unsafe { heap::take_zeroed(layout) })
     }
 
     #[inline]
@@ -181,6 +186,7 @@ unsafe impl GlobalAlloc for CountingAlloc {
         // SAFETY: the caller's promises.
         let Some(span) = Span::at(ptr) else { return unsafe { give_large(ptr, layout) } };
         count(-(span.class().size() as i64));
+        memcheck::note_freed(ptr);
         // SAFETY: the caller's promises.
         unsafe { cache::give(ptr, span) }
     }
@@ -194,14 +200,18 @@ unsafe impl GlobalAlloc for CountingAlloc {
         let needed = new.pad_to_align().size();
         let is_fitting = new == layout;
         if !is_fitting && (present / 3 * 2..=present).contains(&needed) {
+            memcheck::note_resized(ptr, layout.size(), new_size);
             return ptr;
         }
         let size = if is_fitting { block_size(needed) } else { with_room(needed) };
         if size == present {
+            memcheck::note_resized(ptr, layout.size(), new_size);
             return ptr;
         }
         // SAFETY: the caller's promises; the target has room for the new layout.
-        unsafe { move_to(take_small(size).unwrap_or_else(|| take_large(new)), ptr, layout, new) }
+        unsafe {
+            move_to(take_small(size, new).unwrap_or_else(|| take_large(new)), ptr, layout, new)
+        }
     }
 }
 
@@ -221,7 +231,7 @@ unsafe fn resize_large(ptr: *mut u8, old: Layout, new: Layout) -> *mut u8 {
     }
     if !is_mapped(old) && !is_mapped(new) {
         // SAFETY: it is a block of mimalloc.
-        let present = unsafe { MiMalloc.usable_size(ptr) };
+        let present = unsafe { heap::usable_size(ptr) };
         if (present / 2..=present).contains(&new.size()) {
             return ptr;
         }

@@ -3,6 +3,7 @@
 //! mimalloc gives such a block's pages to the system after 10 ms. A stream of large writes then
 //! spends half of its time on page faults. A longer delay would keep memory resident after a burst.
 
+use super::{heap, memcheck};
 use std::alloc::Layout;
 use std::cell::Cell;
 use std::ptr::null_mut;
@@ -31,6 +32,7 @@ pub(super) fn take(layout: Layout) -> Option<*mut u8> {
     let fits = |place: &&Cell<(*mut u8, usize)>| sizes.contains(&place.get().1);
     let (block, size) = KEPT.with(|kept| Some(kept.iter().find(fits)?.replace((null_mut(), 0))))?;
     ROOM.set(ROOM.get() + size);
+    memcheck::unpoison_uninitialized(block, size);
     Some(block)
 }
 
@@ -42,6 +44,7 @@ pub(super) fn keep(block: *mut u8, size: usize) -> bool {
         && KEPT.with(|kept| {
             let Some(place) = kept.iter().find(|place| place.get().1 == 0) else { return false };
             place.set((block, size));
+            memcheck::poison(block, size);
             ROOM.set(ROOM.get() - size);
             true
         })
@@ -53,7 +56,7 @@ pub fn renew_recycled(most: usize) {
     KEPT.with(|kept| {
         for place in kept {
             // SAFETY: a kept block is mimalloc's, and nobody uses it. Null may be freed too.
-            unsafe { libmimalloc_sys::mi_free(place.replace((null_mut(), 0)).0.cast()) };
+            unsafe { heap::give(place.replace((null_mut(), 0)).0) };
         }
     });
     ROOM.set(most.min(BYTES));

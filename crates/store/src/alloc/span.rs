@@ -5,6 +5,7 @@
 //! else is guarded by the mutex of the span's bin, or of the pool while it has no class.
 
 use super::class::Class;
+use super::memcheck;
 use rustix::mm::{Advice, MapFlags, MprotectFlags, ProtFlags, madvise, mmap_anonymous, mprotect};
 use rustix::process::{Resource, getrlimit};
 use rustix::system::sysinfo;
@@ -124,6 +125,7 @@ impl Span {
             let flags = MprotectFlags::READ | MprotectFlags::WRITE;
             // SAFETY: these addresses are reserved, and not used yet.
             unsafe { mprotect(span.start().cast(), STEP, flags) }.ok()?;
+            memcheck::poison(span.start(), STEP);
             if pool.made > 0 {
                 // `disable-thp` overrides this advice.
                 // SAFETY: the advice does not change any content.
@@ -141,6 +143,7 @@ impl Span {
     pub(super) unsafe fn release(self) {
         // SAFETY: the caller's promise.
         unsafe { self.clear(0..SPAN) };
+        memcheck::poison(self.start(), SPAN);
         lock(&POOL).free.push(self);
     }
 
@@ -153,7 +156,9 @@ impl Span {
         unsafe {
             let start = self.start().add(bytes.start);
             if madvise(start.cast(), bytes.len(), Advice::LinuxDontNeed).is_err() {
+                memcheck::unpoison(start, bytes.len());
                 start.write_bytes(0, bytes.len());
+                memcheck::poison(start, bytes.len());
             }
         }
     }

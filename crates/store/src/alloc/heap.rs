@@ -1,0 +1,80 @@
+//! The source of blocks that are neither in a span nor mapped: mimalloc.
+//!
+//! Under valgrind it is the C library's heap, which Memcheck replaces with a checked one. Blocks of
+//! mimalloc cannot be poisoned, because it keeps its free lists in them.
+
+use super::memcheck;
+use mimalloc::MiMalloc;
+use std::alloc::{GlobalAlloc, Layout};
+use std::ffi::c_void;
+
+// SAFETY: these are the signatures in malloc.h.
+unsafe extern "C" {
+    fn memalign(alignment: usize, size: usize) -> *mut c_void;
+    fn malloc_usable_size(block: *mut c_void) -> usize;
+    fn free(block: *mut c_void);
+}
+
+/// A new block; null if there is none.
+///
+/// # Safety
+/// The layout is not empty.
+#[inline]
+pub(super) unsafe fn take(layout: Layout) -> *mut u8 {
+    // SAFETY: the caller's promise; an alignment is a power of two.
+    unsafe {
+        if memcheck::is_running() {
+            return memalign(layout.align(), layout.size()).cast();
+        }
+        MiMalloc.alloc(layout)
+    }
+}
+
+/// A new block of zeros; null if there is none.
+///
+/// # Safety
+/// The layout is not empty.
+#[inline]
+pub(super) unsafe fn take_zeroed(layout: Layout) -> *mut u8 {
+    // SAFETY: the caller's promise; a new block has the bytes of its layout.
+    unsafe {
+        if !memcheck::is_running() {
+            return MiMalloc.alloc_zeroed(layout);
+        }
+        let block = take(layout);
+        if !block.is_null() {
+            block.write_bytes(0, layout.size());
+        }
+        block
+    }
+}
+
+/// The size of a block, which may be more than was requested.
+///
+/// # Safety
+/// The block came from this module, and has not been freed.
+#[inline]
+pub(super) unsafe fn usable_size(block: *mut u8) -> usize {
+    // SAFETY: the caller's promise; a process never changes its heap.
+    unsafe {
+        if memcheck::is_running() {
+            return malloc_usable_size(block.cast());
+        }
+        MiMalloc.usable_size(block)
+    }
+}
+
+/// Frees a block.
+///
+/// # Safety
+/// It is null, or came from this module and is no longer used.
+#[inline]
+pub(super) unsafe fn give(block: *mut u8) {
+    // SAFETY: the caller's promise; a process never changes its heap.
+    unsafe {
+        if memcheck::is_running() {
+            return free(block.cast());
+        }
+        libmimalloc_sys::mi_free(block.cast());
+    }
+}
