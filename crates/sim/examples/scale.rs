@@ -1,4 +1,5 @@
-//! How a cluster does as it grows: `cargo run --release -p tessera-sim --example scale -- 10 100`
+//! How a cluster does as it grows:
+//! `cargo run --profile fast -p tessera-sim --example scale -- 10 100`
 //!
 //! Each number of nodes, half of them replicas, gets one cluster on virtual time. It forms, idles,
 //! loses a primary and gets it back, moves slots, and at last loses 45 % of its primaries at once.

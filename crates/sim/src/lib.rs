@@ -17,6 +17,7 @@
 
 mod autopilot;
 mod batches;
+mod checks;
 mod connections;
 mod data;
 mod domains;
@@ -33,6 +34,7 @@ mod setup;
 mod simulation;
 mod steps;
 
+pub use checks::require_checks;
 pub use data::oracle::{Counts, Cutover, Rule, Violation};
 pub use data::{Bug, DataOptions, Workload};
 pub use domains::Outage;

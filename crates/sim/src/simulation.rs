@@ -124,7 +124,11 @@ impl Keyspace for NoKeys {
 
 impl Simulation {
     /// A simulation with this many hosts, on which nothing runs yet.
+    ///
+    /// # Panics
+    /// In a build without debug assertions or overflow checks.
     pub fn new(seed: u64, hosts: usize, config: ClusterConfig) -> Simulation {
+        crate::require_checks();
         Simulation {
             now: 0,
             seed,

@@ -70,6 +70,7 @@ pub(super) struct World {
 impl World {
     /// Server 0 with its replicas, and Sentinels that know them all. `lines` are further ones.
     pub(super) fn new(seed: u64, sentinels: usize, lines: &[&str]) -> World {
+        tessera_sim::require_checks();
         let monitor = format!("monitor m 10.0.0.0 6379 {}", sentinels / 2 + 1);
         let disk: Vec<Words> = lines.iter().copied().chain([&*monitor]).map(words).collect();
         let host = |at| Host {
