@@ -27,7 +27,7 @@ impl Simulation {
 
     /// The hosts are meant to form several clusters, so each slot may have several owners.
     pub fn expect_several_clusters(&mut self) {
-        self.invariants.exempt(&tessera_slot::SlotSet::FULL);
+        self.allow_two_owners(&tessera_slot::SlotSet::FULL);
     }
 
     /// The steps that autopilot has ordered so far, as its log names them.

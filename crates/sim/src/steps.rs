@@ -10,8 +10,6 @@ use tessera_slot::{Slot, SlotSet};
 
 /// The word of the grant on the migration link.
 const GRANT: &[u8] = b"FAILOVER-GRANTED";
-/// The log lines after which a slot may have two owners.
-const EXEMPTIONS: [&str; 2] = ["Overriding the owner of slots", "Leaving slots"];
 
 /// A step of a handover.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -114,19 +112,22 @@ impl Simulation {
         self.run_until(self.now.max(self.last_strike));
     }
 
-    /// An operator has ordered a move.
+    /// Exempts these slots from the invariants of one owner and one writer. Only a test may grant
+    /// that: the product must not be able to excuse its own faults.
+    pub fn allow_two_owners(&mut self, slots: &SlotSet) {
+        self.invariants.exempt(slots);
+    }
+
+    /// An operator or autopilot has ordered a move.
     pub(crate) fn note_move(&mut self, slots: &SlotSet, parties: Parties) {
-        self.invariants.move_ordered();
-        if [parties.source, parties.target].iter().any(|&it| !self.config_of(it).slot_versions) {
-            self.invariants.exempt(slots);
-        }
+        self.invariants.move_ordered(slots);
         self.moves.push((slots.clone(), parties));
     }
 
     /// An operator sends SETSLOT to a host.
     pub(crate) fn note_set_slot(&mut self, host: HostId, slot: Slot, order: &str) {
         self.note(host, format!("The operator sends SETSLOT {slot} {order}"));
-        self.invariants.move_ordered();
+        self.invariants.move_ordered(&SlotSet::from_iter([slot]));
         let Some(name) = order.strip_prefix("IMPORTING ") else { return };
         let is_named = |it: &HostId| self.id(*it).is_some_and(|id| name.contains(&id.to_string()));
         if let Some(source) = (0..self.host_count()).find(is_named) {
@@ -144,9 +145,6 @@ impl Simulation {
         }
         if line.starts_with("No majority has confirmed the shared settings") {
             self.note_saved_copy(host);
-        }
-        if let Some(slots) = EXEMPTIONS.iter().find_map(|prefix| slots_after(prefix, line)) {
-            self.invariants.exempt(&slots);
         }
         for step in Step::ALL {
             if let Some(slots) = step.log_prefix().and_then(|prefix| slots_after(prefix, line)) {

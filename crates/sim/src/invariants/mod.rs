@@ -22,8 +22,7 @@ pub(crate) struct Invariants {
     votes: one_vote::OneVote,
     epochs: epochs_grow::EpochsGrow,
     writers: one_writer::OneWriter,
-    /// The slots that may have two owners: an operator has overridden their owner, or they follow
-    /// config epochs for the sake of a Redis or Valkey node.
+    /// The slots that the test allows to have two owners.
     exempt: SlotSet,
 }
 
@@ -59,8 +58,8 @@ impl Invariants {
     }
 
     /// An operator has ordered a move of slots.
-    pub(crate) fn move_ordered(&mut self) {
-        self.owners.move_ordered();
+    pub(crate) fn move_ordered(&mut self, slots: &SlotSet) {
+        self.owners.move_ordered(slots);
     }
 
     /// The owner of these slots has released them.
@@ -70,9 +69,7 @@ impl Invariants {
 
     /// These slots may have two owners from now on.
     pub(crate) fn exempt(&mut self, slots: &SlotSet) {
-        for slot in slots.iter() {
-            self.exempt.insert(slot);
-        }
+        self.exempt = self.exempt.combined(slots, |old, new| old | new);
     }
 
     /// The longest time in which two nodes have taken writes for one slot, in milliseconds.

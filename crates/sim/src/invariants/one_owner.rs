@@ -21,7 +21,8 @@ pub(crate) struct OneOwner {
     primaries: BTreeMap<NodeId, Epoch>,
     /// The epochs that primaries have taken without a vote, since the first move.
     unvoted: BTreeSet<(Epoch, NodeId)>,
-    has_moves: bool,
+    /// The slots whose move has been ordered.
+    ordered: SlotSet,
 }
 
 /// Two hosts take writes for this slot right now.
@@ -35,15 +36,15 @@ pub(super) fn check_writers(pair: [HostId; 2], hosts: &[Host], slot: Slot, now: 
 }
 
 impl OneOwner {
-    pub(crate) fn move_ordered(&mut self) {
-        self.has_moves = true;
+    pub(crate) fn move_ordered(&mut self, slots: &SlotSet) {
+        self.ordered = self.ordered.combined(slots, |old, new| old | new);
     }
 
+    /// A release ends the earlier claims, but only if somebody has ordered the move.
     pub(crate) fn released(&mut self, slots: &SlotSet) {
+        let released = slots.combined(&self.ordered, |slots, ordered| slots & ordered);
         for claimed in self.claimed.values_mut().flat_map(BTreeMap::values_mut) {
-            for slot in slots.iter() {
-                claimed.remove(slot);
-            }
+            *claimed = claimed.combined(&released, |claimed, released| claimed & !released);
         }
     }
 
@@ -54,7 +55,7 @@ impl OneOwner {
             return;
         }
         let is_raised = self.primaries.insert(id, epoch).is_some_and(|before| before < epoch);
-        if is_raised && self.has_moves {
+        if is_raised && !self.ordered.is_empty() {
             self.unvoted.insert((epoch, id));
         }
         let in_epoch = self.claimed.entry(epoch).or_default();

@@ -27,6 +27,10 @@ fn with_key(seed: u64) -> Simulation {
     };
     let options = DataOptions { clients: 0, repl_timeout: 3000, ..DataOptions::default() };
     let mut sim = Setup { shards: SHARDS, replicas: 1 }.resumed_with_data(seed, config, options);
+    if !has_slot_versions(seed) {
+        // A failover can undo a move by config epoch.
+        sim.allow_two_owners(&SlotSet::from_iter([Slot::of_key(KEY.as_bytes())]));
+    }
     sim.run_for(3000);
     sim.order(SOURCE, &format!("SET {KEY} 1"));
     wait(&mut sim, |sim| sim.has_key(SOURCE_REPLICA, KEY.as_bytes()));

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use tessera_cluster::ClusterConfig;
 use tessera_sim::faults::Faults;
 use tessera_sim::{DataOptions, HostId, Setup, Simulation};
-use tessera_slot::Slot;
+use tessera_slot::{Slot, SlotSet};
 
 const DEFAULT_SEEDS: u64 = 18;
 /// A hash tag for each shard, whose slot never moves.
@@ -141,7 +141,12 @@ impl Operator {
                 return Some(next);
             }
         };
-        sim.begin_set_slot(host, Slot::of_key(key.as_bytes()), &order);
+        let slot = Slot::of_key(key.as_bytes());
+        if STEPS[step] == Step::SetSlotOnTarget && !has_slot_versions(sim.seed) {
+            // A failover can undo a move by config epoch.
+            sim.allow_two_owners(&SlotSet::from_iter([slot]));
+        }
+        sim.begin_set_slot(host, slot, &order);
         Some(Attempt { asked: Some(host), ..attempt })
     }
 }

@@ -6,7 +6,7 @@ use tessera_cluster::{ClusterConfig, Snapshot, ViewRole};
 use tessera_sim::faults::Faults;
 use tessera_sim::invariants::agreement::disagreement;
 use tessera_sim::{HostId, Setup, Simulation};
-use tessera_slot::{NodeId, SLOT_COUNT, Slot};
+use tessera_slot::{NodeId, SLOT_COUNT, Slot, SlotSet};
 
 const DEFAULT_SEEDS: u64 = 150;
 /// All nodes must agree within this time after the last fault, in milliseconds.
@@ -38,6 +38,10 @@ impl Operator {
         let Some(under_way) = self.under_way.take().or_else(|| choose(sim)) else { return };
         let Move { slot, from, to, done } = under_way;
         let (Some(source), Some(target)) = (sim.id(from), sim.id(to)) else { return };
+        if done == 2 {
+            // Nodes without data have no handover, so the target takes the slot by config epoch.
+            sim.allow_two_owners(&SlotSet::from_iter([slot]));
+        }
         let is_done = match done {
             0 => sim.set_slot(to, slot, &format!("IMPORTING {source}")),
             1 => sim.set_slot(from, slot, &format!("MIGRATING {target}")),

@@ -30,22 +30,22 @@ fn host_of(sim: &Simulation, id: NodeId) -> Option<HostId> {
 }
 
 /// Moves a slot that clients use, and perhaps its neighbours, to another primary, as a node of the
-/// cluster sees them. True if that begins.
-pub(crate) fn move_some(sim: &mut Simulation) -> bool {
+/// cluster sees them. Returns the slots if the move begins.
+pub(crate) fn move_some(sim: &mut Simulation) -> Option<SlotSet> {
     let asked = sim.rng.below(sim.host_count() as u64) as HostId;
-    let Some(seen): Option<Snapshot> = sim.snapshot(asked) else { return false };
+    let seen = sim.snapshot(asked)?;
     let used = sim.slots_in_use();
     let first = used[sim.rng.below(used.len() as u64) as usize].number();
     let last = first + sim.rng.below(100) as u16;
     let primaries = seen.members.iter().filter(|member| member.role == ViewRole::Primary);
     let (owners, others): (Vec<_>, Vec<_>) =
         primaries.partition(|member| Slot::new(first).is_some_and(|s| member.slots.contains(s)));
-    let to = others.get(sim.rng.below(others.len().max(1) as u64) as usize);
-    let (Some(owner), Some(to)) = (owners.first(), to) else { return false };
+    let to = others.get(sim.rng.below(others.len().max(1) as u64) as usize)?;
+    let owner = owners.first()?;
     let theirs = |slot: &Slot| owner.slots.contains(*slot);
     let slots: SlotSet = (first..=last).filter_map(Slot::new).take_while(theirs).collect();
-    let Some(from) = host_of(sim, owner.id) else { return false };
-    sim.move_slots(from, &slots, to.id)
+    let from = host_of(sim, owner.id)?;
+    sim.move_slots(from, &slots, to.id).then_some(slots)
 }
 
 /// Whoever moves slots, and changes his mind.
@@ -54,7 +54,14 @@ fn act(sim: &mut Simulation) {
     match sim.rng.below(20) {
         0 => drop(sim.order(host, "CLUSTER CANCELSLOTMIGRATIONS")),
         1 => drop(sim.order(host, "FLUSHALL")),
-        _ => drop(move_some(sim)),
+        _ => {
+            // A failover can undo a move by config epoch.
+            if let Some(slots) = move_some(sim)
+                && !has_slot_versions(sim.seed)
+            {
+                sim.allow_two_owners(&slots);
+            }
+        }
     }
 }
 

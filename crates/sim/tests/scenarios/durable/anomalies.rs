@@ -40,6 +40,7 @@ pub(super) fn tell_by_epoch(append_fsync: Option<AppendFsync>, story: impl Fn(&m
         let config = ClusterConfig { slot_versions: false, ..config() };
         let mut sim =
             begin_with(seed, Setup { shards: 3, replicas: 1 }, config, options(append_fsync));
+        sim.allow_two_owners(&SlotSet::from_iter([Slot::of_key(KEY.as_bytes())]));
         write(&mut sim, PRIMARY, "old");
         story(&mut sim);
         must_end_well(&mut sim);

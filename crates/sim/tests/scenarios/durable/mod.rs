@@ -6,11 +6,13 @@
 //! `transactions.rs` has the transactions that span shards.
 //! `nemesis.rs` chooses the random faults, and `tally.rs` counts what the runs have reached.
 //! `handover.rs` scripts faults at the steps of a slot's handover.
+//! `controls.rs` shows that the checks can fail.
 //! `sweep.rs` runs many seeds on all cores.
 
 mod anomalies;
 mod autopilot;
 mod coincidences;
+mod controls;
 mod handover;
 mod large_values;
 mod nemesis;
