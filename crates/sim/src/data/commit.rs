@@ -4,14 +4,14 @@
 //! end of each of its steps ([`Node::settle`]).
 
 use super::node::Node;
-use super::{Bug, Ctx};
+use super::{Bug, Ctx, Data};
 use crate::net::HostId;
 use crate::simulation::Simulation;
 use tessera_cluster::{ClusterConfig, Event};
 use tessera_config::table::persistence::AppendFsync;
 use tessera_engine::Mode;
 use tessera_replication::{Commit, CommitConfig, Gate, Local, Obstacle};
-use tessera_slot::{SyncDuty, SyncRole};
+use tessera_slot::{SlotSet, SyncDuty, SyncRole};
 
 /// `sync-replica-timeout`, in milliseconds.
 const REPLICA_TIMEOUT: u64 = 1000;
@@ -131,6 +131,17 @@ impl Simulation {
         if self.hosts[host].process.is_some() {
             self.deliver(host, Event::ConfigChanged(Box::new(self.config_of(host))));
         }
+    }
+
+    /// Ends the promise of durable writes for these slots, whose data is lost. Their history so far
+    /// is still judged.
+    pub fn allow_loss(&mut self, slots: &SlotSet) {
+        self.note(0, format!("The data of slots {slots:?} may be lost"));
+        let Some(Data { oracle, transactors, .. }) = &mut self.data else { return };
+        if let Some(all) = transactors {
+            all.judge(oracle, self.hosts.len(), self.now);
+        }
+        oracle.lost = oracle.lost.combined(slots, |old, new| old | new);
     }
 
     /// The number of replies that wait for a commit on a host.

@@ -97,6 +97,7 @@ impl Transactors {
                 workload.record(request, client.host, [*begin, end]);
             }
         }
+        workload.forget(&oracle.lost);
         let nodes: Vec<String> = (0..hosts).map(|host| format!("host {host}")).collect();
         for found in workload.check(&nodes) {
             let (kind, evidence) = (found.kind.name(), found.evidence.join("\n  "));

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use tessera_slot::Slot;
+use tessera_slot::{Slot, SlotSet};
 
 use super::request::{Form, Request};
-use super::{Anomaly, GROUP, KeyId, QUEUES, Step, Transaction, Value};
+use super::{Anomaly, GROUP, KeyId, Outcome, QUEUES, Step, Transaction, Value};
 
 /// A string is replaced by a new one after so many appends, so that reads stay short.
 const APPENDS: usize = 32;
@@ -170,6 +170,28 @@ impl Workload {
             self.history.push(one);
         }
         self.history[first..].iter().all(Transaction::is_done)
+    }
+
+    /// Removes from the history what the loss of these slots' data may have broken: the steps on
+    /// their keys, and on the queues that exchange elements with theirs.
+    pub fn forget(&mut self, slots: &SlotSet) {
+        let mut is_lost: Vec<bool> =
+            self.keys.iter().map(|key| slots.contains(Slot::of_key(key.as_bytes()))).collect();
+        for group in is_lost[..QUEUES].chunks_mut(GROUP) {
+            group.fill(group.contains(&true));
+        }
+        for mut one in std::mem::take(&mut self.history) {
+            let count = one.steps.len();
+            one.steps.retain(|step| !is_lost[step.keys()[0]]);
+            if one.outcome == Outcome::Unknown && (2..count).contains(&one.steps.len()) {
+                // The decision may have been lost when only some of the other shards knew it.
+                for step in std::mem::take(&mut one.steps) {
+                    self.history.push(Transaction { steps: vec![step], ..one.clone() });
+                }
+            } else {
+                self.history.push(one);
+            }
+        }
     }
 
     /// The transactions so far.

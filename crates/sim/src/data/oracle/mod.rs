@@ -275,6 +275,8 @@ pub(crate) struct Oracle {
     pub(crate) is_strict: bool,
     /// The promise of durable writes covers what is asked now.
     pub(crate) is_promised: bool,
+    /// The slots that it does not cover, because the test has accepted the loss of their data.
+    pub(crate) lost: SlotSet,
     pub(crate) counts: Counts,
     violations: Vec<Violation>,
 }
@@ -330,6 +332,11 @@ impl Oracle {
         self.forced_at.get(&host).is_some_and(|at| now - at < EXCUSED)
     }
 
+    /// Whether the promise of durable writes holds for a slot now.
+    fn covers(&self, slot: Slot) -> bool {
+        self.is_promised && !self.lost.contains(slot)
+    }
+
     /// A client has asked. Gives the operation's number. `is_primary`: whether the node asked is
     /// one, as far as its own data goes.
     pub(crate) fn asked(
@@ -343,13 +350,15 @@ impl Oracle {
         let reign = if is_primary { self.reign_over(process, slot) } else { None };
         let asked = self.next_step();
         let operation = Operation::new(key, kind, process, asked, now);
-        self.operations.push(Operation { reign, is_promised: self.is_promised, ..operation });
+        self.operations.push(Operation { reign, is_promised: self.covers(slot), ..operation });
         self.operations.len() - 1
     }
 
     /// A client was answered, or has given up.
     pub(crate) fn replied(&mut self, number: usize, outcome: Outcome, now: u64) {
         let step = self.next_step();
+        let slot = Slot::of_key(&self.operations[number].key);
+        let is_covered = self.covers(slot);
         let operation = &mut self.operations[number];
         match outcome {
             Outcome::Unknown => self.counts.unknown += 1,
@@ -357,7 +366,7 @@ impl Oracle {
             Outcome::Acknowledged(_) => self.counts.acknowledged += 1,
         }
         // A reply that comes after the promise has ended promises nothing.
-        let is_late = operation.is_promised && !self.is_promised;
+        let is_late = operation.is_promised && !is_covered;
         operation.outcome = if is_late { Outcome::Unknown } else { outcome };
         if operation.outcome == Outcome::Unknown {
             operation.reign = None;
@@ -367,7 +376,7 @@ impl Oracle {
         if self.is_strict {
             return;
         }
-        let (mut operation, slot) = (operation.clone(), Slot::of_key(&operation.key));
+        let mut operation = operation.clone();
         if operation.is_acknowledged() {
             self.check_given(&operation, slot, now);
         }

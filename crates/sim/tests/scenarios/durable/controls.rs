@@ -1,9 +1,10 @@
 //! Controls: the checks report real faults, and an exemption covers only what it names.
 
-use super::{begin, options};
-use tessera_cluster::ClusterConfig;
+use super::nemesis::restart_empty;
+use super::{WHOLE_WITHIN, await_that, begin, is_whole, options, slots_of_shard, state};
+use tessera_cluster::{ClusterConfig, SyncState};
 use tessera_config::table::persistence::AppendFsync::Always;
-use tessera_sim::{Setup, Simulation};
+use tessera_sim::{DataOptions, Rule, Setup, Simulation, Workload};
 use tessera_slot::{Slot, SlotSet};
 
 const SETUP: Setup = Setup { shards: 3, replicas: 1 };
@@ -45,4 +46,35 @@ fn two_durable_owners_are_reported_whatever_the_nodes_log() {
     assert!(has_logged(&sim, "Leaving slots 0"));
     sim.command(2, "ADDSLOTS 0");
     sim.run_for(500);
+}
+
+/// The rules that are broken when the second shard is lost with the test's consent, and then
+/// something else happens.
+fn broken_rules(workload: Workload, then: fn(&mut Simulation)) -> Vec<Rule> {
+    let mut sim = begin(0, SETUP, DataOptions { workload, ..options(Some(Always)) });
+    await_that(&mut sim, "clients have written", |sim| sim.counts().acknowledged > 100);
+    for host in SETUP.members(&sim, 1) {
+        restart_empty(&mut sim, host);
+    }
+    sim.idle_for(3000);
+    assert_eq!(state(&sim, 1), Some(SyncState::Waiting));
+    sim.allow_loss(&slots_of_shard(&sim, 1));
+    sim.command(1, "FAILOVER TAKEOVER");
+    await_that(&mut sim, "the cluster is whole", is_whole);
+    then(&mut sim);
+    assert_eq!(sim.read_all_keys(WHOLE_WITHIN), [""; 0]);
+    sim.verdict().iter().map(|it| it.rule).collect()
+}
+
+#[test]
+fn a_lost_shard_does_not_excuse_a_loss_in_another() {
+    for (workload, rule) in
+        [(Workload::Strict, Rule::Durable), (Workload::Transactions, Rule::Serializable)]
+    {
+        assert_eq!(broken_rules(workload, |_| {}), []);
+        let broken = broken_rules(workload, |sim| {
+            assert_eq!(super::anomalies::ask(sim, 0, "FLUSHALL"), "+OK\r\n");
+        });
+        assert!(broken.contains(&rule), "{workload:?}: {broken:?}");
+    }
 }

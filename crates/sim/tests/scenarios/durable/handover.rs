@@ -3,7 +3,8 @@
 use super::anomalies::{KEY, PRIMARY as SOURCE, ask, must_keep, write};
 use super::nemesis::restart_empty;
 use super::operator::{Move, drain, owns};
-use super::{await_that, begin_with, config, fail, hosts, is_whole, must_end_well, options, state};
+use super::{await_that, begin_with, config, fail, hosts, is_whole, must_end_well, options};
+use super::{slots_of_shard, state};
 use crate::night::{number, seeds};
 use tessera_cluster::ClusterConfig;
 use tessera_cluster::SyncState::{Leading, Waiting};
@@ -123,7 +124,7 @@ fn for_each_fault(steps: &[Step], story: impl Fn(&mut Simulation, Step, HostId, 
 
 /// The target's whole shard loses its data at the release, and an operator accepts that.
 fn empty_target_shard(sim: &mut Simulation) {
-    sim.expect_durable(false);
+    sim.allow_loss(&slots_of_shard(sim, TARGET));
     sim.arm(Step::Released, 0, |sim, _| {
         restart_empty(sim, TARGET);
         restart_empty(sim, TARGET_REPLICA);

@@ -28,6 +28,7 @@ use tessera_cluster::{ClusterConfig, SyncFlaw, SyncState};
 use tessera_config::table::persistence::AppendFsync;
 use tessera_sim::invariants::agreement::disagreement;
 use tessera_sim::{DataOptions, HostId, Rng, Setup, Simulation, Workload};
+use tessera_slot::SlotSet;
 
 /// The cluster must be whole within this time after the last fault, in milliseconds.
 const WHOLE_WITHIN: u64 = 60_000;
@@ -92,6 +93,12 @@ fn is_whole(sim: &Simulation) -> bool {
             || matches!(status.state, SyncState::Leading | SyncState::InSync)
     };
     hosts(sim).all(is_well) && is_promised(sim) && disagreement(sim).is_none()
+}
+
+/// The slots that the members of a host's shard claim.
+fn slots_of_shard(sim: &Simulation, host: HostId) -> SlotSet {
+    let members = sim.shard_members(host).into_iter().filter_map(|it| sim.cluster(it));
+    members.flat_map(|node| node.claims().slots.ranges()).collect()
 }
 
 /// Fails with the run's story.

@@ -5,13 +5,14 @@ use super::nemesis::Nemesis;
 use super::operator::{Move, attempt_together, drain};
 use super::tally::Tally;
 use super::{WHOLE_WITHIN, await_that, config, fail, hosts, is_promised, is_whole};
-use super::{must_be_safe, must_end_well, options, pick};
+use super::{must_end_well, options, pick, slots_of_shard};
 use crate::night::{FEW, number, seeds};
 use crate::voters::{are_settled, change_settings, must_share_settings, settings_key, spread};
 use crate::whole_slots::move_some;
 use tessera_cluster::{ClusterConfig, SyncState, WantedVoters};
 use tessera_config::table::persistence::AppendFsync::{self, Always, Everysec, No};
 use tessera_sim::{DataOptions, HostId, Rng, Rule, Setup, Simulation, Workload};
+use tessera_slot::SlotSet;
 
 const DEFAULT_SEEDS: u64 = 110;
 /// How long the faults of a run go on, in milliseconds. A long fault adds to that.
@@ -233,6 +234,17 @@ impl Run {
         })
     }
 
+    /// The slots whose keys a lost shard may have had: its own, and those that it was importing.
+    fn lost_slots(&self, sim: &Simulation, host: HostId) -> SlotSet {
+        let mut slots = slots_of_shard(sim, host);
+        for &Move { slot, shards: [_, target] } in &self.moving {
+            if self.setup.members(sim, target).contains(&host) {
+                slots.insert(slot);
+            }
+        }
+        slots
+    }
+
     /// Ends the run. False if an operator had to accept the loss of a shard.
     pub(super) fn end(&self, sim: &mut Simulation) -> bool {
         let mut is_kept = true;
@@ -245,9 +257,8 @@ impl Run {
             // A shard that serves again by itself has lost writes, and the oracle sees that.
             sim.run_for(2500);
             let Some(host) = self.lost_shard(sim) else { continue };
-            must_be_safe(sim);
-            sim.expect_durable(false);
             sim.run_while(1000, |sim| sim.is_busy(host));
+            sim.allow_loss(&self.lost_slots(sim, host));
             if sim.command(host, "FAILOVER TAKEOVER").is_none() {
                 fail(sim, "the primary that waits takes no command");
             }
