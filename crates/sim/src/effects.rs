@@ -1,5 +1,6 @@
 //! Carries out the core's effects: nodes.conf is written first, then the rest of the batch follows.
 
+use crate::marks::Mark;
 use crate::net::{self, HostId};
 use crate::process::SaveFault;
 use crate::simulation::{Happening, Simulation};
@@ -201,6 +202,7 @@ impl Simulation {
     }
 
     fn promote(&mut self, host: HostId) {
+        self.marks.hit(Mark::Promotion);
         // With durable writes a replica outside the set may have more, and must not win.
         if !self.is_durable() {
             self.invariants.promoted(host, &self.hosts, self.now, self.seed);

@@ -26,6 +26,8 @@ pub enum Mark {
     ConcurrentMigrations,
     /// Several slots have been open for moves key by key.
     ConcurrentOpenSlots,
+    /// A replica has taken over.
+    Promotion,
     /// A replica has left its shard for an orphaned primary.
     ReplicaMigration,
     /// A machine or a zone has failed as a whole.
@@ -54,6 +56,7 @@ impl Mark {
             Mark::RequestWithinBatch,
             Mark::ConcurrentMigrations,
             Mark::ConcurrentOpenSlots,
+            Mark::Promotion,
             Mark::ReplicaMigration,
             Mark::Outage,
             Mark::VotersChange,

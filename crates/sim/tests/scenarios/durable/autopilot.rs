@@ -4,7 +4,7 @@ use super::nemesis::Nemesis;
 use super::{WHOLE_WITHIN, fail, hosts, must_be_safe, must_end_well, options, pick, sweep};
 use crate::autopilot::{MACHINES, config, flaw, must_settle, must_stand_still, settle};
 use crate::autopilot::{start_all, status, want};
-use crate::night::{number, seeds};
+use crate::night::{are_few, number, seeds};
 use std::collections::{BTreeMap, BTreeSet};
 use tessera_config::table::persistence::AppendFsync;
 use tessera_resp::Value;
@@ -222,17 +222,21 @@ fn suffer(seed: u64, is_durable: bool) -> (Simulation, bool) {
     (sim, is_kept)
 }
 
-#[test]
-#[ignore = "full tier: long"]
-fn autopilot_loses_no_write_and_reaches_its_shape() {
-    let tally = sweep::run(&seeds(12), |seed| suffer(seed, true));
-    if number("TESSERA_SIM_SEED").is_none() {
+fn run_seeds(seeds: &[u64], run_seed: fn(u64) -> (Simulation, bool)) {
+    let tally = sweep::run(seeds, run_seed);
+    if !are_few(seeds) {
         tally.must_have_tested_something();
     }
 }
 
 #[test]
 #[ignore = "full tier: long"]
+fn autopilot_loses_no_write_and_reaches_its_shape() {
+    run_seeds(&seeds(12), |seed| suffer(seed, true));
+}
+
+#[test]
+#[ignore = "full tier: long"]
 fn an_asynchronous_cluster_reaches_its_shape() {
-    sweep::run(&seeds(6), |seed| suffer(seed, false));
+    run_seeds(&seeds(6), |seed| suffer(seed, false));
 }

@@ -23,11 +23,12 @@ mod sweep;
 mod tally;
 mod transactions;
 
+use crate::night::{are_few, seeds};
 use std::cell::Cell;
 use tessera_cluster::{ClusterConfig, SyncFlaw, SyncState};
 use tessera_config::table::persistence::AppendFsync;
 use tessera_sim::invariants::agreement::disagreement;
-use tessera_sim::{DataOptions, HostId, Rng, Setup, Simulation, Workload};
+use tessera_sim::{DataOptions, HostId, Mark, Rng, Setup, Simulation, Workload};
 use tessera_slot::SlotSet;
 
 /// The cluster must be whole within this time after the last fault, in milliseconds.
@@ -41,13 +42,27 @@ thread_local! {
 #[test]
 #[ignore = "full tier: long"]
 fn sweep() {
-    sweep::run(&crate::night::seeds(2), sweep::with_moves);
+    let seeds = seeds(2);
+    let tally = sweep::run(&seeds, sweep::with_moves);
+    if !are_few(&seeds) {
+        tally.must_have_tested_something();
+    }
 }
 
 #[test]
 #[ignore = "full tier: long"]
 fn asynchronous_sweep() {
-    sweep::run(&crate::night::seeds(60), |seed| (crate::voters::random::suffer(seed), true));
+    let seeds = seeds(60);
+    let tally = sweep::run(&seeds, |seed| (crate::voters::random::suffer(seed), true));
+    if !are_few(&seeds) {
+        tally.must_have_reached_often(&[
+            Mark::Promotion,
+            Mark::Outage,
+            Mark::VotersChange,
+            Mark::SettingChanged,
+            Mark::SettingsConflict,
+        ]);
+    }
 }
 
 fn config() -> ClusterConfig {

@@ -1,6 +1,6 @@
 //! The sums over random runs, which show that they have tested something.
 
-use tessera_sim::{Marks, Simulation};
+use tessera_sim::{Mark, Marks, Simulation};
 
 #[derive(Default)]
 pub(super) struct Tally {
@@ -23,7 +23,7 @@ impl Tally {
         self.acknowledged += counts.acknowledged;
         self.spanning += counts.spanning;
         self.batched += counts.batched;
-        self.promotions += counts.promotions;
+        self.promotions += sim.marks.count(Mark::Promotion);
         self.moves += counts.claimed;
         self.marks.add(&sim.marks);
     }
@@ -31,6 +31,15 @@ impl Tally {
     #[track_caller]
     pub(super) fn must_have_tested_something(&self) {
         assert!(2 * self.kept > self.runs && self.promotions > 0 && self.moves > 0, "{self}");
+        assert!(self.acknowledged > 100 * self.runs, "{self}");
+    }
+
+    /// The runs must have reached each of these paths, on average in every second run at least.
+    #[track_caller]
+    pub(super) fn must_have_reached_often(&self, marks: &[Mark]) {
+        for &mark in marks {
+            assert!(2 * self.marks.count(mark) >= self.runs, "too few of {mark:?}: {self}");
+        }
     }
 
     #[track_caller]
