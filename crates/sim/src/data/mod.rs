@@ -570,6 +570,8 @@ impl Simulation {
                 .hash(&mut hasher);
         }
         data.map(|data| format!("{:?}", data.oracle.operations)).hash(&mut hasher);
+        let transactors = data.and_then(|data| data.transactors.as_ref());
+        transactors.map(|all| format!("{:?}", all.workload.history())).hash(&mut hasher);
         hasher.finish()
     }
 

@@ -25,6 +25,7 @@ use crate::rng::Rng;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tessera_cluster::{ClusterState, Effect, FailReason, LinkId, PrimaryLink, RoutingView};
+use tessera_collections::hasher::{KeyHasher, hasher};
 use tessera_config::Config;
 use tessera_engine::{Engine, EngineOptions, ExpireCursor, Hooks, Iteration, Mode, expire_cycle};
 use tessera_log::ReplId;
@@ -91,6 +92,16 @@ impl std::fmt::Debug for Node {
     }
 }
 
+/// Hashes, sets and sorted sets share one hash function in a process, which the first engine would
+/// choose. A constant keeps a run independent of those before it. The tables of keys still follow
+/// each node's own seed.
+fn fix_hash_seed() {
+    const SEED: u64 = 0x5EED;
+    tessera_collections::seed(SEED);
+    let is_fixed = hasher().hash(b"probe") == KeyHasher::new(SEED).hash(b"probe");
+    assert!(is_fixed, "an engine outside the simulator has chosen this process's hash seed");
+}
+
 impl Node {
     pub(crate) fn new(
         options: DataOptions,
@@ -98,6 +109,7 @@ impl Node {
         id: ReplId,
         now: tessera_cluster::Now,
     ) -> Node {
+        fix_hash_seed();
         let mut config = Config::default();
         config.cluster.enabled = true;
         config.replication.repl_backlog_size.0 = options.backlog;

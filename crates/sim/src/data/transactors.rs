@@ -52,7 +52,7 @@ struct Client {
 pub(crate) struct Transactors {
     clients: Vec<Client>,
     pub(super) slots: Vec<Slot>,
-    workload: Workload,
+    pub(super) workload: Workload,
     /// Counts the workloads of the run.
     workloads: u64,
     pub(super) are_stopped: bool,

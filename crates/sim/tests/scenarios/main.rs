@@ -19,6 +19,7 @@ mod migration;
 mod open_slots;
 mod refused;
 mod replacement;
+mod replay;
 mod seeds;
 mod sentinel;
 mod voters;

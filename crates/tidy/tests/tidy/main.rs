@@ -105,6 +105,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
         "sim",
         &[
             "slot",
+            "collections",
             "resp",
             "config",
             "store",

@@ -7,7 +7,7 @@ use std::any::Any;
 use std::io::Write;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::{panic, thread};
+use std::thread;
 use tessera_sim::Simulation;
 
 /// The number of seeds between two lines of progress.
@@ -17,13 +17,17 @@ pub(super) fn run(seeds: &[u64], run_seed: fn(u64) -> (Simulation, bool)) -> Tal
     let next = AtomicUsize::new(0);
     let tally = Mutex::new(Tally::default());
     let work = || {
-        PRINTS_STORY.set(false);
         loop {
             let index = next.fetch_add(1, Ordering::Relaxed);
             let Some(&seed) = seeds.get(index) else { return };
-            match panic::catch_unwind(|| run_seed(seed)) {
-                Ok((sim, is_kept)) => tally.lock().expect("sums do not panic").add(&sim, is_kept),
-                Err(panic) => report(&format!("FAILED seed {seed}: {}", first_line(&*panic))),
+            // Each run gets a new thread, because a failure may leave thread-local state behind.
+            let run = || {
+                PRINTS_STORY.set(false);
+                let (sim, is_kept) = run_seed(seed);
+                tally.lock().expect("sums do not panic").add(&sim, is_kept);
+            };
+            if let Err(panic) = thread::scope(|scope| scope.spawn(run).join()) {
+                report(&format!("FAILED seed {seed}: {}", first_line(&*panic)));
             }
             if (index + 1).is_multiple_of(PROGRESS_EVERY) {
                 report(&format!("{} of {} seeds", index + 1, seeds.len()));
