@@ -18,6 +18,8 @@ use crate::network::{Block, Direction, Network, SHARDS};
 const CUT_SECONDS: u64 = 15;
 /// The most slots that move in a round.
 const MOVES: usize = 4;
+/// A round is tried this often, because a move can time out before its cutover on a busy machine.
+const ATTEMPTS: usize = 5;
 
 const CONFIG: [&str; 6] = [
     "target-sync-replicas -1",
@@ -82,15 +84,15 @@ impl Round {
         if matches!(self.extent, Extent::OtherEndAndBus) {
             network.block_bus_port(node, Block::DropOnceTriggered);
         }
-        network.trigger_at(node, "CUT");
         match (self.delay, self.way) {
             (None, Way::Whole) => network.trigger_at(node, "FAILOVER-GRANTED"),
             (None, Way::KeyByKey) => network.trigger_at(node, "NODE"),
-            (Some(_), _) => {}
+            (Some(_), _) => network.trigger_at(node, "CUT"),
         }
     }
 
-    fn run(&self, harness: &Harness, length: Duration) {
+    /// Returns false if the cut was aimed at a cutover, but the moves have ended without one.
+    fn run(&self, harness: &Harness, length: Duration) -> bool {
         let network = &harness.network;
         let primaries = harness.settle();
         let next = (self.shard + 1) % primaries.len();
@@ -104,26 +106,36 @@ impl Round {
         let ends = plan[0].ends();
         let node = ends[self.cut_end];
         self.arm(network, ends);
+        assert!(!network.is_triggered(node), "the cut has begun before the moves");
         let is_over = AtomicBool::new(false);
-        let open = std::thread::scope(|scope| {
+        let (is_cut, open) = std::thread::scope(|scope| {
             let mover = scope.spawn(|| moves::make(network, self.way, &plan, &is_over));
             let ends_moves = SetOnDrop(&is_over);
-            sleep(self.delay.unwrap_or(Duration::from_secs(2)));
-            println!("  cut at the cutover: {}", network.is_triggered(node));
-            network.say(node, "ECHO CUT");
-            assert!(network.is_triggered(node), "the cut has not begun");
-            match self.killed_end {
-                Some(end) => harness.during(Fault::Kill, ends[end], || sleep(length / 4)),
-                None => sleep(length / 4),
+            if let Some(delay) = self.delay {
+                sleep(delay);
+                network.say(node, "ECHO CUT");
+                assert!(network.is_triggered(node), "the cut has not begun");
             }
-            sleep(length * 3 / 4);
+            eventually("the moves reach a cutover or end", || {
+                let is_decided = mover.is_finished() || network.is_triggered(node);
+                is_decided.then_some(()).ok_or_else(|| format!("{plan:?}"))
+            });
+            let is_cut = network.is_triggered(node);
+            if is_cut {
+                match self.killed_end {
+                    Some(end) => harness.during(Fault::Kill, ends[end], || sleep(length / 4)),
+                    None => sleep(length / 4),
+                }
+                sleep(length * 3 / 4);
+            }
             drop(ends_moves);
             network.lift(node);
-            mover.join().expect("it does not panic")
+            (is_cut, mover.join().expect("it does not panic"))
         });
         if let Some(open) = open {
             open.finish(network);
         }
+        is_cut
     }
 }
 
@@ -144,13 +156,20 @@ fn transactions_and_moves_survive_long_cuts() {
     let network = &harness.network;
     let options: Vec<&str> = "--transactions --keys 24 --clients 12 -i 0.05".split(' ').collect();
     harness.settle();
-    for number in harness.round_numbers(1) {
+    let mut numbers = harness.round_numbers(1);
+    // At least one round aims at a cutover.
+    let is_aimed = |number: &u64| Round::new(*number).delay.is_none();
+    if !numbers.iter().any(is_aimed) {
+        numbers.extend((numbers[0]..).find(is_aimed));
+    }
+    for number in numbers {
         let round = Round::new(number);
         println!("round {number}: {round:?}");
         let verifier = Verifier::start_with(network.dir(), network.address(1), &options);
         await_service(&harness);
-        round.run(&harness, Duration::from_secs(seconds));
+        let is_hit = (0..ATTEMPTS).any(|_| round.run(&harness, Duration::from_secs(seconds)));
         await_service(&harness);
         verifier.interrupt().assert_clean();
+        assert!(is_hit, "round {number}: the cut has missed the cutover {ATTEMPTS} times");
     }
 }
