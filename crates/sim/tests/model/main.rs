@@ -109,6 +109,7 @@ fn writes_are_committed_after_three_elections() {
 }
 
 #[test]
+#[ignore = "full tier: long"]
 fn writes_are_committed_after_a_second_failover() {
     assert_safe_and_reaches(TWO_REPLICAS, |state| {
         state.record_of(1).ballot == 1
@@ -126,6 +127,7 @@ fn a_replica_that_a_new_primary_has_added_takes_over() {
 }
 
 #[test]
+#[ignore = "full tier: long"]
 fn a_primary_that_is_elected_again_commits_before_its_new_record_does() {
     assert_safe_and_reaches(REELECTION, |state| {
         let is_pending = state.node(0).primary.is_some_and(|primary| primary.committed == 0);
@@ -134,6 +136,7 @@ fn a_primary_that_is_elected_again_commits_before_its_new_record_does() {
 }
 
 #[test]
+#[ignore = "full tier: long"]
 fn three_witnesses_are_replaced_by_three_others() {
     assert_safe_and_reaches(DISJOINT, |state| {
         has_committed_all(state, DISJOINT, 1, |record| record.witnesses == DISJOINT.witnesses[1])

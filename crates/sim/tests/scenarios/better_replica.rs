@@ -1,5 +1,6 @@
 //! The replica with all acknowledged data takes over, not the other one, however slow its disk is.
 
+use crate::night::test_seeds;
 use tessera_cluster::{ClusterConfig, ViewRole};
 use tessera_sim::{Setup, Simulation};
 
@@ -105,15 +106,13 @@ fn a_better_replica_that_is_gone_too_is_not_waited_for() {
     );
 }
 
-#[test]
-fn a_better_replica_that_hangs_is_waited_for_in_bounds() {
-    for seed in SEEDS {
-        let mut sim = with_one_lagging(seed);
-        sim.pause(AHEAD);
-        sim.kill(0);
-        let (winner, time) = takeover(&mut sim, 4000);
-        assert_eq!(winner, BEHIND, "after {time} ms, seed {seed}");
-    }
+test_seeds!(a_better_replica_that_hangs_is_waited_for_in_bounds, 100);
+fn a_better_replica_that_hangs_is_waited_for_in_bounds(seed: u64) {
+    let mut sim = with_one_lagging(seed);
+    sim.pause(AHEAD);
+    sim.kill(0);
+    let (winner, time) = takeover(&mut sim, 4000);
+    assert_eq!(winner, BEHIND, "after {time} ms, seed {seed}");
 }
 
 #[test]

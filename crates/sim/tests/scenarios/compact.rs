@@ -1,6 +1,6 @@
 //! Compact packets: what they save, and that views converge without random gossip.
 
-use crate::night::seeds;
+use crate::night::{seeds, test_seeds};
 use crate::seeds::must_agree;
 use tessera_cluster::{ClusterConfig, ClusterState};
 use tessera_resp::Value;
@@ -40,24 +40,22 @@ fn heartbeats_are_small_while_views_agree_whoever_has_died() {
     assert!(packet_length(&mut sim) > 300, "an older version gets full packets again");
 }
 
-#[test]
-fn nodes_that_join_under_faults_become_known_to_all() {
-    for seed in seeds(60) {
-        let mut sim = Setup { shards: 3, replicas: 1 }.resumed(seed, config());
-        for host in (0..6).filter(|host| seed % 2 == 1 && seed >> host & 2 == 2) {
-            sim.restart_with_full_packets(host, true);
-        }
-        for _ in 0..3 {
-            let (newcomer, known) = (sim.add_host(), sim.rng.below(6) as usize);
-            sim.restart_with_full_packets(newcomer, seed % 4 == 1);
-            // Only one node knows the newcomer when the faults begin.
-            sim.run_for(500);
-            sim.meet(newcomer, known);
-            sim.run_for(50);
-            sim.suffer(Faults { duration: 2000, every: 200 });
-        }
-        must_agree(&mut sim);
+test_seeds!(nodes_that_join_under_faults_become_known_to_all, 60);
+fn nodes_that_join_under_faults_become_known_to_all(seed: u64) {
+    let mut sim = Setup { shards: 3, replicas: 1 }.resumed(seed, config());
+    for host in (0..6).filter(|host| seed % 2 == 1 && seed >> host & 2 == 2) {
+        sim.restart_with_full_packets(host, true);
     }
+    for _ in 0..3 {
+        let (newcomer, known) = (sim.add_host(), sim.rng.below(6) as usize);
+        sim.restart_with_full_packets(newcomer, seed % 4 == 1);
+        // Only one node knows the newcomer when the faults begin.
+        sim.run_for(500);
+        sim.meet(newcomer, known);
+        sim.run_for(50);
+        sim.suffer(Faults { duration: 2000, every: 200 });
+    }
+    must_agree(&mut sim);
 }
 
 #[test]

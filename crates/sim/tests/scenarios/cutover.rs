@@ -2,7 +2,7 @@
 //! It has the older key, and each write that a majority's node has acknowledged since.
 
 use crate::closed_log::{KEY, SOURCE, begin_move, wait};
-use crate::night::{has_slot_versions, seeds};
+use crate::night::{has_slot_versions, seeds, test_seeds};
 use tessera_cluster::ClusterConfig;
 use tessera_sim::{DataOptions, HostId, SaveFault, Setup, Simulation};
 use tessera_slot::{Slot, SlotSet};
@@ -168,9 +168,11 @@ fn only_the_source_hears_the_target_and_then_dies() {
     });
 }
 
-#[test]
-fn the_source_dies() {
-    at_each_step(&[], |sim| sim.kill(SOURCE));
+test_seeds!(the_source_dies, 8);
+fn the_source_dies(seed: u64) {
+    let mut sim = within_the_cutover(seed);
+    sim.kill(SOURCE);
+    must_lose_nothing(sim, &[]);
 }
 
 #[test]
@@ -179,14 +181,12 @@ fn the_target_dies() {
     at_each_step(&[], |sim| sim.kill(TARGET));
 }
 
-#[test]
-fn the_target_dies_when_it_has_saved_its_claim() {
-    for seed in seeds(6) {
-        let mut sim = moving(seed);
-        sim.die_at_save(TARGET, SaveFault::After);
-        wait(&mut sim, |sim| sim.id(TARGET).is_none());
-        must_lose_nothing(sim, &[]);
-    }
+test_seeds!(the_target_dies_when_it_has_saved_its_claim, 6);
+fn the_target_dies_when_it_has_saved_its_claim(seed: u64) {
+    let mut sim = moving(seed);
+    sim.die_at_save(TARGET, SaveFault::After);
+    wait(&mut sim, |sim| sim.id(TARGET).is_none());
+    must_lose_nothing(sim, &[]);
 }
 
 /// Runs until the source has heard the target's claim, which no majority confirms.
@@ -300,24 +300,22 @@ fn a_replica_that_has_missed_the_move_cannot_take_the_slot_back() {
     }
 }
 
-#[test]
-fn slots_that_move_at_the_same_time_all_arrive() {
+test_seeds!(slots_that_move_at_the_same_time_all_arrive, 8);
+fn slots_that_move_at_the_same_time_all_arrive(seed: u64) {
     let moves = [(0, 1), (1, 0), (1, 2), (2, 0), (3, 0), (4, 0), (0, 3), (2, 1)];
-    for seed in seeds(8) {
-        let mut sim = with_key(seed);
-        let mut left: Vec<(usize, usize, SlotSet)> = Vec::new();
-        for (from, to) in moves {
-            let owned = sim.cluster(from).expect("it runs").claims().slots;
-            left.push((from, to, owned.iter().skip(to).take(1).collect()));
+    let mut sim = with_key(seed);
+    let mut left: Vec<(usize, usize, SlotSet)> = Vec::new();
+    for (from, to) in moves {
+        let owned = sim.cluster(from).expect("it runs").claims().slots;
+        left.push((from, to, owned.iter().skip(to).take(1).collect()));
+    }
+    // A target gives slots back if it needs a new epoch to defend others. That is rare.
+    for most_left in [1, 0] {
+        for (from, to, slots) in &left {
+            assert!(sim.move_slots(*from, slots, sim.id(*to).expect("it runs")));
         }
-        // A target gives slots back if it needs a new epoch to defend others. That is rare.
-        for most_left in [1, 0] {
-            for (from, to, slots) in &left {
-                assert!(sim.move_slots(*from, slots, sim.id(*to).expect("it runs")));
-            }
-            sim.run_for(4000);
-            left.retain(|(.., slots)| sim.cutovers().iter().all(|done| done.slots != *slots));
-            assert!(left.len() <= most_left, "seed {seed}: {left:?}");
-        }
+        sim.run_for(4000);
+        left.retain(|(.., slots)| sim.cutovers().iter().all(|done| done.slots != *slots));
+        assert!(left.len() <= most_left, "seed {seed}: {left:?}");
     }
 }

@@ -2,7 +2,7 @@
 //! target's shard has the only copy of the keys, so the source must not get the slot back.
 
 use crate::key_by_key::{await_agreement, set_slot};
-use crate::night::{has_slot_versions, seeds};
+use crate::night::{has_slot_versions, seeds, test_seeds};
 use tessera_cluster::ClusterConfig;
 use tessera_sim::{DataOptions, HostId, SaveFault, Setup, Simulation};
 use tessera_slot::Slot;
@@ -138,14 +138,12 @@ fn the_target_dies_within_setslot_node() {
     }
 }
 
-#[test]
-fn the_target_dies_within_setslot_node_and_the_source_fails_over() {
-    for seed in seeds(6) {
-        let mut sim = target_dies_within_the_order(seed);
-        match seed % 3 {
-            0 => drop(sim.command(SOURCE + SHARDS, "FAILOVER")),
-            _ => sim.kill(SOURCE),
-        }
-        replica_must_end_the_move(&mut sim);
+test_seeds!(the_target_dies_within_setslot_node_and_the_source_fails_over, 6);
+fn the_target_dies_within_setslot_node_and_the_source_fails_over(seed: u64) {
+    let mut sim = target_dies_within_the_order(seed);
+    match seed % 3 {
+        0 => drop(sim.command(SOURCE + SHARDS, "FAILOVER")),
+        _ => sim.kill(SOURCE),
     }
+    replica_must_end_the_move(&mut sim);
 }

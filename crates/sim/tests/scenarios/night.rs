@@ -26,6 +26,32 @@ pub(crate) fn seeds(default: u64) -> Vec<u64> {
     }
 }
 
+/// Makes two tests of a function that takes a seed. The quick tier runs the first quarter of the
+/// seeds, but at least three, and the full tier runs the rest.
+macro_rules! test_seeds {
+    ($scenario:ident, $count:expr) => {
+        mod $scenario {
+            #[test]
+            fn first_seeds() {
+                $crate::night::split($count).0.into_iter().for_each(super::$scenario);
+            }
+
+            #[test]
+            #[ignore = "full tier: long"]
+            fn more_seeds() {
+                $crate::night::split($count).1.for_each(super::$scenario);
+            }
+        }
+    };
+}
+pub(crate) use test_seeds;
+
+/// The seeds of the quick tier, which the environment can change, and those of the full tier.
+pub(crate) fn split(count: u64) -> (Vec<u64>, std::ops::Range<u64>) {
+    let quick = (count / 4).max(3);
+    (seeds(quick), quick..count)
+}
+
 /// Whether the nodes of a run know slot versions. A third of the runs move slots by config epoch,
 /// as mixed clusters do.
 pub(crate) fn has_slot_versions(seed: u64) -> bool {

@@ -1,7 +1,7 @@
 //! Thousands of unkind runs. A failure prints its seed; `TESSERA_SIM_SEED=n` runs that one alone,
 //! `TESSERA_SIM_SEEDS=n` runs so many.
 
-use crate::night::{FEW, are_few, seeds};
+use crate::night::{FEW, are_few, seeds, test_seeds};
 use tessera_cluster::ClusterConfig;
 use tessera_sim::faults::Faults;
 use tessera_sim::invariants::agreement::disagreement;
@@ -73,18 +73,16 @@ fn more_seeds_under_faults() {
     run_seeds(&Vec::from_iter(FEW..DEFAULT_SEEDS));
 }
 
-#[test]
-fn a_node_with_an_old_disk_comes_to_agree() {
-    for seed in seeds(DEFAULT_SEEDS / 10) {
-        let mut sim = Setup { shards: 3, replicas: 1 }.resumed(seed, config());
-        let copies: Vec<_> = (0..6).map(|host| sim.copy_of_disk(host)).collect();
-        sim.run_for(3000);
-        sim.suffer(Faults { duration: 6000, every: 300 });
-        let host = sim.rng.below(6) as usize;
-        let copy = copies[host].clone().expect("a start saves the file");
-        sim.restore_old_disk(host, copy);
-        must_agree(&mut sim);
-    }
+test_seeds!(a_node_with_an_old_disk_comes_to_agree, 50);
+fn a_node_with_an_old_disk_comes_to_agree(seed: u64) {
+    let mut sim = Setup { shards: 3, replicas: 1 }.resumed(seed, config());
+    let copies: Vec<_> = (0..6).map(|host| sim.copy_of_disk(host)).collect();
+    sim.run_for(3000);
+    sim.suffer(Faults { duration: 6000, every: 300 });
+    let host = sim.rng.below(6) as usize;
+    let copy = copies[host].clone().expect("a start saves the file");
+    sim.restore_old_disk(host, copy);
+    must_agree(&mut sim);
 }
 
 #[test]

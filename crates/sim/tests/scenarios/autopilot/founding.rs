@@ -2,62 +2,58 @@
 
 use super::*;
 use crate::durable::pick;
-use crate::night::seeds;
+use crate::night::test_seeds;
 use std::collections::BTreeSet;
 use tessera_cluster::VoterRule;
 
-#[test]
-fn nodes_say_what_is_missing_and_then_form_a_cluster() {
-    for seed in seeds(10) {
-        let mut sim = Simulation::new(seed, 6, config(SIX, 300_000));
-        hosts(&sim).for_each(|host| sim.place(host, host % MACHINES, None));
-        [5, 0, 1, 3].into_iter().for_each(|host| sim.start(host));
-        sim.run_for(10_000);
-        must_say(&sim, 5, "10.0.0.3");
-        sim.start(2);
-        sim.run_for(5000);
-        must_say(&sim, 5, "need 6 nodes, and 5 have");
-        sim.start(4);
-        sim.run_for(4000);
-        assert_eq!(flaw(&sim, SIX), None, "seed {seed}");
-        assert!(is_spread(&sim), "seed {seed}");
-        assert_eq!(sim.cluster(0).unwrap().electorate().rule, VoterRule::Named);
-    }
+test_seeds!(nodes_say_what_is_missing_and_then_form_a_cluster, 10);
+fn nodes_say_what_is_missing_and_then_form_a_cluster(seed: u64) {
+    let mut sim = Simulation::new(seed, 6, config(SIX, 300_000));
+    hosts(&sim).for_each(|host| sim.place(host, host % MACHINES, None));
+    [5, 0, 1, 3].into_iter().for_each(|host| sim.start(host));
+    sim.run_for(10_000);
+    must_say(&sim, 5, "10.0.0.3");
+    sim.start(2);
+    sim.run_for(5000);
+    must_say(&sim, 5, "need 6 nodes, and 5 have");
+    sim.start(4);
+    sim.run_for(4000);
+    assert_eq!(flaw(&sim, SIX), None, "seed {seed}");
+    assert!(is_spread(&sim), "seed {seed}");
+    assert_eq!(sim.cluster(0).unwrap().electorate().rule, VoterRule::Named);
 }
 
+test_seeds!(faults_and_surplus_nodes_never_make_two_clusters, 16);
 /// Twelve nodes would do for three clusters. Only host 0 is sure to keep its disk.
-#[test]
-fn faults_and_surplus_nodes_never_make_two_clusters() {
+fn faults_and_surplus_nodes_never_make_two_clusters(seed: u64) {
     let shape = Setup { shards: 2, replicas: 1 };
-    for seed in seeds(16) {
-        let mut sim = Simulation::new(seed, 12, config(shape, 5000));
-        let loses_disks = seed % 2 == 1;
-        let mut founded = BTreeSet::new();
-        let mut look = |sim: &Simulation| {
-            founded.extend(primaries(sim).into_iter().map(|host| status(sim, host).cluster_id));
-            assert!(founded.len() <= 1, "two clusters, seed {seed}");
-        };
-        for _ in 0..80 {
-            let host = sim.rng.below(12) as usize;
-            match sim.rng.below(12) {
-                0 if loses_disks => sim.replace_node(1 + host % 2),
-                1 if loses_disks => sim.replace_node(host.max(1)),
-                2 => sim.heal(),
-                3..=6 => sim.start(host),
-                _ => sim.one_fault(),
-            }
-            let pause = pick(&mut sim.rng, &[1, 10, 50, 100, 400]);
-            sim.run_for(pause);
-            look(&sim);
+    let mut sim = Simulation::new(seed, 12, config(shape, 5000));
+    let loses_disks = seed % 2 == 1;
+    let mut founded = BTreeSet::new();
+    let mut look = |sim: &Simulation| {
+        founded.extend(primaries(sim).into_iter().map(|host| status(sim, host).cluster_id));
+        assert!(founded.len() <= 1, "two clusters, seed {seed}");
+    };
+    for _ in 0..80 {
+        let host = sim.rng.below(12) as usize;
+        match sim.rng.below(12) {
+            0 if loses_disks => sim.replace_node(1 + host % 2),
+            1 if loses_disks => sim.replace_node(host.max(1)),
+            2 => sim.heal(),
+            3..=6 => sim.start(host),
+            _ => sim.one_fault(),
         }
-        sim.heal();
-        if loses_disks {
-            sim.run_for(10_000);
-        } else {
-            must_settle(&mut sim, shape);
-        }
+        let pause = pick(&mut sim.rng, &[1, 10, 50, 100, 400]);
+        sim.run_for(pause);
         look(&sim);
     }
+    sim.heal();
+    if loses_disks {
+        sim.run_for(10_000);
+    } else {
+        must_settle(&mut sim, shape);
+    }
+    look(&sim);
 }
 
 #[test]

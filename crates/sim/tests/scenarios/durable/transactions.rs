@@ -4,7 +4,7 @@
 use super::random::{Run, Work};
 use super::tally::Tally;
 use super::{WHOLE_WITHIN, await_that, begin, fail, hosts, must_end_well, options, state};
-use crate::night::{FEW, seeds};
+use crate::night::{FEW, seeds, test_seeds};
 use std::collections::BTreeSet;
 use tessera_cluster::{ClusterState, SyncState};
 use tessera_config::table::persistence::AppendFsync::Always;
@@ -97,23 +97,21 @@ fn begin_busy(seed: u64) -> Simulation {
     sim
 }
 
-#[test]
-fn keys_are_free_soon_after_a_node_is_gone_for_good() {
-    for seed in seeds(12) {
-        let mut sim = begin_busy(seed);
-        await_that(&mut sim, "a transaction is open", Simulation::has_open_transactions);
-        // Each node is a coordinator, and the first three are participants too.
-        let host = (seed / 2 % 6) as HostId;
-        if seed % 2 == 0 {
-            sim.kill(host)
-        } else {
-            sim.pause(host)
-        }
-        must_free_keys(&mut sim);
-        await_that(&mut sim, "all shards are served", is_served);
-        must_free_keys(&mut sim);
-        must_end_well(&mut sim);
+test_seeds!(keys_are_free_soon_after_a_node_is_gone_for_good, 12);
+fn keys_are_free_soon_after_a_node_is_gone_for_good(seed: u64) {
+    let mut sim = begin_busy(seed);
+    await_that(&mut sim, "a transaction is open", Simulation::has_open_transactions);
+    // Each node is a coordinator, and the first three are participants too.
+    let host = (seed / 2 % 6) as HostId;
+    if seed % 2 == 0 {
+        sim.kill(host)
+    } else {
+        sim.pause(host)
     }
+    must_free_keys(&mut sim);
+    await_that(&mut sim, "all shards are served", is_served);
+    must_free_keys(&mut sim);
+    must_end_well(&mut sim);
 }
 
 #[test]

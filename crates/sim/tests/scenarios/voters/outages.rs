@@ -2,7 +2,7 @@
 
 use super::{SIX, TIMEOUT, add_node, are_settled, begin, config, serves_without, settle, votes};
 use crate::durable::{await_that, fail, hosts};
-use crate::night::seeds;
+use crate::night::{seeds, test_seeds};
 use tessera_cluster::{ClusterConfig, VoterRule};
 use tessera_resp::Value;
 use tessera_sim::{HostId, Outage, Setup, Simulation};
@@ -23,15 +23,13 @@ pub(super) fn survive(sim: &mut Simulation, host: HostId, outage: Outage) -> u64
     pause
 }
 
-#[test]
-fn each_of_three_machines_or_zones_is_lost_again_and_again() {
+test_seeds!(each_of_three_machines_or_zones_is_lost_again_and_again, 6);
+fn each_of_three_machines_or_zones_is_lost_again_and_again(seed: u64) {
     let setups = [SIX, Setup { shards: 1, replicas: 2 }, Setup { shards: 2, replicas: 1 }];
-    for seed in seeds(6) {
-        let mut sim = begin(seed, setups[seed as usize % 3], config());
-        for outage in Outage::ALL {
-            for host in hosts(&sim) {
-                survive(&mut sim, host, outage);
-            }
+    let mut sim = begin(seed, setups[seed as usize % 3], config());
+    for outage in Outage::ALL {
+        for host in hosts(&sim) {
+            survive(&mut sim, host, outage);
         }
     }
 }
@@ -50,19 +48,17 @@ fn writes_resume_within_a_second_after_the_loss_is_certain() {
     }
 }
 
-#[test]
-fn candidates_that_need_the_votes_of_each_other_do_not_wait_after_a_tie() {
-    for seed in seeds(10) {
-        let mut sim = SIX.resumed(seed, config());
-        hosts(&sim).for_each(|host| sim.place(host, [0, 0, 1, 1, 2, 2][host], None));
-        settle(&mut sim, VoterRule::Named);
-        sim.isolate(0);
-        sim.isolate(1);
-        for replica in [3, 4] {
-            sim.command(replica, "FAILOVER FORCE");
-        }
-        assert!(sim.run_while(200, |sim| !serves_without(sim, &[0, 1])).is_some(), "seed {seed}");
+test_seeds!(candidates_that_need_the_votes_of_each_other_do_not_wait_after_a_tie, 10);
+fn candidates_that_need_the_votes_of_each_other_do_not_wait_after_a_tie(seed: u64) {
+    let mut sim = SIX.resumed(seed, config());
+    hosts(&sim).for_each(|host| sim.place(host, [0, 0, 1, 1, 2, 2][host], None));
+    settle(&mut sim, VoterRule::Named);
+    sim.isolate(0);
+    sim.isolate(1);
+    for replica in [3, 4] {
+        sim.command(replica, "FAILOVER FORCE");
     }
+    assert!(sim.run_while(200, |sim| !serves_without(sim, &[0, 1])).is_some(), "seed {seed}");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use super::{SIX, TIMEOUT, add_old_node, begin, config, is_member, rule, serves_without, settle};
 use crate::durable::{await_that, hosts};
-use crate::night::seeds;
+use crate::night::{seeds, test_seeds};
 use tessera_cluster::{ClusterConfig, VoterRule, WantedVoters};
 use tessera_sim::Setup;
 
@@ -14,16 +14,14 @@ fn an_asynchronous_cluster_keeps_the_rule_of_redis_by_default() {
     assert!(!sim.copy_of_disk(0).expect("it is saved").contains(" voters "));
 }
 
-#[test]
-fn a_new_cluster_names_its_voters_at_once_and_without_a_pause() {
-    for seed in seeds(10) {
-        let mut sim = Setup { shards: 3, replicas: 2 }.formed(seed, config());
-        let unnamed =
-            sim.run_while(1000, |sim| hosts(sim).any(|it| rule(sim, it) != Some(VoterRule::Named)));
-        assert!(unnamed.is_some(), "seed {seed}");
-        await_that(&mut sim, "it serves", |sim| serves_without(sim, &[]));
-        assert_eq!(sim.run_while(2 * TIMEOUT, |sim| serves_without(sim, &[])), None, "seed {seed}");
-    }
+test_seeds!(a_new_cluster_names_its_voters_at_once_and_without_a_pause, 10);
+fn a_new_cluster_names_its_voters_at_once_and_without_a_pause(seed: u64) {
+    let mut sim = Setup { shards: 3, replicas: 2 }.formed(seed, config());
+    let unnamed =
+        sim.run_while(1000, |sim| hosts(sim).any(|it| rule(sim, it) != Some(VoterRule::Named)));
+    assert!(unnamed.is_some(), "seed {seed}");
+    await_that(&mut sim, "it serves", |sim| serves_without(sim, &[]));
+    assert_eq!(sim.run_while(2 * TIMEOUT, |sim| serves_without(sim, &[])), None, "seed {seed}");
 }
 
 #[test]
