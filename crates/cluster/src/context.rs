@@ -4,6 +4,7 @@
 use crate::outbox::{Outbox, Save};
 use crate::rng::Rng;
 use crate::{Batch, ClusterConfig, Effect, LogLevel, LogTopic, NodesConf, Now, Unreadable};
+use sha2::{Digest, Sha256};
 use tessera_slot::{Millis, NodeId};
 
 /// How many durable saves unverified nodes may cause in a second.
@@ -40,6 +41,8 @@ pub(crate) enum Step {
 #[derive(Clone, Debug)]
 pub(crate) struct Context {
     config: ClusterConfig,
+    /// The hash of the configured seeds, which every ping of autopilot carries.
+    seeds_hash: u64,
     now: Now,
     rng: Rng,
     out: Outbox,
@@ -52,10 +55,28 @@ pub(crate) struct Context {
     unverified_saves: (Millis, u32),
 }
 
+/// A hash of the `cluster-seeds`, whatever their order.
+fn hash_of_seeds(config: &ClusterConfig) -> u64 {
+    let of_one = |(host, port): &(String, u16)| {
+        let digest = Sha256::new_with_prefix(host).chain_update(port.to_be_bytes()).finalize();
+        u64::from_be_bytes(*digest.first_chunk().expect("a digest has 32 bytes"))
+    };
+    config.seeds.iter().map(of_one).fold(0, u64::wrapping_add)
+}
+
 impl Context {
     pub(crate) fn new(config: ClusterConfig, now: Now, rng: Rng) -> Context {
         let (out, wanted) = (Outbox::default(), [false; 11]);
-        Context { config, now, rng, out, wanted, unsaved: false, unverified_saves: (now.mono, 0) }
+        Context {
+            seeds_hash: hash_of_seeds(&config),
+            config,
+            now,
+            rng,
+            out,
+            wanted,
+            unsaved: false,
+            unverified_saves: (now.mono, 0),
+        }
     }
 
     pub(crate) fn config(&self) -> &ClusterConfig {
@@ -63,7 +84,12 @@ impl Context {
     }
 
     pub(crate) fn set_config(&mut self, config: ClusterConfig) {
+        self.seeds_hash = hash_of_seeds(&config);
         self.config = config;
+    }
+
+    pub(crate) fn seeds_hash(&self) -> u64 {
+        self.seeds_hash
     }
 
     /// The time of the current call, by the monotonic clock.

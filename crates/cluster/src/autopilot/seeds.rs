@@ -5,7 +5,6 @@ use crate::Effect;
 use crate::context::Context;
 use crate::node::Node;
 use crate::nodes::Nodes;
-use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use tessera_slot::{Millis, NodeId};
@@ -34,15 +33,6 @@ pub(crate) struct Seeds {
 }
 
 impl Seeds {
-    /// A hash of the configured list, whatever its order.
-    pub(crate) fn hash(context: &Context) -> u64 {
-        let of_one = |(host, port): &(String, u16)| {
-            let digest = Sha256::new_with_prefix(host).chain_update(port.to_be_bytes()).finalize();
-            u64::from_be_bytes(*digest.first_chunk().expect("a digest has 32 bytes"))
-        };
-        context.config().seeds.iter().map(of_one).fold(0, u64::wrapping_add)
-    }
-
     /// Has the names resolved, at most once in `interval` milliseconds.
     pub(crate) fn resolve(&mut self, interval: u64, context: &mut Context) {
         if self.resolved_at.is_some_and(|at| context.now().since(at) < interval) {

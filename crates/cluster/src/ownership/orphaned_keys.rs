@@ -82,6 +82,9 @@ impl OrphanedKeys {
         open: &OpenSlots,
         is_empty: impl Fn(Slot) -> bool,
     ) -> bool {
+        if self.retained.is_empty() {
+            return false;
+        }
         let closed = minus(&self.retained, &may_get_keys(nodes, open));
         let empty: SlotSet = closed.iter().filter(|slot| is_empty(*slot)).collect();
         self.retained = minus(&self.retained, &empty);

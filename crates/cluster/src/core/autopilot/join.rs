@@ -1,6 +1,5 @@
 //! Which nodes become members: empty ones join through the seeds, and other clusters stay apart.
 
-use crate::autopilot::Seeds;
 use crate::autopilot::message::{Message, Regard};
 use crate::bus::{Extension, Header, MessageFlags, PingKind};
 use crate::context::Step;
@@ -132,7 +131,7 @@ impl Cluster {
             None => {
                 let seeds = &self.autopilot.seeds;
                 let shares_seeds = theirs.seeds != 0
-                    && theirs.seeds == Seeds::hash(&self.context)
+                    && theirs.seeds == self.context.seeds_hash()
                     && seeds.foreign_to(theirs).is_none();
                 self.may_join()
                     && (theirs.cluster.is_some() || theirs.is_vacant)

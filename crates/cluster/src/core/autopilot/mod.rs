@@ -13,8 +13,8 @@ mod perform;
 mod report;
 
 use super::{Cluster, CommandError};
+use crate::autopilot::Record;
 use crate::autopilot::message::{Message, Poll, Regard, Standing};
-use crate::autopilot::{Record, Seeds};
 use crate::bus::{Extension, PingKind};
 use crate::node::{Node, ShardId, Support};
 use crate::settings::OWN_TICKET;
@@ -47,7 +47,7 @@ impl Cluster {
                 && has_data
                 && !knows_slots
                 && self.voters.cluster_id.is_none(),
-            seeds: if invites { Seeds::hash(&self.context) } else { 0 },
+            seeds: if invites { self.context.seeds_hash() } else { 0 },
         }
     }
 
