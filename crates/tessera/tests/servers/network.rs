@@ -170,7 +170,16 @@ impl Network {
         }
         for node in self.others(1) {
             let meet = format!("CLUSTER MEET {} {PORT}", self.ip(node));
-            assert_eq!(self.say(1, &meet).text(), "OK");
+            let id = self.say(node, "CLUSTER MYID").text();
+            // A handshake is dropped after the node timeout, which a busy machine can exceed.
+            eventually("the nodes have met", || {
+                let known = self.ask(1, "CLUSTER NODES")?.text();
+                if known.contains(id.as_str()) {
+                    return Ok(());
+                }
+                self.ask(1, &meet)?;
+                Err(known)
+            });
         }
         for node in SHARDS + 1..=self.count {
             let primary = self.say(self.shard_of(node)[0], "CLUSTER MYID").text();
