@@ -209,9 +209,13 @@ pub trait ModuleValue: Any + Debug + Send + Sync {
     fn id(&self) -> ModuleId;
     /// The bytes of its allocations, as [`Collection::memory`].
     fn memory(&self, samples: usize) -> usize;
+    /// The bytes that it has allocated so far. A sparse value grows to [`ModuleValue::memory`].
+    fn allocated(&self) -> usize {
+        self.memory(0)
+    }
     /// A copy. That of a large value takes no time to speak of.
     fn copy(&self) -> Module;
-    /// Copies every part that it shares, so that it takes all of [`ModuleValue::memory`].
+    /// Copies every part that it shares, so that it takes all of [`ModuleValue::allocated`].
     fn unshare(&mut self) {}
     /// As [`Collection::defrag`], for the parts that no copy shares. The cursor's phase is taken.
     fn defrag(&mut self, cursor: &mut Cursor, defrag: &mut Defrag) -> bool;

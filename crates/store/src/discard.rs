@@ -58,7 +58,7 @@ impl Discards {
 
     #[cold]
     fn later(&self, entry: Entry) {
-        let bytes = entry.memory(SAMPLES) as u64;
+        let bytes = entry.allocated(SAMPLES) as u64;
         self.put(Parcel::Entry(entry, bytes), 1, bytes);
     }
 
@@ -160,7 +160,7 @@ impl Discards {
 /// About how many bytes the removal of an entry gives back, where that happens in the background;
 /// `None`: it is freed at once.
 pub(crate) fn bytes_later(entry: &Entry) -> Option<usize> {
-    (entry.free_effort() > MANY).then(|| entry.memory(SAMPLES))
+    (entry.free_effort() > MANY).then(|| entry.allocated(SAMPLES))
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 //!
 //! [`shape`] has the layout.
 
+mod memory;
 mod shape;
 
 use crate::growth;
@@ -600,17 +601,6 @@ impl Entry {
     /// Whether the string has been changed in place, or is long: Redis' encoding `raw`.
     pub fn is_raw(&self) -> bool {
         self.header().flags & EDITED != 0 || self.header().form == Form::BOXED
-    }
-
-    /// Bytes of memory that the entry takes, as asked from the allocator. `samples`: as for
-    /// [`Collection::memory`].
-    pub fn memory(&self, samples: usize) -> usize {
-        let own = self.shape().size();
-        match self.header().form {
-            Form::INTEGER | Form::EMBEDDED => own,
-            Form::BOXED => own + self.boxed().memory(),
-            _ => own + self.any_collection().map_or(0, |any| any.memory(samples)),
-        }
     }
 
     /// About how many allocations are freed with the entry, or as many as take the system as long:

@@ -113,8 +113,6 @@ pub struct Thresholds {
     set: SetLimits,
     sorted_set: SortedSetLimits,
     modules: &'static [Loader],
-    /// Module values take all their memory at once, so that `maxmemory` counts it.
-    has_memory_limit: bool,
 }
 
 impl Thresholds {
@@ -138,7 +136,6 @@ impl Thresholds {
             },
             list: ListLimits::new(data.list_max_listpack_size, data.list_compress_depth),
             modules,
-            has_memory_limit: config.memory.maxmemory.0 != 0,
         }
     }
 }
@@ -174,11 +171,7 @@ pub fn take_in(value: RdbValue, thresholds: &Thresholds) -> Result<Value, Refuse
         RdbValue::Module(id, items) => {
             let loader = thresholds.modules.iter().find(|loader| (loader.reads)(id));
             let loaded = (loader.ok_or(Refused::Module(id))?.load)(id.version(), items);
-            let mut module = loaded.map_err(Refused::Corrupt)?;
-            if thresholds.has_memory_limit {
-                module.unshare();
-            }
-            Ok(collection(module))
+            loaded.map(collection).map_err(Refused::Corrupt)
         }
     }
 }

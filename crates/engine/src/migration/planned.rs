@@ -154,7 +154,7 @@ fn size_of(slot: &SlotGuard<'_>) -> (u64, u64) {
         let mut sum = 0;
         let mut measure = |entry: &tessera_store::Entry| {
             seen += 1;
-            sum += entry.memory(SAMPLED_ELEMENTS);
+            sum += entry.allocated(SAMPLED_ELEMENTS);
         };
         if slot.len(db) <= SAMPLED_KEYS {
             slot.for_each(db, measure);

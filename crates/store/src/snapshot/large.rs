@@ -248,7 +248,7 @@ impl LargeValues {
         let Some(address) = entry.value_address().filter(|&value| self.has(value)) else {
             return Err(entry);
         };
-        let bytes = entry.memory(SAMPLES) as u64;
+        let bytes = entry.allocated(SAMPLES) as u64;
         let mut values = self.values.write();
         values.put(address, Place::Kept(entry));
         self.count_kept(&mut values, address, bytes);
@@ -328,7 +328,7 @@ impl LargeValues {
                 is_it.then(|| table.remove(place, hash.code, false, hasher))
             });
             if let Some(entry) = taken {
-                let bytes = entry.memory(SAMPLES) as u64;
+                let bytes = entry.allocated(SAMPLES) as u64;
                 values.put(value, Place::Kept(entry));
                 self.count_kept(&mut values, value, bytes);
             }

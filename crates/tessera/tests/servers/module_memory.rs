@@ -27,6 +27,21 @@ fn string(len: usize) -> String {
     format!("\"{}\"", "x".repeat(len))
 }
 
+/// Sets an eighth of the bits in a filter's last layer, so that it takes all its memory.
+fn make_dense(server: &Server, key: &str) {
+    let mut wire = server.wire();
+    let layers = wire.ask(&["BF.DEBUG", key]);
+    let bytes = |layer: &Reply| layer.text().split([':', ' ']).nth(1).unwrap().parse().unwrap();
+    let sizes: Vec<usize> = layers.array()[1..].iter().map(bytes).collect();
+    let end: usize = sizes.iter().sum();
+    let chunk = "@".repeat(MIB / 16);
+    for start in (end - sizes[sizes.len() - 1]..end).step_by(chunk.len()) {
+        let len = chunk.len().min(end - start);
+        let cursor = (1 + start + len).to_string();
+        assert_eq!(wire.ask(&["BF.LOADCHUNK", key, &cursor, &chunk[..len]]).text(), "OK");
+    }
+}
+
 /// Makes a large filter with two layers and a large document, both in slot 0.
 fn fill(server: &Server) {
     let items: Vec<_> = (0..1000).map(|item| item.to_string()).collect();
@@ -37,6 +52,7 @@ fn fill(server: &Server) {
         "PEXPIREAT {06S}f 4102444800000",
         "PEXPIREAT {06S}d 4102444800000",
     ]);
+    make_dense(server, "{06S}f");
 }
 
 fn digest(server: &Server) -> String {
@@ -85,26 +101,28 @@ fn commands_that_would_multiply_memory_are_refused_and_change_nothing() {
 }
 
 #[test]
-fn a_filter_counts_from_its_creation_and_replicas_refuse_nothing() {
+fn a_dense_filter_counts_in_full_and_replicas_refuse_nothing() {
     let (_first, primary) = start(&FLAGS);
     let (_second, replica) = start(&[&FLAGS[..], &["--maxmemory", "1"]].concat());
     replica.follow(&primary);
-    leave_room(&primary, 21 * MIB);
+    primary.run_all(&["BF.RESERVE f 0.01 5000000"]);
+    make_dense(&primary, "f");
+    let mut wire = primary.wire();
+    wire.say("BF.ADD f first");
+    assert_eq!(wire.say("WAIT 1 0").integer(), 1);
+    leave_room(&primary, 14 * MIB);
     primary.run_all(&[
-        "BF.RESERVE f 0.01 5000000",
         "COPY f copy",
         &format!("JSON.SET d $ {}", array("0", 100)),
         &format!("JSON.SET d $[*] {}", string(30_000)),
     ]);
-    let mut wire = primary.wire();
     let Reply::Bulk(payload) = wire.say("DUMP f") else { panic!("no payload") };
-    let first = wire.say("BF.SCANDUMP f 0");
-    let Reply::Bulk(header) = &first.array()[1] else { panic!("no header") };
-    assert!(wire.say("BF.RESERVE new 0.01 6000000").is_error("OOM"));
+    let items: String = (0..2000).map(|item| format!(" {item}")).collect();
+    let insert = format!("BF.INSERT new CAPACITY 200000 ERROR 1e-100 ITEMS{items}");
+    assert!(wire.say(&insert).is_error("OOM"));
     leave_room(&primary, 2 * MIB);
     assert!(wire.say("COPY f new").is_error("OOM"));
     assert!(wire.ask(&[&b"RESTORE"[..], b"new", b"0", &payload]).is_error("OOM"));
-    assert!(wire.ask(&[&b"BF.LOADCHUNK"[..], b"new", b"1", header]).is_error("OOM"));
     assert_eq!(wire.say("BF.ADD f item").integer(), 1);
     assert_eq!(wire.say("WAIT 1 0").integer(), 1);
     assert_eq!(digest(&replica), digest(&primary));

@@ -6,6 +6,7 @@
 #[path = "../common/mod.rs"]
 mod common;
 
+mod bloom;
 mod cluster;
 mod sentinel;
 mod server;

@@ -127,9 +127,11 @@ fn parse(cx: &Cx<'_>, payload: &[u8]) -> Result<(Value, bool), Fail> {
     let longest = cx.config.network.proto_max_bulk_len.0;
     let limits = Limits { string: if cx.session.follows() { u32::MAX.into() } else { longest } };
     let value = body.parse(limits).map_err(|_| bad_format())?;
-    if let tessera_rdb::Value::Module(_, items) = &value {
+    if let tessera_rdb::Value::Module(id, items) = &value
+        && let Some(registered) = modules::TYPES.iter().find(|it| (it.loader.reads)(*id))
+    {
         modules::check_replicas(cx)?;
-        let unpacked: usize = items.iter().map(|item| item.text_len()).sum();
+        let unpacked: usize = items.iter().map(registered.allocated_for).sum();
         // Like other writes, it may take memory in proportion to its request.
         if unpacked > ORDINARY_COMPRESSION * payload.len() {
             modules::check_growth(cx, unpacked)?;

@@ -20,10 +20,20 @@ pub(crate) trait DataType: Clone + Debug + Send + Sync + 'static {
     const COMMANDS: &'static [Command];
 
     /// The bytes of its allocations. A large value estimates them from `samples` of its parts at
-    /// each level, unless that is 0.
+    /// each level, unless that is 0. Sparse parts count in full, as they do when they are saved.
     fn memory(&self, samples: usize) -> usize;
 
-    /// Copies every part that it shares, so that it takes all of [`DataType::memory`].
+    /// As [`ModuleValue::allocated`].
+    fn allocated(&self) -> usize {
+        self.memory(0)
+    }
+
+    /// The approximate bytes that a loaded value allocates for one of its items.
+    fn allocated_for(item: &Item<'_>) -> usize {
+        item.text_len()
+    }
+
+    /// Copies every part that it shares, so that it takes all of [`DataType::allocated`].
     fn unshare(&mut self);
 
     /// As [`ModuleValue::defrag`].
@@ -86,13 +96,20 @@ pub(crate) struct Registered {
     pub(crate) family: &'static Family,
     pub(crate) commands: &'static [Command],
     pub(crate) loader: Loader,
+    pub(crate) allocated_for: fn(&Item<'_>) -> usize,
 }
 
 impl Registered {
     pub(super) const fn of<T: DataType>() -> Registered {
         let reads = |id: ModuleId| T::VERSIONS.iter().any(|&it| ModuleId::new(T::NAME, it) == id);
         let loader = Loader { reads, load: load::<T> };
-        Registered { name: T::NAME, family: T::FAMILY, commands: T::COMMANDS, loader }
+        Registered {
+            name: T::NAME,
+            family: T::FAMILY,
+            commands: T::COMMANDS,
+            loader,
+            allocated_for: T::allocated_for,
+        }
     }
 }
 
@@ -120,6 +137,10 @@ impl<T: DataType> ModuleValue for Stored<T> {
 
     fn memory(&self, samples: usize) -> usize {
         self.0.memory(samples)
+    }
+
+    fn allocated(&self) -> usize {
+        self.0.allocated()
     }
 
     fn unshare(&mut self) {

@@ -27,15 +27,11 @@ pub(super) struct Allowance {
     pub(super) growth: usize,
 }
 
-pub(super) fn has_limit(cx: &Cx<'_>) -> bool {
-    cx.config.memory.maxmemory.0 != 0
-}
-
 /// Whether `maxmemory` can refuse the command. Replayed writes and the effects of a run on copies
 /// have been accepted already.
 #[inline]
 pub(super) fn may_refuse(cx: &Cx<'_>) -> bool {
-    has_limit(cx) && !cx.session.follows()
+    cx.config.memory.maxmemory.0 != 0 && !cx.session.follows()
 }
 
 /// The command's allowance, or `None` if it is unlimited. This reads the counters of all threads,
@@ -67,10 +63,11 @@ pub(crate) fn check_growth(cx: &Cx<'_>, bytes: usize) -> Done {
 }
 
 /// Gives a copy its own memory if there is a limit. Otherwise a short write could duplicate all
-/// shared parts at once, and evicting either key would free nothing.
+/// shared parts at once, and evicting either key would free nothing. A replayed copy stays shared,
+/// because release 0.2.0 accepted copies that fit only while they are shared.
 pub(crate) fn allocate_copy(cx: &Cx<'_>, copy: &mut super::Module) -> Done {
-    if has_limit(cx) {
-        check_growth(cx, copy.value().memory(0))?;
+    if may_refuse(cx) {
+        check_growth(cx, copy.value().allocated())?;
         copy.unshare();
     }
     Ok(())

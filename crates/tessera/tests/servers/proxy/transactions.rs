@@ -149,10 +149,20 @@ fn a_slow_script_holds_up_no_other_client() {
 fn a_transaction_across_shards_cannot_allocate_beyond_maxmemory() {
     let shards = Shards::start("--maxmemory 60mb");
     let mut client = shards.client(0);
-    // Each filter takes 39 MiB.
-    assert_eq!(run(&mut client, "MULTI; INCR b; BF.RESERVE a 0.01 30000000; EXEC"), "[1 OK]");
-    assert_has(&run(&mut client, "MULTI; INCR b; BF.RESERVE {a}2 0.01 30000000; EXEC"), "[2 OOM");
-    let script = "redis.call('BF.RESERVE',KEYS[2],0.01,30000000)";
-    assert_has(&run(&mut client, &format!("EVAL {script} 2 b {{a}}2")), "OOM");
+    // Each item takes over 6 kB of such a filter, which has 37 MiB when it is full.
+    let options = |items: u32| {
+        let items: String = (0..items).map(|item| format!(" {item}")).collect();
+        format!("CAPACITY 650000 ERROR 1e-100 ITEMS{items}")
+    };
+    run(&mut client, "SETRANGE {a}filler 30000000 x");
+    let fitting = format!("MULTI; INCR b; BF.INSERT a {}; EXEC", options(700));
+    assert_has(&run(&mut client, &fitting), "[1 [1 1 ");
+    let large = options(6000);
+    assert_has(
+        &run(&mut client, &format!("MULTI; INCR b; BF.INSERT {{a}}2 {large}; EXEC")),
+        "[2 OOM",
+    );
+    let script = "redis.call('BF.INSERT',KEYS[2],unpack(ARGV))";
+    assert_has(&run(&mut client, &format!("EVAL {script} 2 b {{a}}2 {large}")), "OOM");
     assert_eq!(run(&mut client, "EXISTS {a}2"), "0");
 }

@@ -7,7 +7,7 @@ use super::{BLOOM, NOT_FOUND, WRITE};
 use crate::table::command::{Command, Flags, KeyUse};
 use crate::table::values::integer;
 use crate::types::modules::keys::{self, Held};
-use crate::types::modules::{DataType, ModuleDialect, dialect, memory};
+use crate::types::modules::{ModuleDialect, dialect, memory};
 use crate::{Args, Cx, Db, Done, EventClass, Fail};
 use std::ops::RangeInclusive;
 use tessera_collections::parse_double;
@@ -89,33 +89,42 @@ pub(super) fn store(
     db: &mut Db<'_, '_>,
     cx: &Cx<'_>,
     key: &[u8],
-    mut filter: Filter,
+    filter: Filter,
     items: usize,
 ) -> Done {
     if (1..filter.bytes()).contains(&cx.config.memory.maxmemory.0) && !cx.session.follows() {
         return Err(Fail::text("ERR Insufficient memory to create filter: it exceeds maxmemory"));
     }
-    if memory::has_limit(cx) {
-        memory::check_growth(cx, filter.bytes() as usize + filter.growth(items))?;
-        // Blocks that took their memory on first use would escape the limit.
-        filter.unshare();
+    if memory::may_refuse(cx) {
+        check_new_items(cx, &filter, items)?;
     }
     keys::create(db, cx, db.key(key, 0), filter)
 }
 
-/// Fails if the items from `first` on need layers that do not fit. Stopping halfway is no option,
-/// since replicas would add the remaining items.
+/// Fails if the items from `first` on do not fit. Stopping halfway is no option, since replicas
+/// would add the remaining items.
 #[inline]
-fn check_layers(cx: &Cx<'_>, filter: &Filter, args: Args<'_>, first: usize) -> Done {
-    if !memory::may_refuse(cx) || filter.growth(args.len() - first) <= memory::GROWTH_MIN {
+fn check_items(cx: &Cx<'_>, filter: &Filter, args: Args<'_>, first: usize) -> Done {
+    if !memory::may_refuse(cx) || check_new_items(cx, filter, args.len() - first).is_ok() {
         return Ok(());
     }
-    let growth = filter.growth(args.from(first).filter(|item| !filter.may_have(item)).count());
+    check_new_items(cx, filter, args.from(first).filter(|item| !filter.may_have(item)).count())
+}
+
+/// Fails unless `maxmemory` has room for so many new items.
+#[inline]
+fn check_new_items(cx: &Cx<'_>, filter: &Filter, items: usize) -> Done {
+    let layers = filter.growth(items);
     // Such a filter would evict all other keys, and then itself.
-    if growth > 0 && filter.bytes() + growth as u64 > cx.config.memory.maxmemory.0 {
+    if layers > memory::GROWTH_MIN && filter.bytes() + layers as u64 > cx.config.memory.maxmemory.0
+    {
         return Err(memory::OOM);
     }
-    memory::check_growth(cx, growth)
+    let growth = filter.sparse_growth(items);
+    if growth <= memory::GROWTH_MIN {
+        return Ok(());
+    }
+    memory::check_growth(cx, growth.min(filter.unallocated() + layers))
 }
 
 /// Makes the filter, and sends its events.
@@ -205,12 +214,7 @@ fn add_item(cx: &Cx<'_>, filter: &mut Held<'_, '_, Filter>, item: &[u8]) -> Resu
         filter.edit(|filter| filter.overfill(item));
         return Ok(true);
     }
-    let Some((probe, mut next)) = new? else { return Ok(false) };
-    if let Some(layer) = &mut next
-        && memory::has_limit(cx)
-    {
-        layer.bitmap.unshare();
-    }
+    let Some((probe, next)) = new? else { return Ok(false) };
     filter.edit_with_inverse(|filter| filter.insert(probe, next));
     Ok(true)
 }
@@ -251,7 +255,7 @@ fn add(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         create_for(db, cx, args, 2, default_plan(cx))?;
         return add(db, cx, args);
     };
-    filter.with(|filter| check_layers(cx, filter, args, 2))?;
+    filter.with(|filter| check_items(cx, filter, args, 2))?;
     let is_new = match add_item(cx, &mut filter, args.at(2)) {
         // Redis replicates the command although it has failed.
         Err(NoRoom::Full) if cx.session.is_primary => false,
@@ -276,7 +280,7 @@ fn add_many(
 ) -> Done {
     let key = db.key(args.at(1), 0);
     if let Some(filter) = keys::find::<Filter>(db, key)? {
-        filter.with(|filter| check_layers(cx, filter, args, first))?;
+        filter.with(|filter| check_items(cx, filter, args, first))?;
         return add_checked(cx, filter, args, first);
     }
     create_for(db, cx, args, first, plan.ok_or(Fail::text(NOT_FOUND))?)?;

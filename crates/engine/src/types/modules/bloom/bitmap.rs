@@ -1,68 +1,84 @@
 //! The bits of a filter. Those of a large one stand in blocks that its copies share.
 
+use super::block::{BLOCK, Block, Bounds};
 use std::borrow::Cow;
 use std::sync::Arc;
 use tessera_collections::defrag::Defrag;
-use tessera_collections::module::{Item, LongText, PIECE};
-
-/// The bytes of a block. Loading uses the pieces of a file as blocks, without copying them.
-const BLOCK: usize = PIECE;
+use tessera_collections::module::{Item, LongText};
+use tessera_collections::table::prefetch;
 
 #[derive(Clone, Debug)]
 pub(super) enum Bitmap {
     Small(Box<[u8]>),
     /// The blocks, and the bytes in all. Only the last block may be shorter.
-    Large(Box<[Arc<[u8]>]>, usize),
+    Large(Box<[Block]>, usize),
+}
+
+/// The index of a bit's block, and the bit's number there.
+#[inline]
+fn locate(bit: u64) -> (usize, u32) {
+    const BITS: u64 = 8 * BLOCK as u64;
+    ((bit / BITS) as usize, (bit % BITS) as u32)
 }
 
 impl Bitmap {
-    /// A bitmap of `len` bytes of zeros. A block takes memory when its first bit is set.
+    /// A bitmap of `len` bytes of zeros. A large one takes its memory as bits are set.
     pub(super) fn zeros(len: usize) -> Bitmap {
         if len <= BLOCK {
             return Bitmap::Small(vec![0; len].into());
         }
-        let zeros: Arc<[u8]> = vec![0; BLOCK].into();
-        let last = (!len.is_multiple_of(BLOCK)).then(|| zeros[..len % BLOCK].into());
-        Bitmap::Large(std::iter::repeat_n(zeros, len / BLOCK).chain(last).collect(), len)
+        Bitmap::Large(vec![Block::empty(); len.div_ceil(BLOCK)].into(), len)
     }
 
     pub(super) fn of(bytes: Vec<u8>) -> Bitmap {
         if bytes.len() <= BLOCK {
             return Bitmap::Small(bytes.into());
         }
-        let zeros: Arc<[u8]> = vec![0; BLOCK].into();
-        let block = |bytes: &[u8]| if *zeros == *bytes { Arc::clone(&zeros) } else { bytes.into() };
-        Bitmap::Large(bytes.chunks(BLOCK).map(block).collect(), bytes.len())
+        Bitmap::large(bytes.len(), bytes.chunks(BLOCK).map(Arc::from))
     }
 
     /// The bitmap of a text from a file.
     pub(super) fn of_pieces(text: LongText) -> Bitmap {
-        let len = text.bytes_left();
-        let blocks: Box<[_]> = text.collect();
-        assert!(blocks.iter().rev().skip(1).all(|block| block.len() == BLOCK), "an uneven piece");
-        Bitmap::Large(blocks, len)
+        Bitmap::large(text.bytes_left(), text)
+    }
+
+    fn large(len: usize, pieces: impl Iterator<Item = Arc<[u8]>>) -> Bitmap {
+        let block = |(index, piece)| Block::of(piece, Bounds::of(index, len));
+        Bitmap::Large(pieces.enumerate().map(block).collect(), len)
     }
 
     pub(super) fn to_item(&self) -> Item<'_> {
         match self {
             Bitmap::Small(bytes) => Item::Text(Cow::Borrowed(bytes)),
-            Bitmap::Large(_, len) => Item::Long(LongText::new(*len, self.blocks().into_iter())),
+            Bitmap::Large(..) => Item::Long(self.pieces()),
         }
     }
 
-    /// Its content, which later changes do not affect.
-    pub(super) fn blocks(&self) -> Vec<Arc<[u8]>> {
-        match self {
-            Bitmap::Small(bytes) => vec![bytes[..].into()],
+    /// Its content, which later changes do not affect. Sparse blocks are expanded one at a time.
+    pub(super) fn pieces(&self) -> LongText {
+        let len = self.len();
+        let blocks = match self {
+            Bitmap::Small(bytes) => vec![Block::Dense(bytes[..].into())],
             Bitmap::Large(blocks, _) => blocks.to_vec(),
+        };
+        let piece = move |(index, block): (usize, Block)| block.to_bytes(Bounds::of(index, len));
+        LongText::new(len, blocks.into_iter().enumerate().map(piece))
+    }
+
+    /// The bytes of its allocations.
+    pub(super) fn allocated(&self) -> usize {
+        match self {
+            Bitmap::Small(bytes) => bytes.len(),
+            Bitmap::Large(blocks, _) => {
+                blocks.iter().map(|block| size_of::<Block>() + block.allocated()).sum()
+            }
         }
     }
 
-    /// Gives every block its own memory.
+    /// Stops sharing blocks with its clones.
     pub(super) fn unshare(&mut self) {
-        let Bitmap::Large(blocks, _) = self else { return };
-        for block in blocks {
-            Arc::make_mut(block);
+        if let Bitmap::Large(blocks, _) = self {
+            blocks.iter_mut().for_each(Block::unshare);
         }
     }
 
@@ -79,11 +95,7 @@ impl Bitmap {
             defrag.slice(blocks);
         }
         let Some(block) = blocks.get_mut(at) else { return false };
-        if Arc::strong_count(block) > 1 {
-            defrag.charge(1);
-        } else if defrag.wants(block.as_ptr(), block.len()) {
-            *block = block[..].into();
-        }
+        block.defrag(defrag);
         at + 1 < blocks.len()
     }
 
@@ -96,34 +108,48 @@ impl Bitmap {
     }
 
     #[inline]
-    pub(super) fn byte(&self, at: usize) -> &u8 {
+    pub(super) fn prefetch(&self, bit: u64) {
         match self {
-            Bitmap::Small(bytes) => &bytes[at],
-            Bitmap::Large(blocks, _) => &blocks[at / BLOCK][at % BLOCK],
-        }
-    }
-
-    /// The bytes from `at` to the end of their block, to be changed.
-    #[inline]
-    fn rest_mut(&mut self, at: usize) -> &mut [u8] {
-        match self {
-            Bitmap::Small(bytes) => &mut bytes[at..],
-            Bitmap::Large(blocks, _) => &mut Arc::make_mut(&mut blocks[at / BLOCK])[at % BLOCK..],
+            Bitmap::Small(bytes) => prefetch(&bytes[(bit / 8) as usize]),
+            Bitmap::Large(blocks, _) => {
+                let (index, bit) = locate(bit);
+                if let Block::Dense(bytes) = &blocks[index] {
+                    prefetch(&bytes[bit as usize / 8]);
+                }
+            }
         }
     }
 
     #[inline]
     pub(super) fn get(&self, bit: u64) -> bool {
-        self.byte((bit / 8) as usize) >> (bit % 8) & 1 == 1
+        match self {
+            Bitmap::Small(bytes) => bytes[(bit / 8) as usize] >> (bit % 8) & 1 == 1,
+            Bitmap::Large(blocks, _) => {
+                let (index, bit) = locate(bit);
+                blocks[index].get(bit)
+            }
+        }
     }
 
     #[inline]
     pub(super) fn set(&mut self, bit: u64) {
-        self.rest_mut((bit / 8) as usize)[0] |= 1 << (bit % 8);
+        match self {
+            Bitmap::Small(bytes) => bytes[(bit / 8) as usize] |= 1 << (bit % 8),
+            Bitmap::Large(blocks, len) => {
+                let (index, bit) = locate(bit);
+                blocks[index].set(bit, Bounds::of(index, *len));
+            }
+        }
     }
 
     pub(super) fn clear(&mut self, bit: u64) {
-        self.rest_mut((bit / 8) as usize)[0] &= !(1 << (bit % 8));
+        match self {
+            Bitmap::Small(bytes) => bytes[(bit / 8) as usize] &= !(1 << (bit % 8)),
+            Bitmap::Large(blocks, _) => {
+                let (index, bit) = locate(bit);
+                blocks[index].clear(bit);
+            }
+        }
     }
 
     /// The `len` bytes from `at` on.
@@ -135,7 +161,8 @@ impl Bitmap {
         let mut bytes = Vec::with_capacity(len);
         while bytes.len() < len {
             let at = at + bytes.len();
-            let rest = &blocks[at / BLOCK][at % BLOCK..];
+            let block = blocks[at / BLOCK].to_bytes(Bounds::of(at / BLOCK, self.len()));
+            let rest = &block[at % BLOCK..];
             bytes.extend_from_slice(&rest[..rest.len().min(len - bytes.len())]);
         }
         bytes.into()
@@ -143,11 +170,18 @@ impl Bitmap {
 
     /// Overwrites bytes that it has.
     pub(super) fn write(&mut self, mut at: usize, mut bytes: &[u8]) {
+        let (blocks, total) = match self {
+            Bitmap::Small(own) => return own[at..][..bytes.len()].copy_from_slice(bytes),
+            Bitmap::Large(blocks, total) => (blocks, *total),
+        };
         while !bytes.is_empty() {
-            let place = self.rest_mut(at);
-            let len = place.len().min(bytes.len());
-            place[..len].copy_from_slice(&bytes[..len]);
-            (at, bytes) = (at + len, &bytes[len..]);
+            let bounds = Bounds::of(at / BLOCK, total);
+            let len = bytes.len().min(bounds.len - at % BLOCK);
+            let mut content = blocks[at / BLOCK].to_bytes(bounds);
+            Arc::make_mut(&mut content)[at % BLOCK..][..len].copy_from_slice(&bytes[..len]);
+            blocks[at / BLOCK] = Block::of(content, bounds);
+            at += len;
+            bytes = &bytes[len..];
         }
     }
 }
@@ -174,6 +208,10 @@ mod tests {
                 prop_assert_eq!(bitmap.get(bit), *byte & mask != 0);
                 bitmap.set(bit);
                 *byte |= mask;
+            }
+            for bit in bits.iter().step_by(3).map(|bit| bit % (8 * len as u64)) {
+                bitmap.clear(bit);
+                model[bit as usize / 8] &= !(1 << (bit % 8));
             }
             prop_assert!(*bitmap.read(start, len - start) == model[start..]);
             prop_assert!(*Bitmap::of(model.clone()).read(0, len) == model);

@@ -57,11 +57,11 @@ pub(super) fn commands(filter: &Filter, key: &[u8]) -> Rebuild {
     };
     let mut cursor = 1;
     let header = command(cursor, &format::header(filter));
-    let blocks: Vec<_> = filter.layers.iter().flat_map(|layer| layer.bitmap.blocks()).collect();
+    let layers: Vec<_> = filter.layers.iter().map(|layer| layer.bitmap.pieces()).collect();
     let zeros = vec![0; PIECE];
-    let chunks = blocks.into_iter().filter_map(move |block| {
+    let chunks = layers.into_iter().flatten().filter_map(move |block| {
         cursor += block.len();
-        // Writing an unused block would make the receiver allocate it.
+        // The header has already created the unused blocks.
         (!zeros.starts_with(&block)).then(|| command(cursor, &block))
     });
     Box::new(std::iter::once(header).chain(chunks))

@@ -3,9 +3,9 @@
 //! Sizes and the places of bits are those of Redis, so each reads the other's filters.
 
 use super::bitmap::Bitmap;
+use super::block::GROWTH_PER_BIT;
 use crate::types::modules::keys::record_inverse;
 use crate::types::murmur::{murmur32, murmur64};
-use tessera_collections::table::prefetch;
 use tessera_collections::undo;
 
 /// The most bytes of a filter's bits. The largest capacity takes half of that at an error of 1 %.
@@ -160,7 +160,7 @@ impl Filter {
     #[inline]
     pub(super) fn prefetch_bits(&self, probe: Probe) {
         let last = self.layers.last().expect("there is a layer");
-        last.places(probe).for_each(|bit| prefetch(last.bitmap.byte((bit / 8) as usize)));
+        last.places(probe).for_each(|bit| last.bitmap.prefetch(bit));
     }
 
     /// The layer that a new item needs, if the last one is full.
@@ -209,6 +209,19 @@ impl Filter {
             added += next.bytes;
         }
         added as usize
+    }
+
+    /// The approximate bytes that so many new items allocate if all blocks are sparse.
+    #[inline]
+    pub(super) fn sparse_growth(&self, items: usize) -> usize {
+        let last = self.layers.last().expect("there is a layer");
+        items.saturating_mul(last.hashes as usize * GROWTH_PER_BIT)
+    }
+
+    /// The bytes that the last layer has yet to allocate.
+    pub(super) fn unallocated(&self) -> usize {
+        let last = self.layers.last().expect("there is a layer");
+        last.bitmap.len().saturating_sub(last.bitmap.allocated())
     }
 
     /// Adds an item that it does not contain. `next` is the result of [`Filter::next_layer`].

@@ -2,6 +2,7 @@
 
 mod add;
 mod bitmap;
+mod block;
 mod chunks;
 mod filter;
 mod format;
@@ -12,6 +13,7 @@ pub use format::{header, of_header};
 
 use super::{DataType, Items, Registered};
 use crate::table::command::{Command, Family, Flags, Group};
+use bitmap::Bitmap;
 use filter::Layer;
 use tessera_collections::defrag::{Cursor, Defrag};
 use tessera_collections::module::{Item, Rebuild};
@@ -51,6 +53,18 @@ impl DataType for Filter {
 
     fn memory(&self, _: usize) -> usize {
         self.layers.capacity() * size_of::<Layer>() + self.bytes() as usize
+    }
+
+    fn allocated(&self) -> usize {
+        self.layers.iter().map(|layer| size_of::<Layer>() + layer.bitmap.allocated()).sum()
+    }
+
+    fn allocated_for(item: &Item<'_>) -> usize {
+        match item {
+            Item::Text(bytes) => Bitmap::of(bytes.to_vec()).allocated(),
+            Item::Long(text) => Bitmap::of_pieces(text.clone()).allocated(),
+            _ => 0,
+        }
     }
 
     fn unshare(&mut self) {

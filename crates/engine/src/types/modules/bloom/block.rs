@@ -1,0 +1,143 @@
+//! A block of a large bitmap. It is a list of its set bits until it has too many.
+//!
+//! Items spread their bits over the whole filter. If a block took its memory with its first bit, a
+//! short BF.MADD would allocate the entire filter, faster than eviction can make room. For the same
+//! reason, the blocks have different limits for their lists, and so become dense one by one.
+
+use std::sync::Arc;
+use tessera_collections::defrag::Defrag;
+use tessera_collections::module::PIECE;
+
+/// The bytes of a block. Loading uses the pieces of a file as blocks, without copying them.
+pub(super) const BLOCK: usize = PIECE;
+/// The bound of all lists' limits. A power of two.
+const LISTED_MAX: usize = 4096;
+/// The average bytes that a new bit adds to a bitmap that still has sparse blocks.
+pub(super) const GROWTH_PER_BIT: usize = BLOCK.div_ceil(LISTED_MAX) + size_of::<u32>();
+
+/// The limits of a block, which depend on its position in the bitmap.
+#[derive(Clone, Copy)]
+pub(super) struct Bounds {
+    /// The block's bytes.
+    pub(super) len: usize,
+    /// The most bits in its list.
+    listed: usize,
+}
+
+impl Bounds {
+    /// The bounds of block `index` in a bitmap of `total` bytes.
+    #[inline]
+    pub(super) fn of(index: usize, total: usize) -> Bounds {
+        let len = BLOCK.min(total - index * BLOCK);
+        // Reversed indexes are evenly spread, whatever the number of blocks.
+        let listed = index.reverse_bits() >> (usize::BITS - LISTED_MAX.ilog2());
+        Bounds { len, listed: listed.min(len / size_of::<u32>()) }
+    }
+}
+
+/// A clone shares the memory until either is changed.
+#[derive(Clone, Debug)]
+pub(super) enum Block {
+    /// The numbers of the set bits, in ascending order.
+    Sparse(Arc<[u32]>),
+    Dense(Arc<[u8]>),
+}
+
+impl Block {
+    pub(super) fn empty() -> Block {
+        Block::Sparse(Arc::default())
+    }
+
+    pub(super) fn of(bytes: Arc<[u8]>, bounds: Bounds) -> Block {
+        const ZEROS: [u8; 128] = [0; 128];
+        assert_eq!(bytes.len(), bounds.len, "an uneven piece");
+        let mut bits = Vec::new();
+        for (index, run) in bytes.chunks(ZEROS.len()).enumerate() {
+            if run == ZEROS {
+                continue;
+            }
+            for (at, mut byte) in (index * ZEROS.len()..).zip(run.iter().copied()) {
+                while byte != 0 {
+                    bits.push(8 * at as u32 + byte.trailing_zeros());
+                    byte &= byte - 1;
+                }
+            }
+            if bits.len() > bounds.listed {
+                return Block::Dense(bytes);
+            }
+        }
+        if bits.is_empty() { Block::empty() } else { Block::Sparse(bits.into()) }
+    }
+
+    pub(super) fn to_bytes(&self, bounds: Bounds) -> Arc<[u8]> {
+        match self {
+            Block::Dense(bytes) => Arc::clone(bytes),
+            Block::Sparse(bits) => {
+                let mut bytes = vec![0u8; bounds.len];
+                bits.iter().for_each(|&bit| bytes[bit as usize / 8] |= 1 << (bit % 8));
+                bytes.into()
+            }
+        }
+    }
+
+    /// The bytes of its allocation.
+    pub(super) fn allocated(&self) -> usize {
+        match self {
+            Block::Sparse(bits) => size_of_val(&bits[..]),
+            Block::Dense(bytes) => bytes.len(),
+        }
+    }
+
+    #[inline]
+    pub(super) fn get(&self, bit: u32) -> bool {
+        match self {
+            Block::Sparse(bits) => bits.binary_search(&bit).is_ok(),
+            Block::Dense(bytes) => bytes[bit as usize / 8] >> (bit % 8) & 1 == 1,
+        }
+    }
+
+    #[inline]
+    pub(super) fn set(&mut self, bit: u32, bounds: Bounds) {
+        match self {
+            Block::Sparse(bits) => {
+                let Err(at) = bits.binary_search(&bit) else { return };
+                *bits = [&bits[..at], &[bit], &bits[at..]].concat().into();
+                if bits.len() > bounds.listed {
+                    *self = Block::Dense(self.to_bytes(bounds));
+                }
+            }
+            Block::Dense(bytes) => Arc::make_mut(bytes)[bit as usize / 8] |= 1 << (bit % 8),
+        }
+    }
+
+    pub(super) fn clear(&mut self, bit: u32) {
+        match self {
+            Block::Sparse(bits) => *bits = bits.iter().copied().filter(|&it| it != bit).collect(),
+            Block::Dense(bytes) => Arc::make_mut(bytes)[bit as usize / 8] &= !(1 << (bit % 8)),
+        }
+    }
+
+    /// Stops sharing memory with its clones.
+    pub(super) fn unshare(&mut self) {
+        match self {
+            Block::Sparse(bits) => _ = Arc::make_mut(bits),
+            Block::Dense(bytes) => _ = Arc::make_mut(bytes),
+        }
+    }
+
+    /// Defragments it unless it is shared.
+    pub(super) fn defrag(&mut self, defrag: &mut Defrag) {
+        match self {
+            Block::Sparse(bits) => defrag_slice(bits, defrag),
+            Block::Dense(bytes) => defrag_slice(bytes, defrag),
+        }
+    }
+}
+
+fn defrag_slice<T: Copy>(slice: &mut Arc<[T]>, defrag: &mut Defrag) {
+    if slice.is_empty() || Arc::strong_count(slice) > 1 {
+        defrag.charge(1);
+    } else if defrag.wants(slice.as_ptr().cast::<u8>(), size_of_val(&slice[..])) {
+        *slice = slice[..].into();
+    }
+}
