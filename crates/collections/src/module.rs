@@ -13,7 +13,6 @@ use std::borrow::Cow;
 use std::fmt::{self, Debug};
 use std::ptr::NonNull;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// The characters of a type's name, by their six bits.
 const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
@@ -246,39 +245,12 @@ unsafe impl Send for Module {}
 // SAFETY: as above.
 unsafe impl Sync for Module {}
 
-/// How many values the process has made, and has dropped.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Census {
-    /// The values that were made.
-    pub made: u64,
-    /// The values that were dropped.
-    pub dropped: u64,
-}
-
-/// A part of the counts. Threads allocate from different pages, so they mostly use different parts.
-#[repr(align(64))]
-struct Counts([AtomicU64; 2]);
-
-static COUNTS: [Counts; 16] = [const { Counts([const { AtomicU64::new(0) }; 2]) }; 16];
-
 impl Module {
     /// Takes a value of some type.
     pub fn new<T: ModuleValue>(value: T) -> Module {
         let widen = |address: NonNull<u8>| address.cast::<Holder<T>>() as NonNull<Holder<_>>;
         let holder = Box::new(Holder { widen, captured: None, value });
-        let module = Module(NonNull::from(Box::leak(holder)).cast());
-        module.counts()[0].fetch_add(1, Relaxed);
-        module
-    }
-
-    /// The values of the whole process so far.
-    pub fn census() -> Census {
-        let sum = |at: usize| COUNTS.iter().map(|counts| counts.0[at].load(Relaxed)).sum();
-        Census { dropped: sum(1), made: sum(0) }
-    }
-
-    fn counts(&self) -> &'static [AtomicU64; 2] {
-        &COUNTS[(self.0.addr().get() >> 16) % COUNTS.len()].0
+        Module(NonNull::from(Box::leak(holder)).cast())
     }
 
     #[inline]
@@ -326,7 +298,6 @@ impl Module {
 
 impl Drop for Module {
     fn drop(&mut self) {
-        self.counts()[1].fetch_add(1, Relaxed);
         // SAFETY: the pointer came from a box, and this is its only owner.
         drop(unsafe { Box::from_raw(self.pointer().as_ptr()) });
     }
@@ -421,7 +392,7 @@ mod tests {
     use super::*;
 
     #[derive(Clone, Debug, PartialEq)]
-    struct Numbers(Vec<u64>);
+    struct Numbers(Vec<u64>, Arc<()>);
 
     impl ModuleValue for Numbers {
         fn type_name(&self) -> &'static str {
@@ -469,8 +440,9 @@ mod tests {
 
     #[test]
     fn a_capture_shows_the_value_as_it_was_and_keeps_its_address() {
-        let before = Module::census();
-        let mut module = Module::new(Numbers(vec![1]));
+        let alive = Arc::new(());
+        let numbers = |list: &[u64]| Numbers(list.to_vec(), Arc::clone(&alive));
+        let mut module = Module::new(numbers(&[1]));
         let moves = |module: &mut Module| {
             let address = module.0;
             assert!(!module.defrag(&mut Cursor::default(), &mut Defrag::new(|_| true)));
@@ -485,10 +457,10 @@ mod tests {
             let Part::Module(old) = part else { panic!("{part:?}") };
             shown = old.get::<Numbers>().cloned();
         });
-        assert_eq!(shown, Some(Numbers(vec![1])));
+        assert_eq!(shown, Some(numbers(&[1])));
         drop(module.end_capture());
-        assert!(module.is_capturable() && module.get() == Some(&Numbers(vec![1, 2])));
-        drop(module);
-        assert_eq!(Module::census(), Census { made: before.made + 2, dropped: before.dropped + 2 });
+        assert!(module.is_capturable() && module.get() == Some(&numbers(&[1, 2])));
+        drop((module, shown));
+        assert_eq!(Arc::strong_count(&alive), 1, "every copy is dropped");
     }
 }

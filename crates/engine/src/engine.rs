@@ -1,5 +1,6 @@
 //! The engine: everything that commands share.
 
+use crate::commands::index::loaders;
 use crate::keys::KeyRemoval;
 use crate::keys::undo::Undo;
 use crate::migration::Migrations;
@@ -57,8 +58,8 @@ pub struct Engine {
     pub module_dialect: Mutex<ModuleDialect>,
     /// The most bytes that the snapshot needs for the large value that it is writing.
     pub snapshot_buffers: AtomicU64,
-    /// The replicas that are connected, and may lack the types of modules.
-    pub replicas_without_modules: AtomicUsize,
+    /// The connected replicas that may lack a module type, by the index of that type.
+    pub replicas_lacking: Box<[AtomicUsize]>,
     /// The clients that wait, and the work that is deferred.
     pub waits: Waits,
     /// The sources of messages that clients get unasked.
@@ -151,7 +152,7 @@ impl Engine {
             is_of_redis: AtomicBool::new(false),
             module_dialect: Mutex::default(),
             snapshot_buffers: AtomicU64::new(0),
-            replicas_without_modules: AtomicUsize::new(0),
+            replicas_lacking: loaders().iter().map(|_| AtomicUsize::new(0)).collect(),
             waits: Waits::new(),
             push: Push::new(options.threads, options.replication_id),
             nobody: Arc::new(crate::ClientInfo::new(0, String::new(), String::new(), -1, 0, 0)),

@@ -8,6 +8,10 @@ use tessera_slot::Offset;
 use super::mark::{MARK_LEN, MarkScanner};
 use super::{Ending, LinkConfig, LinkFault, Position};
 
+/// The module types in one command. A primary hangs up on more than ten words from a client that is
+/// not logged in, and the replica would not learn why.
+const TYPES_PER_COMMAND: usize = 3;
+
 /// The reply that comes next. After PING's the announcements are sent all at once.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Awaited {
@@ -16,7 +20,8 @@ pub(crate) enum Awaited {
     ListeningPort,
     IpAddress,
     Capabilities,
-    Version,
+    /// The reply to the types from this index on. The first ones go with the version.
+    Types(usize),
     NodeId,
     /// Whether the server is the node that this replica follows. This needs no further ACL rights.
     PrimaryId,
@@ -34,9 +39,12 @@ impl Awaited {
             Awaited::Ping | Awaited::Auth => Some(Awaited::ListeningPort),
             Awaited::ListeningPort if config.announce_ip.is_some() => Some(Awaited::IpAddress),
             Awaited::ListeningPort | Awaited::IpAddress => Some(Awaited::Capabilities),
-            Awaited::Capabilities => Some(Awaited::Version),
-            Awaited::Version if config.node_id.is_some() => Some(Awaited::NodeId),
-            Awaited::Version | Awaited::NodeId => config.primary_id.map(|_| Awaited::PrimaryId),
+            Awaited::Capabilities => Some(Awaited::Types(0)),
+            Awaited::Types(first) if first + TYPES_PER_COMMAND < config.types.len() => {
+                Some(Awaited::Types(first + TYPES_PER_COMMAND))
+            }
+            Awaited::Types(_) if config.node_id.is_some() => Some(Awaited::NodeId),
+            Awaited::Types(_) | Awaited::NodeId => config.primary_id.map(|_| Awaited::PrimaryId),
             Awaited::PrimaryId => line.starts_with(b"-").then_some(Awaited::MyId),
             // A server that refuses CLUSTER MYID is taken for the primary.
             Awaited::MyId => line.starts_with(b"$").then_some(Awaited::MyIdText),
@@ -85,12 +93,13 @@ pub(crate) fn announce(config: &LinkConfig) -> Vec<u8> {
         encode_command(&mut out, &[b"REPLCONF", &b"ip-address"[..], ip.as_bytes()]);
     }
     encode_command(&mut out, &["REPLCONF", "capa", "eof", "capa", "psync2", "capa", "prompt-ack"]);
-    // A primary hangs up on more than ten words from a client that is not logged in, and the
-    // replica would not learn why. So the types go with the version.
-    let mut words = vec!["REPLCONF", "version", &config.version];
-    words.extend(config.types.iter().flat_map(|&name| ["capa", name]));
-    debug_assert!(words.len() <= 10, "further types need another command");
-    encode_command(&mut out, &words);
+    let types: Vec<&str> = config.types.iter().flat_map(|&name| ["capa", name]).collect();
+    let mut groups = types.chunks(2 * TYPES_PER_COMMAND);
+    let version = ["REPLCONF", "version", &config.version];
+    encode_command(&mut out, &[&version, groups.next().unwrap_or_default()].concat());
+    for group in groups {
+        encode_command(&mut out, &[&["REPLCONF"], group].concat());
+    }
     if let Some(id) = config.node_id {
         encode_command(&mut out, &["REPLCONF", "set-cluster-node-id", &id.to_string()]);
     }

@@ -132,6 +132,26 @@ fn handshake_with_everything() {
 }
 
 #[test]
+fn any_number_of_types_is_announced_in_short_commands() {
+    let commands = [
+        "REPLCONF listening-port 7001",
+        "REPLCONF capa eof capa psync2 capa prompt-ack",
+        "REPLCONF version 8.1.0 capa a capa b capa c",
+        "REPLCONF capa d capa e capa f",
+        "REPLCONF capa g",
+    ];
+    for (types, count) in [("a b c", 3), ("a b c d e f", 4), ("a b c d e f g", 5)] {
+        let types = types.split(' ').collect();
+        let mut trace = Trace::new(LinkConfig { types, ..config() }, None);
+        trace.tick();
+        trace.on(LinkEvent::Connected);
+        assert_eq!(trace.receive("+PONG\r\n"), [sent(&commands[..count])]);
+        assert_eq!(trace.receive("+OK\r\n".repeat(count - 1)), []);
+        assert_eq!(trace.receive("+OK\r\n"), [sent(&["PSYNC ? -1"])]);
+    }
+}
+
+#[test]
 fn only_the_primary_is_asked_for_its_data() {
     let (name, other) = ("ab".repeat(20), "cd".repeat(20));
     let unknown = "-ERR Unrecognized REPLCONF option: primary-node-id\r\n";

@@ -48,8 +48,8 @@ pub enum SyncPermission {
     Mistaken,
     /// This node holds no data.
     Arbiter,
-    /// The replica may lack the types of some values.
-    LacksTypes,
+    /// The replica may lack the named module type, which this node has values of.
+    LacksType(&'static str),
 }
 
 /// How the payload's end is made known.
@@ -336,10 +336,10 @@ impl ReplicaSession {
         self.fsynced
     }
 
-    /// Whether it is a server that follows the stream, and has not announced all of these types.
-    pub fn lacks(&self, mut types: impl Iterator<Item = &'static str>) -> bool {
-        let has = |name: &str| self.announced.others.iter().any(|other| other == name.as_bytes());
-        self.announced.psync2 && !self.announced.rdb_only && !types.all(has)
+    /// Whether it is a server that follows the stream, and has not announced this module type.
+    pub fn lacks(&self, name: &str) -> bool {
+        let is_announced = self.announced.others.iter().any(|other| other == name.as_bytes());
+        self.announced.psync2 && !self.announced.rdb_only && !is_announced
     }
 
     /// The replica's software, as far as its handshake shows it.
@@ -589,10 +589,12 @@ fn permit(permission: SyncPermission, effects: &mut Vec<SessionEffect>) -> bool 
         SyncPermission::Granted => return true,
         SyncPermission::OwnLinkDown => "Can't SYNC while not connected with my master",
         SyncPermission::FailingOver => "Can't SYNC while failing over",
-        SyncPermission::LacksTypes => {
-            let why = "Can't SYNC: I have values of modules, such as JSON, and you may lack them. \
-                       Upgrade, or set replicas-have-modules here if you have the modules";
-            send(effects, wrong(why));
+        SyncPermission::LacksType(name) => {
+            let why = format!(
+                "Can't SYNC: I have values of modules, and you may lack their type {name}. \
+                 Upgrade, or set replicas-have-modules here if you have that module"
+            );
+            send(effects, wrong(&why));
             return false;
         }
         SyncPermission::Arbiter => "Can't SYNC: I am an arbiter, and hold no data",

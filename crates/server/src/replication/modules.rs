@@ -1,58 +1,107 @@
-//! Replicas that lack the types of modules. They would pass over those commands in silence.
+//! Replicas that lack some module types. They would silently skip the commands of those types.
 //!
-//! While one is connected, the engine makes no such value for a client. If one comes about all the
-//! same, the replica is disconnected. It gets no resync while the process has such values, and it
-//! never resumes a part of the log in which there were some.
+//! While one is connected, the engine makes no value of such a type for a client. If one is made
+//! anyway, the replica is disconnected. It gets no resync while the process has such values, and it
+//! never resumes a part of the log in which there were some. Its other types are not restricted.
 
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use tessera_config::Config;
 use tessera_engine::Engine;
-use tessera_engine::modules::Module;
+use tessera_engine::modules::{ModuleType, TYPE_COUNT};
+use tessera_replication::ReplicaSession;
 use tessera_slot::Offset;
 
-/// The reason for the log.
-pub(super) const LACKS: &str = "it may lack the types for JSON and Bloom filters, which this node \
-    has values of. Upgrade it, or set replicas-have-modules if it has those modules";
-
-/// The start of the part of the log that has no commands of modules: the values that the process
-/// had made then, and the offset. A leaf.
-static PLAIN_SINCE: Mutex<(u64, Offset)> = Mutex::new((0, Offset(0)));
-
-/// Counts such a replica until it is dropped.
-pub(super) struct PlainReplica {
-    engine: Arc<Engine>,
+/// The start of the part of the log that has no commands of a type.
+#[derive(Clone, Copy)]
+struct Unused {
+    /// The values that the process had made by then.
     made: u64,
     from: Offset,
 }
 
-impl PlainReplica {
-    /// Lets such a replica have a resync; `None`: there are values of modules.
-    pub(super) fn admit(engine: &Arc<Engine>) -> Option<PlainReplica> {
-        let census = Module::census();
+/// By the type's index. A leaf lock.
+static UNUSED: Mutex<[Unused; TYPE_COUNT]> =
+    Mutex::new([Unused { made: 0, from: Offset(0) }; TYPE_COUNT]);
+
+/// The reason for the log.
+pub(super) fn lacks(name: &str) -> String {
+    format!(
+        "it may lack the type {name}, which this node has values of. Upgrade it, or set \
+         replicas-have-modules if it has that module"
+    )
+}
+
+/// Counts a replica as lacking a type until it is dropped.
+struct Missing {
+    engine: Arc<Engine>,
+    module_type: ModuleType,
+    unused: Unused,
+}
+
+impl Missing {
+    /// Fails with the type's name if it has values.
+    fn admit(engine: &Arc<Engine>, module_type: ModuleType) -> Result<Missing, &'static str> {
+        let census = module_type.census();
         if census.made != census.dropped {
-            return None;
+            return Err(module_type.name());
         }
-        let (end, mut start) = (engine.log.offset(), PLAIN_SINCE.lock());
-        if start.0 != census.made {
-            *start = (census.made, end);
+        let end = engine.log.offset();
+        let unused = &mut UNUSED.lock()[module_type.index()];
+        if unused.made != census.made {
+            *unused = Unused { made: census.made, from: end };
         }
-        engine.replicas_without_modules.fetch_add(1, Relaxed);
-        Some(PlainReplica { engine: Arc::clone(engine), made: start.0, from: start.1 })
-    }
-
-    pub(super) fn may_resume(&self, offset: Offset) -> bool {
-        offset >= self.from
-    }
-
-    /// Whether a value of a module has been made since its resync.
-    pub(super) fn is_behind(&self) -> bool {
-        Module::census().made != self.made
+        engine.replicas_lacking[module_type.index()].fetch_add(1, Relaxed);
+        Ok(Missing { engine: Arc::clone(engine), module_type, unused: *unused })
     }
 }
 
-impl Drop for PlainReplica {
+impl Drop for Missing {
     fn drop(&mut self) {
-        self.engine.replicas_without_modules.fetch_sub(1, Relaxed);
+        self.engine.replicas_lacking[self.module_type.index()].fetch_sub(1, Relaxed);
     }
+}
+
+/// The types that one replica lacks.
+#[derive(Default)]
+pub(super) struct MissingTypes(Vec<Missing>);
+
+impl MissingTypes {
+    /// Lets the replica have a resync, or fails with the name of a missing type that has values.
+    pub(super) fn admit(
+        &mut self,
+        engine: &Arc<Engine>,
+        session: &ReplicaSession,
+    ) -> Result<(), &'static str> {
+        let missing: Vec<_> = ModuleType::all().filter(|it| session.lacks(it.name())).collect();
+        if self.0.is_empty() && !is_vouched_for(missing.len(), &engine.config()) {
+            let admitted = missing.into_iter().map(|it| Missing::admit(engine, it));
+            self.0 = admitted.collect::<Result<_, _>>()?;
+        }
+        Ok(())
+    }
+
+    /// Lifts the restrictions if the operator now vouches for the replica.
+    pub(super) fn reconfigure(&mut self, config: &Config) {
+        if is_vouched_for(self.0.len(), config) {
+            self.0.clear();
+        }
+    }
+
+    pub(super) fn may_resume(&self, offset: Offset) -> bool {
+        self.0.iter().all(|missing| offset >= missing.unused.from)
+    }
+
+    /// The name of a missing type of which a value has been made since the resync.
+    pub(super) fn used(&self) -> Option<&'static str> {
+        let used = self.0.iter().find(|it| it.module_type.census().made != it.unused.made);
+        used.map(|missing| missing.module_type.name())
+    }
+}
+
+/// Whether `replicas-have-modules` covers a replica that has not announced so many types. One that
+/// announces any type announces all that it has, so it really lacks the others.
+fn is_vouched_for(missing: usize, config: &Config) -> bool {
+    missing == TYPE_COUNT && config.replication.replicas_have_modules
 }

@@ -7,7 +7,7 @@
 use crate::io::Conn;
 use crate::net::socket::ClientSocket;
 use crate::persistence::snapshots::{Pipe, versions_for};
-use crate::replication::modules::{LACKS, PlainReplica};
+use crate::replication::modules::{MissingTypes, lacks};
 use crate::replication::stream::{Stream, StreamState};
 use crate::server::Server;
 use crate::system::logging::limited;
@@ -36,8 +36,8 @@ pub(crate) struct ReplicaSender {
     signs: bool,
     /// This node is taking over from the other side; set when it has.
     takes_over: Option<Arc<AtomicBool>>,
-    /// The replica may lack the types of modules.
-    plain: Option<PlainReplica>,
+    /// The module types that the replica may lack.
+    missing: MissingTypes,
 }
 
 impl ReplicaSender {
@@ -61,7 +61,13 @@ impl ReplicaSender {
 
     fn new(now: Millis, timeout_ms: u64, own_id: Option<NodeId>) -> ReplicaSender {
         let inner = Sender::new(ReplicaSession::new(now, timeout_ms).with_own_id(own_id));
-        ReplicaSender { inner, stream: None, signs: false, takes_over: None, plain: None }
+        ReplicaSender {
+            inner,
+            stream: None,
+            signs: false,
+            takes_over: None,
+            missing: MissingTypes::default(),
+        }
     }
 
     /// Whether this node is taking over from the other side, which is no replica yet.
@@ -123,7 +129,7 @@ pub(crate) fn command(
     let own_id = || server.cluster.as_ref().map(|cluster| cluster.id());
     let sender =
         conn.sender.get_or_insert_with(|| Box::new(ReplicaSender::new(now, timeout, own_id())));
-    if sender.plain.as_ref().is_some_and(PlainReplica::is_behind) {
+    if sender.missing.used().is_some() {
         // Its acknowledgement may cover a command that it has passed over. `pump` disconnects it.
         return;
     }
@@ -156,15 +162,9 @@ fn permission(server: &Server, sender: &mut ReplicaSender) -> SyncPermission {
     if !server.receiver.is_link_usable() || withholds {
         return SyncPermission::OwnLinkDown;
     }
-    if sender.inner.session.lacks(tessera_engine::modules::type_names())
-        && !server.engine.config().replication.replicas_have_modules
-        && sender.plain.is_none()
-    {
-        sender.plain = PlainReplica::admit(&server.engine);
-        if sender.plain.is_none() {
-            limited!(warn, "A replica gets no resync: {LACKS}");
-            return SyncPermission::LacksTypes;
-        }
+    if let Err(name) = sender.missing.admit(&server.engine, &sender.inner.session) {
+        limited!(warn, "A replica gets no resync: {}", lacks(name));
+        return SyncPermission::LacksType(name);
     }
     SyncPermission::Granted
 }
@@ -194,9 +194,9 @@ pub(crate) fn pump(
     config: &Config,
 ) -> Next {
     let Some(sender) = &mut conn.sender else { return Next::Stay };
-    sender.plain.take_if(|_| config.replication.replicas_have_modules);
-    if sender.plain.as_ref().is_some_and(PlainReplica::is_behind) {
-        limited!(warn, "Disconnecting replica {}: {LACKS}", conn.info().socket.addr);
+    sender.missing.reconfigure(config);
+    if let Some(name) = sender.missing.used() {
+        limited!(warn, "Disconnecting replica {}: {}", conn.info().socket.addr, lacks(name));
         return Next::Close;
     }
     sender.inner.session.set_timeout(timeout_ms(config));
@@ -242,9 +242,7 @@ fn carry_out(
             SessionEffect::Send(_) => unreachable!("the sender keeps what it is to send"),
             SessionEffect::Acknowledged(..) => unreachable!("it is carried out above"),
             SessionEffect::AckRequested => server.receiver.request_ack(),
-            SessionEffect::TryResume { offset, .. }
-                if sender.plain.as_ref().is_some_and(|plain| !plain.may_resume(offset)) =>
-            {
+            SessionEffect::TryResume { offset, .. } if !sender.missing.may_resume(offset) => {
                 sender.inner.handle(now, SessionEvent::NotResumable, &mut more);
             }
             SessionEffect::TryResume { id, offset } => {

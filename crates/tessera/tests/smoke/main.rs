@@ -8,6 +8,7 @@ mod common;
 
 mod bloom;
 mod cluster;
+mod module_types;
 mod sentinel;
 mod server;
 mod up;

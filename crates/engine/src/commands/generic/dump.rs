@@ -130,7 +130,7 @@ fn parse(cx: &Cx<'_>, payload: &[u8]) -> Result<(Value, bool), Fail> {
     if let tessera_rdb::Value::Module(id, items) = &value
         && let Some(registered) = modules::TYPES.iter().find(|it| (it.loader.reads)(*id))
     {
-        modules::check_replicas(cx)?;
+        modules::check_replicas(cx, registered.name)?;
         let unpacked: usize = items.iter().map(registered.allocated_for).sum();
         // Like other writes, it may take memory in proportion to its request.
         if unpacked > ORDINARY_COMPRESSION * payload.len() {

@@ -1,5 +1,6 @@
 //! The trait that a further type implements, and the bridge from it to the keyspace.
 
+use super::census::Counted;
 use crate::table::command::{Command, Family};
 use std::fmt::Debug;
 use tessera_collections::defrag::{Cursor, Defrag};
@@ -117,14 +118,20 @@ fn load<T: DataType>(version: u16, items: Vec<Item<'static>>) -> Result<Module, 
     let mut items = Items(items.into_iter());
     let value = T::load(version, &mut items)?;
     match items.0.next() {
-        None => Ok(Module::new(Stored(value))),
+        None => Ok(Stored::module(value)),
         Some(_) => Err("a module's value has too many items"),
     }
 }
 
 /// A value in the keyspace.
 #[derive(Debug)]
-pub(super) struct Stored<T>(pub(super) T);
+pub(super) struct Stored<T: DataType>(pub(super) T, Counted<T>);
+
+impl<T: DataType> Stored<T> {
+    pub(super) fn module(value: T) -> Module {
+        Module::new(Stored(value, Counted::new()))
+    }
+}
 
 impl<T: DataType> ModuleValue for Stored<T> {
     fn type_name(&self) -> &'static str {
@@ -152,7 +159,7 @@ impl<T: DataType> ModuleValue for Stored<T> {
     }
 
     fn copy(&self) -> Module {
-        Module::new(Stored(self.0.clone()))
+        Stored::module(self.0.clone())
     }
 
     fn save(&self, put: &mut dyn FnMut(Item<'_>)) {

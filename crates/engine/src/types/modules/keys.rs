@@ -1,5 +1,6 @@
 //! The way of handlers to the values of their type.
 
+use super::ModuleType;
 use super::data_type::{DataType, Stored};
 use crate::keys::db::Key;
 use crate::{Cx, Db, Done, Fail, FoundAs};
@@ -65,7 +66,7 @@ pub(super) fn record_inverse<T: DataType>(
 pub(super) fn record_copy<T: DataType>(value: &T) {
     /// A large value shares all but about this many bytes with its copy.
     const UNSHARED: usize = 64 << 10;
-    undo::record_whole(value.memory(1).min(UNSHARED), || Module::new(Stored(value.clone())).into());
+    undo::record_whole(value.memory(1).min(UNSHARED), || Stored::module(value.clone()).into());
 }
 
 /// The value of a key that is to be read. Another type is [`Fail::WrongType`].
@@ -87,29 +88,30 @@ pub(super) fn find<'g, 'w, 'k: 'g, T: DataType>(
 }
 
 /// Gives a value to a key that has none, and sends the event `new`. It fails while a replica lacks
-/// these types. No key has such a value then, so the command has changed nothing yet.
+/// its type. No key has such a value then, so the command has changed nothing yet.
 pub(super) fn create<T: DataType>(
     db: &mut Db<'_, '_>,
     cx: &Cx<'_>,
     key: Key<'_>,
     value: T,
 ) -> Done {
-    check_replicas(cx)?;
-    db.put(key, Module::new(Stored(value)));
+    check_replicas(cx, T::NAME)?;
+    db.put(key, Stored::module(value));
     cx.notify_new(key.bytes);
     Ok(())
 }
 
-/// Fails if a replica would miss a new value of these types. Writes that other nodes have made
+/// Fails if a replica would miss a new value of the named type. Writes that other nodes have made
 /// already cannot be refused: the server disconnects such a replica then.
-pub(crate) fn check_replicas(cx: &Cx<'_>) -> Done {
+pub(crate) fn check_replicas(cx: &Cx<'_>, name: &str) -> Done {
     let is_decided = cx.session.is_primary
         || cx.session.remote.as_ref().is_some_and(|remote| remote.ending.is_some());
-    if is_decided || cx.engine.replicas_without_modules.load(Relaxed) == 0 {
+    if is_decided || cx.engine.replicas_lacking[ModuleType::named(name).index()].load(Relaxed) == 0
+    {
         return Ok(());
     }
-    Err(Fail::text(
-        "NOREPLICAS A replica may lack this data type. Upgrade it, or set replicas-have-modules \
-         if it has the modules for JSON and Bloom filters.",
-    ))
+    Err(Fail::text(format!(
+        "NOREPLICAS A replica may lack this data type ({name}). Upgrade it, or set \
+         replicas-have-modules if it has that module."
+    )))
 }

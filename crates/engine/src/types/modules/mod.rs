@@ -4,11 +4,13 @@
 //! handlers reach their keys through `keys.rs`.
 
 pub mod bloom;
+mod census;
 mod data_type;
 mod json;
 mod keys;
 mod memory;
 
+pub use census::{Census, ModuleType, TYPE_COUNT};
 pub(crate) use data_type::{DataType, Items, Registered, Text};
 pub(crate) use keys::check_replicas;
 pub(crate) use memory::{allocate_copy, check_growth};

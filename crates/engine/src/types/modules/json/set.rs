@@ -4,7 +4,7 @@ use super::reply::count;
 use super::{BY_SIZE, GROW, JSON, NO_KEY, commit, error, find, limits, note_change, path_at};
 use super::{limits_for, may_be_empty_at_primary, memory_limits, select, wrong_arity};
 use crate::table::command::{Command, Flags, KeyUse};
-use crate::types::modules::{ModuleDialect, check_replicas, dialect, keys};
+use crate::types::modules::{DataType, ModuleDialect, check_replicas, dialect, keys};
 use crate::{Args, Cx, Db, Done, Fail};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -245,7 +245,7 @@ fn mset(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
                 Err(fail) => return Err(fail),
             },
             None if path.is_root() => {
-                check_replicas(cx)?;
+                check_replicas(cx, Document::NAME)?;
                 *copy = Some(value);
             }
             None => *copy = Some(refilled(cx, &path, &value)?),
