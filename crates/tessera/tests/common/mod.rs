@@ -4,6 +4,7 @@
 //! Every test binary uses a part of this.
 #![allow(dead_code, reason = "each test binary uses a part")]
 
+pub(crate) mod autopilot;
 pub(crate) mod certificates;
 pub(crate) mod chance;
 pub(crate) mod cluster;

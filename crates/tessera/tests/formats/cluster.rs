@@ -27,7 +27,7 @@ fn nodes_in(text: &str) -> BTreeSet<String> {
 
 /// A variable of a nodes.conf.
 #[track_caller]
-fn variable<'a>(text: &'a str, name: &str) -> &'a str {
+pub(crate) fn variable<'a>(text: &'a str, name: &str) -> &'a str {
     text.split_whitespace().skip_while(|word| *word != name).nth(1).expect(name)
 }
 

@@ -5,5 +5,6 @@ mod common;
 
 mod cluster;
 mod fixture;
+mod managed;
 mod moves;
 mod standalone;

@@ -12,7 +12,7 @@ use crate::fixture::Fixture;
 const WRITER: &str = "5547d138";
 
 /// Reads a key as a cluster client does, starting at this port.
-fn get(mut port: u16, key: &str) -> Result<Reply, String> {
+pub(crate) fn get(mut port: u16, key: &str) -> Result<Reply, String> {
     let mut is_asking = false;
     for _ in 0..3 {
         let mut wire = Wire::connect(port).unwrap();
