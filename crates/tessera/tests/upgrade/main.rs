@@ -3,7 +3,8 @@
 //!
 //! `cargo test --workspace --test upgrade` runs it; a plain `cargo test` does not. The first run
 //! builds the previous release from git. `TESSERA_UPGRADE_FROM` names another commit, which must
-//! have durable writes and the proxy port.
+//! have durable writes and the proxy port; with release 0.2.0, pass `--skip autopilot`.
+//! `TESSERA_UPGRADE_PROGRAM` names a program that is already built.
 
 #[path = "../common/mod.rs"]
 mod common;
@@ -14,6 +15,8 @@ mod network;
 #[allow(dead_code, reason = "this program uses only a part")]
 mod verifier;
 
+mod autopilot;
+mod data;
 mod moves;
 mod nodes;
 mod release;
@@ -26,14 +29,18 @@ use common::primaries::id;
 use nodes::{Mode, Node, Nodes};
 use verifier::Verifier;
 
-/// The number of keys that are written before the upgrade, and not touched during it.
-const OLD_KEYS: usize = 500;
-
 /// Starts `cluster verify`, which checks every reply of its clients against all the others.
 fn start_verifier(dir: &Path, node: &Node, more: &[&str]) -> Verifier {
     std::fs::create_dir(dir).unwrap();
     let options = [&["--keys", "32", "--clients", "6"], more].concat();
     Verifier::start_with(dir, ([127, 0, 0, 1], node.server.port).into(), &options)
+}
+
+fn start_verifiers(root: &Path, node: &Node, more: &[&str]) -> [Verifier; 2] {
+    [
+        start_verifier(&root.join("commands"), node, more),
+        start_verifier(&root.join("transactions"), node, &[&["--transactions"], more].concat()),
+    ]
 }
 
 /// Waits for more transactions across shards, so that no stage of the upgrade goes without load.
@@ -53,6 +60,7 @@ fn await_load(nodes: &Nodes, count: &mut i64) {
         *count += 1;
         let counters: Vec<i64> = client.say("EXEC").array().iter().map(|it| it.integer()).collect();
         assert_eq!(counters, [*count; 3], "through {}", node.server.port);
+        data::extend(&mut client, *count);
     }
 }
 
@@ -77,14 +85,12 @@ fn upgrade_under_load(mode: Mode) {
     let temp = tempfile::tempdir().unwrap();
     let mut nodes = Nodes::start(&program, temp.path(), mode);
     let ids = BTreeMap::from(nodes.all.each_ref().map(|node| (node.address(), id(&node.server))));
-    let mut client = nodes.all[0].proxy();
-    for number in 0..OLD_KEYS {
-        assert_eq!(client.say(&format!("SET old:{number} {number}")).text(), "OK");
-    }
-    let verifiers = [
-        start_verifier(&temp.path().join("commands"), &nodes.all[0], &[]),
-        start_verifier(&temp.path().join("transactions"), &nodes.all[0], &["--transactions"]),
-    ];
+    data::write(&mut nodes.all[0].proxy());
+    let verifiers = start_verifiers(temp.path(), &nodes.all[0], &[]);
+    // Release 0.2.0 has no named voters, and moves slots by config epoch.
+    let has_handover =
+        nodes.all[0].server.say("CLUSTER INFO").text().contains("cluster_voter_rule");
+    let rule = if mode == Mode::Durable { "named" } else { "primaries" };
     let mut count = 0;
     await_load(&nodes, &mut count);
 
@@ -98,7 +104,7 @@ fn upgrade_under_load(mode: Mode) {
         await_load(&nodes, &mut count);
     }
     moves::exchange_slots(&nodes, 0, 1);
-    nodes.await_promise(&[0, 1], false);
+    nodes.await_promise(&[0, 1], has_handover);
     nodes.await_promise(&[2], true);
     for shard in 0..3 {
         nodes.fail_over(shard);
@@ -106,27 +112,22 @@ fn upgrade_under_load(mode: Mode) {
         // This shard has a new primary and an old replica. The next one has the opposite, except
         // in the last round.
         moves::exchange_slots(&nodes, shard, (shard + 1) % 3);
-        nodes.await_promise(&[shard, (shard + 1) % 3], false);
-        nodes.await_rule("primaries");
+        nodes.await_promise(&[shard, (shard + 1) % 3], has_handover);
+        nodes.await_rule(if has_handover { rule } else { "primaries" });
         nodes.upgrade_replica(shard);
         await_load(&nodes, &mut count);
     }
     nodes.await_promise(&[0, 1, 2], true);
     moves::exchange_slots(&nodes, 0, 1);
     nodes.await_promise(&[0, 1, 2], true);
-    nodes.await_rule(if mode == Mode::Durable { "named" } else { "primaries" });
+    nodes.await_rule(rule);
     downgrade_and_return(&mut nodes, &program, &mut count);
 
     // Then no client has seen a lost write or a part of a transaction, and all data is there.
     for verifier in verifiers {
         verifier.interrupt().assert_clean();
     }
-    let mut client = nodes.all[0].proxy();
-    for number in 0..OLD_KEYS {
-        assert_eq!(client.say(&format!("GET old:{number}")).text(), number.to_string());
-    }
-    nodes.await_equal_replicas();
-    nodes.all[0].tool(&["cluster", "check", &nodes.all[0].address()]);
+    data::assert_intact(&nodes, count);
     for node in &nodes.all {
         assert!(node.is_upgraded());
         assert_eq!(id(&node.server), ids[&node.address()]);

@@ -7,10 +7,11 @@ use std::process::Command;
 use rustix::process::Signal;
 use tessera_admin::voting::Voting;
 
+use crate::common::autopilot::status;
 use crate::common::cluster::seen_by;
 use crate::common::primaries::{await_well, id, join};
 use crate::common::server::Server;
-use crate::common::wire::Wire;
+use crate::common::wire::{Wire, field_of};
 use crate::common::{TESSERA, eventually, free_ports, http};
 
 const MOVED_BY_EPOCH: &str = "durable_writes_reason:slots have moved by config epoch";
@@ -20,6 +21,8 @@ const MOVED_BY_EPOCH: &str = "durable_writes_reason:slots have moved by config e
 pub(crate) enum Mode {
     Asynchronous,
     Durable,
+    /// Durable writes, in a cluster that autopilot forms.
+    Autopilot,
 }
 
 /// A node. Its proxy port and its metrics port follow its client port.
@@ -32,8 +35,7 @@ fn run(program: &Path, port: u16, dir: PathBuf) -> Server {
 }
 
 impl Node {
-    fn start(program: &Path, root: &Path, mode: Mode) -> Node {
-        let port = free_ports(3);
+    fn start(program: &Path, root: &Path, mode: Mode, port: u16, seed: u16) -> Node {
         let dir = root.join(port.to_string());
         let mut config = format!(
             "port {port}\nproxy-port {}\nmetrics-port {}\nbind 127.0.0.1\ncluster-enabled yes\n\
@@ -41,12 +43,25 @@ impl Node {
             port + 1,
             port + 2
         );
-        if mode == Mode::Durable {
+        if mode != Mode::Asynchronous {
             config += "target-sync-replicas -1\nappendfsync always\n";
+        }
+        if mode == Mode::Autopilot {
+            config += &format!(
+                "cluster-autopilot yes\ncluster-bus-secret 0123456789abcdef\n\
+                 cluster-seeds 127.0.0.1:{seed}\n"
+            );
         }
         fs::create_dir(&dir).unwrap();
         fs::write(dir.join("redis.conf"), config).unwrap();
         Node { server: run(program, port, dir) }
+    }
+
+    pub(crate) fn restart(&mut self, program: &Path) {
+        println!("restarting {} as {}", self.address(), program.display());
+        self.server.signal(Signal::TERM);
+        assert!(self.server.await_end().success());
+        self.server = run(program, self.server.port, self.server.dir.clone());
     }
 
     pub(crate) fn address(&self) -> String {
@@ -95,7 +110,13 @@ pub(crate) struct Nodes {
 
 impl Nodes {
     pub(crate) fn start(program: &Path, root: &Path, mode: Mode) -> Nodes {
-        let all = [(); 6].map(|()| Node::start(program, root, mode));
+        let ports = [(); 6].map(|()| free_ports(3));
+        let all = ports.map(|port| Node::start(program, root, mode, port, ports[0]));
+        if mode == Mode::Autopilot {
+            let mut nodes = Nodes { all, mode };
+            nodes.await_shape(3);
+            return nodes;
+        }
         let servers = all.each_ref().map(|node| &node.server);
         let (primaries, replicas) = servers.split_at(3);
         join(primaries);
@@ -118,11 +139,7 @@ impl Nodes {
     }
 
     pub(crate) fn restart_replica(&mut self, shard: usize, program: &Path) {
-        let node = &mut self.all[shard + 3];
-        println!("restarting {} as {}", node.address(), program.display());
-        node.server.signal(Signal::TERM);
-        assert!(node.server.await_end().success());
-        node.server = run(program, node.server.port, node.server.dir.clone());
+        self.all[shard + 3].restart(program);
         self.await_ready();
     }
 
@@ -135,6 +152,31 @@ impl Nodes {
         self.await_ready();
     }
 
+    /// Waits until autopilot is idle with so many fully replicated shards, and sorts the nodes.
+    pub(crate) fn await_shape(&mut self, shards: usize) {
+        eventually("the cluster has its shape", || {
+            let mut in_sync = 0;
+            for node in &self.all {
+                let info = node.server.say("INFO replication cluster_info").text();
+                let is = |field, value: &str| field_of(&info, field) == value;
+                let is_settled = is("cluster_state", "ok")
+                    && is("cluster_size", &shards.to_string())
+                    && is("cluster_voters_settled", "1")
+                    && is("cluster_autopilot", "idle");
+                if !is_settled {
+                    return Err(format!("{:?}: {info}", status(&node.server, "text")));
+                }
+                in_sync += usize::from(is("sync_state", "in-sync"));
+            }
+            if in_sync == shards { Ok(()) } else { Err(format!("{in_sync} replicas are in sync")) }
+        });
+        self.await_agreement();
+        self.all.sort_by_cached_key(|node| {
+            let role = node.server.wire().info("replication", "role");
+            (role, node.server.say("CLUSTER MYSHARDID").text())
+        });
+    }
+
     fn await_ready(&self) {
         for replica in &self.all[3..] {
             replica.server.await_info("master_link_status", "up");
@@ -144,7 +186,7 @@ impl Nodes {
                 Ok((200, _)) => Ok(()),
                 other => Err(format!("{}: {other:?}", node.address())),
             });
-            if self.mode == Mode::Durable {
+            if self.mode != Mode::Asynchronous {
                 node.server.await_info("sync_replicas", "1");
                 node.await_durable_writes();
             }
@@ -154,7 +196,7 @@ impl Nodes {
 
     /// Waits until the upgraded nodes of these shards say whether the durable promise holds.
     pub(crate) fn await_promise(&self, shards: &[usize], holds: bool) {
-        let word = if holds && self.mode == Mode::Durable { "yes" } else { "no" };
+        let word = if holds && self.mode != Mode::Asynchronous { "yes" } else { "no" };
         for (index, node) in self.all.iter().enumerate() {
             if shards.contains(&(index % 3)) && node.is_upgraded() {
                 node.server.await_info("durable_writes", word);

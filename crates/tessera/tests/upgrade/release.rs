@@ -5,10 +5,13 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The commit of the previous release.
-const PREVIOUS: &str = "a296b8aaca89c126b9640409105b44428b484499";
+const PREVIOUS: &str = "4e7bf0c1ad7a65830fe54901cf8876a2f7a5f51b";
 
 /// The environment variable that names another commit.
 const VARIABLE: &str = "TESSERA_UPGRADE_FROM";
+
+/// The environment variable with the absolute path of a program that is already built.
+const PROGRAM_VARIABLE: &str = "TESSERA_UPGRADE_PROGRAM";
 
 /// A profile that behaves like a release build, but compiles as quickly as possible.
 const PROFILE: [&str; 5] =
@@ -16,6 +19,9 @@ const PROFILE: [&str; 5] =
 
 /// Returns the program to upgrade from. It is built on first use and kept for later runs.
 pub(crate) fn program() -> PathBuf {
+    if let Some(path) = std::env::var_os(PROGRAM_VARIABLE) {
+        return fs::canonicalize(path).expect(PROGRAM_VARIABLE);
+    }
     let name = std::env::var(VARIABLE).unwrap_or_else(|_| PREVIOUS.to_owned());
     let commit = resolve(&name);
     let root = Path::new(env!("CARGO_TARGET_TMPDIR")).join("releases");
