@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use tessera_cli::load::{self, Load, Order, Table, ratio, thousands};
+use tessera_cli::table::{Table, ratio, thousands};
+use tessera_load::{self as load, Load, Order};
 
 use crate::compare::{measure, median};
 use crate::server::{Program, Server};

@@ -6,7 +6,8 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use tessera_cli::load::{self, Load, Order, Table, ratio, thousands};
+use tessera_cli::table::{Table, ratio, thousands};
+use tessera_load::{self as load, Load, Order};
 
 use crate::compare::median;
 use crate::server::{Program, Server};

@@ -7,7 +7,8 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use tessera_cli::load::{self, Load, Order, Outcome, Table, ratio, thousands};
+use tessera_cli::table::{Table, ratio, thousands};
+use tessera_load::{self as load, Load, Order, Outcome};
 
 use crate::server::{Program, Server};
 use crate::workload::{Workload, set_all};

@@ -3,7 +3,8 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use tessera_cli::load::{Load, Order, Table, Template, thousands};
+use tessera_cli::table::{Table, thousands};
+use tessera_load::{Load, Order, Template};
 use tessera_slot::{SLOT_COUNT, Slot};
 
 use crate::compare::{Sample, measure, measure_each, median, median_of, median_ratio};

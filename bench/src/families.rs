@@ -6,7 +6,8 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use tessera_cli::load::{self, Greeting, Load, Order, Table, Template, ratio, thousands};
+use tessera_cli::table::{Table, ratio, thousands};
+use tessera_load::{self as load, Greeting, Load, Order, Template};
 
 use crate::compare::{self, Sample};
 use crate::listeners::Listeners;

@@ -5,7 +5,8 @@
 //! into an empty server, and the shortest of each command's times counts.
 
 use anyhow::Result;
-use tessera_cli::load::{self, Load, Outcome, Table, thousands};
+use tessera_cli::table::{Table, thousands};
+use tessera_load::{self as load, Load, Outcome};
 
 use crate::server::{Program, Server};
 use crate::workload::set_all;

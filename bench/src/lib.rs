@@ -8,7 +8,7 @@
 //! move, `bus` a large cluster. `matrix` has all sizes of strings, and `scaling` the engine on
 //! several threads. This folder's README.md says how to read the figures.
 //!
-//! Most load is made by `tessera_cli::load`, as in `tessera bench`. Deliberately not here: any
+//! Most load is made by `tessera_load`, as in `tessera bench`. Deliberately not here: any
 //! shortcut for our own server. Both sides get the same bytes.
 
 pub mod appendfsync;

@@ -8,7 +8,7 @@ use std::thread::JoinHandle;
 
 use anyhow::{Result, bail};
 use rustix::event::epoll;
-use tessera_cli::load::ReplyCounter;
+use tessera_load::ReplyCounter;
 
 /// Listeners on a thread of their own, which ends when they are dropped.
 pub struct Listeners {

@@ -7,7 +7,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use tessera_cli::load::{self, Table, ratio};
+use tessera_cli::table::{Table, ratio};
+use tessera_load as load;
 
 use crate::compare::median;
 use crate::server::{Program, Server};

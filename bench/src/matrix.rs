@@ -7,7 +7,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use tessera_cli::load::{self, Load, Order, Table, Template, ratio};
+use tessera_cli::table::{Table, ratio};
+use tessera_load::{self as load, Load, Order, Template};
 
 use crate::chart::{self, Row};
 use crate::compare::{measure_each, median};

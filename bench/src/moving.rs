@@ -17,8 +17,9 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use tessera_cli::load::{self, Load, Order, Outcome, Pace, Table, ratio, thousands};
+use tessera_cli::table::{Table, ratio, thousands};
 use tessera_client::{Client, ClientError, Reply};
+use tessera_load::{self as load, Load, Order, Outcome, Pace};
 use tessera_slot::Slot;
 
 use crate::compare::median;

@@ -4,7 +4,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Result;
-use tessera_cli::load::{self, Load, Node, Order, Table, Template, thousands};
+use tessera_cli::table::{Table, thousands};
+use tessera_load::{self as load, Load, Node, Order, Template};
 
 use crate::compare::{Sample, median_of, sample};
 use crate::durable::Plan;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use tessera_cli::load::Table;
+use tessera_cli::table::Table;
 use tessera_client::{Address, ConnectOptions, Connection, Reply, encode};
 
 use crate::server::{Program, Server, eventually, free_port};

@@ -10,7 +10,8 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use tessera_cli::load::{self, Load, Order, Pace, Table, ratio, thousands};
+use tessera_cli::table::{Table, ratio, thousands};
+use tessera_load::{self as load, Load, Order, Pace};
 
 use crate::compare::{Sample, measure, median_of};
 use crate::listeners::greet;

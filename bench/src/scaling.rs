@@ -7,8 +7,9 @@ use std::hint::black_box;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use tessera_cli::load::{Random, Table, ratio, thousands};
+use tessera_cli::table::{Table, ratio, thousands};
 use tessera_engine::{Args, ClientInfo, Engine, EngineOptions, Iteration, Session};
+use tessera_load::Random;
 use tessera_log::{Reader, ReplId};
 use tessera_resp::{Reply, Span};
 use tessera_slot::Millis;

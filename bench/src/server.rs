@@ -9,8 +9,8 @@ use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, WaitOptions};
 use rustix::thread::CpuSet;
 use tempfile::TempDir;
-use tessera_cli::load::{self, Node};
 use tessera_client::Client;
+use tessera_load::{self as load, Node};
 use tessera_slot::SLOT_COUNT;
 
 /// How long a server may take to start or to reply.

@@ -7,7 +7,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use tessera_cli::load::Table;
+use tessera_cli::table::Table;
 use tessera_client::Client;
 
 use crate::server::{Program, Server};

@@ -1,6 +1,6 @@
 //! The loads that most measurements use.
 
-use tessera_cli::load::{Load, Order, Template};
+use tessera_load::{Load, Order, Template};
 
 /// The commands of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]

@@ -6,7 +6,7 @@ use tessera_bench::compare::{self, Plan};
 use tessera_bench::server::{Program, Server};
 use tessera_bench::workload::Workload;
 use tessera_bench::{appendfsync, loading, matrix, saving};
-use tessera_cli::load::{self, Load, Order, Pace};
+use tessera_load::{self as load, Load, Order, Pace};
 use tessera_testkit::installed;
 
 fn redis() -> Program {

@@ -14,7 +14,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Resource, Rlimit};
 use tempfile::TempDir;
-use tessera_cli::load::Table;
+use tessera_cli::table::Table;
 use tessera_client::Interrupts;
 
 use crate::server::Program;

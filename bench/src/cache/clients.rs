@@ -1,6 +1,6 @@
 //! The clients of a cache: connections in closed loops over one epoll.
 //!
-//! Unlike in `tessera_cli::load`, a batch depends on the previous replies. It begins with a SET for
+//! Unlike in `tessera_load`, a batch depends on the previous replies. It begins with a SET for
 //! each of the connection's misses, and is filled up with the next requests of the trace.
 
 use std::collections::VecDeque;

@@ -1,6 +1,6 @@
 //! The figures of the cases, and their tables.
 
-use tessera_cli::load::{Table, ratio, thousands};
+use tessera_cli::table::{Table, ratio, thousands};
 
 use crate::compare::median;
 

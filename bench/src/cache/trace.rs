@@ -1,6 +1,6 @@
 //! The requests of a case. They are drawn once and sent to every server.
 
-use tessera_cli::load::{Random, Zipf};
+use tessera_load::{Random, Zipf};
 
 /// The largest value, in bytes.
 pub(super) const VALUE_MAX: usize = 4000;

@@ -2,9 +2,8 @@
 //!
 //! [`console`] is the client for people and scripts. [`up`] runs a whole cluster on one machine.
 //! Both use the protocol only, so they work with any server that speaks it. [`health`] asks
-//! a server's port for monitoring. [`check`] looks at data files. [`load`] makes load and
-//! measures it, for [`bench`] and for the developers' own measurements. [`dashboard`] is the
-//! command line of the view in a browser.
+//! a server's port for monitoring. [`check`] looks at data files. [`bench`] measures a server
+//! under load. [`dashboard`] is the command line of the view in a browser.
 //!
 //! Deliberately not here: the server itself.
 
@@ -18,9 +17,8 @@ pub mod console;
 pub mod dashboard;
 pub mod health;
 mod init;
-pub mod load;
 mod secret;
-mod table;
+pub mod table;
 pub mod up;
 
 pub use console::screen::print;

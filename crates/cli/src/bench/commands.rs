@@ -2,8 +2,7 @@
 
 use super::options::Wanted;
 use crate::console::options::text;
-use crate::load::Template;
-use crate::load::requests::Places;
+use tessera_load::{Places, Template};
 
 /// The words of a command.
 type Words = Vec<Vec<u8>>;

@@ -5,7 +5,7 @@
 //! [`Load`]; its [`Outcome`] is shown by [`report`] and [`plot`].
 //!
 //! The options, test names and output match redis-benchmark's, because scripts rely on them.
-//! Deliberately not here: how the load is made ([`crate::load`]).
+//! Deliberately not here: how the load is made ([`tessera_load`]).
 
 mod commands;
 mod options;
@@ -29,9 +29,9 @@ use crate::console::options::{UsageError, text};
 use crate::console::session::{Failure, Session};
 use crate::console::stop::Stop;
 use crate::console::{Names, find_password, screen};
-use crate::load::nodes::{Roles, of_slots};
-use crate::load::{
-    Ask, Greeting, Load, LoadError, Node, Order, Outcome, Pace, Progress, run_watched,
+use tessera_load::{
+    Ask, Greeting, Load, LoadError, Node, Order, Outcome, Pace, Progress, Roles, of_slots,
+    run_watched,
 };
 
 /// How long a node may take to say who serves which slots, in the middle of a load.

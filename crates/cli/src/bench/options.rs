@@ -8,7 +8,7 @@ use crate::console::Names;
 use crate::console::help::{explain, explain_choice};
 use crate::console::options::{Choice, Options, UsageError, decimal, number, path, seconds, text};
 use crate::console::table::{CONNECTION, ENCRYPTION, flag, set, value};
-use crate::load::nodes::Roles;
+use tessera_load::Roles;
 
 /// Requests of a test, unless the options say more.
 const REQUESTS: u64 = 100_000;

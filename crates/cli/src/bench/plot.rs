@@ -115,17 +115,17 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::load::Outcome;
+    use tessera_load::Outcome;
 
     #[test]
     fn a_curve_rises_from_the_lowest_to_the_highest_latency() {
-        let mut latencies = crate::load::generator::histogram();
+        let mut latencies = tessera_load::histogram();
         (0..1000).for_each(|step| latencies.saturating_record(1_001_000 + step * 8995));
         let outcome = Outcome {
             commands: 1000,
             elapsed: Duration::from_secs(1),
             latencies,
-            response_times: crate::load::generator::histogram(),
+            response_times: tessera_load::histogram(),
             batches: Vec::new(),
             nulls: 0,
             sent_again: 0,

@@ -4,7 +4,8 @@ use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 
 use super::options::Wanted;
-use crate::load::{Outcome, Table, ratio};
+use crate::table::{Table, ratio};
+use tessera_load::Outcome;
 
 /// The outcome of a test on a server.
 #[derive(Debug)]
@@ -236,14 +237,14 @@ mod tests {
 
     /// A thousand requests in a second: most take 0.15 ms, ten take 5 ms.
     fn measured(server: &str) -> Measured {
-        let mut latencies = crate::load::generator::histogram();
+        let mut latencies = tessera_load::histogram();
         latencies.record_n(150_000, 990).expect("in range");
         latencies.record_n(5_000_000, 10).expect("in range");
         let outcome = Outcome {
             commands: 1000,
             elapsed: Duration::from_secs(1),
             latencies,
-            response_times: crate::load::generator::histogram(),
+            response_times: tessera_load::histogram(),
             batches: Vec::new(),
             nulls: 0,
             sent_again: 0,

@@ -121,6 +121,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "admin",
         ],
     ),
+    ("load", &["slot", "client", "admin"]),
     ("dashboard", &["slot", "client", "admin"]),
     (
         "cli",
@@ -134,11 +135,12 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "engine",
             "client",
             "admin",
+            "load",
             "dashboard",
         ],
     ),
     ("tessera", &["server", "cli", "config", "store"]),
-    ("bench", &["cli", "client", "slot", "engine", "log", "resp", "store"]),
+    ("bench", &["cli", "load", "client", "slot", "engine", "log", "resp", "store"]),
     (
         "fuzz",
         &[

@@ -54,11 +54,11 @@ enum Number {
 
 /// The placeholders that are expanded in a user's command.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Places {
+pub struct Places {
     /// `__rand_int__` and `__rand_1st__` to `__rand_9th__` are numbers of keys.
-    pub(crate) numbers: bool,
+    pub numbers: bool,
     /// `{tag}` is the hash tag of a slot.
-    pub(crate) tags: bool,
+    pub tags: bool,
 }
 
 /// The words that stand for shared numbers.
@@ -88,20 +88,20 @@ impl Template {
     }
 
     /// A command in redis-benchmark's words: `__data__` is a value, and others as `places` says.
-    pub(crate) fn of_words<W: AsRef<[u8]>>(words: &[W], places: Places) -> Template {
+    pub fn of_words<W: AsRef<[u8]>>(words: &[W], places: Places) -> Template {
         let words = words.iter().map(|word| pieces(word.as_ref(), places)).collect();
         Template { words, key: None, is_line: false }
     }
 
     /// A line that is sent as it is.
-    pub(crate) fn line(text: &str) -> Template {
+    pub fn line(text: &str) -> Template {
         let words = vec![vec![Piece::Text(format!("{text}\r\n").into_bytes())]];
         Template { words, key: None, is_line: true }
     }
 
     /// The same with the number of the word that chooses the node. `None`: it cannot go to every
     /// node, since that word is always the same.
-    pub(crate) fn with_key(mut self, key: usize) -> Option<Template> {
+    pub fn with_key(mut self, key: usize) -> Option<Template> {
         let word = self.words.get(key)?;
         if !word.contains(&Piece::Tag) {
             word.iter().find(|piece| matches!(piece, Piece::Number(_)))?;
@@ -486,7 +486,7 @@ fn eight_digits(number: u64) -> [u8; 8] {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::load::keys::{Order, Turns};
+    use crate::keys::{Order, Turns};
 
     fn parsed(lines: &[&str], pipeline: usize) -> Arc<Recipe> {
         let templates = lines.iter().map(|line| Template::parse(line).expect("a template"));

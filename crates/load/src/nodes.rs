@@ -20,13 +20,15 @@ pub struct Node {
     /// The address that it listens on.
     pub address: SocketAddr,
     /// A unix socket that is used instead.
-    pub(crate) socket: Option<PathBuf>,
+    pub socket: Option<PathBuf>,
     /// The slots that it serves; `None`: all of them.
-    pub(crate) slots: Option<SlotSet>,
+    pub slots: Option<SlotSet>,
     /// Its name in the cluster.
-    pub(crate) id: String,
-    pub(crate) is_replica: bool,
-    pub(crate) connect_options: ConnectOptions,
+    pub id: String,
+    /// Whether it is a replica.
+    pub is_replica: bool,
+    /// How to connect to it.
+    pub connect_options: ConnectOptions,
 }
 
 impl fmt::Display for Node {
@@ -40,15 +42,18 @@ impl fmt::Display for Node {
 
 /// The nodes of a cluster that are wanted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Roles {
+pub enum Roles {
+    /// Only primaries.
     Primaries,
+    /// Only replicas.
     Replicas,
+    /// Both.
     All,
 }
 
 impl Node {
     /// The node at this address, outside of any cluster.
-    pub(crate) fn new(address: SocketAddr, connect_options: ConnectOptions) -> Node {
+    pub fn new(address: SocketAddr, connect_options: ConnectOptions) -> Node {
         let (socket, slots, id) = (None, None, String::new());
         Node { address, socket, slots, id, is_replica: false, connect_options }
     }
@@ -77,7 +82,7 @@ pub fn cluster(address: &str) -> Result<Vec<Node>, LoadError> {
 }
 
 /// The nodes that the reply to CLUSTER SLOTS names; `asked` is the one that gave it.
-pub(crate) fn of_slots(reply: &Reply, asked: &Node, roles: Roles) -> Result<Vec<Node>, LoadError> {
+pub fn of_slots(reply: &Reply, asked: &Node, roles: Roles) -> Result<Vec<Node>, LoadError> {
     let malformed = || LoadError::Cluster(format!("CLUSTER SLOTS answers {reply:?}"));
     let mut nodes: Vec<Node> = Vec::new();
     for seen in parse_slots(reply).ok_or_else(malformed)? {

@@ -12,11 +12,11 @@
 
 mod again;
 mod follow;
-pub(crate) mod generator;
-pub(crate) mod keys;
-pub(crate) mod nodes;
-pub(crate) mod replies;
-pub(crate) mod requests;
+mod generator;
+mod keys;
+mod nodes;
+mod replies;
+mod requests;
 mod wire;
 
 use std::io;
@@ -29,12 +29,11 @@ use std::time::{Duration, Instant};
 use hdrhistogram::Histogram;
 use tessera_client::{encode, reason};
 
+pub use generator::histogram;
 pub use keys::{Order, Random, Zipf};
-pub use nodes::{Node, cluster, single};
+pub use nodes::{Node, Roles, cluster, of_slots, single};
 pub use replies::{NotResp, ReplyCounter};
-pub use requests::{Template, TemplateError};
-
-pub use crate::table::{Table, ratio, thousands};
+pub use requests::{Places, Template, TemplateError};
 
 use follow::Map;
 use generator::Part;
@@ -89,7 +88,7 @@ impl Greeting {
     }
 
     /// Adds a command.
-    pub(crate) fn say<W: AsRef<[u8]>>(&mut self, words: &[W]) {
+    pub fn say<W: AsRef<[u8]>>(&mut self, words: &[W]) {
         encode(&mut self.bytes, words);
         self.replies += 1;
     }
@@ -176,7 +175,7 @@ pub struct Outcome {
     /// Nulls among the replies: keys that were not there.
     pub nulls: u64,
     /// Commands that were sent to another node, since the first did not take them: slots had moved.
-    pub(crate) sent_again: u64,
+    pub sent_again: u64,
     /// CPU time that the generator itself took. Close to `elapsed` for each thread, the figures are
     /// those of the generator and not of the server.
     pub own_cpu: Duration,
@@ -201,13 +200,13 @@ impl Outcome {
 
 /// How far a load is.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Progress {
+pub struct Progress {
     /// Connections that are open.
-    pub(crate) connections: u64,
+    pub connections: u64,
     /// Commands completed so far.
-    pub(crate) commands: u64,
+    pub commands: u64,
     /// Their latencies in all, in nanoseconds.
-    pub(crate) latency: u64,
+    pub latency: u64,
 }
 
 /// The state that the threads of a load share.
@@ -295,11 +294,11 @@ pub fn run_in_cluster(nodes: &[Node], load: &Load) -> Result<Outcome, LoadError>
 }
 
 /// Asks a cluster for its nodes; first the one at this address, which may be down.
-pub(crate) type Ask<'a> = &'a dyn Fn(SocketAddr) -> Option<Vec<Node>>;
+pub type Ask<'a> = &'a dyn Fn(SocketAddr) -> Option<Vec<Node>>;
 
 /// The same, and tells from time to time how far it is; `look` says whether to go on. With `ask`
 /// the load follows its cluster when slots move or a primary is replaced.
-pub(crate) fn run_watched(
+pub fn run_watched(
     nodes: &[Node],
     load: &Load,
     mut look: impl FnMut(Progress) -> bool,

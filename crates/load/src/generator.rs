@@ -47,7 +47,8 @@ pub(super) struct Part {
     pub(super) own_cpu: Duration,
 }
 
-pub(crate) fn histogram() -> Histogram<u64> {
+/// An empty histogram of latencies.
+pub fn histogram() -> Histogram<u64> {
     Histogram::new_with_bounds(1, LATENCY_MAX, 3).expect("these are good bounds")
 }
 
