@@ -120,16 +120,19 @@ fn a_nearly_empty_filter_is_copied_and_restored_without_room_for_a_full_one() {
     }
 }
 
-#[test]
-fn a_filter_that_fills_in_a_full_cache_evicts_other_keys_within_the_limit() {
-    let (_temp, server) = start_with("--maxmemory 24mb --maxmemory-policy volatile-lru");
+/// A cache of 24 MiB that has filled up after the empty filter `f` was reserved.
+fn full_cache_with_filter() -> (tempfile::TempDir, Server) {
+    let (temp, server) = start_with("--maxmemory 24mb --maxmemory-policy volatile-lru");
     server.run_all(&["BF.RESERVE f 0.01 5000000"]);
     for key in (0..).take_while(|_| number(&server, "evicted_keys") == 0) {
         server.run_all(&[&format!("SETEX {key} 10000 {}", "x".repeat(200_000))]);
     }
-    assert!(server.say(&format!("BF.MADD f {}", items(0..30_000))).is_error("OOM"));
-    assert_eq!(server.say("BF.CARD f").integer(), 0);
+    (temp, server)
+}
 
+#[test]
+fn a_filter_that_fills_in_a_full_cache_evicts_other_keys_within_the_limit() {
+    let (_temp, server) = full_cache_with_filter();
     let mut wire = server.wire();
     for first in (0..30_000).step_by(1000) {
         // No key is evicted inside a transaction, so INFO sees all that the command has allocated.
@@ -144,4 +147,17 @@ fn a_filter_that_fills_in_a_full_cache_evicts_other_keys_within_the_limit() {
     assert!(number(&server, "evicted_keys") > 10);
     let found = wire.say(&format!("BF.MEXISTS f {}", items(0..30_000)));
     assert!(found.array().iter().all(|reply| reply.integer() == 1));
+}
+
+#[test]
+fn a_full_cache_accepts_a_large_batch_for_capacity_that_was_reserved() {
+    let (_temp, server) = full_cache_with_filter();
+    let batch = items(0..30_000);
+    let insert = format!("BF.INSERT new CAPACITY 5000000 ITEMS {batch}");
+    assert!(server.say(&insert).is_error("OOM"));
+    assert_eq!(server.say(&format!("BF.MADD f {batch}")).array().len(), 30_000);
+    eventually("eviction makes room", || {
+        let used = number(&server, "used_memory");
+        if used <= 25 << 20 { Ok(()) } else { Err(used.to_string()) }
+    });
 }

@@ -96,35 +96,32 @@ pub(super) fn store(
         return Err(Fail::text("ERR Insufficient memory to create filter: it exceeds maxmemory"));
     }
     if memory::may_refuse(cx) {
-        check_new_items(cx, &filter, items)?;
+        check_new_layers(cx, &filter, items, filter.bytes() as usize)?;
     }
     keys::create(db, cx, db.key(key, 0), filter)
 }
 
-/// Fails if the items from `first` on do not fit. Stopping halfway is no option, since replicas
-/// would add the remaining items.
+/// Fails if the items from `first` on need layers that do not fit. Stopping halfway is no option,
+/// since replicas would add the remaining items. Capacity that was reserved is never refused.
 #[inline]
 fn check_items(cx: &Cx<'_>, filter: &Filter, args: Args<'_>, first: usize) -> Done {
-    if !memory::may_refuse(cx) || check_new_items(cx, filter, args.len() - first).is_ok() {
+    if !memory::may_refuse(cx) || filter.growth(args.len() - first) <= memory::GROWTH_MIN {
         return Ok(());
     }
-    check_new_items(cx, filter, args.from(first).filter(|item| !filter.may_have(item)).count())
+    let items = args.from(first).filter(|item| !filter.may_have(item)).count();
+    check_new_layers(cx, filter, items, 0)
 }
 
-/// Fails unless `maxmemory` has room for so many new items.
-#[inline]
-fn check_new_items(cx: &Cx<'_>, filter: &Filter, items: usize) -> Done {
+/// Fails unless `maxmemory` has room for what so many new items allocate in new layers. `created`
+/// is the size of the layers that the command has created already.
+fn check_new_layers(cx: &Cx<'_>, filter: &Filter, items: usize, created: usize) -> Done {
     let layers = filter.growth(items);
     // Such a filter would evict all other keys, and then itself.
     if layers > memory::GROWTH_MIN && filter.bytes() + layers as u64 > cx.config.memory.maxmemory.0
     {
         return Err(memory::OOM);
     }
-    let growth = filter.sparse_growth(items);
-    if growth <= memory::GROWTH_MIN {
-        return Ok(());
-    }
-    memory::check_growth(cx, growth.min(filter.unallocated() + layers))
+    memory::check_growth(cx, filter.sparse_growth(items).min(created + layers))
 }
 
 /// Makes the filter, and sends its events.

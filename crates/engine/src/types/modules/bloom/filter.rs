@@ -218,12 +218,6 @@ impl Filter {
         items.saturating_mul(last.hashes as usize * GROWTH_PER_BIT)
     }
 
-    /// The bytes that the last layer has yet to allocate.
-    pub(super) fn unallocated(&self) -> usize {
-        let last = self.layers.last().expect("there is a layer");
-        last.bitmap.len().saturating_sub(last.bitmap.allocated())
-    }
-
     /// Adds an item that it does not contain. `next` is the result of [`Filter::next_layer`].
     #[inline]
     pub(super) fn insert(&mut self, probe: Probe, next: Option<Layer>) {
