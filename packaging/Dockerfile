@@ -6,10 +6,10 @@
 FROM rust:1.95-bookworm AS build
 WORKDIR /src
 COPY . .
-RUN cargo build --release --locked && mkdir /data
+RUN cargo build --profile dist --locked && mkdir /data
 
 FROM gcr.io/distroless/cc-debian12:nonroot
-COPY --from=build /src/target/release/tessera /usr/bin/tessera
+COPY --from=build /src/target/dist/tessera /usr/bin/tessera
 COPY --from=build /src/crates/dashboard/page/vendor/LICENSE /usr/share/doc/tessera/LICENSE-uPlot
 COPY --from=build --chown=nonroot:nonroot /data /data
 WORKDIR /data

@@ -1,7 +1,7 @@
 //! Measures how fast an RDB file is loaded: makes files, and loads them with one thread or several.
 //!
 //! ```text
-//! cargo build --release -p tessera-dataset --example load_speed
+//! cargo build --profile dist -p tessera-dataset --example load_speed
 //! load_speed make FILE KEYS strings|mixed|cluster   # cluster: strings, in the order of slots
 //! load_speed load FILE [INSERTERS] [cluster]        # 0 inserters: one thread does everything
 //! load_speed parse FILE                             # reading alone, nothing is kept

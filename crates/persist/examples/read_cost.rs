@@ -1,5 +1,5 @@
 //! How fast an increment is read: commands SET with keys of 16 bytes and values of 64, in batches
-//! of 32, whose first two arguments are looked at. `cargo run --release -p tessera-persist
+//! of 32, whose first two arguments are looked at. `cargo run --profile dist -p tessera-persist
 //! --example read_cost [commands]`
 
 use std::io::Read;

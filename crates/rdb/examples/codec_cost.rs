@@ -1,7 +1,7 @@
 //! Measures how long entries take to encode and to read: nanoseconds per entry, by size and kind of
 //! value.
 //!
-//! `cargo run --release -p tessera-rdb --example codec_cost`
+//! `cargo run --profile dist -p tessera-rdb --example codec_cost`
 
 use std::hint::black_box;
 use std::time::Instant;

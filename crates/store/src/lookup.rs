@@ -94,6 +94,7 @@ impl<'g, 'k> Found<'g, 'k> {
 }
 
 impl Found<'_, '_> {
+    #[inline]
     fn table(&mut self) -> &mut Table<Entry> {
         let databases = self.guard.keyspace.databases();
         self.guard.data.table_mut(self.db, databases)
