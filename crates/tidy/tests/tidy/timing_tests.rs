@@ -62,7 +62,7 @@ fn few_tests_may_run_twice() {
 fn tests_that_may_run_twice_exist_and_draw_no_random_input() {
     let sources = sources();
     let complaint =
-        |entry: &String| Some(format!("{LIST}: {entry}: {}", objection(entry, &sources)?));
+        |entry: &String| Some(format!("{LIST}: {entry}: {}", objection(entry, sources)?));
     none(entries().iter().filter_map(complaint).collect());
 }
 

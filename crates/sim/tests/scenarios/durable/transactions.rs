@@ -103,7 +103,7 @@ fn keys_are_free_soon_after_a_node_is_gone_for_good(seed: u64) {
     await_that(&mut sim, "a transaction is open", Simulation::has_open_transactions);
     // Each node is a coordinator, and the first three are participants too.
     let host = (seed / 2 % 6) as HostId;
-    if seed % 2 == 0 {
+    if seed.is_multiple_of(2) {
         sim.kill(host)
     } else {
         sim.pause(host)
