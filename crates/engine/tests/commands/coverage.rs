@@ -589,7 +589,8 @@ fn arguments_of_any_kind_do_no_harm() {
             // keys here.
             for name in names(&mut client).into_iter().filter(|name| name != "debug|populate") {
                 for (at, first) in hostile.iter().enumerate() {
-                    for len in 0..5 {
+                    // A call without arguments is the same for every `first`.
+                    for len in usize::from(at > 0)..5 {
                         let mut words: Vec<&str> = name.split('|').collect();
                         words.extend(
                             std::iter::once(first).chain(&hostile[at..]).chain(&hostile).take(len),

@@ -154,9 +154,9 @@ fn grows_and_shrinks(cli: &Cli, peer: Option<&Path>) {
     let [first, second, replica] = [(); 3].map(|()| Server::tessera(temp.path(), &CLUSTER));
     let third = node_of(peer, temp.path(), &CLUSTER);
     join(&[&first, &second]);
-    let tags: Vec<String> = (0..8).map(|at| tag_in(&[(at * 2000, at * 2000 + 50)])).collect();
-    for tag in &tags {
-        let node = if tags[..5].contains(tag) { &first } else { &second };
+    // Each primary gives its lowest slots. The last tag stays where it is.
+    let tags = [0, 8192, 12_000].map(|slot| tag_in(&[(slot, slot + 10)]));
+    for (tag, node) in tags.iter().zip([&first, &second, &second]) {
         assert_eq!(node.say(&format!("SET {{{tag}}} {tag}")).text(), "OK");
     }
     let counters = Counters::start(&[&first, &second], &tags);
@@ -166,11 +166,12 @@ fn grows_and_shrinks(cli: &Cli, peer: Option<&Path>) {
     cli.run("add-node", &third, &[&address(&first)]);
     await_well(&[&first, &second, &third]);
     await_agreement(cli, &first);
-    let weight = format!("{}=0.02", id(&third));
+    let weight = format!("{}=0.005", id(&third));
     let threshold = ["--cluster-threshold", "1", "--cluster-use-empty-masters"];
     cli.run("rebalance", &first, &[&["--cluster-weight", &weight][..], &threshold].concat());
     let slots = slots_of(&third);
-    assert!((150..=180).contains(&slots), "{slots}");
+    assert!((36..=46).contains(&slots), "{slots}");
+    assert_eq!(third.say("DBSIZE").integer(), 4, "two counters and two values have moved");
     await_agreement(cli, &first);
 
     // And a replica of it too.
