@@ -14,7 +14,7 @@ mod autopilot;
 mod coincidences;
 mod controls;
 mod handover;
-mod large_values;
+mod hold_time;
 mod nemesis;
 mod operator;
 mod random;

@@ -79,7 +79,7 @@ fn a_chain_of_undeclared_keys_runs_once() {
     assert_eq!(hits, 500);
 }
 
-/// The simulator's `large_values.rs` checks the default hold time, on a virtual clock.
+/// The simulator's `hold_time.rs` checks the default hold time, on a virtual clock.
 #[test]
 fn a_value_of_100_megabytes_is_renamed_and_copied_within_the_default_size_limits() {
     let shards = Shards::start("--proxy-max-hold-time 600000 --proxy-timeout 600000");
@@ -89,16 +89,6 @@ fn a_value_of_100_megabytes_is_renamed_and_copied_within_the_default_size_limits
     assert_eq!(run(&mut client, "COPY b c"), "1");
     let check = "MULTI; EXISTS a; STRLEN b; GETRANGE c 104857599 -1; PERSIST c; EXEC";
     assert_eq!(run(&mut client, check), "[0 104857600 x 1]");
-}
-
-#[test]
-fn a_script_with_too_many_round_trips_runs_on_copies_of_small_values() {
-    let shards = Shards::start("");
-    let mut client = shards.client(0);
-    let script = "redis.call('INCR', 'a') for i = 1, 40000 do redis.call('EXISTS', 'a') end \
-        return redis.call('INCR', 'b')";
-    assert_eq!(show(&client.ask(&["EVAL", script, "2", "a", "b"])), "1");
-    assert_eq!(run(&mut client, "MGET a b"), "[1 1]");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The default hold time of a transaction grows with the values that it copies.
+//! Transactions that need more than the default hold time.
 
 use super::{begin_with, options};
 use tessera_cluster::ClusterConfig;
@@ -9,6 +9,15 @@ use tessera_sim::{DataOptions, HostId, Setup, Simulation, Workload};
 const SOURCE: HostId = 2;
 const COORDINATOR: HostId = 1;
 
+fn idle_cluster() -> Simulation {
+    let options = DataOptions { workload: Workload::Transactions, ..options(None) };
+    let setup = Setup { shards: 3, replicas: 0 };
+    let mut sim = begin_with(1, setup, ClusterConfig::default(), options);
+    sim.stop_clients();
+    sim.run_for(1000);
+    sim
+}
+
 fn copied_bytes(sim: &mut Simulation) -> String {
     let info = sim.order(COORDINATOR, "INFO everything").expect("it runs");
     let value = info.lines().find_map(|line| line.strip_prefix("proxy_copied_bytes:"));
@@ -18,11 +27,7 @@ fn copied_bytes(sim: &mut Simulation) -> String {
 /// Renames a value across shards, where each copy takes twice the default hold time. Returns the
 /// reply and the number of copies.
 fn rename_slowly(length: usize) -> (String, usize) {
-    let options = DataOptions { workload: Workload::Transactions, ..options(None) };
-    let setup = Setup { shards: 3, replicas: 0 };
-    let mut sim = begin_with(1, setup, ClusterConfig::default(), options);
-    sim.stop_clients();
-    sim.run_for(1000);
+    let mut sim = idle_cluster();
     let line = format!("SETRANGE a {} x", length - 1);
     let reply = sim.request(SOURCE, &line, &mut |sim| sim.run_for(1));
     assert_eq!(reply, Some(format!(":{length}\r\n")));
@@ -48,4 +53,23 @@ fn only_a_large_value_may_outlast_the_default_hold_time() {
     assert_eq!(rename_slowly(24 << 20), ("+OK\r\n".to_owned(), 1));
     let (_, copies) = rename_slowly(100 << 10);
     assert!(copies > 1, "the first attempt has kept its keys");
+}
+
+#[test]
+fn a_script_with_too_many_round_trips_runs_on_copies_of_small_values() {
+    let mut sim = idle_cluster();
+    for (round_trips, count, is_copied) in [(10, 1, false), (2000, 2, true)] {
+        let script = format!(
+            "redis.call('INCR','a') for i=1,{round_trips} do redis.call('EXISTS','a') end \
+             return redis.call('INCR','b')"
+        );
+        // Spaces separate the arguments of a request.
+        let line = format!("EVAL {} 2 a b", script.replace(' ', "\t"));
+        let before = copied_bytes(&mut sim);
+        let reply = sim.request_at_proxy_port(COORDINATOR, &line, &mut |sim| sim.run_for(10));
+        assert_eq!(reply, Some(format!(":{count}\r\n")));
+        assert_eq!(copied_bytes(&mut sim) != before, is_copied, "{round_trips} round trips");
+        let value = sim.request(SOURCE, "GET a", &mut |sim| sim.run_for(1));
+        assert_eq!(value, Some(format!("$1\r\n{count}\r\n")));
+    }
 }
