@@ -86,8 +86,7 @@ pub fn prepare<'c, R, E: From<Error>>(
     let is_limited = limits.growth != usize::MAX;
     let mut needs_forecast = is_limited;
 
-    let mut order: Vec<usize> = (0..matches.len()).collect();
-    order.sort_by(|&left, &right| matches[right].place.cmp(&matches[left].place));
+    let order = last_first(matches);
     let mut results: Vec<Option<R>> = matches.iter().map(|_| None).collect();
     let (mut copy, mut is_changed) = (document.clone(), false);
     for (done, &at) in order.iter().enumerate() {
@@ -116,6 +115,13 @@ pub fn prepare<'c, R, E: From<Error>>(
         is_changed = true;
     }
     Ok((is_changed.then_some(Pending(Step::Whole(copy))), results.into_iter().flatten().collect()))
+}
+
+/// The indexes of the matches, from the document's end to its beginning.
+fn last_first(matches: &[Match<'_>]) -> Vec<usize> {
+    let mut order: Vec<usize> = (0..matches.len()).collect();
+    order.sort_by(|&left, &right| matches[right].place.cmp(&matches[left].place));
+    order
 }
 
 impl Change<'_> {

@@ -26,7 +26,7 @@ fn normal(member: Element<'_>) -> Element<'_> {
 /// Calls `see` with the members that all sets have, until it breaks. The sets are sorted by size,
 /// since the smallest is walked through. Without any set it shows none.
 pub fn intersection<'a>(sets: &mut [&'a Set], mut see: impl FnMut(Element<'a>) -> ControlFlow<()>) {
-    sets.sort_by_key(|set| set.len());
+    smallest_first(sets);
     let Some((smallest, others)) = sets.split_first() else { return };
     for member in smallest.iter() {
         let mut probe = Probe::of(member);
@@ -95,6 +95,10 @@ fn prefers_lookup(first: &Set, others: &[&Set]) -> bool {
     let lookups = first.len() as u128 * (others.len() as u128 + 1);
     let members = others.iter().fold(first.len() as u128, |sum, set| sum + set.len() as u128);
     lookups / 2 <= members
+}
+
+fn smallest_first(sets: &mut [&Set]) {
+    sets.sort_by_key(|set| set.len());
 }
 
 /// Sorts the sets so that a member which some of them have is found soon.

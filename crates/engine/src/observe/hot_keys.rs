@@ -159,7 +159,7 @@ impl Search {
     }
 
     /// Ranks the keys, extrapolating from the sampled calls to all calls.
-    fn ranking(&self, of: impl Fn(&Table) -> &Heaviest, unit: u64) -> Ranking {
+    fn ranking(&self, of: fn(&Table) -> &Heaviest, unit: u64) -> Ranking {
         let mut sums: HashMap<Vec<u8>, u64> = HashMap::new();
         for table in &self.tables {
             for (key, weight) in of(&table.lock()).certain() {

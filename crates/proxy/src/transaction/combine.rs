@@ -144,9 +144,12 @@ impl Steps<'_, '_, '_> {
                 .push(name.clone());
             wanted.push(name);
         }
-        let found = self.exchange(steps).await?.into_iter().flat_map(|(_, stepped)| stepped.copies);
-        let excerpts: Excerpts =
-            found.map(|excerpt| (excerpt.copy.name.clone(), excerpt)).collect();
+        let mut excerpts = Excerpts::new();
+        for (_, stepped) in self.exchange(steps).await? {
+            for excerpt in stepped.copies {
+                excerpts.insert(excerpt.copy.name.clone(), excerpt);
+            }
+        }
         if excerpts.keys().eq(wanted) { Ok(excerpts) } else { Err(lost_link().into()) }
     }
 

@@ -179,10 +179,15 @@ impl Engine {
                 self.send_to(info.thread(), Kind::RedirectBroken, to, id.as_bytes());
             }
         }
-        own.sort_unstable_by_key(|(thread, to)| (*thread, to.client));
-        for group in own.chunk_by(|(thread, _), (other, _)| thread == other) {
+        self.send_by_thread(own, kind(false), &bytes);
+    }
+
+    /// Queues a message for clients, each of which is given with its thread.
+    fn send_by_thread(&self, mut clients: Vec<(usize, Subscriber)>, kind: Kind, bytes: &[u8]) {
+        clients.sort_unstable_by_key(|(thread, to)| (*thread, to.client));
+        for group in clients.chunk_by(|(thread, _), (other, _)| thread == other) {
             let to = group.iter().map(|(_, to)| *to).collect();
-            self.send_to(group[0].0, kind(false), to, &bytes);
+            self.send_to(group[0].0, kind, to, bytes);
         }
     }
 

@@ -133,7 +133,7 @@ impl<'a> Combined<'a> {
     /// The members of any input. Their scores are aggregated from the smallest input to the
     /// largest, as Redis does.
     pub(super) fn union(inputs: &'a mut [Input<'_>], aggregate: Aggregate) -> Combined<'a> {
-        inputs.sort_by_key(|input| input.source.len());
+        smallest_first(inputs);
         let inputs = &*inputs;
         let largest = inputs.last().map_or(0, |input| input.source.len());
         let mut scores: HashMap<Cow<'a, [u8]>, f64> = HashMap::with_capacity(largest);
@@ -218,13 +218,17 @@ pub(super) fn count_common(inputs: &mut [Input<'_>], limit: usize) -> usize {
     count
 }
 
+fn smallest_first(inputs: &mut [Input<'_>]) {
+    inputs.sort_by_key(|input| input.source.len());
+}
+
 /// Calls `see` with the members of all inputs until it gives false.
 fn each_common<'a>(
     inputs: &'a mut [Input<'_>],
     aggregate: Aggregate,
     mut see: impl FnMut(Element<'a>, f64) -> bool,
 ) {
-    inputs.sort_by_key(|input| input.source.len());
+    smallest_first(inputs);
     let Some((first, others)) = inputs.split_first() else { return };
     first.source.each(|member, score| {
         let (mut probe, mut total) =
