@@ -41,6 +41,10 @@ static unsigned int hash_words(const char *bytes, size_t len) {
 }
 ";
 
+/// Without this flag the linker decides where in a cache line the interpreter's loop starts. On a
+/// Xeon, that changes the speed of a counting loop by 15 % from one build to the next.
+const ALIGN: &str = "-falign-functions=64";
+
 fn main() -> Result<(), Box<dyn Error>> {
     let out = PathBuf::from(env::var_os("OUT_DIR").ok_or("cargo sets OUT_DIR")?);
     let built = build_stock(&out.join("stock"))?;
@@ -75,7 +79,7 @@ fn build_stock(directory: &Path) -> Result<Vec<PathBuf>, Box<dyn Error>> {
     if directory.exists() {
         fs::remove_dir_all(directory)?;
     }
-    let flags = format!("{} -MD", env::var("CFLAGS").unwrap_or_default());
+    let flags = format!("{} {ALIGN} -MD", env::var("CFLAGS").unwrap_or_default());
     // SAFETY: the build script has no other thread yet.
     unsafe { env::set_var("CFLAGS", flags) };
     let lua = lua_src::Build::new().out_dir(directory).opt_level("2").try_build(lua_src::Lua51)?;

@@ -278,6 +278,7 @@ pub(crate) fn acl_check_cmd(frame: &mut Frame<'_>) -> Outcome {
 
 impl Frame<'_> {
     /// Calls `act` with the room for commands, empty but for the chosen protocol.
+    #[inline]
     fn with_scratch<R>(&mut self, act: impl FnOnce(&mut Self, &mut Scratch) -> R) -> R {
         let mut scratch = self.take_scratch();
         let result = act(self, &mut scratch);

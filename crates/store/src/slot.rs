@@ -425,6 +425,7 @@ impl<'k> SlotGuard<'k> {
     }
 
     /// The databases that may have keys here are those below this number.
+    #[inline]
     pub fn databases(&self) -> usize {
         self.data.table_count()
     }
@@ -440,11 +441,13 @@ impl<'k> SlotGuard<'k> {
     }
 
     /// The number of keys with an expiry in one database.
+    #[inline]
     pub fn expiring(&self, db: usize) -> usize {
         self.data.table(db).map_or(0, Table::marked)
     }
 
     /// The number of keys in one database of whose elements some expire by themselves.
+    #[inline]
     pub fn aging(&self, db: usize) -> usize {
         self.data.table(db).map_or(0, Table::aging)
     }
