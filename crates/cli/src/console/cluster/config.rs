@@ -52,9 +52,19 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failur
     Ok(())
 }
 
+/// Separates the node's address, of one or two words, from the action.
+fn split(words: &[Vec<u8>]) -> (&[Vec<u8>], &[Vec<u8>]) {
+    words.split_at(if text(&words[1]).parse::<u16>().is_ok() { 2 } else { 1 })
+}
+
+/// Whether the action changes nothing.
+pub(super) fn only_reads(words: &[Vec<u8>]) -> bool {
+    let (_, action) = split(words);
+    action.first().is_some_and(|verb| verb == b"list" || verb == b"get")
+}
+
 fn act(manager: &Manager, words: &[Vec<u8>]) -> Result<Outcome, Failure> {
-    let (address, action) =
-        words.split_at(if text(&words[1]).parse::<u16>().is_ok() { 2 } else { 1 });
+    let (address, action) = split(words);
     let (host, port) = manager.resolve_proxy(place(address)?);
     let link = &mut manager.connector.open(&host, port)?;
     let action: Vec<&[u8]> = action.iter().map(Vec::as_slice).collect();

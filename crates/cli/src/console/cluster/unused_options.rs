@@ -52,6 +52,8 @@ pub(super) fn check(
     };
     let general = if name == "plan" { "apply" } else { name };
     let specific = format!("{general}{action}");
+    let only_reads =
+        READ_ONLY.contains(&name) || (name == "config" && super::config::only_reads(words));
     let mut warnings = Vec::new();
     // Database 0 is the default, and a URI can name another one too.
     let given = options.given.iter().copied().filter(|option| *option != "-n");
@@ -64,7 +66,7 @@ pub(super) fn check(
             None if MODES.iter().any(|mode| mode.names[0] == option) => String::new(),
             None => continue,
         };
-        if !READ_ONLY.contains(&name) && limits_change(option, &specific, options) {
+        if !only_reads && limits_change(option, &specific, options) {
             return Err(format!(
                 "[ERR] {name}{action} does not support {option}{hint}. Nothing was changed."
             ));
@@ -141,6 +143,7 @@ mod tests {
             "call a:1 FLUSHALL --cluster-to b",
             "call a:1 FLUSHALL --cluster-only-masters --cluster-only-replicas",
             "restart a:1 --cluster-only-replicas",
+            "config a 1 set maxmemory 1gb --cluster-only-masters",
         ] {
             assert!(check_line(line).is_err(), "{line}");
         }
@@ -156,6 +159,7 @@ mod tests {
             ("rebalance a:1 --cluster-from all -n 2", 2),
             ("del-node a:1 b --cluster-slave --cluster-threshold 1", 2),
             ("restore a:1 dir --pattern *", 1),
+            ("config a 1 get maxmemory --cluster-only-masters --cluster-simulate", 2),
             ("plan grow a:1 b:1 --cluster-weight b=0", 1),
             ("check a:1 --cluster-simulate --cluster-only-masters --cluster-only-replicas", 3),
             ("restore a:1 dir -n 0 --cluster-simulate --cluster-yes", 0),
