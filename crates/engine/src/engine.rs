@@ -58,6 +58,8 @@ pub struct Engine {
     pub module_dialect: Mutex<ModuleDialect>,
     /// The most bytes that the snapshot needs for the large value that it is writing.
     pub snapshot_buffers: AtomicU64,
+    /// The bytes of the buffers in which slot migrations and rewrites hold data as commands.
+    pub command_buffers: AtomicU64,
     /// The connected replicas that may lack a module type, by the index of that type.
     pub replicas_lacking: Box<[AtomicUsize]>,
     /// The clients that wait, and the work that is deferred.
@@ -152,6 +154,7 @@ impl Engine {
             is_of_redis: AtomicBool::new(false),
             module_dialect: Mutex::default(),
             snapshot_buffers: AtomicU64::new(0),
+            command_buffers: AtomicU64::new(0),
             replicas_lacking: loaders().iter().map(|_| AtomicUsize::new(0)).collect(),
             waits: Waits::new(),
             push: Push::new(options.threads, options.replication_id),

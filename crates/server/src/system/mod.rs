@@ -15,6 +15,7 @@ pub(crate) mod syslog;
 pub(crate) mod ticks;
 pub(crate) mod time;
 pub(crate) mod title;
+pub(crate) mod uncounted;
 
 /// The version of this program.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -172,3 +172,56 @@ fn a_slot_migration_sends_a_filter_in_chunks() {
     assert!(peak(&source) < most, "{} of {most}", peak(&source));
     assert_eq!(digest(&target), before);
 }
+
+/// Fills a cache with small keys and two documents in slot 0, up to less than a document's size.
+fn fill_with_documents(server: &Server) {
+    let mut state = 1u64;
+    let mut incompressible = || {
+        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        format!("{:08x}", state >> 32)
+    };
+    for key in 0..2 {
+        let text: String = (0..2 * MIB).map(|_| incompressible()).collect();
+        server.run_all(&[&format!("JSON.SET {{06S}}d{key} $ \"{text}\"")]);
+    }
+    for key in 0..100 {
+        server.run_all(&[&format!("SET {{06S}}{key} value")]);
+    }
+    server.run_all(&["CONFIG SET maxmemory-policy allkeys-lru"]);
+    leave_room(server, 10 * MIB);
+}
+
+/// Runs a job while a client writes, because every write evicts keys if memory is short.
+fn write_during(server: &Server, job: impl FnOnce() + Send) {
+    std::thread::scope(|scope| {
+        let job = scope.spawn(job);
+        let mut wire = server.wire();
+        while !job.is_finished() {
+            assert_eq!(wire.say("SET {b}other value").text(), "OK");
+        }
+    });
+}
+
+#[test]
+fn a_slot_migration_of_large_documents_evicts_nothing() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let flags = [&CLUSTER[..], &FLAGS].concat();
+    let [source, target] = [(); 2].map(|()| Server::tessera(temp.path(), &flags));
+    join(&[&source, &target]);
+    fill_with_documents(&source);
+    write_during(&source, || migrate(source.port, target.port, (0, 0)));
+    assert_eq!(source.wire().info("stats", "evicted_keys"), "0");
+    assert_eq!(target.say("DBSIZE").integer(), 102);
+}
+
+#[test]
+fn a_rewrite_of_large_documents_evicts_nothing() {
+    let (_temp, server) = start(&[&FLAGS[..], &["--aof-use-rdb-preamble", "no"]].concat());
+    fill_with_documents(&server);
+    write_during(&server, || {
+        server.run_all(&["BGREWRITEAOF"]);
+        server.await_info("aof_rewrite_in_progress", "0");
+    });
+    assert_eq!(server.wire().info("persistence", "aof_last_bgrewrite_status"), "ok");
+    assert_eq!(server.wire().info("stats", "evicted_keys"), "0");
+}

@@ -55,9 +55,9 @@ pub(super) fn of(engine: &Engine, config: &Config) -> Usage {
 
 /// Bytes that `maxmemory` does not count: what the log keeps for the append-only file and for
 /// replicas that are behind, what waits for the targets of slot migrations, and large values
-/// that a snapshot keeps or is writing.
+/// that a snapshot or a rewrite keeps or is writing.
 pub(crate) fn uncounted_memory(engine: &Engine) -> u64 {
     let behind = if engine.log.is_active() { engine.log.bytes_beyond_backlog() } else { 0 };
-    let exported = engine.migration.slots.export_buffers.load(Relaxed);
-    behind + exported + engine.snapshot_buffers.load(Relaxed) + engine.keyspace.kept_for_snapshot()
+    let buffers = engine.command_buffers.load(Relaxed) + engine.snapshot_buffers.load(Relaxed);
+    behind + buffers + engine.keyspace.kept_for_snapshot()
 }

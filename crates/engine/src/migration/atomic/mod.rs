@@ -35,7 +35,7 @@ use hold::HeldSlots;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::AtomicBool;
 use tessera_slot::{Slot, SlotSet};
 
 /// This node's migrations, and what tests want of them.
@@ -49,8 +49,6 @@ pub struct SlotMigrations {
     /// slots are set.
     dropping: Mutex<SlotSet>,
     pub(crate) held: HeldSlots,
-    /// The bytes of the buffers in which data waits for targets.
-    pub export_buffers: AtomicU64,
     /// DEBUG SLOTMIGRATION PREVENT-PAUSE: no source holds writes back.
     pub prevents_pause: AtomicBool,
     /// DEBUG SLOTMIGRATION PREVENT-FAILOVER: no target claims slots.

@@ -14,7 +14,6 @@
 
 mod brake;
 mod handshake;
-mod uncounted;
 mod wire;
 
 use crate::io::Mailbox;
@@ -23,6 +22,7 @@ use crate::persistence::snapshots::Pipe;
 use crate::server::Server;
 use crate::system::logging::limited;
 use crate::system::time;
+use crate::system::uncounted::Uncounted;
 use brake::Brake;
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -37,10 +37,9 @@ use tessera_engine::{
     Departure, Holder, Operation, Phase, SlotFilter, SlotHold, SlotMigration, SlotSource,
     SourceEnd, SourceEvent, SourceOrder, SourceView, may_lack,
 };
-use tessera_log::Reader;
+use tessera_log::{Reader, encode_command};
 use tessera_replication::{Payload as _, PayloadPiece};
 use tessera_slot::{Millis, NodeId, Offset};
-use uncounted::Uncounted;
 use wire::Wire;
 
 /// The most migrations from this node at a time.
@@ -157,7 +156,7 @@ impl<'a> Export<'a> {
             brake: Some(Brake::new(&server.engine, job)),
             hold: None,
             drains_to: None,
-            uncounted: Uncounted::new(&server.engine.migration.slots.export_buffers),
+            uncounted: Uncounted::new(&server.engine.command_buffers),
         }
     }
 
@@ -193,10 +192,10 @@ impl<'a> Export<'a> {
         let engine = &self.server.engine;
         match order {
             SourceOrder::Say(word) => {
-                if let Some(wire) = &mut self.wire {
-                    let words = ["CLUSTER", "SYNCSLOTS"].into_iter().chain(word.split(' '));
-                    wire.say(&words.map(str::as_bytes).collect::<Vec<_>>());
-                }
+                let words = ["CLUSTER", "SYNCSLOTS"].into_iter().chain(word.split(' '));
+                let mut command = Vec::new();
+                encode_command(&mut command, &words.map(str::as_bytes).collect::<Vec<_>>());
+                self.queue(&command);
             }
             SourceOrder::Enter(phase) => {
                 self.job.enter(phase, time::unix());
@@ -335,10 +334,11 @@ impl<'a> Export<'a> {
             time::unix(),
         );
         let job = self.job;
+        let uncounted = Uncounted::new(&self.server.engine.command_buffers);
         let shared = RefCell::new(self);
         let payload = Payload { pipe, export: &shared, chunk: Arc::default(), taken: 0 };
         let mut write = |bytes: &[u8]| shared.borrow_mut().send(bytes).map_err(stopped);
-        let mut sent = Sent { job, all: job.status().keys.1 };
+        let mut sent = Sent { job, all: job.status().keys.1, uncounted };
         let translated = translate(payload, &mut write, &options, Purpose::Migration, &mut sent);
         let export = shared.into_inner();
         match translated {
@@ -361,8 +361,8 @@ impl<'a> Export<'a> {
             self.iterate(NAP)?;
             self.read_log()?;
         }
+        self.queue(bytes);
         if let Some(wire) = &mut self.wire {
-            wire.out().extend_from_slice(bytes);
             // The next iteration finds a broken connection.
             let _ = wire.send();
         }
@@ -370,6 +370,15 @@ impl<'a> Export<'a> {
             self.iterate(Duration::ZERO)?;
         }
         self.read_log()
+    }
+
+    /// Gives the connection whole commands.
+    fn queue(&mut self, commands: &[u8]) {
+        if let Some(wire) = &mut self.wire {
+            let out = wire.out();
+            self.uncounted.reserve(out, commands.len());
+            out.extend_from_slice(commands);
+        }
     }
 
     /// Reads what was written meanwhile, so that of the replication log little is kept for this
@@ -494,16 +503,21 @@ pub(crate) fn address_of(server: &Server, node: NodeId, tls: bool) -> Option<Soc
     Some(SocketAddr::new(node.ip?, node.client_port(tls)))
 }
 
-/// Notes how much was sent.
+/// Notes how much was sent, and the memory that the translation holds.
 struct Sent<'a> {
     job: &'a SlotMigration,
     all: u64,
+    uncounted: Uncounted<'a>,
 }
 
 impl Observer for Sent<'_> {
     fn progress(&mut self, progress: Progress) -> ControlFlow<()> {
         self.job.set_keys(progress.keys, self.all);
         ControlFlow::Continue(())
+    }
+
+    fn note_buffers(&mut self, bytes: usize) {
+        self.uncounted.set(bytes);
     }
 }
 

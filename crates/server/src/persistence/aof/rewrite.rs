@@ -6,16 +6,16 @@ use crate::persistence::snapshots::{FileOwner, Moment, SaveError, SnapshotFile};
 use crate::persistence::{NOT_WHOLE, temporary_name};
 use crate::server::Server;
 use crate::system::time;
+use crate::system::uncounted::Uncounted;
 use parking_lot::Mutex;
 use std::io::{BufReader, Result};
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use tessera_config::Config;
 use tessera_config::table::persistence::RdbSaveVersion;
 use tessera_dataset::{LoadOptions, Observer, Progress, Purpose, Versions, split_aging, translate};
-use tessera_engine::{AofStatus, Fail, Health};
+use tessera_engine::{AofStatus, Engine, Fail, Health};
 use tessera_persist::{BaseKind, DataFile, Disk, LogMark, OWN_CHANGES};
 use tessera_slot::Millis;
 
@@ -311,20 +311,21 @@ impl Base {
     /// Writes the base anew: as commands, or as RDB with commands behind it.
     fn translate(&mut self) -> std::result::Result<(), SaveError> {
         let Some(server) = self.server.upgrade() else { return Ok(()) };
-        let config = server.engine.config();
         let parts = [temporary_name("base.rdb"), temporary_name("hashes.rdb")];
-        let written = self.write_commands(&config, &parts);
+        let written = self.write_commands(&server.engine, &parts);
         // A leftover file is removed at the next start.
         parts.iter().for_each(|name| drop(self.disk.remove(name)));
         self.kind = BaseKind::Aof;
         written.map_err(SaveError::Translation)
     }
 
-    fn write_commands(&self, config: &Config, [whole, hashes]: &[String; 2]) -> anyhow::Result<()> {
+    fn write_commands(&self, engine: &Engine, [whole, hashes]: &[String; 2]) -> anyhow::Result<()> {
+        let config = engine.config();
         self.disk.rename(&self.temporary, whole)?;
         let in_portions = config.persistence.aof_rewrite_incremental_fsync;
         let mut file = DataFile::create(self.disk.clone(), &self.temporary, in_portions)?;
-        let mut wanted = WhileWanted(&self.cancelled);
+        let uncounted = Uncounted::new(&engine.command_buffers);
+        let mut wanted = WhileWanted { cancelled: &self.cancelled, uncounted };
         let mut input = self.disk.read(whole, 0)?;
         if self.kind == BaseKind::Rdb {
             let mut aging = DataFile::create(self.disk.clone(), hashes, false)?;
@@ -340,18 +341,29 @@ impl Base {
                 file.write(OWN_CHANGES)?;
             }
         }
-        let options = LoadOptions::of(config, tessera_engine::modules::loaders(), time::unix());
+        let options = LoadOptions::of(&config, tessera_engine::modules::loaders(), time::unix());
         translate(input, &mut |bytes| file.write(bytes), &options, Purpose::File, &mut wanted)?;
         Ok(file.keep()?)
     }
 }
 
 /// A base is written as commands until nobody wants it any more.
-struct WhileWanted<'a>(&'a AtomicBool);
+struct WhileWanted<'a> {
+    cancelled: &'a AtomicBool,
+    uncounted: Uncounted<'a>,
+}
 
 impl Observer for WhileWanted<'_> {
     fn progress(&mut self, _: Progress) -> ControlFlow<()> {
-        if self.0.load(Relaxed) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        if self.cancelled.load(Relaxed) {
+            ControlFlow::Break(())
+        } else {
+            ControlFlow::Continue(())
+        }
+    }
+
+    fn note_buffers(&mut self, bytes: usize) {
+        self.uncounted.set(bytes);
     }
 }
 

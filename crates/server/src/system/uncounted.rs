@@ -1,30 +1,30 @@
-//! The memory of a migration's buffers, which `maxmemory` does not count.
+//! The buffers of a migration or an append-only file rewrite, which `maxmemory` does not count.
 //!
 //! Otherwise keys would be evicted for writes that wait for the target. Each eviction is one more
 //! such write, so a node at its limit could lose all its keys.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// One migration's part of the engine's total. It is taken back when this is dropped.
-pub(super) struct Uncounted<'a> {
+/// One job's part of the engine's total. It is taken back when this is dropped.
+pub(crate) struct Uncounted<'a> {
     total: &'a AtomicU64,
     own: u64,
 }
 
 impl<'a> Uncounted<'a> {
-    pub(super) fn new(total: &'a AtomicU64) -> Uncounted<'a> {
+    pub(crate) fn new(total: &'a AtomicU64) -> Uncounted<'a> {
         Uncounted { total, own: 0 }
     }
 
     /// The buffers have this many bytes of room.
-    pub(super) fn set(&mut self, bytes: usize) {
+    pub(crate) fn set(&mut self, bytes: usize) {
         let before = std::mem::replace(&mut self.own, bytes as u64);
         self.total.fetch_add(self.own.wrapping_sub(before), Relaxed);
     }
 
     /// Makes room for `more` bytes in a buffer. Other threads evict meanwhile, so the new room is
     /// announced before it is allocated.
-    pub(super) fn reserve(&mut self, buffer: &mut Vec<u8>, more: usize) {
+    pub(crate) fn reserve(&mut self, buffer: &mut Vec<u8>, more: usize) {
         if buffer.capacity() - buffer.len() < more {
             let room = 2 * buffer.len() + more;
             self.set(self.own as usize + room);
