@@ -11,6 +11,8 @@ use crate::Payload;
 use crate::pieces::{ModulePieces, Pieces};
 use crate::value::{large_value_type, put_part};
 use parking_lot::Mutex;
+use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use tessera_collections::Kind;
 use tessera_collections::capture::Part;
@@ -27,15 +29,17 @@ const CHUNK: usize = 64 << 10;
 /// Entries that writers have handed over before they changed them, encoded, with their databases.
 pub struct PreservedEntries {
     /// A leaf: nothing is locked while it is held.
-    entries: Mutex<Vec<(usize, Vec<u8>)>>,
+    entries: Mutex<VecDeque<(usize, Vec<u8>)>>,
+    /// The bytes of memory that they take.
+    memory: Arc<AtomicU64>,
     keys: AtomicU64,
     format: EntryFormat,
 }
 
 impl PreservedEntries {
-    /// Begins without entries.
-    pub fn new(format: EntryFormat) -> PreservedEntries {
-        PreservedEntries { entries: Mutex::default(), keys: AtomicU64::new(0), format }
+    /// Begins without entries. Their memory is added to `memory` while they wait here.
+    pub fn new(format: EntryFormat, memory: Arc<AtomicU64>) -> PreservedEntries {
+        PreservedEntries { entries: Mutex::default(), memory, keys: AtomicU64::new(0), format }
     }
 
     /// How they are written.
@@ -48,9 +52,17 @@ impl PreservedEntries {
         self.keys.load(Relaxed)
     }
 
-    /// Takes those that have come since the last call.
-    pub fn take(&self) -> Vec<(usize, Vec<u8>)> {
-        std::mem::take(&mut *self.entries.lock())
+    /// Takes the oldest entries, about 64 KiB of them.
+    pub fn take(&self) -> Option<(usize, Vec<u8>)> {
+        let (db, bytes) = self.entries.lock().pop_front()?;
+        self.memory.fetch_sub(bytes.capacity() as u64, Relaxed);
+        Some((db, bytes))
+    }
+}
+
+impl Drop for PreservedEntries {
+    fn drop(&mut self) {
+        while self.take().is_some() {}
     }
 }
 
@@ -112,11 +124,16 @@ impl EntryFormat {
 impl SnapshotSink for PreservedEntries {
     fn preserve(&self, db: usize, entry: &Entry) {
         let mut entries = self.entries.lock();
-        if entries.last().is_none_or(|(last, bytes)| *last != db || bytes.len() >= CHUNK) {
-            entries.push((db, Vec::with_capacity(256)));
+        if entries.back().is_none_or(|(last, bytes)| *last != db || bytes.len() >= CHUNK) {
+            entries.push_back((db, Vec::new()));
         }
-        let (_, bytes) = entries.last_mut().expect("just pushed");
+        let (_, bytes) = entries.back_mut().expect("just pushed");
+        let before = bytes.capacity();
         self.format.encode(bytes, entry);
+        if bytes.len() >= CHUNK {
+            bytes.shrink_to_fit();
+        }
+        self.memory.fetch_add((bytes.capacity() as u64).wrapping_sub(before as u64), Relaxed);
         self.keys.fetch_add(1, Relaxed);
     }
 }

@@ -19,7 +19,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering:
 use std::sync::{Arc, OnceLock};
 use tessera_config::Config;
 use tessera_dataset::{ModuleDialect, Versions};
-use tessera_log::{Log, ReplId};
+use tessera_log::{Log, ReplId, Spill};
 use tessera_slot::Millis;
 use tessera_store::{Keyspace, KeyspaceOptions, Placement};
 
@@ -43,6 +43,10 @@ pub struct Engine {
     pub keyspace: Arc<Keyspace>,
     /// The ordered log of writes.
     pub log: Arc<Log>,
+    /// The part of the log and of snapshots that waits for slow receivers.
+    pub spill: Arc<Spill>,
+    /// The progress of resyncs, backups and slot moves.
+    pub transfers: crate::observe::transfers::Transfers,
     /// Counters.
     pub stats: Stats,
     /// The connected clients.
@@ -58,6 +62,8 @@ pub struct Engine {
     pub module_dialect: Mutex<ModuleDialect>,
     /// The most bytes that the snapshot needs for the large value that it is writing.
     pub snapshot_buffers: AtomicU64,
+    /// The bytes of the old values that writers have copied for the snapshot, until it writes them.
+    pub old_values: Arc<AtomicU64>,
     /// The bytes of the buffers in which slot migrations and rewrites hold data as commands.
     pub command_buffers: AtomicU64,
     /// The connected replicas that may lack a module type, by the index of that type.
@@ -108,6 +114,17 @@ pub(crate) struct DebugSwitches {
     pub(crate) skip_checksums: AtomicBool,
 }
 
+/// The seed of the hash tables: `hash-seed`, or else the random one.
+fn hash_seed(options: &EngineOptions) -> u64 {
+    match options.config.data.hash_seed.as_bytes() {
+        b"" => options.seed,
+        chosen => {
+            let digest = Sha256::digest(chosen);
+            u64::from_le_bytes(digest[..8].try_into().expect("it has 32 bytes"))
+        }
+    }
+}
+
 impl Engine {
     /// A new engine with an empty keyspace.
     ///
@@ -118,13 +135,7 @@ impl Engine {
         let renamed = crate::commands::Renamed::new(&options.config);
         let renamed = renamed.expect("they were checked before");
         let cluster = options.config.cluster.enabled;
-        let seed = match options.config.data.hash_seed.as_bytes() {
-            b"" => options.seed,
-            chosen => {
-                let digest = Sha256::digest(chosen);
-                u64::from_le_bytes(digest[..8].try_into().expect("it has 32 bytes"))
-            }
-        };
+        let seed = hash_seed(&options);
         tessera_collections::seed(seed);
         let databases = match cluster {
             true => options.config.cluster.databases,
@@ -138,10 +149,13 @@ impl Engine {
         });
         keyspace.set_lfu(crate::keys::evict::lfu(&options.config));
         let backlog = options.config.replication.repl_backlog_size.0;
+        let log = Log::new(options.replication_id, backlog);
         let mode = mode_of(&options.config);
         Engine {
             keyspace: Arc::new(keyspace),
-            log: Arc::new(Log::new(options.replication_id, backlog)),
+            spill: Arc::new(Spill::new(log.clone())),
+            transfers: Default::default(),
+            log: Arc::new(log),
             stats: Stats::new(options.threads),
             clients: Clients::default(),
             started: options.now,
@@ -154,6 +168,7 @@ impl Engine {
             is_of_redis: AtomicBool::new(false),
             module_dialect: Mutex::default(),
             snapshot_buffers: AtomicU64::new(0),
+            old_values: Arc::default(),
             command_buffers: AtomicU64::new(0),
             replicas_lacking: loaders().iter().map(|_| AtomicUsize::new(0)).collect(),
             waits: Waits::new(),
@@ -235,6 +250,7 @@ impl Engine {
         self.keyspace.set_lfu(crate::keys::evict::lfu(&config));
         self.set_mode(Mode::IMPORTS, config.general.import_mode);
         self.config.store(Arc::new(config));
+        self.spill.wake();
         self.config_version.fetch_add(1, Relaxed);
     }
 

@@ -49,6 +49,7 @@ pub use exec::execute::Prepared;
 pub use exec::iteration::{Hooks, Iteration, Stopwatch};
 pub use exec::not_applied::{Cause, NotApplied};
 pub use exec::route::Route;
+pub use exec::walk::{Encoding, Extent, Head, Moment, Walk, WalkError, WalkPlan};
 pub use host::{
     AofStatus, BackgroundSave, CertificateStatus, ClusterHost, ConfigChange, CpuTime, DebugRequest,
     DurableStatus, FailoverPhase, FailoverRequest, Health, Host, HostStatus, Level, LoadStatus,
@@ -80,6 +81,7 @@ pub use observe::metrics::{Exposition, Metric, MetricKind, MetricValue, Metrics,
 pub use observe::peak::RecentPeak;
 pub use observe::slot_use::{Metered, SlotCall, SlotUse};
 pub use observe::stats::{CommandStats, Runs, Stats, ThreadStats};
+pub use observe::transfers::{Transfer, TransferId, Transfers};
 pub use observe::{FinishedCall, Limits, Observed, WaitingCall};
 pub use peer::transactions::{Transactions, UnreadableRecord};
 pub use peer::wire;

@@ -62,10 +62,15 @@ bitflags::bitflags! {
         const CHANGING_ROLE = 1 << 24;
         /// The node is catching up on the shared settings, so logins wait.
         const HOLDS_LOGINS = 1 << 25;
+        /// Data in transit is over its memory budget: writes wait until some of it is on disk.
+        const SPILL_BEHIND = 1 << 30;
     }
 }
 
 impl Mode {
+    /// The modes in which writes wait for the disk.
+    pub const AWAITS_DISK: Mode = Mode::DISK_BEHIND.union(Mode::SPILL_BEHIND);
+
     /// The modes in which keys that have expired are hidden, and not removed.
     pub(crate) const KEEPS_EXPIRED: Mode = Mode::IMPORTS.union(Mode::SETTLING);
 

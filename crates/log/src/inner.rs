@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use tessera_collections::SharedBytes;
 use tessera_slot::Offset;
@@ -11,6 +10,8 @@ use tessera_slot::Offset;
 use crate::chunk::Chunk;
 use crate::identity::{CannotServe, Identity};
 use crate::omission::Omission;
+use crate::reader::{LogLost, Position};
+use crate::spill::Block;
 
 /// Size of an ordinary chunk in bytes.
 pub(crate) const CHUNK: usize = 64 * 1024;
@@ -20,8 +21,14 @@ const SMALL_CHUNK: usize = 16 * 1024;
 /// The most bytes that a node without replicas keeps for them. After a restart they come back soon.
 const BACKLOG_WITHOUT_REPLICAS: u64 = 10 << 20;
 
-/// A reader's position; shared with the reader, which moves it without the mutex.
-pub(crate) type Position = Arc<AtomicU64>;
+/// The log's record of a reader.
+pub(crate) struct Follower {
+    pub(crate) position: Arc<Position>,
+    /// Whether the bytes that it needs may leave memory.
+    pub(crate) may_spill: bool,
+    /// The next blocks that were read back for it, oldest first.
+    pub(crate) loaded: VecDeque<Arc<Chunk>>,
+}
 
 pub(crate) struct Inner {
     pub(crate) active: bool,
@@ -45,7 +52,11 @@ pub(crate) struct Inner {
     chunks: VecDeque<Arc<Chunk>>,
     /// The last chunk, if appends are copied to it.
     tail: Option<Arc<Chunk>>,
-    readers: Vec<Position>,
+    /// The spilled bytes, oldest first and without gaps. The last block reaches the first chunk.
+    pub(crate) blocks: VecDeque<Block>,
+    pub(crate) readers: Vec<Follower>,
+    /// The log is kept from here on for replicas that are away. These bytes may spill.
+    pub(crate) retained: Option<u64>,
     /// The commands that the append-only file leaves out, oldest first. They go with their chunks.
     pub(crate) omissions: VecDeque<Omission>,
     /// Dropped chunks, to be freed when the mutex is no longer held.
@@ -66,7 +77,9 @@ impl Inner {
             newly_shared: 0,
             chunks: VecDeque::new(),
             tail: None,
+            blocks: VecDeque::new(),
             readers: Vec::new(),
+            retained: None,
             omissions: VecDeque::new(),
             garbage: Vec::new(),
         }
@@ -107,7 +120,7 @@ impl Inner {
     /// stay for the next calls. New memory would cost page faults (`tessera-bench appendfsync`).
     fn next_chunk(&mut self, size: usize) -> Arc<Chunk> {
         if self.chunks.front().is_some_and(|oldest| oldest.is_space_of(size))
-            && let Some(mut oldest) = self.pop_before(self.needed_from())
+            && let Some(mut oldest) = self.pop_before(self.memory_needed_from())
         {
             if let Some(unshared) = Arc::get_mut(&mut oldest) {
                 unshared.reuse(self.end);
@@ -141,11 +154,13 @@ impl Inner {
 
     /// Drops chunks that neither the backlog nor a reader needs.
     pub(crate) fn trim(&mut self) {
-        let needed_from = self.needed_from();
+        let needed_from = self.memory_needed_from();
         while let Some(chunk) = self.pop_before(needed_from) {
             self.garbage.push(chunk);
         }
-        let first = self.first();
+        let needed_from = self.pinned_from().min(self.spillable_from());
+        while self.blocks.pop_front_if(|block| block.end() <= needed_from).is_some() {}
+        let first = self.first_in_memory();
         while self.omissions.pop_front_if(|omission| omission.range.end <= first).is_some() {}
     }
 
@@ -155,16 +170,38 @@ impl Inner {
         self.allocated = self.chunks.iter().map(|chunk| chunk.recount() as u64).sum();
     }
 
-    /// The oldest offset that the backlog or a reader needs.
-    fn needed_from(&self) -> u64 {
-        let readers = self.readers.iter().map(|at| at.load(Ordering::Acquire));
+    /// The oldest offset that the backlog needs, or a reader that must find its bytes in memory.
+    pub(crate) fn pinned_from(&self) -> u64 {
+        let readers = self.readers.iter().filter(|reader| !reader.may_spill);
         let most = if self.is_replicated { u64::MAX } else { BACKLOG_WITHOUT_REPLICAS };
-        readers.fold(self.end.saturating_sub(self.limit.min(most)), u64::min)
+        let backlog = self.end.saturating_sub(self.limit.min(most));
+        readers.map(|reader| reader.position.offset()).fold(backlog, u64::min)
+    }
+
+    /// The oldest offset that is needed by those whose bytes may spill.
+    fn spillable_from(&self) -> u64 {
+        let readers = self.readers.iter().filter(|reader| reader.may_spill);
+        let retained = self.retained.unwrap_or(self.end);
+        readers.map(|reader| reader.position.offset()).fold(retained, u64::min)
+    }
+
+    /// The oldest offset that they need and that is not on disk.
+    pub(crate) fn unspilled_from(&self) -> u64 {
+        let spilled_until = self.blocks.back().map_or_else(|| self.first_in_memory(), Block::end);
+        self.spillable_from().max(spilled_until)
+    }
+
+    fn memory_needed_from(&self) -> u64 {
+        self.pinned_from().min(self.unspilled_from())
     }
 
     /// Takes the oldest chunk, if it ends at `offset` or before. The last chunk stays.
     fn pop_before(&mut self, offset: u64) -> Option<Arc<Chunk>> {
-        self.chunks.get(1).filter(|next| next.start() <= offset)?;
+        let next = self.chunks.get(1).map(|next| next.start()).filter(|&next| next <= offset)?;
+        if self.blocks.back().is_some_and(|last| last.end() < next) {
+            // Nobody needs the blocks, and the log must not have a gap after them.
+            self.blocks.clear();
+        }
         self.chunks.pop_front().inspect(|chunk| self.allocated -= chunk.capacity() as u64)
     }
 
@@ -183,7 +220,9 @@ impl Inner {
     pub(crate) fn reset(&mut self, end: u64) {
         self.garbage.extend(self.chunks.drain(..));
         self.end_tail();
-        self.readers.clear();
+        self.readers.drain(..).for_each(|reader| reader.position.cut_off(LogLost::Replaced));
+        self.blocks.clear();
+        self.retained = None;
         self.omissions.clear();
         self.allocated = 0;
         self.stream_db = 0;
@@ -193,7 +232,18 @@ impl Inner {
 
     /// The oldest offset that is kept.
     pub(crate) fn first(&self) -> u64 {
+        // The first chunk may begin before the first block, but can go at any time.
+        self.blocks.front().map_or_else(|| self.first_in_memory(), Block::start)
+    }
+
+    pub(crate) fn first_in_memory(&self) -> u64 {
         self.chunks.front().map_or(self.end, |chunk| chunk.start())
+    }
+
+    /// Bytes of memory in chunks, including those that were read back.
+    pub(crate) fn memory(&self) -> u64 {
+        let loaded = self.readers.iter().flat_map(|reader| &reader.loaded);
+        self.allocated + loaded.map(|chunk| chunk.capacity() as u64).sum::<u64>()
     }
 
     /// Checks that the log called `id` can be followed from `offset` on.
@@ -209,22 +259,32 @@ impl Inner {
         Ok(())
     }
 
-    /// The chunk that holds the byte at `offset`, which lies before the end.
+    /// The chunk that holds the byte at `offset`, which lies before the end. `None`: it is on disk.
     pub(crate) fn chunk_at(&self, offset: u64) -> Option<Arc<Chunk>> {
         let after = self.chunks.partition_point(|chunk| chunk.start() <= offset);
         self.chunks.get(after.checked_sub(1)?).map(Arc::clone)
     }
 
     /// Adds a reader at `offset`, which must be kept.
-    pub(crate) fn register(&mut self, offset: u64) -> Position {
-        let position = Arc::new(AtomicU64::new(offset));
-        self.readers.push(Arc::clone(&position));
+    pub(crate) fn register(&mut self, offset: u64, may_spill: bool) -> Arc<Position> {
+        let position = Arc::new(Position::new(offset));
+        let loaded = VecDeque::new();
+        self.readers.push(Follower { position: Arc::clone(&position), may_spill, loaded });
         position
     }
 
-    /// Removes a reader; nothing happens if a reset has done so already.
-    pub(crate) fn unregister(&mut self, position: &Position) {
-        self.readers.retain(|other| !Arc::ptr_eq(other, position));
+    /// The record of a reader. `None`: it was cut off.
+    pub(crate) fn follower(&mut self, position: &Arc<Position>) -> Option<&mut Follower> {
+        self.readers.iter_mut().find(|reader| Arc::ptr_eq(&reader.position, position))
+    }
+
+    /// Removes a reader, unless it was cut off, and drops what only it has needed.
+    pub(crate) fn unregister(&mut self, position: &Arc<Position>) {
+        let is_it = |reader: &mut Follower| Arc::ptr_eq(&reader.position, position);
+        for reader in self.readers.extract_if(.., is_it) {
+            self.garbage.extend(reader.loaded);
+        }
+        self.trim();
     }
 
     pub(crate) fn reader_count(&self) -> usize {

@@ -9,13 +9,13 @@
 //! operation, and copy side by side (`tail.rs`). The log's mutex is taken once per chunk, and for a
 //! change of the database. A large write becomes a chunk of its own, which shares a large string
 //! with its key. Chunks that are older than the backlog's size, and that no reader needs, are
-//! reused or dropped.
+//! reused or dropped. Those that only slow readers need may [spill](Spill) to disk.
 //!
 //! The log has an identity ([`ReplId`], [`Identity`]), by which a replica may continue where it was
 //! cut off (PSYNC, version 2).
 //!
-//! Deliberately not here: files, sockets, clocks, randomness, waking of readers. Until the first
-//! reader needs the log it is inactive, and an append costs one relaxed load.
+//! Deliberately not here: the file system, sockets, clocks, randomness, waking of readers. Until
+//! the first reader needs the log it is inactive, and an append costs one relaxed load.
 //!
 //! Invariant: a reader sees whole appends only, in the order of their offsets, and never blocks an
 //! appender for longer than it takes to look up a chunk.
@@ -27,10 +27,14 @@ mod inner;
 mod log;
 mod omission;
 mod reader;
+mod spill;
 mod tail;
 
 pub use append::{Appender, encode_command};
 pub use identity::{CannotServe, Identity, ParseReplIdError, ReplId, SecondId};
 pub use log::Log;
 pub use omission::{Omission, ends_import, import_end_in, is_for_nodes};
-pub use reader::{LogReplaced, Reader};
+pub use reader::{LogLost, Reader};
+pub use spill::{
+    DiskSpace, MemoryDisk, MemoryUse, Spill, SpillDisk, SpillFile, SpillLimits, SpillQueue, Spiller,
+};

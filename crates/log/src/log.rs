@@ -13,13 +13,14 @@ use crate::identity::{CannotServe, Identity, ReplId};
 use crate::inner::{CHUNK, Inner};
 use crate::omission::is_for_nodes;
 use crate::reader::Reader;
+use crate::spill::Waker;
 use crate::tail::Tail;
 
 /// The state that readers and appenders share.
 pub(crate) struct Shared {
     active: AtomicBool,
     pub(crate) tail: Tail,
-    /// Raised whenever the bytes are replaced by another log.
+    /// Raised whenever the bytes are replaced by another log; under the mutex.
     pub(crate) generation: AtomicU64,
     /// Raised whenever the log goes on under another name; under the mutex.
     pub(crate) names: AtomicU64,
@@ -27,9 +28,24 @@ pub(crate) struct Shared {
     /// Bytes of chunks that the log does not have any more, and that are not freed yet. Raised
     /// under the mutex.
     dropped: AtomicU64,
+    /// As [`Log::spill_limit`], with 0 for `None`.
+    spill_limit: AtomicU64,
+    /// Wakes the thread that reads spilled bytes back.
+    pub(crate) waker: Arc<Waker>,
 }
 
 impl Shared {
+    pub(crate) fn spill_limit(&self) -> Option<u64> {
+        Some(self.spill_limit.load(Ordering::Relaxed)).filter(|&limit| limit > 0)
+    }
+
+    pub(crate) fn set_spill_limit(&self, limit: Option<u64>) {
+        // Writers read this cache line, so it is written only when the value changes.
+        if limit != self.spill_limit() {
+            self.spill_limit.store(limit.unwrap_or(0), Ordering::Relaxed);
+        }
+    }
+
     /// Takes the mutex. Writers may go on appending to the last chunk.
     #[inline]
     pub(crate) fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -86,13 +102,17 @@ const ENCODE_BEFOREHAND: usize = CHUNK;
 /// global lock, so that no write falls between the data and the log.
 #[derive(Clone)]
 pub struct Log {
-    shared: Arc<Shared>,
+    pub(crate) shared: Arc<Shared>,
 }
 
 impl Log {
     /// An inactive log called `id`, which will keep at least `backlog_limit` bytes (directive
     /// `repl-backlog-size`).
     pub fn new(id: ReplId, backlog_limit: u64) -> Log {
+        Log::with_waker(id, backlog_limit, Arc::default())
+    }
+
+    pub(crate) fn with_waker(id: ReplId, backlog_limit: u64, waker: Arc<Waker>) -> Log {
         Log {
             shared: Arc::new(Shared {
                 active: AtomicBool::new(false),
@@ -100,6 +120,8 @@ impl Log {
                 generation: AtomicU64::new(0),
                 names: AtomicU64::new(0),
                 dropped: AtomicU64::new(0),
+                spill_limit: AtomicU64::new(0),
+                waker,
                 inner: Mutex::new(Inner::new(backlog_limit, Identity::new(id))),
             }),
         }
@@ -291,12 +313,12 @@ impl Log {
     }
 
     /// A reader that continues at `offset` of the log called `id`; the bytes from there on are kept
-    /// for it. What is there by chance, beyond the backlog's size, is not served.
+    /// for it, and may spill. What is there by chance, beyond the backlog's size, is not served.
     pub fn open_reader(&self, id: &ReplId, offset: Offset) -> Result<Reader, CannotServe> {
         self.trim();
         let mut inner = self.shared.lock();
         inner.check(id, offset)?;
-        Ok(self.reader_at(&mut inner, offset.0))
+        Ok(self.reader_at(&mut inner, offset.0, true))
     }
 
     /// The beginning of a full resync: the current name, and a reader at the current end. The
@@ -306,7 +328,7 @@ impl Log {
     pub fn start_full_sync(&self) -> (ReplId, Reader) {
         self.shared.change_alone(|inner| {
             inner.select_next = true;
-            (inner.identity.id, self.reader_at(inner, inner.end))
+            (inner.identity.id, self.reader_at(inner, inner.end, false))
         })
     }
 
@@ -314,6 +336,18 @@ impl Log {
     /// (`repl_backlog_first_byte_offset`).
     pub fn first_offset(&self) -> Offset {
         Offset(self.shared.lock().first())
+    }
+
+    /// The bytes by which a reader that [may spill](Reader::allow_spilling) can lag before it is
+    /// cut off. `None`: nothing spills, and such a reader's bytes stay in memory.
+    pub fn spill_limit(&self) -> Option<u64> {
+        self.shared.spill_limit()
+    }
+
+    /// Keeps the log from `offset` on for replicas that are away, as far as it is still there. It
+    /// is dropped first when the disk runs short.
+    pub fn retain(&self, offset: Option<Offset>) {
+        self.shared.lock().retained = offset.map(|offset| offset.0);
     }
 
     /// How many bytes are kept for replicas that come back.
@@ -331,7 +365,7 @@ impl Log {
     pub fn bytes_beyond_backlog(&self) -> u64 {
         let inner = self.shared.lock();
         let backlog = if inner.is_replicated { inner.limit } else { 0 };
-        (inner.allocated + self.shared.dropped.load(Ordering::Relaxed)).saturating_sub(backlog)
+        (inner.memory() + self.shared.dropped.load(Ordering::Relaxed)).saturating_sub(backlog)
     }
 
     /// Changes how many bytes are kept; surplus ones are freed at once.
@@ -363,7 +397,7 @@ impl Log {
     /// Bytes of memory that the log takes, with those that are dropped but not freed yet.
     pub fn bytes(&self) -> u64 {
         let inner = self.shared.lock();
-        inner.allocated + self.shared.dropped.load(Ordering::Relaxed)
+        inner.memory() + self.shared.dropped.load(Ordering::Relaxed)
     }
 
     /// How many readers there are.
@@ -381,9 +415,8 @@ impl Log {
         self.shared.generation.fetch_add(1, Ordering::Release);
     }
 
-    fn reader_at(&self, inner: &mut Inner, offset: u64) -> Reader {
-        let generation = self.shared.generation.load(Ordering::Acquire);
-        Reader::new(Arc::clone(&self.shared), inner.register(offset), generation)
+    fn reader_at(&self, inner: &mut Inner, offset: u64, may_spill: bool) -> Reader {
+        Reader::new(Arc::clone(&self.shared), inner.register(offset, may_spill), may_spill)
     }
 }
 

@@ -1,6 +1,6 @@
 //! The log as its users see it.
 
-use tessera_log::{CannotServe, Log, LogReplaced, Reader, ReplId, encode_command};
+use tessera_log::{CannotServe, Log, LogLost, Reader, ReplId, encode_command};
 use tessera_slot::Offset;
 
 const KIB: u64 = 1024;
@@ -198,7 +198,7 @@ fn a_replaced_log_cuts_its_readers_off() {
     let (name, mut reader) = log.start_full_sync();
     log.append_control(&["PING"]);
     log.adopt(id(9), Offset(5000), 0);
-    assert_eq!(reader.peek(), Err(LogReplaced));
+    assert_eq!(reader.peek(), Err(LogLost::Replaced));
     assert_eq!(can_serve(&log, &name, Offset(0)), Err(CannotServe::OtherLog));
     assert_eq!(can_serve(&log, &id(9), Offset(5000)), Ok(()));
     assert_eq!((log.offset(), log.first_offset()), (Offset(5000), Offset(5000)));
@@ -206,7 +206,7 @@ fn a_replaced_log_cuts_its_readers_off() {
 
     let mut reader = log.open_reader(&id(9), Offset(5000)).unwrap();
     log.deactivate();
-    assert_eq!(reader.peek(), Err(LogReplaced));
+    assert_eq!(reader.peek(), Err(LogLost::Replaced));
     assert_eq!((log.bytes(), log.offset()), (0, Offset(5000)));
     assert_eq!(log.append_control(&["PING"]), Offset(5000));
     // A new beginning has a new name: what happened in between is not known.

@@ -5,6 +5,7 @@
 //! - [`ReplicaSession`] is a primary's state for one replica: its announcements, the
 //!   progress of its resync, the offset that it has acknowledged.
 //! - [`Sender`] drives a session, and sends its replies, its payload and its [`LogStream`].
+//! - [`Positions`] says how much of the log is kept for the members of the shard that are away.
 //! - [`PingSchedule`] says when the stream wants a PING.
 //! - [`Commit`] says how far writes are committed, and [`HeldReplies`] keeps replies until then.
 //!
@@ -18,7 +19,9 @@
 
 mod commit;
 mod link;
+mod payload;
 mod ping;
+mod positions;
 mod sender;
 mod session;
 mod stream;
@@ -31,8 +34,10 @@ pub use link::{
     LinkConfig, LinkEffect, LinkEvent, LinkFault, LinkPhase, LinkStatus, PROMPT_FOR, Position,
     ReplicaLink, Transfer,
 };
+pub use payload::{Payload, PayloadPiece, PayloadQueue, PayloadStart};
 pub use ping::PingSchedule;
-pub use sender::{Payload, PayloadPiece, PayloadStart, Sender};
+pub use positions::{MemberName, Positions, ShardView};
+pub use sender::{Sender, SenderEffect, SyncConditions};
 pub use session::{
     Contents, Framing, ReplicaSession, SessionEffect, SessionEvent, SessionFault, SessionState,
     SessionStatus, Software, SyncPermission, TakeOverError,

@@ -1,7 +1,7 @@
 //! A replica's stream: the part of the log that it has not been sent yet.
 
 use crate::{Notice, SessionFault};
-use tessera_log::{LogReplaced, Reader};
+use tessera_log::{LogLost, Reader};
 use tessera_slot::Offset;
 
 /// Why a replica's connection is to be closed. `E` is the error of its socket.
@@ -11,7 +11,7 @@ pub enum SendError<E> {
     #[error("{0}")]
     Socket(E),
     #[error(transparent)]
-    Log(#[from] LogReplaced),
+    Log(#[from] LogLost),
     #[error(transparent)]
     Session(#[from] SessionFault),
     #[error("the history has got another name")]
@@ -89,6 +89,12 @@ impl LogStream {
     #[inline]
     pub fn lag(&self) -> u64 {
         self.reader.lag()
+    }
+
+    /// The stream's place in the log.
+    #[inline]
+    pub fn reader(&self) -> &Reader {
+        &self.reader
     }
 
     /// Whether the socket took no more when it was last tried.

@@ -2,6 +2,7 @@
 
 pub(crate) mod commit;
 pub(crate) mod sentinel;
+pub(crate) mod transit;
 
 use crate::bus::ClusterHandle;
 use crate::io::{Mailbox, Message};
@@ -23,9 +24,6 @@ use tessera_replication::{PROMPT_FOR, SessionStatus};
 use tessera_slot::{Millis, Offset};
 use tessera_store::WaitBudget;
 
-/// The version of Redis that snapshots name as their writer. It is not the one that is announced to
-/// clients: tools take 7.4 to mean RDB 12.
-pub(crate) const REDIS_VERSION: &str = "7.2.4";
 /// The version of Valkey whose replication log this server understands as a replica.
 pub(crate) const REPLICA_VERSION: &str = "9.0.0";
 /// The last version, as replicas tell it, that knows nothing of CLUSTER SETSLOT from a primary.
@@ -49,6 +47,7 @@ pub(crate) struct Server {
     pub(crate) commits: commit::Commits,
     pub(crate) tls: crate::net::tls::Encryption,
     pub(crate) snapshots: SnapshotService,
+    pub(crate) transit: transit::Transit,
     pub(crate) persistence: Persistence,
     pub(crate) receiver: Arc<ReceiverHandle>,
     pub(crate) cluster: Option<Arc<ClusterHandle>>,
@@ -119,6 +118,7 @@ impl Server {
             streams: Streams::default(),
             tls: Default::default(),
             snapshots: SnapshotService::default(),
+            transit: Default::default(),
             persistence: Persistence::new(),
             receiver,
             cluster,
@@ -195,6 +195,7 @@ impl Server {
     /// does that itself.
     pub(crate) fn wake_senders(&self, own: usize) {
         self.persistence.aof.note_growth(self);
+        self.transit.note_growth(&self.engine);
         self.streams.send(own, |thread| self.mailboxes[thread].wake());
         if self.commits.awaits_nobody() {
             self.change_commit(own, |_, _| {});
@@ -465,6 +466,10 @@ impl Replicas {
         let news = (entry.status.offset, entry.status.fsynced, online);
         let old = replicas.insert(info.id, entry);
         old.is_none_or(|old| (old.status.offset, old.status.fsynced, old.online) != news)
+    }
+
+    pub(crate) fn get(&self, client: u64) -> Option<ReplicaEntry> {
+        self.0.lock().get(&client).cloned()
     }
 
     pub(crate) fn remove(&self, client: u64) {

@@ -3,7 +3,8 @@
 //! Here are CRC16 and hash tags ([`Slot::of_key`]), sets and ranges of slots ([`SlotSet`],
 //! [`SlotRange`]), a node's rights on a slot ([`SlotState`]), and the small newtypes that keep
 //! unlike numbers apart ([`NodeId`], [`Epoch`], [`Offset`], [`Millis`]). The cluster core and
-//! replication also share the terms of durable writes ([`SyncDuty`]).
+//! replication also share the terms of durable writes ([`SyncDuty`]). Replication and slot moves
+//! measure their progress in the same way ([`TransferMeter`]).
 //!
 //! Deliberately not here: keys, tables, clocks, sockets. This crate has no dependencies.
 
@@ -13,6 +14,7 @@ mod in_sync;
 mod set;
 mod state;
 mod tag;
+mod transfer;
 
 pub use crc16::crc16;
 use crc16::hash_tag;
@@ -20,6 +22,7 @@ pub use ids::{Epoch, Millis, NodeId, Offset, ParseNodeIdError};
 pub use in_sync::{DataCopy, InSyncSet, Incarnation, Stored, SyncDuty, SyncRequest, SyncRole};
 pub use set::{SlotRange, SlotSet};
 pub use state::SlotState;
+pub use transfer::{TransferKind, TransferMeter, TransferReport, TransferSample, TransferState};
 
 /// The number of hash slots of a cluster (Redis Cluster specification, "Key distribution model").
 pub const SLOT_COUNT: usize = 16_384;

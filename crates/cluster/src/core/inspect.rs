@@ -1,11 +1,11 @@
 //! The node's state as plain data, for tests, simulation and metrics.
 
 use super::Cluster;
-use crate::node::Address;
+use crate::node::{Address, Node};
 use crate::{ClusterState, RoutingView, ViewRole};
 use std::net::IpAddr;
 use std::sync::Arc;
-use tessera_slot::{Epoch, NodeId, SlotSet};
+use tessera_slot::{Epoch, NodeId, Offset, SlotSet};
 
 /// One member of the cluster, as a node sees it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -116,6 +116,24 @@ impl Cluster {
     /// Whether this node has a replica of this name.
     pub fn has_replica(&self, id: NodeId) -> bool {
         self.nodes.replicas_of(self.id()).any(|node| node.id == id)
+    }
+
+    /// The other nodes that hold this shard's data, each with the replication offset that it last
+    /// announced. A node that is unreachable or loading has none.
+    pub fn shard_offsets(&self) -> Vec<(NodeId, Option<Offset>)> {
+        let me = self.nodes.me();
+        let primary = me.primary().unwrap_or(me.id);
+        // A primary that was replaced while it was down is known only by its shard.
+        let is_member = |node: &&Node| {
+            node.id == primary || node.is_replica_of(primary) || node.shard == me.shard
+        };
+        let offset = |node: &Node| {
+            let is_heard = node.heartbeat.data_received.is_some() && node.is_healthy();
+            let is_linked = node.links.outbound.is_some() && !node.links.hung_up;
+            (is_heard && is_linked && !node.reported.is_loading).then_some(node.reported.offset)
+        };
+        let members = self.nodes.others().filter(is_member);
+        members.filter(|node| !node.announced.is_arbiter).map(|it| (it.id, offset(it))).collect()
     }
 
     /// Whether a node takes over only on an operator's command (`cluster-replica-no-failover`).

@@ -22,6 +22,18 @@ choices! {
     }
 }
 
+choices! {
+    /// Whether data that waits for a slow or absent receiver is kept on disk.
+    ReplSpill {
+        /// Only on a node that has data files, and uses durable writes or autopilot.
+        Auto = "auto",
+        /// Always.
+        Yes = "yes",
+        /// Never: `client-output-buffer-limit` and `repl-backlog-size` limit it.
+        No = "no",
+    }
+}
+
 impl Replication {
     /// Why `target-sync-replicas` is refused outside cluster mode.
     pub const NEEDS_CLUSTER: &str = "durable writes need cluster mode: the cluster's primaries \
@@ -73,6 +85,11 @@ family! {
             "repl-backlog-size", bytes(1, SIZE_MAX).takes(Effect::Backlog);
         /// Seconds after which a backlog without replicas is dropped; 0: never.
         repl_backlog_ttl: u64 = 3600, "repl-backlog-ttl", LONG_COUNT.effective();
+        /// Keep the data for slow or absent replicas, backups and slot moves on disk. With auto,
+        /// nodes do so if they have data files and use durable writes or autopilot.
+        repl_spill: ReplSpill = ReplSpill::Auto, "repl-spill", choice(ReplSpill::WORDS).effective();
+        /// Bytes of disk space for that data; 0: half of the free space.
+        repl_spill_limit: Bytes = Bytes(0), "repl-spill-limit", bytes(0, SIZE_MAX).effective();
         /// Seconds of silence after which the other side is considered lost.
         repl_timeout: u32 = 60, "repl-timeout", integer(1, INT_MAX).effective();
         /// Seconds between pings to replicas.

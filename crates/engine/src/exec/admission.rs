@@ -141,7 +141,7 @@ pub(crate) fn check_mode(
     } else if mode.intersects(Mode::DISK_ERROR) && flags.intersects(REFUSED_WITHOUT_DISK) {
         return Err(Fail::text(engine.host().disk_error()).into());
     } else if flags.intersects(PROPAGATED)
-        && mode.intersects(Mode::WRITES_PAUSED.union(Mode::DISK_BEHIND))
+        && mode.intersects(Mode::WRITES_PAUSED.union(Mode::AWAITS_DISK))
         // A read that is under way when the successor takes over would fail.
         || flags.contains(Flags::READONLY) && mode.contains(Mode::WRITES_PAUSED.union(Mode::IN_SYNC))
     {

@@ -341,7 +341,7 @@ impl<'a, H: ApplyHooks> Run<'a, H> {
     /// Whether this command, and what follows, waits for the end of CLIENT PAUSE, or for the disk.
     fn must_wait(&self, args: Args<'_>) -> bool {
         !args.is_empty()
-            && (self.engine.mode().intersects(Mode::DISK_BEHIND)
+            && (self.engine.mode().intersects(Mode::AWAITS_DISK)
                 || self.engine.holds_primary_back(args, self.now))
     }
 

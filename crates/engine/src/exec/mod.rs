@@ -16,4 +16,6 @@ pub(crate) mod redirect;
 pub(crate) mod route;
 pub(crate) mod to_primary;
 pub(crate) mod transaction;
+pub(crate) mod transit;
 pub(crate) mod unknown;
+pub(crate) mod walk;

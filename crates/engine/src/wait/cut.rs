@@ -121,7 +121,7 @@ impl Engine {
     }
 
     /// The snapshot of a cut begins. Gives its slots: those whose keys clients can reach here.
-    pub fn take_cut(&self, global: &mut ExclusiveGuard<'_>) -> SlotSet {
+    pub(crate) fn take_cut(&self, global: &mut ExclusiveGuard<'_>) -> SlotSet {
         let mut slots = Box::<CutSlots>::default();
         let mut all = SlotSet::EMPTY;
         for slot in Slot::all() {

@@ -71,6 +71,8 @@ pub struct Contents {
     pub functions: bool,
     /// The payload is the node's part of a backup's cut.
     pub is_cut: bool,
+    /// The stream follows the payload, so the log must be kept meanwhile.
+    pub has_stream: bool,
 }
 
 /// The events of a session.
@@ -219,6 +221,9 @@ pub struct SessionStatus {
     pub version: Option<[u8; 3]>,
     /// After a GETACK it acknowledges each batch for a while.
     pub is_prompt: bool,
+    /// Where it would resume, if that is so far back that the backlog may not cover it. Only a
+    /// [`Sender`](crate::Sender) knows this.
+    pub resumes_at: Option<Offset>,
 }
 
 /// The software of a replica, as far as its handshake shows it.
@@ -253,7 +258,7 @@ struct Announced {
 
 impl Default for Announced {
     fn default() -> Announced {
-        let contents = Contents { data: true, functions: true, is_cut: false };
+        let contents = Contents { data: true, functions: true, is_cut: false, has_stream: true };
         let (eof, psync2, rdb_only) = (false, false, false);
         Announced {
             ip: None,
@@ -379,6 +384,7 @@ impl ReplicaSession {
             lag_seconds: if self.is_online() { self.lag_seconds(now) } else { 0 },
             version: self.announced.version,
             is_prompt: self.announced.prompt_ack,
+            resumes_at: None,
         })
     }
 
@@ -508,7 +514,7 @@ impl ReplicaSession {
         self.newline_at = now.plus(NEWLINE_PERIOD);
         effects.push(SessionEffect::StartFullSync {
             eof_capable: self.announced.eof,
-            contents: self.announced.contents,
+            contents: Contents { has_stream: !self.announced.rdb_only, ..self.announced.contents },
         });
     }
 

@@ -145,7 +145,8 @@ impl ReplicaSession {
     }
 
     fn on_rdb_filter(&mut self, value: &[u8]) -> Outcome {
-        let mut contents = Contents { data: false, functions: false, is_cut: false };
+        let mut contents =
+            Contents { data: false, functions: false, is_cut: false, has_stream: true };
         for word in value.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty()) {
             if !word.eq_ignore_ascii_case(b"functions") {
                 let word = shown(word);

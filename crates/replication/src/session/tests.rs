@@ -79,7 +79,7 @@ fn reply(effects: Vec<SessionEffect>) -> String {
 }
 
 fn full_sync(eof_capable: bool) -> SessionEffect {
-    let contents = Contents { data: true, functions: true, is_cut: false };
+    let contents = Contents { data: true, functions: true, is_cut: false, has_stream: true };
     SessionEffect::StartFullSync { eof_capable, contents }
 }
 
@@ -222,7 +222,7 @@ fn sync_of_old_gets_the_payload_only() {
 fn a_client_that_wants_the_snapshot_only() {
     let mut trace = Trace::new();
     trace.replconf("rdb-only 1 rdb-filter-only functions");
-    let contents = Contents { data: false, functions: true, is_cut: false };
+    let contents = Contents { data: false, functions: true, is_cut: false, has_stream: false };
     let effects = trace.psync("? -1");
     assert_eq!(effects, [SessionEffect::StartFullSync { eof_capable: false, contents }]);
     trace.on(started());

@@ -216,6 +216,11 @@ impl ClusterHandle {
         self.core.lock().has_replica(id)
     }
 
+    /// As [`Cluster::shard_offsets`].
+    pub(crate) fn shard_offsets(&self) -> Vec<(NodeId, Option<tessera_slot::Offset>)> {
+        self.core.lock().shard_offsets()
+    }
+
     /// Whether a node takes over only on an operator's command.
     pub(crate) fn is_barred(&self, id: NodeId) -> bool {
         self.core.lock().is_barred(id)

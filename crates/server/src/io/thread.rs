@@ -701,6 +701,8 @@ impl IoThread {
             self.lists.senders.retain(|&sender| sender != index);
             self.server.replicas.remove(conn.info().id);
             self.server.streams.remove(conn.info().id);
+            self.server.engine.transfers.remove(tessera_engine::TransferId::Client(conn.info().id));
+            self.server.engine.spill.wake();
             self.server.commits.with(|commit| commit.lost(conn.info().id, time::boot()));
             self.server.note_sender_thread(self.index, !self.lists.senders.is_empty());
             conn.note_sender(&mut self.spare);

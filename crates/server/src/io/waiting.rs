@@ -315,7 +315,7 @@ impl IoThread {
             let engine = &self.server.engine;
             let goes_on = match park {
                 Park::WritesPaused => {
-                    !engine.mode().intersects(Mode::WRITES_PAUSED.union(Mode::DISK_BEHIND))
+                    !engine.mode().intersects(Mode::WRITES_PAUSED.union(Mode::AWAITS_DISK))
                         && engine.pause_end(self.clock.now).is_none()
                 }
                 Park::Memory { since } => since != self.clock.now,

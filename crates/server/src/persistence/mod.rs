@@ -1,5 +1,5 @@
 //! The data on disk: snapshots in files (`saves.rs`), the append-only file (`aof/`), and loading
-//! when the server starts (`load.rs`).
+//! when the server starts (`load.rs`). Data in transit may use the disk too (`spill.rs`).
 //!
 //! All of it is written by threads of its own. The walk through the keyspace is the snapshot
 //! thread's (`snapshots/`), the files' names and their safe replacement are `tessera-persist`'s.
@@ -17,6 +17,7 @@ mod replay;
 mod saves;
 mod sharing;
 pub(crate) mod snapshots;
+mod spill;
 mod temporary;
 
 pub(crate) use aof::{Aof, run as run_aof};
@@ -25,6 +26,7 @@ pub(crate) use fill::{Into, Watch, fill};
 pub(crate) use load::{count_keys, end_loading, load, reload, reload_snapshot};
 pub(crate) use loading::Loading;
 pub(crate) use saves::{NOT_WHOLE, Saved, Saves};
+pub(crate) use spill::run as run_spill;
 pub(crate) use temporary::temporary_name;
 
 use crate::server::Server;

@@ -532,6 +532,8 @@ fn spawn_others(
         .spawn("defrag".to_owned(), move || crate::background::defrag::run(&moving, first + 4))?;
     let appending = shared();
     threads.spawn("aof".to_owned(), move || crate::persistence::run_aof(&appending))?;
+    let (spilling, flag) = (shared(), Arc::clone(quit));
+    threads.spawn("spill".to_owned(), move || crate::persistence::run_spill(&spilling, &flag))?;
     let deferring = shared();
     threads.spawn("deferred".to_owned(), move || {
         deferred::run(&deferring, &deferring.deferred, first + 5);
@@ -582,6 +584,7 @@ fn stop(server: &Arc<Server>, quit: &Flag, threads: Threads) {
     quit.set();
     server.receiver.quit();
     server.snapshots.quit();
+    server.engine.spill.wake();
     server.persistence.aof.quit();
     server.deferred.close();
     server.engine.keyspace.discards().close();

@@ -89,8 +89,9 @@ impl MissingTypes {
         }
     }
 
-    pub(super) fn may_resume(&self, offset: Offset) -> bool {
-        self.0.iter().all(|missing| offset >= missing.unused.from)
+    /// The offset from which the log has no commands of the missing types.
+    pub(super) fn resumable_from(&self) -> Offset {
+        self.0.iter().map(|missing| missing.unused.from).max().unwrap_or(Offset(0))
     }
 
     /// The name of a missing type of which a value has been made since the resync.

@@ -17,16 +17,18 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::{Acquire, Release};
 use tessera_config::Config;
-use tessera_engine::{ClientInfo, ClientKind, Engine, Mode};
+use tessera_engine::{ClientInfo, ClientKind, Engine, Mode, Transfer, TransferId};
 use tessera_log::{CannotServe, ReplId};
 use tessera_replication::{
-    Progress, ReplicaSession, SendError, Sender, Sent, SessionEffect, SessionEvent, SessionState,
-    SyncPermission, TakeOverError,
+    Contents, Progress, ReplicaSession, SendError, Sender, SenderEffect, Sent, SessionEvent,
+    SessionState, SyncConditions, SyncPermission, TakeOverError,
 };
-use tessera_slot::{Millis, NodeId, Offset};
+use tessera_slot::{Millis, Offset};
 
 /// Bytes sent to one replica in one iteration, so that its stream does not keep clients waiting.
 const ITERATION_BYTES: usize = 4 << 20;
+/// The time between two measurements of a replica's progress, in milliseconds.
+const MEASURE_EVERY: u64 = 50;
 
 /// The sender of one replica's snapshot and stream.
 pub(crate) struct ReplicaSender {
@@ -38,6 +40,7 @@ pub(crate) struct ReplicaSender {
     takes_over: Option<Arc<AtomicBool>>,
     /// The module types that the replica may lack.
     missing: MissingTypes,
+    measured_at: Millis,
 }
 
 impl ReplicaSender {
@@ -59,10 +62,12 @@ impl ReplicaSender {
         Ok(true)
     }
 
-    fn new(now: Millis, timeout_ms: u64, own_id: Option<NodeId>) -> ReplicaSender {
-        let inner = Sender::new(ReplicaSession::new(now, timeout_ms).with_own_id(own_id));
+    fn new(server: &Server, now: Millis) -> ReplicaSender {
+        let own_id = server.cluster.as_ref().map(|cluster| cluster.id());
+        let session = ReplicaSession::new(now, timeout_ms(&server.engine.config()));
         ReplicaSender {
-            inner,
+            inner: Sender::new(session.with_own_id(own_id), (*server.engine.log).clone()),
+            measured_at: now,
             stream: None,
             signs: false,
             takes_over: None,
@@ -81,7 +86,7 @@ impl ReplicaSender {
     }
 
     /// Bytes that wait to be sent, as far as `client-output-buffer-limit replica` counts them: the
-    /// log that is kept for this replica.
+    /// log that is kept in memory for this replica.
     pub(crate) fn pending(&self) -> u64 {
         self.inner.pending() + self.stream.as_ref().map_or(0, |stream| stream.lag())
     }
@@ -125,10 +130,7 @@ pub(crate) fn command(
     now: Millis,
     command: &[Vec<u8>],
 ) {
-    let timeout = timeout_ms(&server.engine.config());
-    let own_id = || server.cluster.as_ref().map(|cluster| cluster.id());
-    let sender =
-        conn.sender.get_or_insert_with(|| Box::new(ReplicaSender::new(now, timeout, own_id())));
+    let sender = conn.sender.get_or_insert_with(|| Box::new(ReplicaSender::new(server, now)));
     if sender.missing.used().is_some() {
         // Its acknowledgement may cover a command that it has passed over. `pump` disconnects it.
         return;
@@ -147,25 +149,24 @@ pub(crate) fn command(
 }
 
 fn permission(server: &Server, sender: &mut ReplicaSender) -> SyncPermission {
-    let replica = sender.inner.session.node_id();
-    if server.failover.is_in_progress() {
-        return SyncPermission::FailingOver;
-    }
-    if server.cluster.is_some() && server.engine.config().cluster.arbiter {
-        return SyncPermission::Arbiter;
-    }
-    let named = server.cluster.as_ref().zip(replica);
-    if named.is_some_and(|(cluster, replica)| cluster.may_be_mistaken_by(replica)) {
-        return SyncPermission::Mistaken;
-    }
-    let withholds = server.cluster.as_ref().is_some_and(|cluster| cluster.withholds_data());
-    if !server.receiver.is_link_usable() || withholds {
-        return SyncPermission::OwnLinkDown;
+    let cluster = server.cluster.as_ref();
+    let named = cluster.zip(sender.inner.session.node_id());
+    let conditions = SyncConditions {
+        is_failing_over: server.failover.is_in_progress(),
+        is_arbiter: cluster.is_some() && server.engine.config().cluster.arbiter,
+        may_be_mistaken: named
+            .is_some_and(|(cluster, replica)| cluster.may_be_mistaken_by(replica)),
+        is_own_link_down: !server.receiver.is_link_usable(),
+        withholds_data: cluster.is_some_and(|cluster| cluster.withholds_data()),
+    };
+    if conditions.permission() != SyncPermission::Granted {
+        return conditions.permission();
     }
     if let Err(name) = sender.missing.admit(&server.engine, &sender.inner.session) {
         limited!(warn, "A replica gets no resync: {}", lacks(name));
         return SyncPermission::LacksType(name);
     }
+    sender.inner.resumable_from = sender.missing.resumable_from();
     SyncPermission::Granted
 }
 
@@ -216,7 +217,30 @@ pub(crate) fn pump(
     {
         stream.notify(notice);
     }
+    if now.since(sender.measured_at) >= MEASURE_EVERY {
+        sender.measured_at = now;
+        note_transfer(server, sender, &conn.session.info, now);
+    }
     carry_out(server, conn, thread, now, effects)
+}
+
+/// Shows the progress of a resync or a backup in INFO, and logs it if it cannot finish.
+fn note_transfer(server: &Server, sender: &mut ReplicaSender, client: &ClientInfo, now: Millis) {
+    let measured = match &sender.stream {
+        Some(stream) => stream.inspect(|stream| sender.inner.measure(now, Some(stream))),
+        None => sender.inner.measure(now, None),
+    };
+    let id = TransferId::Client(client.id);
+    let Some((kind, report)) = measured else { return server.engine.transfers.remove(id) };
+    let peer = match server.replicas.get(client.id).map(|replica| replica.endpoint()) {
+        Some((ip, port @ 1..)) if ip.contains(':') => format!("[{ip}]:{port}"),
+        Some((ip, port @ 1..)) => format!("{ip}:{port}"),
+        _ => client.socket.addr.clone(),
+    };
+    let transfer = Transfer { kind, peer, node: sender.inner.session.node_id(), report };
+    if let Some(warning) = server.engine.transfers.set(id, transfer) {
+        tracing::warn!("{warning}");
+    }
 }
 
 fn carry_out(
@@ -224,95 +248,81 @@ fn carry_out(
     conn: &mut Conn,
     thread: usize,
     now: Millis,
-    effects: Vec<SessionEffect>,
+    effects: Vec<SenderEffect>,
 ) -> Next {
     let mut next = Next::Stay;
     let mut effects = std::collections::VecDeque::from(effects);
     while let Some(effect) = effects.pop_front() {
-        if let SessionEffect::Acknowledged(node, ack) = effect {
-            let link = conn.info().id;
-            server
-                .change_commit(thread, |commit, local| commit.acknowledged(link, node, ack, local));
-            continue;
-        }
-        let addr = conn.info().socket.addr.clone();
         let Some(sender) = &mut conn.sender else { return next };
-        let mut more = Vec::new();
+        let (client, stats) = (&conn.session.info, server.engine.stats.thread(thread));
+        let addr = &client.socket.addr;
         match effect {
-            SessionEffect::Send(_) => unreachable!("the sender keeps what it is to send"),
-            SessionEffect::Acknowledged(..) => unreachable!("it is carried out above"),
-            SessionEffect::AckRequested => server.receiver.request_ack(),
-            SessionEffect::TryResume { offset, .. } if !sender.missing.may_resume(offset) => {
-                sender.inner.handle(now, SessionEvent::NotResumable, &mut more);
+            SenderEffect::Acknowledged(node, ack) => {
+                server.change_commit(thread, |commit, local| {
+                    commit.acknowledged(client.id, node, ack, local);
+                })
             }
-            SessionEffect::TryResume { id, offset } => {
-                let resumed = sender.inner.resume(now, &server.engine.log, (id, offset), &mut more);
-                note_resumed(&server.engine, thread, resumed, offset, &addr);
-                become_replica(server, conn, thread);
+            SenderEffect::AckRequested => server.receiver.request_ack(),
+            SenderEffect::Resumed(offset, lag) => {
+                stats.bump(|stats| &stats.partial_syncs, 1);
+                limited!(
+                    info,
+                    "Partial resynchronization request from {addr} accepted. Sending {lag} bytes \
+                     of backlog starting from offset {}.",
+                    offset.0 + 1
+                );
+                become_replica(server, client, thread);
             }
-            SessionEffect::TakeOver { id } => match take_over(server, thread, id, &addr) {
+            SenderEffect::NotResumed(offset, reason) => {
+                stats.bump(|stats| &stats.refused_partial_syncs, 1);
+                limited!(info, "Partial resynchronization not accepted: {reason}");
+                warn_of_loss(&server.engine, reason, offset, addr);
+            }
+            SenderEffect::TakeOver(id) => match take_over(server, thread, id, addr) {
                 Ok(done) => sender.takes_over = Some(done),
                 Err(reason) => {
+                    let mut more = Vec::new();
                     sender.inner.handle(now, SessionEvent::TookOver(Err(reason)), &mut more);
+                    effects.extend(more);
                 }
             },
-            SessionEffect::StartFullSync { eof_capable, contents } => {
-                server.engine.stats.thread(thread).bump(|stats| &stats.full_syncs, 1);
-                limited!(info, "Full resync requested by replica {addr}");
-                if let Some(node) = sender.inner.session.node_id() {
-                    server.change_commit(thread, |commit, _| commit.needs_resync(node));
-                }
-                let mailbox = Arc::clone(&server.mailboxes[thread]);
-                // Without a mark at its end the payload goes through a file.
-                let config = server.engine.config();
-                let is_direct =
-                    eof_capable && (config.replication.repl_diskless_sync || contents.is_cut);
-                let versions =
-                    versions_for(sender.inner.session.software(), &server.engine, &config);
-                let pipe = server.snapshots.request(is_direct, contents, versions, mailbox);
-                sender.inner.await_payload(pipe);
-                become_replica(server, conn, thread);
+            SenderEffect::NeedsResync(node) => {
+                server.change_commit(thread, |commit, _| commit.needs_resync(node));
             }
-            SessionEffect::StartStream => {
+            SenderEffect::StartSnapshot { eof_capable, contents } => {
+                stats.bump(|stats| &stats.full_syncs, 1);
+                limited!(info, "Full resync requested by replica {addr}");
+                request_snapshot(server, sender, thread, eof_capable, contents);
+                become_replica(server, client, thread);
+            }
+            SenderEffect::Streaming => {
                 limited!(info, "Synchronization with replica {addr} succeeded");
                 server.forget_asking();
             }
-            SessionEffect::Close(fault) => {
+            SenderEffect::Close(fault) => {
                 limited!(warn, "Disconnecting replica {addr}: {fault}");
                 next = Next::Close;
             }
         }
-        effects.extend(more);
     }
     note_status(server, conn, thread, now);
     next
 }
 
-/// Counts and logs a request to resume at `offset`. `resumed`: the bytes that the replica lacks.
-fn note_resumed(
-    engine: &Engine,
+fn request_snapshot(
+    server: &Server,
+    sender: &mut ReplicaSender,
     thread: usize,
-    resumed: Result<u64, CannotServe>,
-    offset: Offset,
-    addr: &str,
+    eof_capable: bool,
+    contents: Contents,
 ) {
-    let stats = engine.stats.thread(thread);
-    match resumed {
-        Ok(lag) => {
-            stats.bump(|stats| &stats.partial_syncs, 1);
-            limited!(
-                info,
-                "Partial resynchronization request from {addr} accepted. Sending {lag} bytes of backlog starting \
-                 from offset {}.",
-                offset.0 + 1
-            );
-        }
-        Err(reason) => {
-            stats.bump(|stats| &stats.refused_partial_syncs, 1);
-            limited!(info, "Partial resynchronization not accepted: {reason}");
-            warn_of_loss(engine, reason, offset, addr);
-        }
-    }
+    let (engine, mailbox) = (&server.engine, Arc::clone(&server.mailboxes[thread]));
+    let config = engine.config();
+    // Without a mark at its end the payload goes through a file.
+    let is_direct = eof_capable && (config.replication.repl_diskless_sync || contents.is_cut);
+    let versions = versions_for(sender.inner.session.software(), engine, &config);
+    let pipe = server.snapshots.request(engine, is_direct, contents, versions, mailbox);
+    sender.inner.await_payload(pipe);
 }
 
 /// Warns if the full synchronisation of a replica at `offset` drops writes that this node lacks.
@@ -367,9 +377,9 @@ fn take_over(
 }
 
 /// From now on the connection is a replica's.
-fn become_replica(server: &Server, conn: &mut Conn, thread: usize) {
-    if conn.info().kind() != ClientKind::Replica {
-        conn.info().set_kind(ClientKind::Replica);
+fn become_replica(server: &Server, client: &ClientInfo, thread: usize) {
+    if client.kind() != ClientKind::Replica {
+        client.set_kind(ClientKind::Replica);
         server.note_sender_thread(thread, true);
         server.engine.log.set_replicated(true);
     }
@@ -378,7 +388,7 @@ fn become_replica(server: &Server, conn: &mut Conn, thread: usize) {
 /// Tells WAIT, INFO and min-replicas-to-write how far the replica is.
 fn note_status(server: &Server, conn: &Conn, thread: usize, now: Millis) {
     let Some(sender) = &conn.sender else { return };
-    if let Some(status) = sender.inner.session.status(now) {
+    if let Some(status) = sender.inner.status(now) {
         let online = sender.inner.session.state() == SessionState::Online;
         if server.replicas.update(conn.info(), status, online) {
             if server.engine.mode().intersects(Mode::FEW_REPLICAS) {

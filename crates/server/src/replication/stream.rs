@@ -54,9 +54,14 @@ impl Stream {
         state
     }
 
-    /// Bytes that are not sent.
+    /// Bytes that are not sent, and wait in memory.
     pub(crate) fn lag(&self) -> u64 {
-        self.state.lock().log.lag()
+        self.state.lock().log.reader().buffered_lag()
+    }
+
+    /// Lets `look` see the stream, while nobody sends it.
+    pub(crate) fn inspect<T>(&self, look: impl FnOnce(&LogStream) -> T) -> T {
+        look(&self.state.lock().log)
     }
 
     /// Has a notice sent behind what the log holds now.

@@ -10,6 +10,7 @@
 //! | `node.rs` | the data of a process, and what the cluster core wants of it |
 //! | `conn.rs`, `host.rs` | clients' connections: commands are run by the real engine |
 //! | `sender.rs`, `sync.rs` | the primary's side of replication; snapshots |
+//! | `spill.rs` | data in transit that waits on disk |
 //! | `link.rs` | the replica's side |
 //! | `slots.rs` | the source's side of slots that move as a whole |
 //! | `keys.rs` | keys that move one by one |
@@ -39,6 +40,7 @@ pub(crate) mod oracle;
 mod proxy;
 mod sender;
 mod slots;
+mod spill;
 mod sync;
 mod transactors;
 mod workload;
@@ -108,6 +110,8 @@ pub struct DataOptions {
     pub clients: usize,
     /// Bytes of replication log that are kept for replicas that come back (`repl-backlog-size`).
     pub backlog: u64,
+    /// Bytes of disk space for data in transit (`repl-spill-limit`); `None`: nothing spills.
+    pub spill_limit: Option<u64>,
     /// Bytes of the values that SET writes.
     pub value_bytes: usize,
     /// `repl-timeout`, in milliseconds.
@@ -131,6 +135,7 @@ impl Default for DataOptions {
         DataOptions {
             clients: 5,
             backlog: 1 << 20,
+            spill_limit: None,
             value_bytes: 20,
             repl_timeout: 5000,
             workload: Workload::Basic,

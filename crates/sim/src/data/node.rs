@@ -18,7 +18,8 @@ use super::host::SimHost;
 use super::link::Receiver;
 use super::proxy::Coordinator;
 use super::slots::Export;
-use super::sync::{Job, Pipe};
+use super::spill::Spilling;
+use super::sync::Job;
 use super::{Bug, Ctx, DataOptions, Output, Workload};
 use crate::net::{DATA_LINKS, HostId};
 use crate::rng::Rng;
@@ -29,7 +30,7 @@ use tessera_collections::hasher::{KeyHasher, hasher};
 use tessera_config::Config;
 use tessera_engine::{Engine, EngineOptions, ExpireCursor, Hooks, Iteration, Mode, expire_cycle};
 use tessera_log::ReplId;
-use tessera_replication::{Commit, Gate, PingSchedule};
+use tessera_replication::{Commit, Gate, PayloadQueue, PingSchedule};
 use tessera_slot::{Millis, NodeId, Offset, Slot, SlotSet, SlotState, SyncRequest};
 use tessera_store::{Flushed, WaitBudget};
 
@@ -49,7 +50,9 @@ pub(crate) struct Node {
     pub(crate) receiver: Option<Receiver>,
     /// The snapshot under way, and the replicas that wait for the next one.
     pub(crate) job: Option<Job>,
-    pub(crate) waiting: Vec<Arc<Pipe>>,
+    pub(crate) waiting: Vec<Arc<PayloadQueue>>,
+    /// `None`: nothing spills.
+    pub(crate) spilling: Option<Spilling>,
     /// The slots that leave this node as a whole.
     pub(crate) exports: Vec<Export>,
     pub(crate) planned: tessera_engine::PlannedMoves,
@@ -137,6 +140,7 @@ impl Node {
         engine.set_mode(Mode::CLUSTER_DOWN, true);
         engine.set_mode(Mode::SETTLING, true);
         Node {
+            spilling: options.spill_limit.map(|limit| Spilling::new(&engine, limit)),
             engine,
             host,
             options,
@@ -254,6 +258,7 @@ impl Node {
         self.expire(ctx);
         self.serve_timed(ctx);
         self.walk(ctx);
+        self.spill(ctx);
         self.tick_exports(ctx);
         self.pump_senders(ctx);
         self.look_at_parked(ctx);

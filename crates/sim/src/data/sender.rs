@@ -1,17 +1,19 @@
 //! The primary's side of a replica's connection: the driver of [`Sender`].
 //!
 //! A socket takes a limited number of bytes while the network is cut. Then the stream waits in the
-//! log, and a replica that is too far behind is disconnected (`client-output-buffer-limit`).
+//! log. Unless that spills, a replica that is too far behind is disconnected
+//! (`client-output-buffer-limit`).
 
 use super::conn::number_of;
 use super::node::Node;
-use super::sync::Pipe;
 use super::{Bug, Ctx, Output};
 use std::convert::Infallible;
 use std::sync::Arc;
 use tessera_cluster::LinkId;
 use tessera_engine::Args;
-use tessera_replication::{ReplicaSession, Sender, SessionEffect, SessionEvent, SyncPermission};
+use tessera_replication::{
+    PayloadQueue, ReplicaSession, Sender, SenderEffect, SessionEvent, SyncConditions,
+};
 
 /// Bytes that a socket takes while nothing of them arrives.
 const SOCKET: usize = 4 << 10;
@@ -19,18 +21,24 @@ const SOCKET: usize = 4 << 10;
 const OUTPUT_LIMIT: u64 = 256 << 10;
 
 /// The sender of one replica's snapshot and stream.
-pub(crate) type ReplicaSender = Sender<Pipe>;
+pub(crate) type ReplicaSender = Sender<PayloadQueue>;
 
 impl Node {
     /// Runs REPLCONF, PSYNC or SYNC.
     pub(crate) fn replication_command(&mut self, link: LinkId, args: Args<'_>, ctx: &mut Ctx<'_>) {
-        let permission = self.permission(ctx);
+        let permission = self.conditions(link, ctx).permission();
         let timeout = self.options.repl_timeout;
+        let log = &*self.engine.log;
         let Some(conn) = self.conns.get_mut(&link) else { return };
         conn.sender.get_or_insert_with(|| {
-            Sender::new(ReplicaSession::new(ctx.now.mono, timeout).with_own_id(Some(ctx.id)))
+            let session = ReplicaSession::new(ctx.now.mono, timeout).with_own_id(Some(ctx.id));
+            Sender::new(session, log.clone())
         });
-        let words: Vec<&[u8]> = args.from(1).collect();
+        let own_id = log.identity().id;
+        let mut words: Vec<&[u8]> = args.from(1).collect();
+        if ctx.bug == Some(Bug::ResumesAnyLog) && args.is(0, "psync") && words[0] != b"?" {
+            words[0] = own_id.as_bytes();
+        }
         let event = if args.is(0, "replconf") {
             SessionEvent::Replconf(&words)
         } else if args.is(0, "psync") {
@@ -41,11 +49,15 @@ impl Node {
         self.session_event(link, event, ctx);
     }
 
-    fn permission(&self, ctx: &Ctx<'_>) -> SyncPermission {
-        let is_usable = self.receiver.as_ref().is_none_or(|receiver| receiver.is_up(ctx.now.mono));
-        match is_usable && !ctx.withholds {
-            true => SyncPermission::Granted,
-            false => SyncPermission::OwnLinkDown,
+    fn conditions(&mut self, link: LinkId, ctx: &Ctx<'_>) -> SyncConditions {
+        let replica = self.sender(link).and_then(|sender| sender.session.node_id());
+        let noted = self.host.noted();
+        let named = noted.core.as_ref().zip(replica);
+        SyncConditions {
+            may_be_mistaken: named.is_some_and(|(core, replica)| core.may_be_mistaken_by(replica)),
+            is_own_link_down: self.receiver.as_ref().is_some_and(|it| !it.is_up(ctx.now.mono)),
+            withholds_data: ctx.withholds,
+            ..SyncConditions::default()
         }
     }
 
@@ -65,36 +77,31 @@ impl Node {
         self.session_effects(link, effects, ctx);
     }
 
-    fn session_effects(&mut self, link: LinkId, effects: Vec<SessionEffect>, ctx: &mut Ctx<'_>) {
+    fn session_effects(&mut self, link: LinkId, effects: Vec<SenderEffect>, ctx: &mut Ctx<'_>) {
         for effect in effects {
-            let log = Arc::clone(&self.engine.log);
-            let Some(sender) = self.sender(link) else { return };
+            if self.sender(link).is_none() {
+                return;
+            }
             match effect {
-                SessionEffect::Acknowledged(node, ack) => {
+                SenderEffect::Acknowledged(node, ack) => {
                     self.change_commit(ctx, |commit, local| {
                         commit.acknowledged(number_of(link), node, ack, local);
                     })
                 }
-                SessionEffect::AckRequested => self.request_ack(ctx),
-                SessionEffect::TryResume { id, offset } => {
-                    let is_any = ctx.bug == Some(Bug::ResumesAnyLog);
-                    let (id, mut more) = (if is_any { log.identity().id } else { id }, Vec::new());
-                    let resumed = sender.resume(ctx.now.mono, &log, (id, offset), &mut more);
-                    ctx.oracle.counts.partial_syncs += u64::from(resumed.is_ok());
-                    self.session_effects(link, more, ctx);
+                SenderEffect::AckRequested => self.request_ack(ctx),
+                SenderEffect::Resumed(..) => ctx.oracle.counts.partial_syncs += 1,
+                SenderEffect::NeedsResync(node) => {
+                    self.change_commit(ctx, |commit, _| commit.needs_resync(node));
                 }
-                SessionEffect::StartFullSync { .. } => {
+                SenderEffect::StartSnapshot { contents, .. } => {
                     ctx.oracle.counts.full_syncs += 1;
-                    let pipe = Arc::new(Pipe::default());
-                    sender.await_payload(Arc::clone(&pipe));
-                    if let Some(node) = sender.session.node_id() {
-                        self.change_commit(ctx, |commit, _| commit.needs_resync(node));
-                    }
-                    self.waiting.push(pipe);
+                    let payload = Arc::new(PayloadQueue::new(self.queue(), contents.has_stream));
+                    self.waiting.push(Arc::clone(&payload));
+                    self.sender(link).expect("it is there").await_payload(payload);
                 }
-                SessionEffect::Send(_) | SessionEffect::StartStream => {}
-                SessionEffect::TakeOver { .. } => unreachable!("no link here hands over"),
-                SessionEffect::Close(_) => self.close(link, ctx),
+                SenderEffect::NotResumed(..) | SenderEffect::Streaming => {}
+                SenderEffect::TakeOver(_) => unreachable!("no link here hands over"),
+                SenderEffect::Close(_) => self.close(link, ctx),
             }
         }
         self.note_acknowledged(link);
@@ -114,6 +121,7 @@ impl Node {
             let Some(sender) = self.sender(link) else { continue };
             let mut effects = Vec::new();
             sender.tick(ctx.now.mono, || *ctx.random_id().as_bytes(), &mut effects);
+            sender.measure(ctx.now.mono, None);
             self.session_effects(link, effects, ctx);
         }
     }

@@ -1,76 +1,56 @@
-//! Snapshots for replicas: the real walk over the keyspace, some slots with every tick.
+//! Snapshots for replicas: the driver of [`Walk`], which takes some steps with every tick.
 //!
 //! All replicas that wait when a walk begins share it. In between, clients write, and hand over
 //! what they change. How long a walk takes is chance's.
 
 use super::Ctx;
 use super::node::Node;
-use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard};
-use tessera_dataset::{EncodedBatch, EntryFormat, PreservedEntries, SnapshotEncoder, TRANSACTIONS};
-use tessera_rdb::{Checksum, Version, Writer};
-use tessera_replication::{Payload, PayloadPiece, PayloadStart};
-use tessera_slot::{NodeId, SLOT_COUNT, SlotSet};
-use tessera_store::{Snapshot, SnapshotSink};
+use std::sync::Arc;
+use tessera_engine::{Encoding, Extent, Walk, WalkPlan};
+use tessera_rdb::Version;
+use tessera_replication::PayloadQueue;
+use tessera_slot::{NodeId, SLOT_COUNT};
 
 /// The longest walk, in ticks.
 const LONGEST_WALK: u64 = 60;
 
-/// The way of a payload from the walk to one replica's sender.
-#[derive(Default)]
-pub(crate) struct Pipe(Mutex<PipeState>);
-
-#[derive(Default)]
-struct PipeState {
-    start: Option<PayloadStart>,
-    pieces: VecDeque<PayloadPiece>,
-    is_closed: bool,
-}
-
-impl Pipe {
-    fn state(&self) -> MutexGuard<'_, PipeState> {
-        self.0.lock().expect("no thread has panicked with it")
-    }
-
-    /// Adds a chunk. False if the replica is gone.
-    fn add(&self, chunk: &Arc<Vec<u8>>, is_last: bool) -> bool {
-        let mut state = self.state();
-        state.pieces.extend((!chunk.is_empty()).then(|| PayloadPiece::Chunk(Arc::clone(chunk))));
-        state.pieces.extend(is_last.then_some(PayloadPiece::End));
-        !state.is_closed
-    }
-}
-
-impl Payload for Pipe {
-    fn take_start(&self) -> Option<Result<PayloadStart, ()>> {
-        self.state().start.take().map(Ok)
-    }
-
-    fn lag(&self) -> u64 {
-        self.state().start.as_ref().map_or(0, |start| start.reader.lag())
-    }
-
-    fn next(&self) -> PayloadPiece {
-        self.state().pieces.pop_front().unwrap_or(PayloadPiece::Empty)
-    }
-
-    fn close(&self) {
-        self.state().is_closed = true;
-    }
-}
-
 /// A snapshot under way.
 pub(crate) struct Job {
-    snapshot: Snapshot,
-    preserved: Arc<PreservedEntries>,
-    encoder: SnapshotEncoder,
-    writer: Writer<Vec<u8>>,
-    has_selected: bool,
-    replicas: Vec<Arc<Pipe>>,
+    /// `None`: it has ended, and only its last bytes wait for room.
+    walk: Option<Walk>,
+    /// All bytes so far.
+    bytes: Vec<u8>,
+    /// The replicas' payloads, each with the number of bytes that it has taken.
+    replicas: Vec<(Arc<PayloadQueue>, usize)>,
     /// The migration that it is for, if it is one of some slots.
     export: Option<NodeId>,
-    /// How many slots are walked in a tick.
+    /// The steps through the keyspace in a tick.
     pace: usize,
+}
+
+impl Job {
+    /// Gives the replicas' payloads what they have room for. Returns whether all have everything.
+    pub(crate) fn push(&mut self) -> bool {
+        self.replicas.retain_mut(|(payload, taken)| {
+            let pushed = payload.push(&self.bytes[*taken..]);
+            *taken += pushed.unwrap_or(0);
+            pushed.is_some()
+        });
+        self.replicas.iter().all(|(_, taken)| *taken == self.bytes.len())
+    }
+
+    /// Takes the walk on. Returns false if the snapshot has failed.
+    fn step(&mut self) -> bool {
+        let Some(walk) = &mut self.walk else { return true };
+        let has_more = walk.step(0, self.pace).is_some();
+        self.bytes.append(walk.output());
+        if has_more {
+            return true;
+        }
+        let tail = walk.finish();
+        self.walk = None;
+        tail.map(|tail| self.bytes.extend(tail)).is_ok()
+    }
 }
 
 impl Node {
@@ -78,88 +58,50 @@ impl Node {
     pub(crate) fn walk(&mut self, ctx: &mut Ctx<'_>) {
         let Some(mut job) = self.job.take() else {
             if let Some((name, slots)) = self.wanted_slots() {
-                self.begin_walk(Some(name), &slots, ctx);
+                self.begin_walk(Some(name), Extent::Slots(&slots), ctx);
             } else if !self.waiting.is_empty() {
-                self.begin_walk(None, &SlotSet::FULL, ctx);
+                self.begin_walk(None, Extent::All, ctx);
             }
             return;
         };
-        let mut batch = EncodedBatch::default();
-        let mut global = self.engine.keyspace.enter(0);
-        let mut more = true;
-        for _ in 0..job.pace {
-            more =
-                more && job.snapshot.step(&mut global, |shown| job.encoder.take(&mut batch, shown));
+        if job.push() && !job.step() {
+            return job.replicas.iter().for_each(|(payload, _)| payload.finish(false));
         }
-        drop(global);
-        batch.entries.append(&mut job.preserved.take());
-        for (_, entries) in batch.entries {
-            if !std::mem::replace(&mut job.has_selected, true) {
-                job.writer.select_db(0).expect("memory takes all");
+        let is_complete = job.push() && job.walk.is_none();
+        match job.export {
+            Some(name) if is_complete => self.walk_ends(name, &job.bytes, ctx),
+            None if is_complete || job.replicas.is_empty() => {
+                job.replicas.iter().for_each(|(payload, _)| payload.finish(true));
             }
-            job.writer.entries(&entries).expect("memory takes all");
-        }
-        if let Some(name) = job.export {
-            if more {
-                self.job = Some(job);
-            } else if job.snapshot.is_complete() {
-                let payload = job.writer.finish().expect("memory takes all");
-                self.walk_ends(name, &payload, ctx);
-            }
-        } else if more {
-            let chunk = Arc::new(std::mem::take(job.writer.get_mut()));
-            job.replicas.retain(|pipe| pipe.add(&chunk, false));
-            self.job = (!job.replicas.is_empty()).then_some(job);
-        } else {
-            let chunk = Arc::new(job.writer.finish().expect("memory takes all"));
-            job.replicas.retain(|pipe| pipe.add(&chunk, true));
+            _ => self.job = Some(job),
         }
     }
 
     /// Begins the snapshot of a migration's slots, or one for all replicas that wait.
-    fn begin_walk(&mut self, export: Option<NodeId>, slots: &SlotSet, ctx: &mut Ctx<'_>) {
+    fn begin_walk(&mut self, export: Option<NodeId>, extent: Extent<'_>, ctx: &mut Ctx<'_>) {
         let engine = Arc::clone(&self.engine);
-        let (version, now) = (Version::V11, ctx.now.unix);
-        let format = EntryFormat::of(&engine.config(), &engine.keyspace, version, now);
-        let preserved = Arc::new(PreservedEntries::new(format));
-        let global = engine.enter_exclusive();
+        let encoding = if export.is_some() { Encoding::Commands } else { Encoding::Rdb };
+        let version = Version::V11;
+        let plan = WalkPlan { extent, encoding, version, types: version, now: ctx.now.unix };
+        let mut global = engine.enter_exclusive();
         engine.log.activate(ctx.random_id());
-        let sink: Arc<dyn SnapshotSink> = preserved.clone();
-        let snapshot = Snapshot::start_of(&engine.keyspace, &global, slots, sink);
-        let snapshot = snapshot.expect("there is one job at a time");
+        let walk = Walk::start(&engine, &mut global, plan);
+        let mut walk = walk.expect("there is one job at a time");
         let mut replicas = Vec::new();
         match export {
-            Some(name) => self.walk_begins(name, engine.log.start_full_sync().1, ctx),
+            Some(name) => {
+                let reader = engine.log.start_full_sync().1.allow_spilling();
+                self.walk_begins(name, reader, ctx);
+            }
             None => replicas = std::mem::take(&mut self.waiting),
         }
-        for pipe in &replicas {
-            let (id, reader) = engine.log.start_full_sync();
-            pipe.state().start = Some(PayloadStart { id, reader, length: None });
-        }
-        let stream_db = engine.log.stream_db();
-        let transactions = engine.transactions.note().filter(|_| export.is_none());
+        replicas.iter().for_each(|payload| payload.begin(&engine.log));
         drop(global);
-        let mut writer = Writer::new(Vec::new(), version, Checksum::On).expect("memory takes all");
-        writer.aux(b"repl-stream-db", stream_db.to_string().as_bytes()).expect("memory takes all");
-        let imports = engine.migration.slots.imports_field();
-        writer.aux(b"cluster-slot-imports", imports.as_bytes()).expect("memory takes all");
-        let open = engine.host().open_slots();
-        writer.aux(b"cluster-slot-states", open.as_bytes()).expect("memory takes all");
-        let claimants = engine.host().stale_claimants();
-        writer.aux(b"cluster-slot-rivals", claimants.as_bytes()).expect("memory takes all");
-        let retained = engine.host().retained_field().unwrap_or_default();
-        writer.aux(b"cluster-slots-spared", retained.as_bytes()).expect("memory takes all");
-        if let Some(note) = transactions {
-            writer.aux(TRANSACTIONS.as_bytes(), &note).expect("memory takes all");
-        }
         let ticks = 1 + ctx.rng.below(LONGEST_WALK);
         self.job = Some(Job {
-            snapshot,
-            encoder: SnapshotEncoder::new(preserved.format()),
-            preserved,
-            writer,
-            has_selected: false,
-            replicas,
+            bytes: std::mem::take(walk.output()),
+            walk: Some(walk),
+            replicas: replicas.into_iter().map(|payload| (payload, 0)).collect(),
             export,
             pace: (2 * SLOT_COUNT).div_ceil(ticks as usize),
         });

@@ -54,6 +54,9 @@ fn add(sum: &mut Counts, counts: Counts) {
     sum.void += counts.void;
     sum.partial_syncs += counts.partial_syncs;
     sum.full_syncs += counts.full_syncs;
+    sum.spilled_bytes += counts.spilled_bytes;
+    sum.blocks_read_back += counts.blocks_read_back;
+    sum.aborted_transfers += counts.aborted_transfers;
     sum.loads += counts.loads;
     sum.promotions += counts.promotions;
     sum.compared += counts.compared;
@@ -62,7 +65,7 @@ fn add(sum: &mut Counts, counts: Counts) {
 fn run_seeds(seeds: &[u64]) {
     let mut sum = Counts::default();
     for &seed in seeds {
-        let (sim, verdict) = run(seed, options(seed));
+        let (sim, verdict) = run(seed, crate::durable::with_spilling(seed, options(seed)));
         if let Some(first) = verdict.first() {
             for (at, host, text) in &sim.log {
                 eprintln!("{at:>8} host {host}: {text}");
@@ -74,6 +77,7 @@ fn run_seeds(seeds: &[u64]) {
     println!("{sum:?}");
     let Counts { promised, survived, partial_syncs, loads, .. } = sum;
     let is_all = promised > 0 && survived > 0 && partial_syncs > 0 && loads > 0;
+    let is_all = is_all && sum.blocks_read_back > 0;
     assert!(is_all || are_few(seeds), "{sum:?}");
 }
 

@@ -22,6 +22,7 @@ const IN_SERVER: &str = "crates/tessera/tests/servers/server.rs";
 const IN_START: &str = "crates/tessera/tests/servers/start.rs";
 const IN_PERSISTENCE: &str = "crates/tessera/tests/servers/persistence.rs";
 const IN_REPLICATION: &str = "crates/tessera/tests/servers/replication.rs";
+const IN_SPILL: &str = "crates/tessera/tests/servers/spill/mod.rs";
 const IN_DURABLE: &str = "crates/tessera/tests/servers/durable.rs";
 const SILENT_REPLICA: &str = "a_silent_replica_leaves_the_set_and_rejoins_by_itself";
 const IN_PROXY: &str = "crates/tessera/tests/servers/proxy/transactions.rs";
@@ -259,6 +260,8 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     ("replica-announce-ip", Started(replicaof)),
     ("replica-announce-port", Started(replicaof)),
     ("repl-backlog-size", Running(repl_backlog_size)),
+    ("repl-spill", By(IN_SPILL, "only_nodes_with_files_and_a_promise_spill_by_default")),
+    ("repl-spill-limit", By(IN_SPILL, "a_slow_replica_is_reported_and_ends_at_the_limit")),
     ("repl-backlog-ttl", By(IN_REPLICATION, "a_log_that_nobody_reads_is_freed")),
     (
         "repl-diskless-sync",

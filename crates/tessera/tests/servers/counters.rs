@@ -24,6 +24,8 @@ fn counters() -> impl Iterator<Item = (&'static str, bool)> {
         matches!(name, "sync_uncommitted_replies" | "autopilot_steps") || name.starts_with("proxy_")
     };
     let counters = counters.filter(move |metric| !is_of_cluster(metric.name));
+    // `spill/` moves these.
+    let counters = counters.filter(|metric| !metric.name.starts_with("spill_"));
     // These need much data. `full_cache.rs` moves and resets them.
     let counters = counters.filter(|metric| !metric.name.contains("active_defrag"));
     counters.map(|metric| (metric.name, metric.resets))

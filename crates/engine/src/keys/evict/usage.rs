@@ -54,10 +54,11 @@ pub(super) fn of(engine: &Engine, config: &Config) -> Usage {
 }
 
 /// Bytes that `maxmemory` does not count: what the log keeps for the append-only file and for
-/// replicas that are behind, what waits for the targets of slot migrations, and large values
-/// that a snapshot or a rewrite keeps or is writing.
+/// replicas that are behind, what waits for the receivers of snapshots and slot migrations, and the
+/// old values that a snapshot or a rewrite keeps or is writing.
 pub(crate) fn uncounted_memory(engine: &Engine) -> u64 {
     let behind = if engine.log.is_active() { engine.log.bytes_beyond_backlog() } else { 0 };
     let buffers = engine.command_buffers.load(Relaxed) + engine.snapshot_buffers.load(Relaxed);
-    behind + buffers + engine.keyspace.kept_for_snapshot()
+    let old_values = engine.old_values.load(Relaxed) + engine.keyspace.kept_for_snapshot();
+    behind + buffers + old_values + engine.spill.queue_memory()
 }

@@ -52,7 +52,7 @@ impl SlotMigrations {
     }
 
     /// The imports under way, for a replica that gets this node's data.
-    pub fn imports_field(&self) -> String {
+    pub(crate) fn imports_field(&self) -> String {
         let mut field = String::new();
         let active = self.active(Operation::Import);
         active.iter().for_each(|job| job.write_to(&mut field));

@@ -31,7 +31,9 @@ use std::cell::OnceCell;
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
-pub(crate) use table::{CLIENTS, CPU, MEMORY, PERSISTENCE, REPLICAS, REPLICATION, SERVER};
+pub(crate) use table::{
+    CLIENTS, CPU, MEMORY, PERSISTENCE, REPLICAS, REPLICATION, SERVER, TRANSFERS,
+};
 use tessera_cluster::AutopilotStatus;
 use tessera_config::Config;
 use tessera_slot::Millis;
@@ -350,6 +352,7 @@ pub(crate) const SECTIONS: &[(&str, Metrics)] = &[
     ("stats", PROXY),
     ("replication", REPLICAS),
     ("replication", REPLICATION),
+    ("transfers", TRANSFERS),
     ("replication", DURABLE),
     ("cpu", CPU),
     ("cluster", AUTOPILOT),

@@ -4,6 +4,7 @@ use super::{Metric, MetricValue, Metrics, Source, Unit};
 use crate::{Mode, PersistenceStatus};
 use MetricValue::{Nothing, Part, Signed, Time, Whole};
 use Unit::{Bytes, Seconds};
+use tessera_slot::TransferState;
 
 /// The process.
 pub(crate) const SERVER: Metrics = &[
@@ -407,6 +408,33 @@ pub(crate) const REPLICATION: Metrics = &[
         Whole(end - first.min(end))
     })
     .exported("repl_backlog_history_bytes"),
+];
+
+/// Resyncs, backups and slot moves, and the disk space for their data.
+pub(crate) const TRANSFERS: Metrics = &[
+    Metric::gauge("active_transfers", "Running resyncs, backups and slot moves.", |source| {
+        Whole(source.engine.transfers.all().len() as u64)
+    }),
+    Metric::gauge("slow_transfers", "Transfers that cannot finish at their rates.", |source| {
+        let all = source.engine.transfers.all();
+        Whole(all.iter().filter(|it| it.report.state != TransferState::Ok).count() as u64)
+    }),
+    Metric::flag("spill_enabled", "Whether data in transit may spill to disk.", |source| {
+        MetricValue::flag(source.engine.log.spill_limit().is_some())
+    }),
+    Metric::bytes("spill_disk_bytes", "Disk space that data in transit takes.", |source| {
+        Whole(source.engine.spill.disk_bytes())
+    }),
+    Metric::bytes("spill_disk_limit_bytes", "Disk space that it may take.", |source| {
+        Whole(source.engine.spill.disk_limit())
+    }),
+    Metric::counter("spill_written_bytes", "Bytes in transit written to disk.", |source| {
+        Whole(source.engine.spill.written_bytes())
+    })
+    .unit(Bytes),
+    Metric::counter("spill_aborted_transfers", "Transfers that could not spill.", |source| {
+        Whole(source.engine.spill.aborted())
+    }),
 ];
 
 /// Processor time of the process.

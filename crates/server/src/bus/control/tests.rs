@@ -128,8 +128,11 @@ fn the_reader_of_a_snapshot_that_begins_within_a_deletion_hears_of_all_keys() {
 
     let format = EntryFormat::of(&engine.config(), &engine.keyspace, Default::default(), Millis(0));
     let global = engine.keyspace.enter_exclusive();
-    let snapshot =
-        Snapshot::start(&engine.keyspace, &global, Arc::new(PreservedEntries::new(format)));
+    let snapshot = Snapshot::start(
+        &engine.keyspace,
+        &global,
+        Arc::new(PreservedEntries::new(format, Arc::default())),
+    );
     let (_, mut reader) = engine.log.start_full_sync();
     drop(global);
     deletion.finish();

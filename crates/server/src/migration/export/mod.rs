@@ -163,7 +163,11 @@ impl<'a> Export<'a> {
     /// Sends everything, and hands the slots over.
     fn run(mut self) -> SourceEnd {
         let snapshots = &self.server.snapshots;
-        let pipe = snapshots.request_slots(self.job.slots.clone(), Arc::clone(&self.news));
+        let pipe = snapshots.request_slots(
+            &self.server.engine,
+            self.job.slots.clone(),
+            Arc::clone(&self.news),
+        );
         let sent = self.send_snapshot(&pipe);
         pipe.close();
         let mut went_on = sent.and_then(|()| self.handle(SourceEvent::SnapshotSent));
@@ -326,7 +330,8 @@ impl<'a> Export<'a> {
                 None => self.iterate(Duration::from_millis(100))?,
             }
         };
-        self.log = Some((start.reader, SlotFilter::new(self.job.slots.clone())));
+        let reader = start.reader.expect("a stream follows the snapshot of a migration");
+        self.log = Some((reader, SlotFilter::new(self.job.slots.clone())));
         self.job.enter(Phase::Snapshotting, time::unix());
         let options = LoadOptions::of(
             &self.server.engine.config(),

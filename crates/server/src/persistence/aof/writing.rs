@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use tessera_config::Config;
 use tessera_config::table::persistence::AppendFsync;
 use tessera_engine::Mode;
-use tessera_log::{LogReplaced, Reader};
+use tessera_log::{LogLost, Reader};
 use tessera_persist::{AofWriter, BaseKind, Fault};
 use tessera_replication::FileProgress;
 use tessera_slot::{Millis, Offset, Stored};
@@ -566,7 +566,7 @@ fn next_bytes<'a>(
     reader: &'a mut Reader,
     placeholder: &'a mut Option<(u64, Option<Vec<u8>>)>,
     end: Offset,
-) -> Result<&'a [u8], LogReplaced> {
+) -> Result<&'a [u8], LogLost> {
     let (at, omission) = (reader.offset().0, reader.next_omission()?);
     let bytes = reader.peek()?;
     let count = |until: u64| (bytes.len() as u64).min(until.min(end.0) - at) as usize;
@@ -587,7 +587,7 @@ fn advance_to(reader: &mut Reader, at: Offset) {
         let left = (at.0 - reader.offset().0) as usize;
         let count = match reader.peek() {
             Ok(bytes) => bytes.len().min(left),
-            Err(LogReplaced) => return,
+            Err(_) => return,
         };
         reader.advance(count);
     }

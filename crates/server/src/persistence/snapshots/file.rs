@@ -1,12 +1,12 @@
 //! A snapshot that goes into a file which stays: BGSAVE's, and the base of an append-only file.
 
-use super::sink::{Moment, Sink, StallLimit};
+use super::sink::{Sink, StallLimit};
 use crate::persistence::disk::OsDisk;
 use std::io::Result;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tessera_dataset::Versions;
-use tessera_engine::Engine;
+use tessera_engine::{Engine, Moment};
 use tessera_persist::{DataFile, Fault, OpenError};
 
 /// A file that is written by a snapshot.
@@ -132,7 +132,7 @@ impl Sink for FileSink {
         !self.cancelled.load(Relaxed)
     }
 
-    fn push(&mut self, chunk: &Arc<Vec<u8>>, _: &StallLimit<'_>) -> bool {
+    fn push(&mut self, chunk: &[u8], _: &StallLimit<'_>) -> bool {
         let Some(file) = &mut self.file else { return false };
         if self.cancelled.load(Relaxed) {
             return false;

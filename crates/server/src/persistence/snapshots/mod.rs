@@ -16,14 +16,14 @@ mod spool;
 pub(crate) use file::{FileOwner, SaveError, SnapshotFile};
 pub(crate) use pipe::{Pipe, versions_for};
 pub(crate) use progress::Progress;
-pub(crate) use sink::Moment;
 pub(crate) use spool::{KeptFile, Spool, Spooled};
+pub(crate) use tessera_engine::Moment;
 
 use crate::background::purge::PURGE_PERIOD;
 use crate::io::Mailbox;
 use crate::server::random_id;
 use file::FileSink;
-use job::{Extent, Job, Keyless, begin_payload};
+use job::Job;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use sink::{Nobody, Sink, SpoolSink, StallLimit};
 use std::path::Path;
@@ -32,7 +32,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use tessera_config::table::replication::Replication;
 use tessera_dataset::Versions;
-use tessera_engine::Engine;
+use tessera_engine::{Engine, Extent, Head};
 use tessera_rdb::Version;
 use tessera_replication::Contents;
 use tessera_slot::SlotSet;
@@ -112,12 +112,13 @@ impl SnapshotService {
     /// `contents`: what is to be in it. `versions`: what it reads.
     pub(crate) fn request(
         &self,
+        engine: &Engine,
         eof_capable: bool,
         contents: Contents,
         versions: Versions,
         mailbox: Arc<Mailbox>,
     ) -> Arc<Pipe> {
-        let pipe = Arc::new(Pipe::new(!eof_capable, contents.data, versions, mailbox));
+        let pipe = Arc::new(Pipe::new(engine, !eof_capable, contents, versions, mailbox));
         let mut waiting = self.waiting.lock();
         let queue = if contents.is_cut { &mut waiting.cuts } else { &mut waiting.pipes };
         queue.push(Arc::clone(&pipe));
@@ -126,9 +127,15 @@ impl SnapshotService {
     }
 
     /// Asks for a snapshot of some slots, for the node that they move to.
-    pub(crate) fn request_slots(&self, slots: SlotSet, mailbox: Arc<Mailbox>) -> Arc<Pipe> {
+    pub(crate) fn request_slots(
+        &self,
+        engine: &Engine,
+        slots: SlotSet,
+        mailbox: Arc<Mailbox>,
+    ) -> Arc<Pipe> {
         let versions = Versions { plain: Version::V11, aging: Some(Version::V80) };
-        let mut pipe = Pipe::new(false, true, versions, mailbox);
+        let contents = Contents { data: true, functions: false, is_cut: false, has_stream: true };
+        let mut pipe = Pipe::new(engine, false, contents, versions, mailbox);
         pipe.for_commands = true;
         let pipe = Arc::new(pipe);
         self.waiting.lock().moves.push((slots, Arc::clone(&pipe)));
@@ -246,13 +253,12 @@ fn send_without_keys(engine: &Engine, pipe: Arc<Pipe>) {
     for mut sink in sinks(vec![pipe]) {
         let global = engine.enter_exclusive();
         engine.log.activate(random_id());
-        let moment = job::moment(engine, false);
-        sink.begin(engine, &moment);
+        let head = Head::of(engine, false, crate::system::time::unix());
+        sink.begin(engine, &head.moment);
         drop(global);
-        let head = begin_payload(engine, version, &moment, &Keyless::of(engine));
-        let payload = head.and_then(|writer| writer.finish().ok());
+        let payload = head.write(engine, version).finish();
         let stall_limit = StallLimit { stall: STALL, others_wait: &|| true };
-        let is_sent = payload.is_some_and(|bytes| sink.push(&Arc::new(bytes), &stall_limit));
+        let is_sent = payload.is_ok_and(|bytes| sink.push(&bytes, &stall_limit));
         sink.end(is_sent);
     }
 }

@@ -1,41 +1,34 @@
 //! The way of a payload from the snapshot thread to one replica's connection.
 //!
-//! A pipe is bounded: the walk waits for its replica, but not for ever while others wait. Of a
-//! replica that must know the payload's length first it holds nothing but the finished file.
+//! A pipe holds a limited number of bytes in memory. If the rest cannot spill, the walk waits for
+//! its replica, but not for ever while others wait. Of a replica that must know the payload's
+//! length first it holds nothing but the finished file.
 
 use super::sink::StallLimit;
 use super::spool::Spooled;
 use crate::io::Mailbox;
-use parking_lot::{Condvar, Mutex};
-use std::collections::VecDeque;
+use crossbeam_utils::sync::{Parker, Unparker};
+use parking_lot::Mutex;
 use std::sync::Arc;
+use std::time::Instant;
 use tessera_config::Config;
 use tessera_config::table::persistence::RdbSaveVersion;
 use tessera_dataset::Versions;
 use tessera_engine::Engine;
-use tessera_log::{Reader, ReplId};
 use tessera_rdb::Version;
-use tessera_replication::{Payload, PayloadPiece, PayloadStart, Software};
+use tessera_replication::{Contents, Payload, PayloadPiece, PayloadQueue, PayloadStart, Software};
 
-/// Bytes that a pipe holds at most before the walk waits for its replica.
+/// Bytes that a pipe holds in memory.
 pub(super) const PIPE_BYTES: usize = 8 << 20;
-
-#[derive(Default)]
-pub(super) struct PipeState {
-    start: Option<(ReplId, Reader)>,
-    pub(super) chunks: VecDeque<Arc<Vec<u8>>>,
-    bytes: usize,
-    /// The whole payload, for a replica that must know its length first.
-    spooled: Option<Spooled>,
-    ended: bool,
-    failed: bool,
-    closed: bool,
-}
 
 /// The way of a payload from the snapshot thread to one replica's connection.
 pub(crate) struct Pipe {
-    pub(super) state: Mutex<PipeState>,
-    room: Condvar,
+    pub(super) queue: PayloadQueue,
+    /// The whole payload, for a replica that must know its length first.
+    spooled: Mutex<Option<Spooled>>,
+    /// The walk waits here for room.
+    parker: Mutex<Parker>,
+    room: Unparker,
     /// The connection's thread.
     mailbox: Arc<Mailbox>,
     /// The replica must know the length first: it gets the payload once that is complete.
@@ -52,115 +45,125 @@ pub(crate) struct Pipe {
 impl Pipe {
     /// An empty pipe. `whole`: the replica must know the length first.
     pub(super) fn new(
+        engine: &Engine,
         whole: bool,
-        with_keys: bool,
+        contents: Contents,
         versions: Versions,
         mailbox: Arc<Mailbox>,
     ) -> Pipe {
-        let (state, room) = (Mutex::default(), Condvar::new());
-        Pipe { state, room, mailbox, whole, versions, with_keys, for_commands: false }
+        let parker = Parker::new();
+        let (walk, connection) = (parker.unparker().clone(), Arc::clone(&mailbox));
+        let bytes = engine.spill.queue(PIPE_BYTES as u64, move || {
+            walk.unpark();
+            connection.wake();
+        });
+        Pipe {
+            queue: PayloadQueue::new(bytes, contents.has_stream),
+            spooled: Mutex::default(),
+            room: parker.unparker().clone(),
+            parker: Mutex::new(parker),
+            mailbox,
+            whole,
+            versions,
+            with_keys: contents.data,
+            for_commands: false,
+        }
     }
 
     pub(super) fn is_closed(&self) -> bool {
-        self.state.lock().closed
+        !self.queue.is_wanted()
     }
 
-    pub(super) fn start_at(&self, id: ReplId, reader: Reader) {
-        self.state.lock().start = Some((id, reader));
+    /// The snapshot stands at this moment. The caller has the exclusive global lock.
+    pub(super) fn start(&self, engine: &Engine) {
+        self.queue.begin(&engine.log);
         self.mailbox.wake();
     }
 
-    /// Adds a chunk, waiting for room. A replica that has taken nothing for the stall limit is
-    /// given up if somebody else waits. False if the replica is gone, or is given up.
-    pub(super) fn add(&self, chunk: &Arc<Vec<u8>>, stall_limit: &StallLimit<'_>) -> bool {
-        let mut state = self.state.lock();
-        while !state.closed && state.bytes >= PIPE_BYTES {
-            let is_late = self.room.wait_for(&mut state, stall_limit.stall).timed_out();
-            if is_late && state.bytes >= PIPE_BYTES && (stall_limit.others_wait)() {
-                state.failed = true;
-                state.closed = true;
-                state.chunks.clear();
-                drop(state);
+    /// Adds bytes, waiting for room. A replica that has taken nothing for the stall limit is given
+    /// up if somebody else waits. False if the replica is gone, or is given up.
+    pub(super) fn add(&self, mut bytes: &[u8], stall_limit: &StallLimit<'_>) -> bool {
+        let mut full_since = None;
+        loop {
+            let Some(count) = self.queue.push(bytes) else { return false };
+            bytes = &bytes[count..];
+            if count > 0 {
+                full_since = None;
                 self.mailbox.wake();
+            }
+            if bytes.is_empty() {
+                return true;
+            }
+            let waited = full_since.get_or_insert_with(Instant::now).elapsed();
+            if let Some(left) = stall_limit.stall.checked_sub(waited) {
+                self.parker.lock().park_timeout(left);
+            } else if (stall_limit.others_wait)() {
                 tracing::warn!("A replica takes nothing of its payload: it must ask for another");
+                self.finish(false, None);
                 return false;
+            } else {
+                full_since = None;
             }
         }
-        if state.closed {
-            return false;
-        }
-        state.bytes += chunk.len();
-        state.chunks.push_back(Arc::clone(chunk));
-        drop(state);
-        self.mailbox.wake();
-        true
     }
 
     /// Nothing more comes. `spooled`: the payload of those who wait for its length.
     pub(super) fn finish(&self, complete: bool, spooled: Option<&Spooled>) {
-        let mut state = self.state.lock();
-        if self.whole {
-            state.spooled = spooled.filter(|_| complete && !state.closed).cloned();
-            state.failed |= state.spooled.is_none();
+        let complete = complete && !self.is_closed() && (spooled.is_some() || !self.whole);
+        if complete {
+            *self.spooled.lock() = spooled.cloned();
         }
-        state.failed |= !complete;
-        state.ended = !state.failed;
-        drop(state);
+        self.queue.finish(complete);
         self.mailbox.wake();
     }
-}
 
-impl Payload for Pipe {
-    fn take_start(&self) -> Option<Result<PayloadStart, ()>> {
-        let mut state = self.state.lock();
-        if state.failed {
-            return Some(Err(()));
-        }
-        if self.whole && !state.ended {
-            return None;
-        }
-        let length = state.spooled.as_ref().map(|spooled| spooled.length);
-        state.start.take().map(|(id, reader)| Ok(PayloadStart { id, reader, length }))
-    }
-
-    fn lag(&self) -> u64 {
-        self.state.lock().start.as_ref().map_or(0, |(_, reader)| reader.lag())
-    }
-
-    fn next(&self) -> PayloadPiece {
-        let mut state = self.state.lock();
-        if let Some(chunk) = state.chunks.pop_front() {
-            state.bytes -= chunk.len();
-            self.room.notify_one();
-            return PayloadPiece::Chunk(chunk);
-        }
-        let is_over = match (state.failed, state.ended) {
-            (true, _) => PayloadPiece::Failed,
-            (false, true) => PayloadPiece::End,
-            (false, false) => PayloadPiece::Empty,
-        };
-        let Some(mut spooled) = state.spooled.take() else { return is_over };
-        // Reading may block. Only this replica's connection reads, and only it closes the pipe.
-        drop(state);
+    /// The next piece of the finished file. Reading may block.
+    fn next_spooled(spooled: &mut Spooled) -> PayloadPiece {
         match spooled.next() {
-            Ok(None) => is_over,
-            Ok(Some(piece)) => {
-                self.state.lock().spooled = Some(spooled);
-                PayloadPiece::Chunk(Arc::new(piece))
-            }
+            Ok(None) => PayloadPiece::End,
+            Ok(Some(piece)) => PayloadPiece::Chunk(Arc::new(piece)),
             Err(error) => {
                 tracing::error!("The payload for a replica cannot be read back: {error}");
                 PayloadPiece::Failed
             }
         }
     }
+}
+
+impl Payload for Pipe {
+    fn take_start(&self) -> Option<Result<PayloadStart, ()>> {
+        if self.whole && !self.queue.is_complete() && !self.is_closed() {
+            return None;
+        }
+        let start = self.queue.take_start()?;
+        let length = self.spooled.lock().as_ref().map(|spooled| spooled.length);
+        Some(start.map(|start| PayloadStart { length, ..start }))
+    }
+
+    fn lag(&self) -> u64 {
+        self.queue.lag()
+    }
+
+    fn next(&self) -> PayloadPiece {
+        // Only this replica's connection locks the file once it is there.
+        if let Some(spooled) = &mut *self.spooled.lock() {
+            return Pipe::next_spooled(spooled);
+        }
+        let piece = self.queue.next();
+        if matches!(piece, PayloadPiece::Chunk(_)) {
+            self.room.unpark();
+        }
+        piece
+    }
+
+    fn done(&self) -> f64 {
+        self.spooled.lock().as_ref().map_or_else(|| self.queue.done(), Spooled::done)
+    }
 
     fn close(&self) {
-        let mut state = self.state.lock();
-        state.closed = true;
-        state.chunks.clear();
-        state.spooled = None;
-        self.room.notify_one();
+        self.queue.close();
+        *self.spooled.lock() = None;
+        self.room.unpark();
     }
 }
 

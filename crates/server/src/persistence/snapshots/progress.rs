@@ -54,6 +54,11 @@ impl Progress {
         if self.is_running.load(Relaxed) { self.bytes.load(Relaxed) } else { 0 }
     }
 
+    /// The part of the keys that the walk has seen, from 0 to 1.
+    pub(super) fn walked(&self) -> f64 {
+        (self.keys.load(Relaxed) as f64 / self.total.load(Relaxed).max(1) as f64).min(1.0)
+    }
+
     /// Seconds that the walk still needs at its pace so far; 0 if that is not known.
     pub(crate) fn seconds_left(&self) -> u64 {
         let since = *self.since.lock();

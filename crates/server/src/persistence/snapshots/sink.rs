@@ -12,9 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tessera_config::table::persistence::RdbSaveVersion;
 use tessera_dataset::Versions;
-use tessera_engine::Engine;
-use tessera_log::Identity;
-use tessera_slot::Offset;
+use tessera_engine::{Engine, Moment};
 
 /// How long a sink may hold a snapshot back.
 pub(super) struct StallLimit<'a> {
@@ -22,22 +20,6 @@ pub(super) struct StallLimit<'a> {
     pub(super) stall: Duration,
     /// Whether others wait: other sinks, or other snapshots.
     pub(super) others_wait: &'a dyn Fn() -> bool,
-}
-
-/// Where a snapshot stands in the replication log.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Moment {
-    /// The place in the replication log; `None`: no replication log is kept.
-    pub(crate) place: Option<(Identity, Offset)>,
-    /// The database in which the stream stands.
-    pub(crate) stream_db: u32,
-    /// Changes of the data since the server started.
-    pub(crate) dirty: u64,
-    /// The data holds changes that a replica has made by itself: the replication log does not tell
-    /// of them.
-    pub(crate) has_own_changes: bool,
-    /// Fields of some hashes expire.
-    pub(crate) has_aging: bool,
 }
 
 /// Where the bytes of a snapshot go.
@@ -79,8 +61,11 @@ pub(super) trait Sink {
     /// Whether it still wants to have the snapshot.
     fn is_wanted(&self) -> bool;
 
+    /// The walk has written this part of the keys, from 0 to 1.
+    fn note_walked(&mut self, _part: f64) {}
+
     /// Takes the next bytes. False: it takes no more.
-    fn push(&mut self, chunk: &Arc<Vec<u8>>, stall_limit: &StallLimit<'_>) -> bool;
+    fn push(&mut self, chunk: &[u8], stall_limit: &StallLimit<'_>) -> bool;
 
     /// Nothing more comes. `complete`: all has come, and was taken.
     fn end(&mut self, complete: bool);
@@ -109,15 +94,18 @@ impl Sink for Arc<Pipe> {
     }
 
     fn begin(&mut self, engine: &Engine, _: &Moment) {
-        let (id, reader) = engine.log.start_full_sync();
-        self.start_at(id, reader);
+        self.start(engine);
+    }
+
+    fn note_walked(&mut self, part: f64) {
+        self.queue.note_walked(part);
     }
 
     fn is_wanted(&self) -> bool {
         !self.is_closed()
     }
 
-    fn push(&mut self, chunk: &Arc<Vec<u8>>, stall_limit: &StallLimit<'_>) -> bool {
+    fn push(&mut self, chunk: &[u8], stall_limit: &StallLimit<'_>) -> bool {
         self.add(chunk, stall_limit)
     }
 
@@ -148,7 +136,7 @@ impl Sink for Nobody {
         true
     }
 
-    fn push(&mut self, _: &Arc<Vec<u8>>, _: &StallLimit<'_>) -> bool {
+    fn push(&mut self, _: &[u8], _: &StallLimit<'_>) -> bool {
         true
     }
 
@@ -198,7 +186,7 @@ impl Sink for SpoolSink {
         self.pipes.iter().any(|pipe| !pipe.is_closed())
     }
 
-    fn push(&mut self, chunk: &Arc<Vec<u8>>, _: &StallLimit<'_>) -> bool {
+    fn push(&mut self, chunk: &[u8], _: &StallLimit<'_>) -> bool {
         self.pipes.retain(|pipe| !pipe.is_closed());
         let Some(spool) = &mut self.spool else { return false };
         if let Err(error) = spool.write(chunk) {

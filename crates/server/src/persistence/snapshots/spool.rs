@@ -108,6 +108,11 @@ pub(crate) struct Spooled {
 }
 
 impl Spooled {
+    /// The part that was read, from 0 to 1.
+    pub(super) fn done(&self) -> f64 {
+        self.at as f64 / self.length.max(1) as f64
+    }
+
     /// The next bytes; `None` at the end.
     ///
     /// # Errors

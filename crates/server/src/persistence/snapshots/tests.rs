@@ -6,7 +6,7 @@ use crate::server::Server;
 use tessera_replication::Software;
 use tessera_replication::{Payload, PayloadPiece};
 
-const ALL: Contents = Contents { data: true, functions: true, is_cut: false };
+const ALL: Contents = Contents { data: true, functions: true, is_cut: false, has_stream: true };
 const OLD: Versions = Versions { plain: Version::V10, aging: None };
 
 fn start(server: &Server, pipes: Vec<Arc<Pipe>>, stall: Duration) -> Job {
@@ -16,6 +16,15 @@ fn start(server: &Server, pipes: Vec<Arc<Pipe>>, stall: Duration) -> Job {
 /// All has come.
 fn end(mut job: Job) {
     job.sinks.iter_mut().for_each(|sink| sink.end(true));
+}
+
+/// Takes what a pipe has now.
+fn drain(pipe: &Pipe) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    while let PayloadPiece::Chunk(chunk) = pipe.next() {
+        bytes.extend_from_slice(&chunk);
+    }
+    bytes
 }
 
 /// A sink that keeps what it gets.
@@ -36,7 +45,7 @@ impl Sink for Memory {
         true
     }
 
-    fn push(&mut self, chunk: &Arc<Vec<u8>>, _: &StallLimit<'_>) -> bool {
+    fn push(&mut self, chunk: &[u8], _: &StallLimit<'_>) -> bool {
         self.0.lock().0.extend_from_slice(chunk);
         true
     }
@@ -53,8 +62,8 @@ fn sinks_of_several_kinds_share_one_walk_and_get_the_same() {
         server.put(format!("key:{key}").as_bytes());
     }
     let mailbox = Arc::new(Mailbox::new().expect("an event descriptor"));
-    let [reading, waiting] =
-        [true, false].map(|eof| server.snapshots.request(eof, ALL, OLD, Arc::clone(&mailbox)));
+    let [reading, waiting] = [true, false]
+        .map(|eof| server.snapshots.request(&server.engine, eof, ALL, OLD, Arc::clone(&mailbox)));
     let kept = Arc::default();
     let mut all = sinks(vec![Arc::clone(&reading), Arc::clone(&waiting)]);
     all.push(Box::new(Memory(Arc::clone(&kept))));
@@ -66,10 +75,7 @@ fn sinks_of_several_kinds_share_one_walk_and_get_the_same() {
     assert_eq!(&file[..9], b"REDIS0010", "the oldest version that one of them needs");
     let payload = |pipe: &Pipe| {
         assert!(pipe.take_start().is_some_and(|start| start.is_ok()));
-        let mut bytes = Vec::new();
-        while let PayloadPiece::Chunk(chunk) = pipe.next() {
-            bytes.extend_from_slice(&chunk);
-        }
+        let bytes = drain(pipe);
         assert!(matches!(pipe.next(), PayloadPiece::End));
         bytes
     };
@@ -92,16 +98,16 @@ fn a_stalled_replica_does_not_hold_back_the_others_of_its_snapshot() {
     const CHUNK_BYTES: usize = 1 << 20;
     let server = Server::without_threads(tessera_config::Config::default(), None);
     let mailbox = Arc::new(Mailbox::new().expect("an event descriptor"));
-    let [reading, stalled] =
-        [(); 2].map(|()| server.snapshots.request(true, ALL, OLD, Arc::clone(&mailbox)));
+    let [reading, stalled] = [(); 2]
+        .map(|()| server.snapshots.request(&server.engine, true, ALL, OLD, Arc::clone(&mailbox)));
     let pipes = vec![Arc::clone(&reading), Arc::clone(&stalled)];
     let stall = Duration::from_millis(20);
     let mut job = start(&server, pipes.clone(), stall);
 
     // When one replica reads all that comes, and the other nothing.
     for _ in 0..CHUNKS {
-        assert!(job.push(vec![0; CHUNK_BYTES], &|| false));
-        assert!(matches!(reading.next(), PayloadPiece::Chunk(_)));
+        assert!(job.push(&vec![0; CHUNK_BYTES], &|| false));
+        assert_eq!(drain(&reading).len(), CHUNK_BYTES);
     }
     end(job);
 
@@ -123,12 +129,11 @@ fn a_snapshot_has_the_version_that_all_its_replicas_read() {
         let request = |replica: &Option<[u8; 3]>| {
             let software = replica.map_or(Software::Unknown, Software::Valkey);
             let versions = versions_for(software, &server.engine, &server.engine.config());
-            server.snapshots.request(true, ALL, versions, Arc::clone(&mailbox))
+            server.snapshots.request(&server.engine, true, ALL, versions, Arc::clone(&mailbox))
         };
         let pipes = replicas.iter().map(request).collect();
         let job = start(&server, pipes, STALL);
-        assert_eq!(job.version, version, "{replicas:?}");
-        assert_eq!(job.preserved.format().options.version, version, "{replicas:?}");
+        assert_eq!(job.walk.versions(), (version, version), "{replicas:?}");
     }
 }
 
@@ -136,17 +141,20 @@ fn a_snapshot_has_the_version_that_all_its_replicas_read() {
 fn a_replica_that_comes_back_to_reading_in_time_loses_nothing() {
     let server = Server::without_threads(tessera_config::Config::default(), None);
     let mailbox = Arc::new(Mailbox::new().expect("an event descriptor"));
-    let pipe = server.snapshots.request(true, ALL, OLD, mailbox);
-    let chunk = Arc::new(vec![0; PIPE_BYTES]);
+    let pipe = server.snapshots.request(&server.engine, true, ALL, OLD, mailbox);
+    let chunk = vec![0; PIPE_BYTES];
     assert!(pipe.add(&chunk, &StallLimit { stall: Duration::ZERO, others_wait: &|| true }));
     std::thread::scope(|scope| {
         let pushed = scope.spawn(|| {
             pipe.add(&chunk, &StallLimit { stall: Duration::from_secs(60), others_wait: &|| true })
         });
-        assert!(matches!(pipe.next(), PayloadPiece::Chunk(_)));
+        let mut received = 0;
+        while !pushed.is_finished() {
+            received += drain(&pipe).len();
+        }
         assert!(pushed.join().expect("no panic"));
+        assert_eq!(received + drain(&pipe).len(), 2 * PIPE_BYTES);
     });
-    assert!(matches!(pipe.next(), PayloadPiece::Chunk(_)));
 }
 
 #[test]
@@ -156,11 +164,11 @@ fn replicas_that_wait_for_the_length_share_one_file_and_take_no_memory() {
     let server = Server::without_threads(tessera_config::Config::default(), None);
     let mailbox = Arc::new(Mailbox::new().expect("an event descriptor"));
     let pipes: Vec<Arc<Pipe>> = (0..REPLICAS)
-        .map(|_| server.snapshots.request(false, ALL, OLD, Arc::clone(&mailbox)))
+        .map(|_| server.snapshots.request(&server.engine, false, ALL, OLD, Arc::clone(&mailbox)))
         .collect();
     let mut job = start(&server, pipes.clone(), STALL);
     for number in 0..PAYLOAD {
-        assert!(job.push(vec![number as u8; 1 << 20], &|| false));
+        assert!(job.push(&vec![number as u8; 1 << 20], &|| false));
         assert!(pipes.iter().all(|pipe| pipe.take_start().is_none()));
     }
     // Writes made meanwhile are kept for the pipes, and count against their limit.
@@ -172,7 +180,7 @@ fn replicas_that_wait_for_the_length_share_one_file_and_take_no_memory() {
     for pipe in &pipes[1..] {
         let start = pipe.take_start().expect("it is complete").expect("it has not failed");
         assert_eq!(start.length, Some((PAYLOAD << 20) as u64));
-        assert!(pipe.state.lock().chunks.is_empty(), "nothing of it is in memory");
+        assert_eq!(server.engine.spill.queue_memory(), 0, "nothing of it is in memory");
         let mut length = 0;
         while let PayloadPiece::Chunk(chunk) = pipe.next() {
             assert_eq!(usize::from(chunk[0]), length >> 20);
@@ -187,14 +195,14 @@ fn replicas_that_wait_for_the_length_share_one_file_and_take_no_memory() {
 fn a_stalled_replica_does_not_hold_back_those_that_ask_later() {
     let server = Server::without_threads(tessera_config::Config::default(), None);
     let mailbox = Arc::new(Mailbox::new().expect("an event descriptor"));
-    let pipe = server.snapshots.request(true, ALL, OLD, mailbox);
+    let pipe = server.snapshots.request(&server.engine, true, ALL, OLD, mailbox);
     let stall = Duration::from_millis(20);
     let mut job = start(&server, vec![pipe], stall);
     // When it takes nothing and nobody else asks, then it is waited for; until somebody does.
     let asked = std::cell::Cell::new(0);
     let later = || asked.replace(asked.get() + 1) >= 3;
     let mut pushed = 0;
-    while job.push(vec![0; 1 << 20], &later) {
+    while job.push(&vec![0; 1 << 20], &later) {
         pushed += 1;
         assert!(pushed < 100, "it is waited for without end");
     }

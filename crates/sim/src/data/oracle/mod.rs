@@ -120,6 +120,12 @@ pub struct Counts {
     pub partial_syncs: u64,
     /// Full resynchronisations that were begun.
     pub full_syncs: u64,
+    /// Bytes in transit that were written to disk.
+    pub spilled_bytes: u64,
+    /// Steps in which some of them were read back.
+    pub blocks_read_back: u64,
+    /// Transfers that were given up because their data could not spill.
+    pub aborted_transfers: u64,
     /// Full resynchronisations that have ended well.
     pub loads: u64,
     /// Replicas that were promoted.

@@ -80,6 +80,21 @@ pub(crate) fn options(append_fsync: Option<AppendFsync>) -> DataOptions {
     }
 }
 
+/// Lets data in transit spill in every other run, or in all if `TESSERA_SIM_SPILL=1`. The backlog
+/// is tiny then, and the disk is often too small.
+pub(crate) fn with_spilling(seed: u64, options: DataOptions) -> DataOptions {
+    let rng = &mut Rng::new(seed.rotate_left(32));
+    if rng.below(2) == 0 && crate::night::number("TESSERA_SIM_SPILL") != Some(1) {
+        return options;
+    }
+    DataOptions {
+        spill_limit: Some(pick(rng, &[30 << 10, 150 << 10, 10 << 20, 10 << 20])),
+        backlog: pick(rng, &[0, 2000]),
+        value_bytes: pick(rng, &[5000, 30_000]),
+        ..options
+    }
+}
+
 pub(crate) fn pick<T: Copy>(rng: &mut Rng, among: &[T]) -> T {
     among[rng.below(among.len() as u64) as usize]
 }

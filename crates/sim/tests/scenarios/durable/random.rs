@@ -5,7 +5,7 @@ use super::nemesis::Nemesis;
 use super::operator::{Move, attempt_together, drain};
 use super::tally::Tally;
 use super::{WHOLE_WITHIN, await_that, config, fail, hosts, is_promised, is_whole};
-use super::{must_end_well, options, pick, slots_of_shard};
+use super::{must_end_well, options, pick, slots_of_shard, with_spilling};
 use crate::night::{FEW, number, seeds};
 use crate::voters::{are_settled, change_settings, must_share_settings, settings_key, spread};
 use crate::whole_slots::move_some;
@@ -98,6 +98,7 @@ impl Run {
             workload,
             ..options(append_fsync)
         };
+        let options = with_spilling(seed, options);
         let allow_replica_migration = rng.below(4) < if replicas > 1 { 3 } else { 1 };
         let config = random_config(rng, allow_replica_migration);
         let shares_settings = config.settings_key.is_some();

@@ -12,6 +12,10 @@ pub(super) struct Tally {
     pub(super) batched: u64,
     promotions: u64,
     moves: u64,
+    /// The runs in which data in transit was written to disk.
+    spilled: u64,
+    read_back: u64,
+    aborted: u64,
     marks: Marks,
 }
 
@@ -25,6 +29,9 @@ impl Tally {
         self.batched += counts.batched;
         self.promotions += sim.marks.count(Mark::Promotion);
         self.moves += counts.claimed;
+        self.spilled += u64::from(counts.spilled_bytes > 0);
+        self.read_back += counts.blocks_read_back;
+        self.aborted += counts.aborted_transfers;
         self.marks.add(&sim.marks);
     }
 
@@ -45,18 +52,21 @@ impl Tally {
     #[track_caller]
     pub(super) fn must_have_reached_every_path(&self) {
         self.must_have_tested_something();
+        assert!(self.read_back > 0 && self.aborted > 0, "too little has spilled: {self}");
         assert_eq!(self.marks.missed(), [], "no run has reached these paths");
     }
 }
 
 impl std::fmt::Display for Tally {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Tally { runs, kept, acknowledged, spanning, batched, promotions, moves, marks } = self;
+        let Tally { runs, kept, acknowledged, spanning, batched, promotions, moves, .. } = self;
+        let Tally { spilled, read_back, aborted, marks, .. } = self;
         write!(
             f,
             "{runs} seeds passed, {kept} with a copy of every shard left: {acknowledged} \
              operations, {spanning} commits across shards, {batched} batched commands, \
-             {promotions} promotions, {moves} moves\n{marks}"
+             {promotions} promotions, {moves} moves; {spilled} runs have spilled, with \
+             {read_back} reads and {aborted} aborted transfers\n{marks}"
         )
     }
 }

@@ -29,6 +29,7 @@ pub(super) const SECTIONS: &[Section] = &[
         lines.metrics(metrics::PROXY, source);
     }),
     section("replication", "Replication", true, replication),
+    section("transfers", "Transfers", false, transfers),
     section("cpu", "CPU", true, cpu),
     section("modules", "Modules", true, modules),
     section("commandstats", "Commandstats", false, command_stats),
@@ -54,6 +55,13 @@ fn modules(_: &mut Db<'_, '_>, _: &Source<'_>, lines: &mut Lines) {
         let (name, version) = (family.name, family.version);
         let rest = "api=1,filters=0,usedby=[],using=[],options=[]";
         lines.add("module", format!("name={name},ver={version},{rest}"));
+    }
+}
+
+fn transfers(_: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
+    lines.metrics(metrics::TRANSFERS, source);
+    for (index, transfer) in source.engine.transfers.all().iter().enumerate() {
+        lines.add(format!("transfer{index}"), transfer.line());
     }
 }
 

@@ -1,0 +1,120 @@
+//! A member that restarts cleanly resumes, although it has missed many times the backlog.
+
+use super::{SMALL_LIMITS, await_same, number, overwrite};
+use crate::common::eventually;
+use crate::common::primaries::{await_well, id, join};
+use crate::common::server::Server;
+use tempfile::TempDir;
+
+const DURABLE: [&str; 10] = [
+    "--cluster-enabled",
+    "yes",
+    "--appendonly",
+    "yes",
+    "--target-sync-replicas",
+    "-1",
+    "--maxmemory",
+    "64mb",
+    "--cluster-node-timeout",
+    "3000",
+];
+
+/// A shard that has the test's keys, and two more primaries that vote.
+struct Shard {
+    nodes: [Server; 3],
+    _voters: [Server; 2],
+    _temp: TempDir,
+}
+
+impl Shard {
+    /// The first node is the primary.
+    fn start() -> Shard {
+        let temp = tempfile::tempdir().expect("a directory");
+        let start = |()| Server::tessera(temp.path(), &[&SMALL_LIMITS[..], &DURABLE].concat());
+        let (nodes, voters) = ([(); 3].map(start), [(); 2].map(start));
+        // The tag of the keys has a slot in the middle third.
+        join(&[&voters[0], &nodes[0], &voters[1]]);
+        for replica in &nodes[1..] {
+            nodes[0].say(&format!("CLUSTER MEET 127.0.0.1 {}", replica.port));
+        }
+        await_well(&nodes.iter().chain(&voters).collect::<Vec<_>>());
+        for replica in &nodes[1..] {
+            replica.run_all(&[&format!("CLUSTER REPLICATE {}", id(&nodes[0]))]);
+        }
+        nodes[0].await_info("sync_replicas", "2");
+        overwrite(&mut nodes[0].wire(), 100, 5);
+        for node in &nodes {
+            eventually("all know the shard", || {
+                let replicas = node.say(&format!("CLUSTER REPLICAS {}", id(&nodes[0])));
+                if replicas.array().len() == 2 { Ok(()) } else { Err(format!("{replicas:?}")) }
+            });
+            node.run_all(&["CONFIG RESETSTAT"]);
+        }
+        Shard { nodes, _voters: voters, _temp: temp }
+    }
+
+    fn stop(&mut self, node: usize, how: &[&str]) {
+        let _ = self.nodes[node].wire().try_ask(how);
+        assert!(self.nodes[node].await_end().success());
+    }
+
+    /// Waits until one of these nodes takes writes, and has it take many.
+    fn write_at_one_of(&self, candidates: &[usize]) -> usize {
+        let primary = eventually("there is a primary", || {
+            let takes = |&node: &usize| self.nodes[node].say("SET {k}probe 1").text() == "OK";
+            candidates.iter().copied().find(takes).ok_or_else(|| "none".to_owned())
+        });
+        overwrite(&mut self.nodes[primary].wire(), 100, 20);
+        primary
+    }
+
+    /// Starts a node again, which must resume with the log that its primary has kept on disk.
+    fn must_resume(&mut self, node: usize, primary: usize) {
+        self.nodes[node].restart();
+        let (primary, node) = (&self.nodes[primary], &self.nodes[node]);
+        primary.await_info("sync_replicas", "2");
+        await_same(primary, node);
+        assert_eq!(number(primary, "sync_full"), 0, "{}", primary.log_text());
+        assert!(number(primary, "spill_written_bytes") > 0);
+        for node in &self.nodes {
+            eventually("the space is returned", || match number(node, "spill_disk_bytes") {
+                0 => Ok(()),
+                bytes => Err(format!("{}: {bytes}", node.port)),
+            });
+        }
+    }
+}
+
+#[test]
+fn a_replica_resumes() {
+    let mut shard = Shard::start();
+    shard.stop(1, &["SHUTDOWN"]);
+    shard.write_at_one_of(&[0]);
+    shard.must_resume(1, 0);
+}
+
+#[test]
+fn a_replica_resumes_with_a_primary_that_was_promoted_meanwhile() {
+    let mut shard = Shard::start();
+    shard.stop(1, &["SHUTDOWN"]);
+    shard.write_at_one_of(&[0]);
+    shard.nodes[2].run_all(&["CLUSTER FAILOVER"]);
+    shard.write_at_one_of(&[2]);
+    shard.must_resume(1, 2);
+}
+
+#[test]
+fn a_primary_that_has_handed_over_resumes() {
+    let mut shard = Shard::start();
+    shard.stop(0, &["SHUTDOWN", "FAILOVER"]);
+    let primary = shard.write_at_one_of(&[1, 2]);
+    shard.must_resume(0, primary);
+}
+
+#[test]
+fn a_primary_that_was_replaced_after_its_stop_resumes() {
+    let mut shard = Shard::start();
+    shard.stop(0, &["SHUTDOWN"]);
+    let primary = shard.write_at_one_of(&[1, 2]);
+    shard.must_resume(0, primary);
+}
