@@ -63,7 +63,7 @@ bitflags::bitflags! {
         /// The node is catching up on the shared settings, so logins wait.
         const HOLDS_LOGINS = 1 << 25;
         /// Data in transit is over its memory budget: writes wait until some of it is on disk.
-        const SPILL_BEHIND = 1 << 30;
+        const SPILL_BEHIND = 1 << 27;
     }
 }
 
