@@ -1,0 +1,106 @@
+"""The command line, and the two sizes of the test."""
+
+import argparse
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+MB = 1_000_000
+STEPS = ["backup", "restart", "replace", "grow", "shrink", "restore"]
+PREREQUISITES = {"shrink": "grow", "restore": "backup"}
+
+
+@dataclass(frozen=True)
+class Options:
+    """The defaults are the full size. `NUMBERS` explains the numeric fields."""
+
+    shards: int = 3
+    shard_mb: int = 400
+    fill_percent: int = 70
+    keys: int = 1_500_000
+    members: int = 1_000_000
+    write_mb: int = 5
+    transfer_seconds: int = 120
+    down_seconds: int = 10
+    step_limit: int = 600
+    directives: dict[str, str] = field(default_factory=dict)
+    steps: list[str] = field(default_factory=lambda: STEPS)
+    program: Path | None = None
+
+
+# As at full size, a restarting node misses more than the backlog holds, and the writes during a
+# transfer exceed the soft limit of a replica's buffer for longer than it allows. The shards are
+# less full, because buffers of a fixed size would take most of the remaining 30 %.
+SMALL = Options(
+    shard_mb=14,
+    fill_percent=50,
+    keys=6000,
+    members=10_000,
+    write_mb=1,
+    transfer_seconds=5,
+    down_seconds=1,
+    step_limit=180,
+    directives={
+        "repl-backlog-size": "128kb",
+        "client-output-buffer-limit": "replica 8mb 512kb 2",
+    },
+)
+
+NUMBERS = {
+    "shards": "shards at the start, at most 3",
+    "shard_mb": "memory to which values of 50 kB fill each shard",
+    "fill_percent": "the fullest shard's share of maxmemory",
+    "keys": "small keys in the cluster",
+    "members": "members of the sorted set",
+    "write_mb": "MB written per second",
+    "transfer_seconds": "how long a throttled transfer should take",
+    "down_seconds": "how long a restarted node stays down",
+    "step_limit": "seconds after which a step has failed to end",
+}
+
+
+def positive(text: str) -> int:
+    if int(text) < 1:
+        raise ValueError(text)
+    return int(text)
+
+
+def parse_options(arguments: list[str]) -> Options:
+    parser = argparse.ArgumentParser(
+        prog="scripts/soak", description="Runs routine operations on a large, busy cluster."
+    )
+    parser.add_argument(
+        "steps",
+        nargs="*",
+        metavar="STEP",
+        help=f"{', '.join(STEPS)} (all); shrink includes grow, and restore includes backup",
+    )
+    parser.add_argument("--small", action="store_true", help="run the scaled-down version")
+    parser.add_argument("--program", type=Path, help="test this instead of building a release")
+    parser.add_argument(
+        "--set",
+        nargs=2,
+        action="append",
+        default=[],
+        metavar=("DIRECTIVE", "VALUE"),
+        help="set this on all nodes",
+    )
+    for name, text in NUMBERS.items():
+        defaults = f"{getattr(Options(), name)}; small: {getattr(SMALL, name)}"
+        flag = "--" + name.replace("_", "-")
+        parser.add_argument(flag, type=positive, metavar="N", help=f"{text} ({defaults})")
+    given = parser.parse_intermixed_args(arguments)
+    if unknown := set(given.steps) - set(STEPS):
+        parser.error(f"no such step: {', '.join(sorted(unknown))}")
+    if (given.shards or 0) > 3:
+        parser.error("--shards is at most 3")
+
+    base = SMALL if given.small else Options()
+    wanted = given.steps or STEPS
+    needed = [PREREQUISITES.get(step) for step in wanted]
+    return replace(
+        base,
+        steps=[step for step in STEPS if step in wanted + needed],
+        program=given.program,
+        directives=base.directives | dict(given.set),
+        **{name: getattr(given, name) for name in NUMBERS if getattr(given, name)},
+    )

@@ -1,0 +1,128 @@
+"""The operations under test. Each returns once the cluster is fully replicated again."""
+
+import math
+import signal
+import threading
+import time
+from pathlib import Path
+
+from dataset import SET_SLOT, Dataset, used_memory
+from deadline import Deadline
+from deployment import Deployment
+from history import History
+from monitor import MIB, Monitor, chart_limit
+from network import CLIENTS, Network
+from options import MB, Options
+from report import Report
+from services import DESTINATION, await_minio
+
+
+class Steps:
+    def __init__(self, options: Options, network: Network, report: Report, logs: Path) -> None:
+        self.options = options
+        self.network = network
+        self.report = report
+        self.data = Dataset(options)
+        self.history = History()
+        self.cluster = Deployment("prod", ["host1", "host2", "host3"], options.shards, logs)
+        self.monitor = Monitor(self.cluster, report)
+        self.backup_start = math.inf
+
+    def fill(self, deadline: Deadline) -> str:
+        """Writes the data, sets `maxmemory` to match, and returns a summary."""
+        cluster = self.cluster
+        cluster.await_shape(self.options.shards, deadline)
+        for name, value in self.options.directives.items():
+            cluster.tool(deadline, "config", "set", name, value)
+        self.data.fill(cluster, deadline)
+        sizes = [used_memory(cluster, primary) for primary in set(cluster.owners())]
+        limit = math.ceil(max(sizes) * 100 / self.options.fill_percent / MIB) * MIB
+        cluster.tool(deadline, "config", "set", "maxmemory", str(limit))
+        self.monitor.memory_limit = chart_limit(limit)
+        cluster.await_shape(self.options.shards, deadline)
+        return (
+            f"The shards use {', '.join(f'{size / MB:.0f}' for size in sizes)} MB. maxmemory is "
+            f"{limit / MB:.0f} MB, for which the chart allows "
+            f"{chart_limit(limit) / MB:.0f} MB of resident memory."
+        )
+
+    def _snapshot_rate(self) -> float:
+        """Bytes per second for one shard's snapshot. The receiver must outpace the writes."""
+        rate = self.data.snapshot_bytes / self.options.transfer_seconds
+        return max(rate, 1.5 * self.options.write_mb * MB) / self.options.shards
+
+    def backup(self, deadline: Deadline) -> None:
+        await_minio(deadline)
+        self.backup_start = time.monotonic()
+        with self.network.slow_snapshots([CLIENTS], self._snapshot_rate()):
+            output = self.cluster.tool(deadline, "backup", DESTINATION)
+        # An attempt whose pause was too short has transferred nothing, and does not count.
+        transfers = output.count("Saving RDB")
+        if transfers != self.options.shards:
+            self.report.fail("second attempt", f"the backup began {transfers} transfers")
+
+    def restart(self, deadline: Deadline) -> None:
+        script = Path("restart-node")
+        script.write_text(
+            "#!/bin/sh -e\n"
+            'ssh "root@$1" systemctl stop "tessera@$2"\n'
+            f"sleep {self.options.down_seconds}\n"
+            'ssh "root@$1" systemctl start "tessera@$2"\n'
+        )
+        script.chmod(0o755)
+        self.cluster.tool(deadline, "restart", "--exec", "./restart-node")
+        self.cluster.await_shape(self.options.shards, deadline)
+
+    def replace(self, deadline: Deadline) -> None:
+        """The host with the sorted set's primary fails silently, and an empty one takes over."""
+        cluster = self.cluster
+        lost = cluster.owners()[SET_SLOT].host
+        self.network.disconnect(lost)
+        cluster.stop([lost], deadline, signal.SIGKILL)
+        cluster.add_host("host4")
+        receivers = cluster.spare_hosts()
+        with self.network.slow_snapshots(receivers, self._snapshot_rate()):
+            cluster.await_full_resync(receivers, deadline)
+            # Catching up at the throttled rate would take longer than the snapshot itself.
+            timer = threading.Timer(1.25 * self.options.transfer_seconds, self.network.unthrottle)
+            timer.daemon = True
+            timer.start()
+            cluster.await_shape(self.options.shards, deadline)
+            timer.cancel()
+        cluster.tool(deadline, "drain", lost)
+
+    def _resize(self, shards: int, deadline: Deadline) -> None:
+        moving_bytes = self.data.snapshot_bytes / (self.options.shards + 1)
+        writes = self.options.write_mb * MB / (self.options.shards + 1)
+        rate = max(moving_bytes / self.options.transfer_seconds, 1.5 * writes)
+        with self.network.slow_migrations(rate):
+            self.cluster.tool(deadline, "config", "set", "cluster-shards", str(shards))
+            self.cluster.await_shape(shards, deadline)
+
+    def grow(self, deadline: Deadline) -> None:
+        self.cluster.add_host("host5")
+        self._resize(self.options.shards + 1, deadline)
+
+    def shrink(self, deadline: Deadline) -> None:
+        self._resize(self.options.shards, deadline)
+        self.cluster.tool(deadline, "drain", "host5")
+        self.cluster.stop(["host5"], deadline)
+        self.cluster.await_shape(self.options.shards, deadline)
+
+    def check_data(self, deadline: Deadline, moment: float) -> None:
+        """Reads all data, which must have every write that was acknowledged before the moment."""
+        for loss in self.history.losses(self.data.read_cells(self.cluster, deadline), moment):
+            self.report.fail("lost write", loss)
+        for damage in self.data.damaged_constants(self.cluster, deadline):
+            self.report.fail("lost write", damage)
+
+    def restore(self, deadline: Deadline) -> None:
+        old = self.cluster
+        old.stop(sorted({node.host for node in old.nodes}), deadline)
+        hosts = ["host6", "host7", "host8"]
+        self.cluster = Deployment("rescue", hosts, self.options.shards, old.logs)
+        self.monitor.follow(self.cluster)
+        self.cluster.await_shape(self.options.shards, deadline)
+        self.cluster.tool(deadline, "restore", DESTINATION, "--settings")
+        self.cluster.await_shape(self.options.shards, deadline)
+        self.check_data(deadline, self.backup_start)
