@@ -1,9 +1,11 @@
 """The operations under test. Each returns once the cluster is fully replicated again."""
 
 import math
+import re
 import signal
 import threading
 import time
+from collections import Counter
 from pathlib import Path
 
 from dataset import SET_SLOT, Dataset, used_memory
@@ -57,9 +59,12 @@ class Steps:
         with self.network.slow_snapshots([CLIENTS], self._snapshot_rate()):
             output = self.cluster.tool(deadline, "backup", DESTINATION)
         # An attempt whose pause was too short has transferred nothing, and does not count.
-        transfers = output.count("Saving RDB")
-        if transfers != self.options.shards:
-            self.report.fail("second attempt", f"the backup began {transfers} transfers")
+        transfers = Counter(re.findall(r"(\S+) -> Saving RDB", output))
+        if not transfers:
+            self.report.fail("no transfer", "the backup's output shows none")
+        for node, count in transfers.items():
+            if count > 1:
+                self.report.fail("second attempt", f"the backup of {node} began {count} times")
 
     def restart(self, deadline: Deadline) -> None:
         script = Path("restart-node")
