@@ -65,7 +65,7 @@ class Verifier:
         deadline.wait(lambda: "verify is still running" if self.process.poll() is None else None)
         verdict = json.loads(self.verdict.read_text() or "{}")
         if self.process.returncode != 0:
-            problems = verdict.get("problems")
+            problems = verdict.get("anomalies") or verdict.get("problems")
             report.fail("cluster verify", f"exit status {self.process.returncode}: {problems}")
         counts = {name: verdict.get(name) for name in ("writes", "reads", "errors", "anomalies")}
         return f"cluster verify: {json.dumps(counts)}"
