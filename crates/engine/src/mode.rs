@@ -63,7 +63,9 @@ bitflags::bitflags! {
         /// The node is catching up on the shared settings, so logins wait.
         const HOLDS_LOGINS = 1 << 25;
         /// Data in transit is over its memory budget: writes wait until some of it is on disk.
-        const SPILL_BEHIND = 1 << 27;
+        const SPILL_BEHIND = 1 << 26;
+        /// The node is shutting down, and prepares no further part of a transaction across shards.
+        const STOPPING = 1 << 27;
     }
 }
 
@@ -84,7 +86,8 @@ impl Mode {
         .union(Mode::RESTRICTED)
         .union(Mode::MONITORED)
         .union(Mode::IMPORTS)
-        .union(Mode::SETTLING);
+        .union(Mode::SETTLING)
+        .union(Mode::STOPPING);
 
     /// The error for a write, if a primary in this mode lacks replicas for it.
     pub(crate) fn lack_of_replicas(self) -> Option<&'static str> {

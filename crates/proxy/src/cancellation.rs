@@ -60,6 +60,11 @@ impl Cancellation {
         self.state == State::HungUp && !self.needs_reader
     }
 
+    /// Whether the current command is a blocking one.
+    pub(crate) fn needs_reader(&self) -> bool {
+        self.needs_reader
+    }
+
     pub(crate) fn cancel(&mut self) {
         self.state = State::Cancelled;
     }

@@ -14,6 +14,11 @@ use tessera_cluster::{NodeView, RoutingView};
 use tessera_engine::wire::{Call, Detour, Name, Note};
 use tessera_slot::{NodeId, Slot};
 
+/// How long a withdrawn command waits for the link that unblocks it, in milliseconds.
+const UNBLOCK_TIMEOUT: u64 = 1000;
+/// CLIENT UNBLOCK is repeated after so many milliseconds.
+const UNBLOCK_AGAIN: u64 = 20;
+
 /// Fails unless a node can run calls with these keys for the client.
 fn check(task: &Task, node: NodeId, calls: &[Call], keys: &[Name]) -> Result<(), Setback> {
     if keys.iter().any(|key| key.slot() != keys[0].slot())
@@ -174,6 +179,28 @@ pub(crate) async fn multi(
     }
 }
 
+/// Ends the wait of a command that is withdrawn, and gives its reply unless that is empty. Closing
+/// its link instead would lose an element that is on its way. `id` asks for the link's client id.
+async fn unblock(
+    task: &Task,
+    node: NodeId,
+    id: Ticket,
+    command: Ticket,
+) -> Option<Result<Vec<u8>, Lost>> {
+    let id = reply::number(&task.reply(id).await.ok()?)?.to_string();
+    loop {
+        let lane = task.plain_lane(0, false);
+        let link = task.link_until(node, lane, task.now().plus(UNBLOCK_TIMEOUT)).await.ok()?;
+        let unblocked = task.command(link, &[b"CLIENT", b"UNBLOCK", id.as_bytes()]);
+        reply::number(&task.reply(unblocked).await.ok()?)?;
+        // The command may not have reached the node yet.
+        if task.arrives_by(&command, task.now().plus(UNBLOCK_AGAIN)).await {
+            let reply = task.reply(command).await;
+            return (!reply.as_deref().is_ok_and(reply::is_null)).then_some(reply);
+        }
+    }
+}
+
 /// Runs a blocking command on the client's own link, where it waits.
 pub(crate) async fn block(
     task: &Task,
@@ -191,8 +218,15 @@ pub(crate) async fn block(
             };
             check(task, node, calls, &keys)?;
             let link = link(task, node, call.db, true).await?;
+            let id = task.command(link, &[b"CLIENT", b"ID"]);
             let ticket = send(task, link, &call.args().to_vec(), !search.asking(node).is_empty());
-            let Some(reply) = task.blocked_reply(ticket).await else {
+            let reply = match task.blocked_reply(&ticket).await {
+                None if task.with_client(|client| client.is_withdrawn) == Some(true) => {
+                    unblock(task, node, id, ticket).await
+                }
+                reply => reply,
+            };
+            let Some(reply) = reply else {
                 task.hub().close_own(link);
                 return Ok(None);
             };

@@ -5,7 +5,7 @@ use crate::link::{Arrived, Lane, Links};
 use crate::listen::Interests;
 use crate::pop_queue::PopQueue;
 use crate::transaction::batch::{Credit, Pace};
-use crate::{Effect, JobResult, LinkId};
+use crate::{Effect, JobResult, LinkId, Withdrawal};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::pin::Pin;
@@ -66,6 +66,8 @@ pub(crate) struct Client {
     pub(crate) must_renew: bool,
     /// CLIENT UNBLOCK, and whether with an error.
     pub(crate) is_unblocked: Option<bool>,
+    /// The node shuts down, so its job starts no further command. It is unblocked too.
+    pub(crate) is_withdrawn: bool,
     pub(crate) watches: BTreeMap<Name, Watch>,
     pub(crate) interests: Interests,
     /// The slow calls that participants have reported for its job.
@@ -261,6 +263,15 @@ impl Hub {
         for client in self.clients.values_mut().filter(|client| client.is_busy) {
             client.must_renew = true;
             self.ready.extend(client.task);
+        }
+    }
+
+    pub(crate) fn withdraw(&mut self, withdrawal: Withdrawal) {
+        for client in self.clients.values_mut().filter(|it| it.is_busy && !it.is_withdrawn) {
+            if withdrawal == Withdrawal::All || client.cancellation.needs_reader() {
+                (client.is_withdrawn, client.is_unblocked) = (true, Some(true));
+                self.ready.extend(client.task);
+            }
         }
     }
 

@@ -54,7 +54,7 @@ use slab::Slab;
 use std::sync::Arc;
 use std::task::{Context, Waker};
 use task::Task;
-use tessera_engine::wire::Call;
+use tessera_engine::wire::{Call, STOPPING};
 use tessera_engine::{Engine, Job, Route, Work};
 use tessera_slot::{Millis, NodeId};
 
@@ -115,6 +115,31 @@ pub enum JobResult {
     Exec(Result<Vec<Option<Vec<u8>>>, Vec<u8>>),
 }
 
+impl JobResult {
+    /// Whether it says only that [`Proxy::withdraw`] has kept the commands from running.
+    pub fn is_withdrawn(&self) -> bool {
+        match self {
+            JobResult::Replies(replies) => {
+                let error = reply::error(STOPPING);
+                !replies.is_empty() && replies.chunks(error.len()).all(|reply| reply == error)
+            }
+            JobResult::Exec(Ok(_)) => false,
+            JobResult::Exec(Err(error)) => {
+                reply::error_text(error).is_some_and(|text| text.ends_with(STOPPING))
+            }
+        }
+    }
+}
+
+/// The jobs that a shutdown withdraws.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Withdrawal {
+    /// The commands that block on keys.
+    Pops,
+    /// All of them.
+    All,
+}
+
 /// The coordinator of one thread.
 pub struct Proxy {
     shared: Arc<Shared>,
@@ -149,6 +174,7 @@ impl Proxy {
         }
         let client = hub.clients.entry(caller.client).or_default();
         (client.is_busy, client.lacks_room, client.is_unblocked) = (true, !has_room, None);
+        client.is_withdrawn = false;
         client.emptied = None;
         client.timings.clear();
         let task = Task { shared: Arc::clone(&self.shared), caller, is_restricted };
@@ -169,6 +195,17 @@ impl Proxy {
     /// CLIENT UNBLOCK ends a client's wait, with an error or as if its time were up.
     pub fn unblock(&mut self, client: u64, is_error: bool) {
         self.shared.hub().change_client(client, |client| client.is_unblocked = Some(is_error));
+    }
+
+    /// Ends the waits of current jobs, since the node shuts down. A command that a shard may have
+    /// run still gets its reply. The others fail without an effect.
+    pub fn withdraw(&mut self, withdrawal: Withdrawal) {
+        self.shared.hub().withdraw(withdrawal);
+    }
+
+    /// Whether a job is running, even for a client that is gone.
+    pub fn has_jobs(&self) -> bool {
+        self.shared.hub().clients.values().any(|client| client.is_busy)
     }
 
     /// A client has closed its side. Its commands still run, unless they have to wait.

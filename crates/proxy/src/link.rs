@@ -76,7 +76,7 @@ pub(crate) enum Arrived {
     Reply(Vec<u8>),
     /// It was sent, and its outcome is not known.
     Lost,
-    /// Its link had ended before.
+    /// Its link had ended before, or its node has stopped without running it.
     Unsent,
 }
 
@@ -342,6 +342,11 @@ impl Hub {
         let nonsense = || Unreachable::Down("it has sent a reply that was not due".to_owned());
         let arrived = match reply::error_text(bytes) {
             _ if link.lane.is_plain() => Arrived::Reply(bytes.to_vec()),
+            Some(text) if text == wire::STOPPING => {
+                let pending = std::mem::take(&mut link.pending);
+                pending.into_iter().flatten().for_each(|it| self.deliver(it, Arrived::Unsent));
+                return Err(Unreachable::Down("it is shutting down".to_owned()));
+            }
             Some(text) if text.starts_with("UNCOMMITTED") => Arrived::Lost,
             Some(text) => Arrived::Response(Response::Detour(Detour::Refused(text))),
             None => match reply::string(bytes).and_then(wire::decode).ok_or_else(nonsense)? {

@@ -10,7 +10,7 @@ use std::sync::atomic::AtomicU64;
 use std::task::Poll;
 use tessera_cluster::{RoutingView, ViewRole};
 use tessera_engine::ThreadStats;
-use tessera_engine::wire::{Call, Caller, Detour, Response, Verb};
+use tessera_engine::wire::{Call, Caller, Detour, Response, STOPPING, Verb};
 use tessera_slot::{Millis, NodeId, Slot};
 
 /// A task that waits for a link looks at the cluster again after so many milliseconds.
@@ -107,8 +107,9 @@ impl Task {
     /// Fails if the client's commands are cancelled. No wait may come between this check and a
     /// request that makes a command take effect.
     pub(crate) fn check_wanted(&self) -> Result<(), Failure> {
-        match self.with_client(|client| client.cancellation.is_cancelled()) {
-            Some(true) => Err(Failure::refused(
+        match self.with_client(|it| (it.is_withdrawn, it.cancellation.is_cancelled())) {
+            Some((true, _)) => Err(Failure::refused(STOPPING)),
+            Some((false, true)) => Err(Failure::refused(
                 "ERR The client closed its connection while a command had to wait. This command \
                  was cancelled",
             )),
@@ -326,7 +327,7 @@ impl Task {
     }
 
     /// The same for a command that blocks. `None`: the client has given up, or was unblocked.
-    pub(crate) async fn blocked_reply(&self, ticket: Ticket) -> Option<Result<Vec<u8>, Lost>> {
+    pub(crate) async fn blocked_reply(&self, ticket: &Ticket) -> Option<Result<Vec<u8>, Lost>> {
         self.hub().block(self.caller.client);
         let arrived = self.until(None, |hub| {
             let client = hub.waiting_client(self.caller.client)?;
@@ -338,8 +339,9 @@ impl Task {
 
     /// The reply of a client whose wait was ended. `timed_out` is that of a timeout.
     pub(crate) fn unblocked(&self, timed_out: Vec<u8>) -> Vec<u8> {
-        match self.with_client(|client| client.is_unblocked) {
-            Some(Some(true)) => reply::error(tessera_engine::UNBLOCKED),
+        match self.with_client(|client| (client.is_withdrawn, client.is_unblocked)) {
+            Some((true, _)) => reply::error(STOPPING),
+            Some((false, Some(true))) => reply::error(tessera_engine::UNBLOCKED),
             _ => timed_out,
         }
     }

@@ -38,7 +38,7 @@ pub(crate) async fn run(task: &Task, call: &Call) -> Result<Vec<u8>, Failure> {
     }
     let links: Vec<LinkId> = asked.iter().map(|(link, _)| *link).collect();
     for (_, ticket) in asked {
-        let Some(reply) = task.blocked_reply(ticket).await else {
+        let Some(reply) = task.blocked_reply(&ticket).await else {
             links.into_iter().for_each(|link| task.hub().close_own(link));
             return Ok(task.unblocked(zero()));
         };

@@ -139,6 +139,11 @@ impl Transactions {
         self.counts.is_empty()
     }
 
+    /// Whether no part is prepared or running.
+    pub fn is_settled(&self) -> bool {
+        self.lock().is_settled()
+    }
+
     /// Whether a transaction holds a key of a locked slot. It must not expire or be evicted then.
     #[inline]
     pub(crate) fn holds(&self, slot: Slot, key: &[u8]) -> bool {

@@ -572,5 +572,8 @@ pub const TOO_MANY_KEYS: &str = "ERR This command would hold more keys on severa
 /// The error of a transaction beyond `proxy-max-hold-time`.
 pub const TOO_LONG: &str = "ERR This command would hold its keys for longer than \
     proxy-max-hold-time allows. Nothing was changed";
+/// The error of a command that a shutdown has kept from running. A node also ends its links with
+/// it, to say that it has run no request that is still without a response.
+pub const STOPPING: &str = "CLUSTERDOWN The node is shutting down. Nothing was changed";
 /// The error of a command whose keys were held, or whose shard was paused, for too long.
 pub const NOT_FREE: &str = "BUSY The keys were not free within proxy-timeout. Nothing was changed";

@@ -92,6 +92,8 @@ pub(crate) struct Conn {
     pub(super) has_hung_up: bool,
     /// Much of its input has piled up while a job waited for a shard.
     pub(super) has_delayed_input: bool,
+    /// A shutdown waits until this client of the proxy port has run all that it has sent.
+    pub(super) finishes_pipeline: bool,
     /// The bytes of a link's notes, or of maintenance notifications, since the output was last
     /// empty.
     pub(super) note_bytes: usize,
@@ -128,6 +130,7 @@ impl Conn {
             job: JobState::default(),
             has_hung_up: false,
             has_delayed_input: false,
+            finishes_pipeline: false,
             note_bytes: 0,
             sender: None,
         }

@@ -6,8 +6,9 @@
 //! amount.
 
 use crate::net::socket::{ClientSocket, Received};
+use crate::system::send_queue::unacknowledged;
 use rustix::event::epoll::{self, EventData, EventFlags};
-use rustix::fd::OwnedFd;
+use rustix::fd::{AsFd, OwnedFd};
 use std::collections::HashMap;
 use tessera_slot::Millis;
 
@@ -35,12 +36,25 @@ pub(super) struct Lingering {
     next: u64,
     /// The thread's part of `MOST`.
     most: usize,
+    /// A shutdown closes all connections at once, and needs no descriptors for new ones.
+    keeps_all: bool,
 }
 
 impl Lingering {
     /// One thread's share of the connections, among this many threads.
     pub(super) fn of_one_of(threads: usize) -> Lingering {
-        Lingering { peers: HashMap::new(), next: 0, most: (MOST / threads.max(1)).max(1) }
+        let most = (MOST / threads.max(1)).max(1);
+        Lingering { peers: HashMap::new(), next: 0, most, keeps_all: false }
+    }
+
+    /// Lifts the limit on the number of connections, or restores it.
+    pub(super) fn keep_all(&mut self, keeps_all: bool) {
+        self.keeps_all = keeps_all;
+    }
+
+    /// Whether the peers have received all but the end of the stream. A reset would drop the rest.
+    pub(super) fn has_delivered(&self) -> bool {
+        self.peers.values().all(|peer| unacknowledged(peer.socket.as_fd()) <= 1)
     }
 
     /// Takes a connection whose descriptor stands in `epoll`; its events will come with
@@ -52,7 +66,7 @@ impl Lingering {
         mut socket: ClientSocket,
         now: Millis,
     ) {
-        if self.peers.len() >= self.most || socket.end_sending().is_err() {
+        if self.peers.len() >= self.most && !self.keeps_all || socket.end_sending().is_err() {
             return;
         }
         let token = EventData::new_u64(first_token + self.next);

@@ -19,7 +19,7 @@ use tessera_slot::NodeId;
 /// The bytes that are read at a time.
 const CHUNK: usize = 256 << 10;
 /// CLIENT LIST shows this as the address of a link from this node itself.
-const OWN_ADDRESS: &str = "proxy-port:0";
+pub(super) const OWN_ADDRESS: &str = "proxy-port:0";
 
 struct Link {
     socket: ClientSocket,

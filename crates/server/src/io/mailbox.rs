@@ -1,11 +1,13 @@
 //! How other threads reach an I/O thread.
 
 use super::conn::Conn;
+use super::drain::DrainStage;
 use super::wake::WakeFlag;
 use crate::net::accept::{Accepted, Listener, Transport};
 use parking_lot::Mutex;
 use rustix::event::{EventfdFlags, eventfd};
 use rustix::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use tessera_engine::DelayedReply;
 use tessera_resp::Value;
@@ -39,6 +41,8 @@ pub(crate) enum Message {
     },
     /// Listen on these sockets instead of those that clients reach in the same way.
     Listen(Transport, Vec<Listener>),
+    /// Enter this stage of a shutdown, and drop the token when it is finished.
+    Drain(DrainStage, Arc<()>),
     /// Stop serving.
     Quit,
 }

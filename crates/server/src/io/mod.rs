@@ -16,6 +16,7 @@ mod batch;
 mod conn;
 mod conns;
 mod deliver;
+mod drain;
 mod gates;
 mod handshake;
 mod held;
@@ -41,6 +42,7 @@ mod wake;
 
 pub(crate) use conn::{Conn, State};
 pub(crate) use deliver::is_own;
+pub(crate) use drain::DrainStage;
 pub(crate) use mailbox::{Mailbox, Message};
 pub(crate) use thread::IoThread;
 

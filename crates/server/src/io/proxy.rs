@@ -8,6 +8,7 @@
 
 use super::conn::{Conn, State};
 use super::conns::ConnId;
+use super::drain::DrainStage;
 use super::input::Parsed;
 use super::links::Links;
 use super::thread::IoThread;
@@ -95,6 +96,9 @@ impl IoThread {
         }
         let Some(conn) = self.conns.get_mut(index) else { return };
         let Some(job) = self.server.engine.take_job(&mut conn.session) else { return };
+        if IoThread::refuses_job(self.drain.stage, conn, &job) {
+            return self.withdraw(index);
+        }
         let lacks_room = conn.output.pending() > MUCH_OUTPUT;
         let keeps_messages = matches!(job.work, Work::Listen(..));
         conn.job = JobState { is_blocked: false, lacks_room, keeps_messages };
@@ -178,6 +182,9 @@ impl IoThread {
             }
             Effect::Done { client, result } => {
                 let Some(index) = self.conns.of_client(client) else { return };
+                if self.drain.stage != DrainStage::Off && result.is_withdrawn() {
+                    return self.withdraw(index);
+                }
                 self.complete(index, |conn| match result {
                     JobResult::Replies(bytes) => conn.output.reply.buf.extend_from_slice(&bytes),
                     JobResult::Exec(result) => conn.session.finish_exec(result),

@@ -6,6 +6,7 @@
 
 use super::conn::{Conn, State};
 use super::conns::ConnId;
+use super::drain::DrainStage;
 use super::mailbox::Message;
 use super::thread::IoThread;
 use crate::system::logging::limited;
@@ -61,7 +62,7 @@ impl IoThread {
     /// Publishes this thread's load, and gives connections away if it has much more than another.
     pub(super) fn spread(&mut self) {
         let threads = self.server.io_threads;
-        if threads == 1 || self.index >= threads {
+        if threads == 1 || self.index >= threads || self.drain.stage != DrainStage::Off {
             return;
         }
         if self.long.depth > 0 {

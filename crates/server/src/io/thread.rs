@@ -4,6 +4,7 @@ use super::accepting::Accepting;
 use super::batch::Batch;
 use super::conn::{Conn, Flushed, State};
 use super::conns::{ConnId, Conns};
+use super::drain::{Drain, DrainStage};
 use super::held::Holding;
 use super::large_writes::LargeWrites;
 use super::linger::Lingering;
@@ -63,6 +64,7 @@ pub(crate) struct IoThread {
     pub(super) long: LongCommands,
     /// Connections that are closed in one direction.
     pub(super) lingering: Lingering,
+    pub(super) drain: Drain,
     /// Empty buffers.
     pub(super) spare: Spare,
     pub(super) pace: Pace,
@@ -210,6 +212,7 @@ impl IoThread {
             batch: Batch::default(),
             long: LongCommands::default(),
             lingering,
+            drain: Drain::default(),
             spare,
             pace: Pace::default(),
             large_writes: LargeWrites::default(),
@@ -303,6 +306,9 @@ impl IoThread {
         self.server.note_parked(self.index, self.parked_count());
         self.look_at_waiting();
         self.run_coordinator();
+        if self.drain.token.is_some() {
+            self.continue_drain();
+        }
         let mut touched = std::mem::take(&mut self.lists.touched);
         for index in touched.drain(..) {
             if let Some(conn) = self.conns.get_mut(index) {
@@ -517,6 +523,9 @@ impl IoThread {
         let mut somebody_is_killed = false;
         for message in self.inbox.mailbox.clone().take() {
             match message {
+                // Such a connection is owed no reply, and must not run a command any more.
+                Message::Accept(_) | Message::Adopt(_) | Message::Listen(..)
+                    if self.drain.stage == DrainStage::CloseAll => {}
                 Message::Accept(accepted) => drop(self.serve(accepted)),
                 Message::Adopt(conn) => {
                     somebody_is_killed |= conn.info().is_killed();
@@ -548,6 +557,7 @@ impl IoThread {
                         tracing::warn!("epoll_ctl: {error}");
                     }
                 }
+                Message::Drain(stage, token) => self.begin_drain(stage, token),
                 Message::Quit => self.inbox.quit = true,
             }
         }

@@ -2,6 +2,7 @@
 
 use super::admin::ADMIN_WAIT;
 use super::conn::State;
+use super::drain::DRAIN_WAIT;
 use super::thread::IoThread;
 use super::waiting::RETRY;
 use crate::replication::sender::Next;
@@ -42,6 +43,9 @@ impl IoThread {
         }
         if self.server.engine.waits.cleanups.is_pending() {
             wait = wait.min(RETRY);
+        }
+        if self.drain.token.is_some() {
+            wait = wait.min(DRAIN_WAIT);
         }
         wait
     }

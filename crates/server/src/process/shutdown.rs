@@ -1,14 +1,17 @@
 //! The end of the server: who asks for it, and what is done before.
 //!
-//! A shutdown first stops writes. Then it lets the replicas have what was written, and fails over
-//! to one of them if that is wanted. Then it brings the data to disk, as the configuration or the
-//! request wants it. If that fails, the server goes on, unless FORCE says otherwise. Everything up
-//! to the last step can be ended by SHUTDOWN ABORT.
+//! A shutdown first finishes the commands of the proxy port and the transactions across shards,
+//! which need this node to write and to acknowledge. Then it stops writes, lets the replicas have
+//! what was written, and fails over to one of them if that is wanted. Then it brings the data to
+//! disk, as the configuration or the request wants it. If that fails, the server goes on, unless
+//! FORCE says otherwise. Everything up to that step can be ended by SHUTDOWN ABORT. Last, the I/O
+//! threads deliver their open replies and close their connections (`io/drain.rs`).
 //!
 //! SHUTDOWN NOSAVE does not wait for a slow script, and does not end it either. The script keeps
 //! its locks until the process is gone. So no client, replica or file gets a part of its writes.
 
 use crate::bus::ClusterHandle;
+use crate::io::{DrainStage, Message};
 use crate::persistence::Saved;
 use crate::replication::failover::Failover;
 use crate::server::Server;
@@ -20,12 +23,19 @@ use std::time::Duration;
 use tessera_cluster::{Event, SyncState};
 use tessera_config::special::ShutdownOptions;
 use tessera_engine::{ClientInfo, Departure, Level, Mode, Promise, ShutdownMode};
+use tessera_replication::Commit;
 use tessera_resp::Value;
 use tessera_slot::{Millis, Offset, SlotSet};
 use tessera_store::WaitBudget;
 
-/// How often it is looked whether the replicas have everything.
-const LOOK_EVERY: Duration = Duration::from_millis(10);
+/// How often a shutdown checks what it waits for. Clients may be waiting too.
+const LOOK_EVERY: Duration = Duration::from_millis(2);
+/// How long clients of the proxy port get to finish their pipelines, in milliseconds.
+const PIPELINE_TIMEOUT: u64 = 1000;
+/// How long shards get to reply, and clients to take their replies, in milliseconds.
+const REPLY_TIMEOUT: u64 = 4000;
+/// How long prepared parts get to end, and the last writes to be committed, in milliseconds.
+const COMMIT_TIMEOUT: u64 = 1000;
 /// How long the disk may take for the rest of the append-only file.
 const DISK_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long SHUTDOWN NOSAVE waits for slow scripts, in milliseconds.
@@ -123,6 +133,11 @@ impl Stop {
         self.state.lock().request.is_some()
     }
 
+    /// Whether the client with this id has asked, and waits.
+    pub(crate) fn is_asked_by(&self, client: u64) -> bool {
+        self.state.lock().clients.iter().any(|asking| asking.id == client)
+    }
+
     /// Waits a while, less if the server is going to end. Whether it is.
     pub(crate) fn wait_for(&self, ms: u64) -> bool {
         let mut state = self.state.lock();
@@ -174,9 +189,15 @@ fn prepare(server: &Arc<Server>) -> Option<Ending> {
     tracing::warn!("User requested shutdown...");
     let engine = &server.engine;
     let is_busy = engine.scripting.scripts.slow_script_since().is_some();
-    let fails_over =
-        |request: ShutdownMode| request.failover && !(is_busy && request.save == Some(false));
-    if server.stop.current().is_some_and(fails_over) && server.cluster.is_none() {
+    let skips_script = is_busy && server.stop.current().is_some_and(|it| it.save == Some(false));
+    if server.cluster.is_some() && !skips_script {
+        finish_jobs(server);
+        finish_transactions(server);
+    }
+    if server.stop.current().is_some_and(|it| it.failover)
+        && server.cluster.is_none()
+        && !skips_script
+    {
         let was_primary = !engine.mode().intersects(Mode::REPLICA);
         Failover::to_any(server);
         if was_primary && engine.mode().intersects(Mode::REPLICA) {
@@ -195,8 +216,19 @@ fn prepare(server: &Arc<Server>) -> Option<Ending> {
             cluster.event(Event::ShuttingDown(limit));
         }
         server.stop.set_over();
+        if ending == Ending::Orderly && !drain(server, DrainStage::CloseAll, REPLY_TIMEOUT) {
+            tracing::warn!("Not waiting any longer for clients to receive their replies.");
+        }
         return Some(ending);
     }
+    resume(server);
+    None
+}
+
+/// Serves again after a shutdown that has failed or was aborted.
+fn resume(server: &Server) {
+    // First, so that no client finds the shutdown over and is still turned away.
+    begin_drain(server, DrainStage::Off);
     let mut state = server.stop.state.lock();
     let is_paused = state.is_paused;
     let State { clients, is_aborted, .. } =
@@ -211,26 +243,73 @@ fn prepare(server: &Arc<Server>) -> Option<Ending> {
         commit.set_limit(None);
         commit.set_leaving(false);
     });
-    engine.set_mode(Mode::WRITES_PAUSED, false);
+    server.engine.set_mode(Mode::WRITES_PAUSED | Mode::STOPPING, false);
     server.wake_waiting();
     for client in clients {
         server.complete(&client, Value::Error(REFUSED.to_owned()));
     }
-    None
 }
 
-/// Under autopilot, a replica has its primary remove it. Writes would otherwise wait for a timeout.
+/// Waits for a condition, at most `timeout` milliseconds, and returns whether it holds. NOW and
+/// ABORT end the wait.
+fn wait_until(server: &Server, timeout: u64, is_done: impl Fn() -> bool) -> bool {
+    let deadline = time::monotonic().plus(timeout);
+    while !is_done() {
+        if time::monotonic() >= deadline || server.stop.current().is_none_or(|it| it.now) {
+            return false;
+        }
+        std::thread::sleep(LOOK_EVERY);
+    }
+    true
+}
+
+/// Has the I/O threads enter a stage. Each holds a clone of the result until it has finished.
+fn begin_drain(server: &Server, stage: DrainStage) -> Arc<()> {
+    let token = Arc::new(());
+    for mailbox in &server.mailboxes[..server.io_threads] {
+        mailbox.send(Message::Drain(stage, Arc::clone(&token)));
+    }
+    token
+}
+
+/// Takes the I/O threads through a stage. False: they have not finished it. NOW skips it.
+fn drain(server: &Server, stage: DrainStage, timeout: u64) -> bool {
+    if server.stop.current().is_none_or(|request| request.now) {
+        return true;
+    }
+    let token = begin_drain(server, stage);
+    wait_until(server, timeout, || Arc::strong_count(&token) == 1)
+}
+
+/// Lets the clients of the proxy port have the replies of the commands that shards may run.
+fn finish_jobs(server: &Server) {
+    if !drain(server, DrainStage::FinishPipelines, PIPELINE_TIMEOUT)
+        && !drain(server, DrainStage::FinishJobs, REPLY_TIMEOUT)
+    {
+        tracing::warn!("Not waiting any longer for the replies to forwarded commands.");
+    }
+}
+
+/// Lets this primary's prepared parts end. They could not once writes are paused, and their clients
+/// would get no result.
+fn finish_transactions(server: &Server) {
+    let engine = &server.engine;
+    engine.set_mode(Mode::STOPPING, true);
+    if engine.mode().intersects(Mode::INTENTS) && !engine.mode().intersects(Mode::REPLICA) {
+        // A part that has not seen the mode is prepared under the global lock.
+        let enter = || engine.keyspace.enter_exclusive_within(&WaitBudget::for_iteration()).is_ok();
+        wait_until(server, COMMIT_TIMEOUT, || enter() && engine.transactions.is_settled());
+    }
+}
+
+/// An in-sync replica has its primary remove it. Writes would otherwise wait for a timeout.
 fn leave_in_sync_set(server: &Server) {
     let Some(cluster) = &server.cluster else { return };
     let is_member = || cluster.sync_status().state == SyncState::InSync;
-    let may_wait = || server.stop.current().is_some_and(|request| !request.now);
-    if !server.engine.config().cluster.autopilot || !is_member() {
-        return;
-    }
-    server.change_commit(usize::MAX, |commit, _| commit.set_leaving(true));
-    let deadline = time::monotonic().plus(REMOVAL_TIMEOUT);
-    while is_member() && may_wait() && time::monotonic() < deadline {
-        std::thread::sleep(LOOK_EVERY);
+    if is_member() {
+        server.change_commit(usize::MAX, |commit, _| commit.set_leaving(true));
+        server.receiver.wake();
+        wait_until(server, REMOVAL_TIMEOUT, || !is_member());
     }
 }
 
@@ -333,6 +412,10 @@ fn fail_over_to_replica(server: &Server, cluster: &ClusterHandle) -> bool {
         (!cluster.is_barred(id) && (in_sync.is_empty() || in_sync.contains(&id))).then_some(id)
     });
     let Some(heir) = heir.map(|id| id.to_string()) else { return false };
+    // Replies that are still held would fail when the replica takes over.
+    let end = engine.log.offset();
+    let is_committed = |commit: &mut Commit| !commit.leads() || commit.offset() >= end;
+    wait_until(server, COMMIT_TIMEOUT, || server.commits.with(is_committed));
     tracing::info!("Perform auto failover to replica {heir} on shutdown.");
     let has_listeners = engine.has_maintenance_listeners();
     engine.announce_departure(Departure::Shutdown, &SlotSet::FULL);
@@ -363,13 +446,7 @@ fn fail_over_to_replica(server: &Server, cluster: &ClusterHandle) -> bool {
 /// may be on their way here. node-redis also connects here anew for the map, after it has closed
 /// its connection. So the end of the listeners' connections does not end the wait.
 fn linger(server: &Server, has_listeners: bool) {
-    let deadline = time::monotonic().plus(CLIENTS_LEAVE);
-    while has_listeners
-        && time::monotonic() < deadline
-        && server.stop.current().is_some_and(|request| !request.now)
-    {
-        std::thread::sleep(LOOK_EVERY);
-    }
+    wait_until(server, CLIENTS_LEAVE, || !has_listeners);
 }
 
 /// Names the replicas that do not have what was written up to `offset`.

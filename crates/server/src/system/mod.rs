@@ -8,6 +8,7 @@ pub(crate) mod descriptors;
 pub(crate) mod logging;
 pub(crate) mod mounted_file;
 pub(crate) mod oom_score;
+pub(crate) mod send_queue;
 pub(crate) mod sleep;
 pub(crate) mod sources;
 pub(crate) mod supervisor;

@@ -58,6 +58,7 @@ mod slot_stats;
 mod slot_values;
 mod spill;
 mod start;
+mod stopping;
 mod tls;
 mod tls_files;
 mod tls_nodes;

@@ -236,6 +236,7 @@ const UNSAFE_ALLOWED: &[(&str, &str)] = &[
     ),
     ("crates/server/src/system/ticks.rs", "reads the processor's counter, which changes nothing"),
     ("crates/server/src/system/crash.rs", "handles fatal signals, which no safe interface offers"),
+    ("crates/server/src/system/send_queue.rs", "an ioctl that no safe interface offers"),
     ("crates/server/src/system/title.rs", "sets environment variables while there is one thread"),
     ("crates/script/src/lua/", "calls Lua's C interface; measured (docs/internals/decisions.md)"),
     ("crates/script/build.rs", "sets a variable for the C compiler while there is one thread"),

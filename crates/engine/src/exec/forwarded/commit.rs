@@ -25,6 +25,9 @@ impl Serving<'_, '_, '_> {
     /// Logs a part. From then on its calls cannot be refused.
     pub(super) fn prepare(&mut self, part: Part, decider: Anchor) -> Served {
         self.check_part(&part)?;
+        if self.engine.mode().intersects(Mode::STOPPING) {
+            return Err(Detour::Down(crate::wire::STOPPING.to_owned()));
+        }
         let begun = self.engine.transactions.lock().begin(part.id).map(|(it, at)| (it.clone(), at));
         let (scope, now) = begun.ok_or(Detour::Lost)?;
         let is_resp3 = self.protocol == Protocol::Resp3;

@@ -2,7 +2,7 @@
 
 mod hosts;
 mod resize;
-mod restart;
+pub(crate) mod restart;
 mod up;
 
 use std::path::Path;

@@ -18,7 +18,7 @@ const PROGRAM: &str = "#!/bin/sh\necho \"node $1:$2 $TESSERA_NODE_ROLE\"\nread c
 
 /// Runs the command with these arguments. `restart` gets each node's address and role, and returns
 /// whether the program succeeds. Returns whether the command has succeeded, and its output.
-pub(super) fn roll(
+pub(crate) fn roll(
     dir: &Path,
     arguments: &str,
     mut restart: impl FnMut(SocketAddr, &str) -> bool,
@@ -42,7 +42,7 @@ pub(super) fn roll(
 }
 
 /// Stops the replica or spare at this address in good order.
-pub(super) fn stop(nodes: &mut [Server], address: SocketAddr) -> &mut Server {
+pub(crate) fn stop(nodes: &mut [Server], address: SocketAddr) -> &mut Server {
     let node = nodes.iter_mut().find(|node| node.port == address.port()).unwrap();
     let seen = node.say("CLUSTER NODES").text();
     assert!(seen.lines().any(|it| it.contains("myself") && it.ends_with("connected")), "{seen}");

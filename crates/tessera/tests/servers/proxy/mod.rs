@@ -15,6 +15,7 @@ mod pipelines;
 mod security;
 mod settings;
 mod steps;
+mod stopping;
 mod transactions;
 mod waiting;
 
