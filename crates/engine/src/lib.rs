@@ -46,6 +46,7 @@ pub use engine::{Engine, EngineOptions};
 pub use exec::apply::{Applied, Applier, ApplyHooks, Halt, StreamCommand};
 pub use exec::context::{Cx, Outcome, Park};
 pub use exec::execute::Prepared;
+pub use exec::follow::{give_up_copy, primary_link};
 pub use exec::iteration::{Hooks, Iteration, Stopwatch};
 pub use exec::not_applied::{Cause, NotApplied};
 pub use exec::route::Route;

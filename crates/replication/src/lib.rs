@@ -2,6 +2,7 @@
 //!
 //! - [`ReplicaLink`] is a replica's side: connect, handshake, full or partial resync, acknowledge,
 //!   reconnect.
+//! - [`Follower`] drives a link, and decides what becomes of the replica's data.
 //! - [`ReplicaSession`] is a primary's state for one replica: its announcements, the
 //!   progress of its resync, the offset that it has acknowledged.
 //! - [`Sender`] drives a session, and sends its replies, its payload and its [`LogStream`].
@@ -18,6 +19,7 @@
 //! Redis 2.8) as a replica is not supported.
 
 mod commit;
+mod follower;
 mod link;
 mod payload;
 mod ping;
@@ -30,6 +32,7 @@ pub use commit::{
     Acknowledgement, Commit, CommitConfig, FileProgress, Gate, Held, HeldReplies, Local, Notice,
     Obstacle, Release,
 };
+pub use follower::{CoreState, FollowEffect, FollowEvent, Follower, ReplicaData};
 pub use link::{
     LinkConfig, LinkEffect, LinkEvent, LinkFault, LinkPhase, LinkStatus, PROMPT_FOR, Position,
     ReplicaLink, Transfer,

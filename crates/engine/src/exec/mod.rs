@@ -5,6 +5,7 @@ pub(crate) mod apply;
 pub(crate) mod context;
 mod effects;
 pub(crate) mod execute;
+pub(crate) mod follow;
 pub(crate) mod forwarded;
 pub(crate) mod http;
 pub(crate) mod iteration;

@@ -32,7 +32,7 @@ use std::sync::atomic::Ordering::{Acquire, Release};
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use tessera_cluster::{
     Batch, Cluster, ClusterFigures, ClusterState, CommandContext, Effect, Event, FailReason,
-    LinkId, PrimaryLink, RoutingView, SyncStatus,
+    LinkId, RoutingView, SyncStatus,
 };
 use tessera_config::Config;
 use tessera_engine::{
@@ -261,36 +261,13 @@ impl ClusterHandle {
         self.queue_batches(&mut core);
     }
 
-    /// A full synchronisation is about to drop this node's data: the core stands for no election
-    /// from here on. False: the data must stay. The core has won an election that the control
-    /// thread has not carried out yet, or this replica is still in the in-sync set.
-    pub(crate) fn gives_up_data(&self, engine: &Engine) -> bool {
-        /// How long the primary may take to remove this replica, and the disk to take that.
-        const PATIENCE: u64 = 1000;
-        let within = |is_done: &dyn Fn() -> bool| {
-            let deadline = crate::system::time::monotonic().plus(PATIENCE);
-            while !is_done() {
-                if crate::system::time::monotonic() >= deadline || !self.is_replica() {
-                    return false;
-                }
-                std::thread::sleep(std::time::Duration::from_millis(2));
-            }
-            true
-        };
-        let gives_up = || {
-            let mut core = self.core.lock();
-            let gives_up = core.gives_up_copy(crate::system::time::now());
-            if gives_up {
-                core.handle(
-                    crate::system::time::now(),
-                    Event::PrimaryLink(PrimaryLink::Incomplete),
-                );
-            }
-            self.queue_batches(&mut core);
-            gives_up
-        };
-        // nodes.conf must not vouch for files that are about to be replaced.
-        within(&gives_up) && within(&|| !engine.mode().intersects(Mode::IN_SYNC) || !self.is_busy())
+    /// A full resync is about to drop this node's data: the core stands for no election from here
+    /// on. False: it has won one, or this replica is still in the in-sync set.
+    pub(crate) fn give_up_copy(&self) -> bool {
+        let mut core = self.core.lock();
+        let gives_up = tessera_engine::give_up_copy(&mut core, crate::system::time::now());
+        self.queue_batches(&mut core);
+        gives_up
     }
 
     /// The in-sync set of this node's shard, and this node's part in it.

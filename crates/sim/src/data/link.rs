@@ -1,29 +1,30 @@
-//! Following a primary: the driver of [`ReplicaLink`].
+//! Following a primary: the driver of [`Follower`].
 //!
 //! The engine's [`Applier`] applies the stream, as in the server.
 //! A payload is loaded by `tessera_dataset::load`,
 //! but only when it has come whole, for there is no thread that could wait for its rest. Until then
 //! the node has no data, and says so, as the server does.
 
-use super::digest::Touched;
+use super::digest::{Digest, Touched};
 use super::node::Node;
 use super::{Bug, Ctx, Output};
 use crate::net::HostId;
 use std::sync::Arc;
-use tessera_cluster::{Cluster, Event, LinkId, PrimaryLink};
+use tessera_cluster::LinkId;
 use tessera_dataset::{LoadOptions, Target};
-use tessera_engine::{Applier, ApplyHooks, ClientInfo, ClientKind, Mode, Session, StreamCommand};
+use tessera_engine::{
+    Applied, Applier, ApplyHooks, ClientInfo, ClientKind, Mode, Session, StreamCommand,
+};
 use tessera_log::ReplId;
-use tessera_replication::{LinkConfig, LinkEffect, LinkEvent, LinkPhase, Position, ReplicaLink};
+use tessera_replication::{
+    CoreState, FollowEffect, FollowEvent, Follower, LinkConfig, LinkEffect, Position,
+};
 use tessera_slot::{Millis, NodeId, Offset};
-
-/// How long an in-sync replica waits for its removal before a full synchronisation, in ms.
-const REMOVAL_TIMEOUT: u64 = 1000;
 
 /// The replica's side of replication.
 pub(crate) struct Receiver {
     pub(crate) primary: (HostId, NodeId),
-    link: ReplicaLink,
+    follower: Follower,
     /// The primary as a client of this node.
     session: Session,
     /// The connection, made or being made.
@@ -32,23 +33,8 @@ pub(crate) struct Receiver {
     /// The payload, as far as it has come, and whether it is whole.
     payload: Vec<u8>,
     payload_ended: bool,
-    /// A full synchronisation has begun and not ended.
+    /// The position of the payload that is to be loaded.
     loading: Option<Position>,
-    /// A full synchronisation waits until the core lets the old data go.
-    granted: Option<Grant>,
-    /// A CLUSTER command of the primary has run, and nodes.conf may lack it still.
-    awaits_core: bool,
-}
-
-/// A full synchronisation that has not dropped the old data yet.
-#[derive(Clone, Copy)]
-struct Grant {
-    position: Position,
-    until: Millis,
-    /// The core has given the copy up, and is saving that.
-    is_given_up: bool,
-    /// The data was incomplete before. Otherwise it is whole again if the loading never begins.
-    was_incomplete: bool,
 }
 
 /// The session of the client that may write on a replica.
@@ -65,8 +51,7 @@ impl Receiver {
         let mut session = primary_session();
         let log = &node.engine.log;
         session.db = log.stream_db() as usize;
-        let position =
-            log.is_active().then(|| Position { id: log.identity().id, offset: log.offset() });
+        let position = node.replica.position(log);
         let config = LinkConfig {
             listening_port: crate::net::CLIENT_PORT,
             announce_ip: None,
@@ -81,27 +66,23 @@ impl Receiver {
         };
         Receiver {
             primary,
-            link: ReplicaLink::new(config, position, ctx.now.mono),
+            follower: Follower::new(config, position, ctx.now.mono),
             session,
             socket: None,
             applier: Applier::default(),
             payload: Vec::new(),
             payload_ended: false,
             loading: None,
-            granted: None,
-            awaits_core: false,
         }
     }
 
     pub(crate) fn is_loading(&self) -> bool {
-        self.loading.is_some()
+        self.follower.is_loading()
     }
 
     /// Whether the link is up and the data complete.
     pub(crate) fn is_up(&self, now: Millis) -> bool {
-        self.link.status(now).phase == LinkPhase::Connected
-            && !self.is_loading()
-            && self.granted.is_none()
+        self.follower.is_up(now)
     }
 
     fn drop_connection(&mut self) {
@@ -137,35 +118,37 @@ impl Node {
     }
 
     pub(crate) fn tick_receiver(&mut self, ctx: &mut Ctx<'_>) {
-        self.link_event(LinkEvent::Tick, &[], ctx);
+        self.follow_event(FollowEvent::Tick, &[], ctx);
         self.go_on_loading(ctx);
     }
 
     pub(crate) fn request_ack(&mut self, ctx: &mut Ctx<'_>) {
-        self.link_event(LinkEvent::AckRequested, &[], ctx);
+        self.follow_event(FollowEvent::AckRequested, &[], ctx);
     }
 
     /// Tells the link how far the log is stored.
     pub(crate) fn acknowledge(&mut self, ctx: &mut Ctx<'_>) {
-        let is_busy = ctx.is_core_busy || self.host.noted().core_acted;
-        let Some(receiver) = &mut self.receiver else { return };
-        receiver.awaits_core &= self.commit.is_on() && is_busy;
-        if receiver.awaits_core {
-            return;
-        }
+        let Some(receiver) = &self.receiver else { return };
         let primary = receiver.primary.1;
+        let is_saving = self.commit.is_on() && (ctx.is_core_busy || self.host.noted().core_acted);
         let sync = self.change_commit(ctx, |commit, local| commit.acknowledgement(primary, local));
         let fsynced = self.file_progress(ctx).map(|file| file.synced);
-        self.link_event(LinkEvent::Stored { fsynced, sync }, &[], ctx);
+        self.follow_event(FollowEvent::Stored { fsynced, sync, is_saving }, &[], ctx);
+    }
+
+    /// Whether a full resync has dropped the data, or may do so at any moment.
+    pub(crate) fn has_given_up_data(&self) -> bool {
+        let keeps_copy = self.receiver.as_ref().is_some_and(|it| it.follower.keeps_copy());
+        self.replica.is_incomplete && !keeps_copy
     }
 
     pub(crate) fn connected_to_primary(&mut self, ctx: &mut Ctx<'_>) {
-        self.link_event(LinkEvent::Connected, &[], ctx);
+        self.follow_event(FollowEvent::Connected, &[], ctx);
     }
 
     /// Bytes of the primary have come.
     pub(crate) fn primary_says(&mut self, bytes: &[u8], ctx: &mut Ctx<'_>) {
-        self.link_event(LinkEvent::Received(bytes), bytes, ctx);
+        self.follow_event(FollowEvent::Received(bytes), bytes, ctx);
         self.go_on_loading(ctx);
         self.apply(ctx);
         self.send_to_all(ctx);
@@ -176,7 +159,7 @@ impl Node {
         if let Some(receiver) = &mut self.receiver {
             receiver.drop_connection();
         }
-        self.link_event(LinkEvent::Closed, &[], ctx);
+        self.follow_event(FollowEvent::Closed, &[], ctx);
         self.give_up_loading(ctx);
     }
 
@@ -189,17 +172,39 @@ impl Node {
     }
 
     /// Hands an event to the state machine and carries out what it wants.
-    fn link_event(&mut self, event: LinkEvent<'_>, received: &[u8], ctx: &mut Ctx<'_>) {
+    fn follow_event(&mut self, event: FollowEvent<'_>, received: &[u8], ctx: &mut Ctx<'_>) {
         let Some(receiver) = &mut self.receiver else { return };
         let mut effects = Vec::new();
-        receiver.link.handle(ctx.now.mono, event, &mut effects);
-        if receiver.is_up(ctx.now.mono) {
-            self.last_io = Some(receiver.link.last_io());
-            self.has_other_data = false;
-        }
+        receiver.follower.handle(ctx.now.mono, event, &mut self.replica, &mut effects);
+        receiver.follower.note_link(ctx.now.mono, &mut self.replica);
         for effect in effects {
-            self.link_effect(effect, received, ctx);
+            match effect {
+                FollowEffect::Link(effect) => self.link_effect(effect, received, ctx),
+                FollowEffect::AskCore { gives_up } => self.ask_core(gives_up, ctx),
+                FollowEffect::ReplaceData(grant) => {
+                    self.receiver.iter_mut().for_each(|receiver| receiver.loading = Some(grant));
+                    self.engine.set_mode(Mode::LOADING, true);
+                    self.forget_all(ctx);
+                }
+                FollowEffect::KeepData => self.follow_event(FollowEvent::LoadEnded, &[], ctx),
+                FollowEffect::DropData => {
+                    self.receiver.iter_mut().for_each(|receiver| receiver.loading = None);
+                    self.engine.set_mode(Mode::LOADING, false);
+                    self.forget_all(ctx);
+                }
+            }
         }
+    }
+
+    fn ask_core(&mut self, gives_up: bool, ctx: &mut Ctx<'_>) {
+        let ignores_core = ctx.bug == Some(Bug::DropsDataWhenElected);
+        let has_given_up = gives_up
+            && (ignores_core || self.host.with_core(tessera_engine::give_up_copy) == Some(true));
+        // The core's new effects are carried out only after this call.
+        let is_saving = self.commit.is_on() && (ctx.is_core_busy || has_given_up);
+        let is_replica = ctx.may_lose_data || ignores_core;
+        let core = CoreState { has_given_up, is_replica, is_saving };
+        self.follow_event(FollowEvent::Core(core), &[], ctx);
     }
 
     fn link_effect(&mut self, effect: LinkEffect, received: &[u8], ctx: &mut Ctx<'_>) {
@@ -215,12 +220,7 @@ impl Node {
                     ctx.out.push(Output::Send { link, bytes });
                 }
             }
-            LinkEffect::BeginFullSync { id, offset, .. } => {
-                let (position, until) =
-                    (Position { id, offset }, ctx.now.mono.plus(REMOVAL_TIMEOUT));
-                let was_incomplete = self.incomplete;
-                receiver.granted =
-                    Some(Grant { position, until, is_given_up: false, was_incomplete });
+            LinkEffect::BeginFullSync { .. } => {
                 receiver.payload.clear();
                 receiver.payload_ended = false;
             }
@@ -249,8 +249,9 @@ impl Node {
 
     /// Takes a full synchronisation as far as it can go.
     fn go_on_loading(&mut self, ctx: &mut Ctx<'_>) {
-        if let Some(grant) = self.receiver.as_ref().and_then(|receiver| receiver.granted) {
-            self.begin_loading(grant, ctx);
+        let waits = |it: &Receiver| it.follower.grant().is_some() || it.follower.is_releasing();
+        if self.receiver.as_ref().is_some_and(waits) {
+            self.follow_event(FollowEvent::Release, &[], ctx);
         }
         let has_payload = |receiver: &Receiver| receiver.is_loading() && receiver.payload_ended;
         if self.receiver.as_ref().is_some_and(has_payload) {
@@ -258,54 +259,20 @@ impl Node {
         }
     }
 
-    /// Begins to load a snapshot if the core lets the old data go. That is dropped at the start.
-    fn begin_loading(&mut self, grant: Grant, ctx: &mut Ctx<'_>) {
-        let Some(receiver) = &mut self.receiver else { return };
-        let gives_up = |core: &mut Cluster, now| {
-            let gives_up = core.gives_up_copy(now);
-            gives_up
-                .then(|| core.handle(now, Event::PrimaryLink(PrimaryLink::Incomplete)))
-                .is_some()
-        };
-        let is_given_up = grant.is_given_up
-            || ctx.bug == Some(Bug::DropsDataWhenElected)
-            || self.host.with_core(gives_up) == Some(true);
-        self.incomplete |= is_given_up;
-        let is_saved = !self.commit.is_on() || grant.is_given_up && !ctx.is_core_busy;
-        if is_given_up && is_saved {
-            (receiver.granted, receiver.loading) = (None, Some(grant.position));
-            self.engine.set_mode(Mode::LOADING, true);
-            self.forget_all(ctx);
-        } else if is_given_up || ctx.may_lose_data && ctx.now.mono < grant.until {
-            receiver.granted = Some(Grant { is_given_up, ..grant });
-        } else {
-            ctx.out.extend(receiver.socket.map(|link| Output::Close { link }));
-            self.lost_primary(ctx);
-        }
-    }
-
     /// Drops the data, and the replication log with it: no replica may continue from it.
     fn forget_all(&mut self, ctx: &mut Ctx<'_>) {
-        self.flush();
+        drop(self.engine.drop_replicated(&mut self.engine.enter_exclusive(), ctx.random_id()));
+        self.digest = Digest::default();
         self.appender = None;
         ctx.oracle.data_replaced(ctx.me);
-        self.engine.log.adopt(ctx.random_id(), Offset(0), 0);
         self.note_log_replaced(ctx);
         self.disconnect_replicas(ctx);
     }
 
     /// The payload will never be whole.
     fn give_up_loading(&mut self, ctx: &mut Ctx<'_>) {
-        if let Some(grant) = self.receiver.as_mut().and_then(|receiver| receiver.granted.take()) {
-            self.incomplete = grant.was_incomplete;
-            self.link_event(LinkEvent::LoadFailed, &[], ctx);
-        }
-        let is_loading = |receiver: &mut Receiver| receiver.loading.take().is_some();
-        if self.receiver.as_mut().is_some_and(is_loading) {
-            self.engine.set_mode(Mode::LOADING, false);
-            self.forget_all(ctx);
-            self.link_event(LinkEvent::LoadFailed, &[], ctx);
-        }
+        self.follow_event(FollowEvent::Failed, &[], ctx);
+        self.follow_event(FollowEvent::LoadEnded, &[], ctx);
     }
 
     fn load(&mut self, ctx: &mut Ctx<'_>) {
@@ -320,40 +287,30 @@ impl Node {
             return self.give_up_loading(ctx);
         };
         let Some(grant) = receiver.loading.take() else { return };
-        engine.log.adopt(grant.id, grant.offset, loaded.stream_db as u32);
+        engine.adopt_log(&mut engine.enter_exclusive(), grant, &loaded);
         receiver.session.db = loaded.stream_db;
-        let open_slots = loaded.origin.open_slots.clone().unwrap_or_default();
-        let claimants = loaded.origin.stale_claimants.clone().unwrap_or_default();
-        let retained = loaded.origin.retained_slots.clone();
-        let event = Event::Synchronised { open_slots, claimants, retained };
-        self.host.with_core(|core, now| core.handle(now, event));
-        engine.replace_transactions(loaded.origin.transactions.as_deref());
-        engine.adopt_imports(loaded.origin.slot_imports.as_deref().unwrap_or_default());
+        let tell_core = |event| _ = self.host.with_core(|core, now| core.handle(now, event));
+        engine.adopt_origin(&loaded, Some(tell_core));
         self.digest.compute(&engine);
         self.replace_file(Some(payload), ctx);
         self.note_log_replaced(ctx);
-        self.incomplete = false;
+        self.follow_event(FollowEvent::Replaced, &[], ctx);
         engine.set_mode(Mode::LOADING, false);
         ctx.oracle.counts.loads += 1;
         self.note_moment(ctx);
-        self.link_event(LinkEvent::Loaded, &[], ctx);
+        self.follow_event(FollowEvent::LoadEnded, &[], ctx);
     }
 
     /// Runs the whole commands that have come, and reports how far the replication log is applied.
     fn apply(&mut self, ctx: &mut Ctx<'_>) {
         let Some(receiver) = &mut self.receiver else { return };
         let is_deaf = ctx.bug == Some(Bug::TakesNoStream);
-        if receiver.is_loading()
-            || receiver.granted.is_some()
-            || receiver.applier.waiting() == 0
-            || is_deaf
-        {
+        if !receiver.follower.may_apply() || receiver.applier.waiting() == 0 || is_deaf {
             return;
         }
         let (engine, mut seen) = (&self.engine, Seen::default());
         let applied =
             receiver.applier.apply(engine, &mut receiver.session, (0, ctx.now.unix), &mut seen);
-        receiver.awaits_core |= applied.concerns_cluster;
         let primary = receiver.primary.1;
         seen.complaints.iter().for_each(|text| ctx.oracle.failed_here(ctx.me, text, ctx.at));
         if ctx.bug == Some(Bug::LosesKeys) && ctx.rng.one_in(50) {
@@ -368,10 +325,9 @@ impl Node {
             });
             notice.stamp
         });
-        self.link_event(LinkEvent::Applied { offset, stamp }, &[], ctx);
-        if applied.ack_requested {
-            self.request_ack(ctx);
-        }
+        let Applied { ack_requested, concerns_cluster, .. } = applied;
+        let event = FollowEvent::Applied { offset, stamp, ack_requested, concerns_cluster };
+        self.follow_event(event, &[], ctx);
         self.acknowledge(ctx);
     }
 

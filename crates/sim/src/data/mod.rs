@@ -385,7 +385,9 @@ impl Simulation {
 
     pub(crate) fn judge_promotion(&mut self, host: HostId) {
         let process = self.hosts[host].process.as_ref();
-        if process.and_then(|process| process.data.as_ref()).is_some_and(|node| node.incomplete)
+        if process
+            .and_then(|process| process.data.as_ref())
+            .is_some_and(|it| it.has_given_up_data())
             && let Some(data) = &mut self.data
         {
             let text = format!("host {host} is promoted with half its data");

@@ -56,12 +56,7 @@ pub(crate) struct Node {
     /// The slots that leave this node as a whole.
     pub(crate) exports: Vec<Export>,
     pub(crate) planned: tessera_engine::PlannedMoves,
-    /// A full synchronisation has begun to replace the data, and has not ended well.
-    pub(crate) incomplete: bool,
-    /// The data is that of another shard: the link to this one's primary was not up yet.
-    pub(crate) has_other_data: bool,
-    /// When something last came from a primary.
-    pub(crate) last_io: Option<Millis>,
+    pub(crate) replica: tessera_replication::ReplicaData,
     pub(crate) digest: Digest,
     /// The slots whose keys are all looked at when the log has grown, and its position last time.
     /// The request of a link does not show which keys it writes.
@@ -151,9 +146,7 @@ impl Node {
             waiting: Vec::new(),
             exports: Vec::new(),
             planned: Default::default(),
-            incomplete: false,
-            has_other_data: false,
-            last_io: None,
+            replica: Default::default(),
             digest: Digest::default(),
             digested_slots: Vec::new(),
             digested_at: None,
@@ -179,19 +172,12 @@ impl Node {
     /// The offset that the core is told.
     pub(crate) fn offset(&self) -> Offset {
         let is_loading = self.receiver.as_ref().is_some_and(Receiver::is_loading);
-        if is_loading || self.has_other_data { Offset(0) } else { self.engine.log.offset() }
+        self.replica.offset(self.engine.log.offset(), is_loading)
     }
 
     /// The link to the primary, as the core is notified of it.
     pub(crate) fn primary_link(&self, now: Millis) -> Option<PrimaryLink> {
-        let receiver = self.receiver.as_ref()?;
-        Some(match (self.incomplete, receiver.is_up(now)) {
-            (true, _) => PrimaryLink::Incomplete,
-            (false, true) => PrimaryLink::Up { heard: self.last_io.unwrap_or(now) },
-            (false, false) => {
-                PrimaryLink::Down { since: self.last_io.filter(|_| !self.has_other_data) }
-            }
-        })
+        Some(tessera_engine::primary_link(&self.replica, self.receiver.as_ref()?.is_up(now), now))
     }
 
     pub(crate) fn fresh_link(&mut self) -> LinkId {
@@ -349,7 +335,7 @@ impl Node {
             }
             Effect::Follow { primary, host, from_elsewhere, .. } => {
                 self.follow(host.and_then(crate::net::host_at), *primary, ctx);
-                self.has_other_data = *from_elsewhere;
+                self.replica.is_of_other_shard = *from_elsewhere;
             }
             Effect::Promote => self.promote(ctx),
             Effect::DropKeys(slots) => {
@@ -425,7 +411,7 @@ impl Node {
     /// Becomes a primary, whose replication log goes on under a new name.
     fn promote(&mut self, ctx: &mut Ctx<'_>) {
         self.stop_following(ctx);
-        (self.last_io, self.incomplete, self.has_other_data) = (None, false, false);
+        self.replica = Default::default();
         if self.engine.log.is_active() && ctx.bug != Some(Bug::KeepsReplicationId) {
             let (before, at) = (self.engine.log.identity().id, self.engine.log.offset());
             self.engine.log.shift_replication_id(ctx.random_id());

@@ -331,22 +331,13 @@ impl Control {
         let Some(cluster) = cluster else { return };
         let status = self.server.receiver.status();
         let loading = status.as_ref().is_some_and(|status| status.loading);
-        // Data of a shard that this node has left counts as none.
-        let has_other_data = self.server.receiver.has_other_data();
-        let offset =
-            if loading || has_other_data { Offset(0) } else { self.server.engine.log.offset() };
+        let data = self.server.receiver.data();
+        let offset = data.offset(self.server.engine.log.offset(), loading);
         if self.reported.0 != Some(offset) {
             self.reported.0 = Some(offset);
             cluster.event(Event::ReplicationOffset(offset));
         }
-        let is_unfit = self.server.receiver.is_unfit();
-        let link = status.map(|status| match (is_unfit, status.is_up()) {
-            (true, _) => PrimaryLink::Incomplete,
-            (false, true) => PrimaryLink::Up { heard: status.last_io.unwrap_or(now) },
-            (false, false) => {
-                PrimaryLink::Down { since: status.last_io.filter(|_| !has_other_data) }
-            }
-        });
+        let link = status.map(|status| tessera_engine::primary_link(&data, status.is_up(), now));
         let is_due = self.tick_at.is_none_or(|at| now >= at);
         if let Some(link) = link
             && (is_due || is_news(self.reported.1, link))

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use tessera_config::Config;
 use tessera_engine::{
-    ApplyHooks, Engine, FinishedCall, Mode, Session, SlotCall, Stopwatch, StreamCommand,
+    Applied, ApplyHooks, Engine, FinishedCall, Mode, Session, SlotCall, Stopwatch, StreamCommand,
     ThreadStats,
 };
-use tessera_replication::LinkEvent;
+use tessera_replication::FollowEvent;
 use tessera_slot::{Millis, Stored};
 
 /// The timing of the primary's commands.
@@ -93,26 +93,28 @@ fn charge(session: &mut Session, stats: &ThreadStats, len: usize, nanos: u64) {
 impl Receiver {
     /// Tells the link how far the log is stored.
     pub(super) fn acknowledge(&mut self) {
-        let (server, primary) = (&self.server, self.link.config_mut().primary_id);
-        let is_durable = server.engine.mode().intersects(Mode::IN_SYNC);
-        self.awaits_core &= is_durable && server.cluster.as_ref().is_some_and(|it| it.is_busy());
+        let (server, primary) = (&self.server, self.follower.config_mut().primary_id);
         let awaits_file = server.commits.level() != Stored::Memory
-            || self.link.owes_acknowledgement(time::monotonic());
+            || self.follower.link().owes_acknowledgement(time::monotonic());
         server.receiver.awaits_file.store(awaits_file, SeqCst);
-        if self.awaits_core {
-            return;
-        }
+        let is_durable = server.engine.mode().intersects(Mode::IN_SYNC);
         let sync = primary.filter(|_| is_durable).and_then(|primary| {
             server.change_commit(usize::MAX, |commit, local| commit.acknowledgement(primary, local))
         });
         let fsynced = server.persistence.aof.synced();
-        self.event(LinkEvent::Stored { fsynced, sync }, &[]);
+        let is_saving = self.follower.awaits_core() && self.is_core_saving();
+        self.event(FollowEvent::Stored { fsynced, sync, is_saving }, &[]);
+    }
+
+    /// [`tessera_replication::CoreState::is_saving`].
+    pub(super) fn is_core_saving(&self) -> bool {
+        self.server.engine.mode().intersects(Mode::IN_SYNC)
+            && self.server.cluster.as_ref().is_some_and(|cluster| cluster.is_busy())
     }
 
     /// Runs the whole commands that have come, and reports how far the replication log is applied.
     pub(super) fn apply(&mut self) {
-        let is_synchronising = self.full_sync.is_some() || self.is_receiving || self.is_loading;
-        if is_synchronising || self.applier.waiting() == 0 {
+        if !self.follower.may_apply() || self.applier.waiting() == 0 {
             return;
         }
         self.rate.learn();
@@ -126,7 +128,7 @@ impl Receiver {
         if applied.is_broken {
             self.server.receiver.state.lock().hang_up();
         }
-        let (offset, primary) = (engine.log.offset(), self.link.config_mut().primary_id);
+        let (offset, primary) = (engine.log.offset(), self.follower.config_mut().primary_id);
         let stamp = applied.notice.zip(primary).map(|(notice, primary)| {
             // A promotion waits for this call, so it knows of the lease before that is granted.
             self.server.change_commit(usize::MAX, |commit, local| {
@@ -134,12 +136,9 @@ impl Receiver {
             });
             notice.stamp
         });
-        self.awaits_core |= applied.concerns_cluster;
         self.server.wake_senders(usize::MAX);
-        self.event(LinkEvent::Applied { offset, stamp }, &[]);
-        if applied.ack_requested {
-            self.event(LinkEvent::AckRequested, &[]);
-        }
+        let Applied { ack_requested, concerns_cluster, .. } = applied;
+        self.event(FollowEvent::Applied { offset, stamp, ack_requested, concerns_cluster }, &[]);
         self.acknowledge();
         if let Some(halt) = applied.halt {
             self.halt(halt);

@@ -26,8 +26,8 @@ impl Receiver {
             panic!("This replica panicked sending an error to its primary: {reason}");
         }
         let mut state = self.server.receiver.state.lock();
-        state.incomplete |= is_partial;
-        state.halted = Some(reason);
+        state.data.is_incomplete |= is_partial;
+        state.data.halted = Some(reason);
         drop(state);
         self.can_skip = !is_partial && failure.can_be_skipped();
         let other_way = match self.can_skip {
@@ -62,10 +62,10 @@ impl Receiver {
             return;
         }
         let mut state = self.server.receiver.state.lock();
-        if is_killed || state.incomplete {
-            self.link.forget_position();
+        if is_killed || state.data.is_incomplete {
+            self.follower.forget_position();
         } else {
-            state.halted = None;
+            state.data.halted = None;
         }
         self.is_halted = false;
     }

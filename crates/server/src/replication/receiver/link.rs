@@ -20,7 +20,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tessera_engine::{Applier, ClientInfo, ClientKind, Session};
 use tessera_log::ReplId;
-use tessera_replication::{LinkConfig, LinkEffect, LinkEvent, LinkFault, Position, ReplicaLink};
+use tessera_replication::{
+    CoreState, FollowEffect, FollowEvent, Follower, LinkConfig, LinkEffect, LinkFault,
+};
 use tessera_slot::{Millis, NodeId};
 
 /// How long a read waits, so that timers and orders are seen.
@@ -48,7 +50,7 @@ pub(crate) struct Receiver {
     pub(super) applier: Applier,
     /// Limits the lines about connections that fail: the first, then one in half a minute.
     failed_connections: Limit,
-    pub(super) link: ReplicaLink,
+    pub(super) follower: Follower,
     pub(super) version: u64,
     primary: Primary,
     socket: Option<Link>,
@@ -58,16 +60,10 @@ pub(crate) struct Receiver {
     /// The payload of a full synchronisation, as far as it has come and was not loaded.
     pub(super) payload: VecDeque<u8>,
     pub(super) payload_ended: bool,
-    pub(super) full_sync: Option<Position>,
-    /// The payload is on its way into a file, and the data is still the old one.
-    pub(super) is_receiving: bool,
-    pub(super) is_loading: bool,
     /// A command of the primary has failed: no connection is made (`halt.rs`).
     pub(super) is_halted: bool,
     /// It can go on behind that command without a full resync.
     pub(super) can_skip: bool,
-    /// A CLUSTER command of the primary has run, and nodes.conf may lack it still.
-    pub(super) awaits_core: bool,
     /// No connection is made before this time, and the wait after the next load that fails.
     pub(super) retry_at: Millis,
     pub(super) retry_delay_ms: u64,
@@ -122,23 +118,19 @@ impl Receiver {
         let mut session = Session::new(info, true);
         session.is_primary = true;
         let log = &server.engine.log;
-        // This node's writes as a primary are part of the log too: the new primary may know it. So
-        // it is at its very beginning: the data to which nothing was added yet goes by its name
-        // too.
-        let may_resume = log.is_active() && server.receiver.state.lock().halted.is_none();
-        let position = may_resume.then(|| Position { id: log.identity().id, offset: log.offset() });
+        let position = server.receiver.data().position(log);
         // A primary that grants to continue from there does not select again.
         session.db = log.stream_db() as usize;
         let node_id = server.cluster.as_ref().map(|cluster| cluster.id());
         let config = link_config(&server, node_id, primary.id);
-        let link = ReplicaLink::new(config, position, time::monotonic());
+        let follower = Follower::new(config, position, time::monotonic());
         Receiver {
             server,
             thread,
             session,
             applier: Applier::default(),
             failed_connections: Limit::new(1, 30_000),
-            link,
+            follower,
             version,
             primary,
             socket: None,
@@ -146,12 +138,8 @@ impl Receiver {
             buffer: vec![0; READ_BUFFER],
             payload: VecDeque::new(),
             payload_ended: false,
-            full_sync: None,
-            is_receiving: false,
-            is_loading: false,
             is_halted: false,
             can_skip: false,
-            awaits_core: false,
             retry_at: Millis(0),
             retry_delay_ms: 0,
             purged: 0,
@@ -190,8 +178,8 @@ impl Receiver {
         }
         while self.is_wanted() {
             self.step();
-            if let Some(grant) = self.full_sync.take() {
-                self.synchronise(grant);
+            if self.follower.grant().is_some() {
+                self.synchronise();
             }
         }
         self.handle().state.lock().socket = None;
@@ -202,7 +190,7 @@ impl Receiver {
     /// Does what is due, and reads once.
     pub(super) fn step(&mut self) {
         self.server.halt.wait();
-        let config = self.link.config_mut();
+        let config = self.follower.config_mut();
         *config = link_config(&self.server, config.node_id, config.primary_id);
         self.server.purge.take_part(&mut self.purged);
         self.acknowledge();
@@ -214,17 +202,18 @@ impl Receiver {
             if self.session.info.killed.swap(false, Relaxed) && self.is_connected() {
                 self.lost("closed by CLIENT KILL");
             }
-            self.event(LinkEvent::Tick, &[]);
+            self.event(FollowEvent::Tick, &[]);
         }
         if std::mem::take(&mut self.handle().state.lock().ack_requested) {
-            self.event(LinkEvent::AckRequested, &[]);
+            self.event(FollowEvent::AckRequested, &[]);
         }
         if self.applier.is_held_back() {
             self.apply_received();
         }
         self.publish();
         let Some(socket) = &mut self.socket else {
-            let deadline = self.link.deadline().filter(|_| !self.is_halted && !is_backing_off);
+            let deadline =
+                self.follower.link().deadline().filter(|_| !self.is_halted && !is_backing_off);
             let wait = deadline.map_or(50, |at| at.since(time::monotonic())).min(50);
             let mut state = self.server.receiver.state.lock();
             if state.version == self.version && !state.quit {
@@ -238,7 +227,7 @@ impl Receiver {
             return;
         }
         // Woken, or late: the read itself does not wait then.
-        let wait = match (self.awaits_core, self.applier.is_held_back()) {
+        let wait = match (self.follower.awaits_core(), self.applier.is_held_back()) {
             (true, _) => CORE_WAIT,
             (false, true) => HELD_WAIT,
             (false, false) => READ_WAIT,
@@ -286,7 +275,7 @@ impl Receiver {
     /// Bytes came: handled only while this primary is still the one to follow.
     fn received(&mut self, bytes: &[u8]) {
         if self.handle().begin_applying(self.version) {
-            self.event(LinkEvent::Received(bytes), bytes);
+            self.event(FollowEvent::Received(bytes), bytes);
             self.apply();
             self.server.receiver.end_applying();
         }
@@ -295,7 +284,7 @@ impl Receiver {
     pub(super) fn lost(&mut self, why: &str) {
         tracing::warn!("Connection with primary lost: {why}");
         self.drop_connection();
-        self.event(LinkEvent::Closed, &[]);
+        self.event(FollowEvent::Closed, &[]);
         self.publish();
     }
 
@@ -309,21 +298,44 @@ impl Receiver {
     }
 
     /// Hands an event to the state machine and carries out what it wants. `received` is what ranges
-    /// are of.
-    pub(super) fn event(&mut self, event: LinkEvent<'_>, received: &[u8]) {
-        let mut effects = Vec::new();
-        self.link.handle(time::monotonic(), event, &mut effects);
-        let mut effects = VecDeque::from(effects);
+    /// are of. Returns its decision about the data, which is for `load.rs` to carry out.
+    pub(super) fn event(
+        &mut self,
+        event: FollowEvent<'_>,
+        received: &[u8],
+    ) -> Option<FollowEffect> {
+        let (mut effects, mut decision) = (VecDeque::from(self.effects_of(event)), None);
         while let Some(effect) = effects.pop_front() {
-            if let Some(event) = self.carry_out(effect, received) {
-                let mut more = Vec::new();
-                self.link.handle(time::monotonic(), event, &mut more);
-                effects.extend(more);
+            let reply = match effect {
+                FollowEffect::Link(effect) => self.carry_out(effect, received),
+                FollowEffect::AskCore { gives_up } => Some(self.ask_core(gives_up)),
+                FollowEffect::ReplaceData(_) | FollowEffect::KeepData | FollowEffect::DropData => {
+                    decision = Some(effect);
+                    None
+                }
+            };
+            if let Some(event) = reply {
+                effects.extend(self.effects_of(event));
             }
         }
+        decision
     }
 
-    fn carry_out(&mut self, effect: LinkEffect, received: &[u8]) -> Option<LinkEvent<'static>> {
+    pub(super) fn effects_of(&mut self, event: FollowEvent<'_>) -> Vec<FollowEffect> {
+        let (now, mut effects) = (time::monotonic(), Vec::new());
+        self.follower.handle(now, event, &mut self.server.receiver.state.lock().data, &mut effects);
+        effects
+    }
+
+    fn ask_core(&self, gives_up: bool) -> FollowEvent<'static> {
+        FollowEvent::Core(self.server.cluster.as_ref().map_or(CoreState::ABSENT, |cluster| {
+            let has_given_up = gives_up && cluster.give_up_copy();
+            let is_saving = self.is_core_saving();
+            CoreState { has_given_up, is_replica: cluster.is_replica(), is_saving }
+        }))
+    }
+
+    fn carry_out(&mut self, effect: LinkEffect, received: &[u8]) -> Option<FollowEvent<'static>> {
         match effect {
             LinkEffect::Connect => return Some(self.connect()),
             LinkEffect::Send(bytes) => {
@@ -337,7 +349,6 @@ impl Receiver {
                 tracing::info!("Full resync from primary: {id}:{offset}");
                 self.payload.clear();
                 self.payload_ended = false;
-                self.full_sync = Some(Position { id, offset });
             }
             LinkEffect::Payload(range) => self.payload.extend(&received[range]),
             LinkEffect::PayloadHeld(bytes) => self.payload.extend(bytes),
@@ -366,19 +377,19 @@ impl Receiver {
         None
     }
 
-    fn connect(&mut self) -> LinkEvent<'static> {
+    fn connect(&mut self) -> FollowEvent<'static> {
         match self.open() {
             Ok(socket) => {
                 let mut state = self.server.receiver.state.lock();
                 if state.version != self.version {
-                    return LinkEvent::Closed;
+                    return FollowEvent::Closed;
                 }
                 state.socket = socket.socket().try_clone().ok();
                 drop(state);
                 tracing::info!("PRIMARY <-> REPLICA sync started");
                 self.gauge = self.server.receiver.gauges.begin(socket.socket());
                 self.socket = Some(socket);
-                LinkEvent::Connected
+                FollowEvent::Connected
             }
             Err(error) => {
                 if let Some(left_out) =
@@ -389,7 +400,7 @@ impl Receiver {
                         "Error condition on socket for SYNC with {host}:{port}: {error}{left_out}"
                     );
                 }
-                LinkEvent::Closed
+                FollowEvent::Closed
             }
         }
     }
@@ -428,21 +439,19 @@ impl Receiver {
     /// Shows how the link is.
     pub(super) fn publish(&self) {
         let now = time::monotonic();
-        let link = self.link.status(now);
-        let last_io = link.last_io_seconds.map(|_| self.link.last_io());
+        let link = self.follower.link().status(now);
         let mut state = self.handle().state.lock();
         if state.version == self.version {
-            state.last_io = last_io.or(state.last_io);
-            let last_io = state.last_io;
+            self.follower.note_link(now, &mut state.data);
+            let last_io = state.data.last_io;
             let is_new = state.status.as_ref().map(|status| status.link.phase) != Some(link.phase);
             state.status = Some(ReceiverStatus {
                 link,
-                loading: self.is_loading || self.full_sync.is_some(),
+                loading: self.follower.is_loading(),
                 last_io,
                 level_at: Some(self.level_at),
             });
             let is_streaming = state.status.as_ref().is_some_and(ReceiverStatus::is_up);
-            state.has_other_data &= !is_streaming;
             self.handle().note_stale(&state);
             drop(state);
             self.handle().gauges.set_streaming(is_streaming && !self.applier.is_held_back());

@@ -17,18 +17,18 @@ use std::io::{self, ErrorKind, Read};
 use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
-use tessera_cluster::Event;
+use std::time::Duration;
 use tessera_config::table::replication::ReplDisklessLoad;
 use tessera_dataset::{LoadOptions, Loaded, Progress};
 use tessera_engine::{Fail, Mode, StagedLibraries};
 use tessera_log::Log;
-use tessera_replication::{LinkEvent, Position};
-use tessera_slot::Offset;
+use tessera_replication::{FollowEffect, FollowEvent, Position};
 use tessera_store::ExclusiveGuard;
 
 /// Bytes that are written to a file at once.
 const PIECE: usize = 256 << 10;
+/// How often the cluster core is asked whether the old data may go.
+const ASK_EVERY: Duration = Duration::from_millis(2);
 
 const NOT_WANTED: &str = "another primary is to be followed";
 const ELECTED: &str = "this node has been elected in its place, or may have the last in-sync copy";
@@ -114,7 +114,7 @@ impl Read for Received<'_> {
         if !self.receiving.is_wanted() {
             return Err(io::Error::other(NOT_WANTED));
         }
-        self.receiving.event(LinkEvent::Tick, &[]);
+        self.receiving.event(FollowEvent::Tick, &[]);
         self.receiving.publish();
         self.file.read(out)
     }
@@ -163,25 +163,40 @@ impl Watch for Taking {
 
 impl Receiver {
     /// Replaces all data by the payload's, which is about to come.
-    pub(super) fn synchronise(&mut self, grant: Position) {
+    pub(super) fn synchronise(&mut self) {
         match self.way() {
-            Way::Direct => self.load(grant, None),
-            Way::Staged => self.load_staged(grant),
-            Way::File => {
-                self.is_receiving = true;
-                let received = self.receive();
-                self.is_receiving = false;
-                match received {
-                    Ok(file) => self.load(grant, Some(file)),
-                    Err(error) => {
-                        tracing::warn!("The PRIMARY's data was not received whole: {error}");
-                        self.payload.clear();
-                        self.event(LinkEvent::LoadFailed, &[]);
-                        self.publish();
-                    }
+            Way::Direct => self.load(None),
+            Way::Staged => self.load_staged(),
+            Way::File => match self.receive() {
+                Ok(file) => self.load(Some(file)),
+                Err(error) => {
+                    tracing::warn!("The PRIMARY's data was not received whole: {error}");
+                    self.event(FollowEvent::Failed, &[]);
+                    self.end_load();
                 }
-            }
+            },
         }
+    }
+
+    /// Waits until the old data may be replaced. Returns where the payload's log begins, or `None`
+    /// if the data must stay.
+    fn release(&mut self) -> Option<Position> {
+        let grant = loop {
+            match self.event(FollowEvent::Release, &[]) {
+                Some(FollowEffect::ReplaceData(grant)) => break grant,
+                _ if self.follower.is_releasing() => std::thread::sleep(ASK_EVERY),
+                _ => return None,
+            }
+        };
+        if let keys @ 1.. = count_keys(&self.server, self.server.mailboxes.len()) {
+            tracing::warn!(
+                "THE DATA OF THIS NODE IS GIVEN UP: a full synchronisation replaces its {keys} keys \
+                 by those of its primary. That is expected if their slots have moved away. If they \
+                 were a backup, restore that on the shard's present primary, and remove the data \
+                 files of its replicas."
+            );
+        }
+        Some(grant)
     }
 
     fn way(&self) -> Way {
@@ -199,7 +214,7 @@ impl Receiver {
     /// Whether the primary has said nothing for the node timeout, on this link and on the bus.
     fn is_primary_silent(&self) -> bool {
         let Some(cluster) = &self.server.cluster else { return false };
-        let transfer = self.link.status(crate::system::time::monotonic()).transfer;
+        let transfer = self.follower.link().status(crate::system::time::monotonic()).transfer;
         let silence = transfer.map_or(0, |transfer| transfer.last_io_seconds * 1000);
         silence >= self.server.engine.config().cluster.node_timeout && cluster.suspects_primary()
     }
@@ -222,7 +237,7 @@ impl Receiver {
 
     /// Replaces all data by the payload's: what has been received, or else what comes. The old data
     /// is gone from the start: while the loading goes on clients are told so.
-    fn load(&mut self, grant: Position, received: Option<(Spooled, Option<KeptFile>)>) {
+    fn load(&mut self, received: Option<(Spooled, Option<KeptFile>)>) {
         let server = Arc::clone(&self.server);
         let engine = &server.engine;
         // A node that was told meanwhile to follow another primary, or none, keeps its data, and
@@ -230,18 +245,13 @@ impl Receiver {
         if !server.receiver.begin_loading(self.version) {
             return;
         }
-        if !gives_up_data(&server) {
+        let Some(grant) = self.release() else {
             server.receiver.end_loading();
             self.lost(ELECTED);
-            // A link that has the whole payload reconnects only after the outcome of its load.
-            self.payload.clear();
-            self.event(LinkEvent::LoadFailed, &[]);
-            self.publish();
-            return;
-        }
+            return self.end_load();
+        };
         self.announce_load();
         engine.set_mode(Mode::LOADING, true);
-        self.is_loading = true;
         drop_data(&server);
         self.publish();
         let started = std::time::Instant::now();
@@ -259,39 +269,32 @@ impl Receiver {
                 (loaded, kept)
             }
         };
-        let event = match self.while_wanted(loaded) {
+        match self.while_wanted(loaded) {
             Ok(loaded) => {
                 engine.scripting.functions.replace_libraries(taking.libraries);
                 let ((), needs_base) = adopt(&server, grant, &loaded, base, |_| ());
                 self.end_well(&loaded, started, needs_base);
-                LinkEvent::Loaded
             }
-            Err(error) => {
-                self.note_not_loaded(error);
-                drop_data(&server);
-                LinkEvent::LoadFailed
-            }
-        };
-        self.is_loading = false;
+            Err(error) => self.fail(error),
+        }
         engine.set_mode(Mode::LOADING, false);
-        self.go_on(event);
+        self.go_on();
     }
 
     /// Loads the payload beside the old data, and exchanges the two. Clients are served meanwhile,
     /// if the old data is of the same replication log.
-    fn load_staged(&mut self, grant: Position) {
+    fn load_staged(&mut self) {
         let server = Arc::clone(&self.server);
         let engine = &server.engine;
         if !server.receiver.begin_loading(self.version) {
             return;
         }
-        let mode = match is_own_log(&engine.log, grant) {
+        let mode = match self.follower.grant().is_some_and(|grant| is_own_log(&engine.log, grant)) {
             true => Mode::ASYNC_LOADING,
             false => Mode::LOADING,
         };
         self.announce_load();
         engine.set_mode(mode, true);
-        self.is_receiving = true;
         self.publish();
         let started = std::time::Instant::now();
         let mut staging = engine.keyspace.staging();
@@ -300,8 +303,11 @@ impl Receiver {
         let into = Into { keyspace: &staging, thread: 0 };
         let loaded = take_in(&mut payload, into, &mut taking);
         let base = if loaded.is_ok() { payload.kept() } else { None };
-        let event = match self.while_wanted(loaded) {
-            Ok(loaded) if gives_up_data(&server) => {
+        let released = self
+            .while_wanted(loaded)
+            .and_then(|loaded| Ok((loaded, self.release().ok_or_else(|| ELECTED.to_owned())?)));
+        match released {
+            Ok((loaded, grant)) => {
                 // A snapshot under way cannot be completed.
                 server.persistence.saves.cancel();
                 let replace = |global: &mut ExclusiveGuard<'_>| {
@@ -313,25 +319,22 @@ impl Receiver {
                 engine.keyspace.discards().flushed(old);
                 server.disconnect_replicas();
                 self.end_well(&loaded, started, needs_base);
-                LinkEvent::Loaded
             }
-            loaded => {
-                self.note_not_loaded(loaded.err().unwrap_or_else(|| ELECTED.to_owned()));
+            Err(error) => {
+                self.fail(error);
                 server.receiver.end_applying();
                 let loaded = staging.enter_exclusive().flush(None);
                 engine.keyspace.discards().flushed(loaded);
-                LinkEvent::LoadFailed
             }
-        };
-        self.is_receiving = false;
+        }
         engine.set_mode(mode, false);
-        self.go_on(event);
+        self.go_on();
     }
 
     /// A load begins: commands wait for a moment, and INFO shows how far it is.
     fn announce_load(&self) {
         let loading = &self.server.persistence.loading;
-        let transfer = self.link.status(crate::system::time::monotonic()).transfer;
+        let transfer = self.follower.link().status(crate::system::time::monotonic()).transfer;
         loading.begin_progress();
         loading.set_total(transfer.and_then(|transfer| transfer.total).unwrap_or(0));
         loading.hold_commands();
@@ -349,14 +352,17 @@ impl Receiver {
         }
     }
 
-    /// Logs why a payload was not loaded. INFO shows it too, unless the transfer was cut off.
-    fn note_not_loaded(&mut self, why: String) {
+    /// A payload was not loaded. INFO shows why, unless the transfer was cut off.
+    fn fail(&mut self, why: String) {
         tracing::warn!("Failed trying to load the PRIMARY synchronization DB: {why}");
         if self.is_wanted() && (self.payload_ended || self.is_connected()) {
             let why = why.replace(char::is_control, " ");
             self.server.receiver.state.lock().load_error =
                 Some(format!("its data cannot be loaded: {why}"));
             self.back_off();
+        }
+        if self.event(FollowEvent::Failed, &[]) == Some(FollowEffect::DropData) {
+            drop_data(&self.server);
         }
     }
 
@@ -367,22 +373,10 @@ impl Receiver {
             loaded.keys,
             started.elapsed().as_millis()
         );
-        self.server.engine.is_of_redis.store(loaded.origin.is_of_redis(), Relaxed);
-        if loaded.origin.own_changes {
-            self.server.engine.keys.replica.note_change();
-        }
-        self.server.engine.replace_transactions(loaded.origin.transactions.as_deref());
-        if let Some(cluster) = &self.server.cluster {
-            let open_slots = loaded.origin.open_slots.clone().unwrap_or_default();
-            let claimants = loaded.origin.stale_claimants.clone().unwrap_or_default();
-            let retained = loaded.origin.retained_slots.clone();
-            cluster.event(Event::Synchronised { open_slots, claimants, retained });
-            let imports = loaded.origin.slot_imports.as_deref().unwrap_or_default();
-            self.server.engine.adopt_imports(imports);
-        }
-        let mut state = self.server.receiver.state.lock();
-        (state.incomplete, state.halted, state.load_error) = (false, None, None);
-        drop(state);
+        let tell_core = self.server.cluster.as_ref().map(|cluster| |event| cluster.event(event));
+        self.server.engine.adopt_origin(loaded, tell_core);
+        self.event(FollowEvent::Replaced, &[]);
+        self.server.receiver.state.lock().load_error = None;
         if needs_base {
             self.server.persistence.aof.rewrites.ask(&self.server);
         }
@@ -393,13 +387,18 @@ impl Receiver {
     }
 
     /// The payload has been loaded, or not.
-    fn go_on(&mut self, event: LinkEvent<'_>) {
+    fn go_on(&mut self) {
         self.server.persistence.loading.end_progress();
-        self.payload.clear();
         self.server.receiver.end_loading();
-        self.event(event, &[]);
-        self.publish();
+        self.end_load();
         self.apply_received();
+    }
+
+    /// Tells the link of the outcome. One that has the whole payload reconnects only after that.
+    fn end_load(&mut self) {
+        self.payload.clear();
+        self.event(FollowEvent::LoadEnded, &[]);
+        self.publish();
     }
 }
 
@@ -409,36 +408,12 @@ fn is_own_log(log: &Log, grant: Position) -> bool {
     log.is_active() && identity.id == grant.id
 }
 
-/// Says that the data is about to be replaced: such a replica must not be elected. False: it has
-/// been, or is still in the in-sync set, and keeps its data.
-fn gives_up_data(server: &Server) -> bool {
-    let was_incomplete = server.receiver.is_incomplete();
-    server.receiver.set_incomplete(true);
-    let gives_up =
-        server.cluster.as_ref().is_none_or(|cluster| cluster.gives_up_data(&server.engine));
-    if !gives_up {
-        server.receiver.set_incomplete(was_incomplete);
-    } else if let keys @ 1.. = count_keys(server, server.mailboxes.len()) {
-        tracing::warn!(
-            "THE DATA OF THIS NODE IS GIVEN UP: a full synchronisation replaces its {keys} keys by \
-             those of its primary. That is expected if their slots have moved away. If they were a \
-             backup, restore that on the shard's present primary, and remove the data files of its \
-             replicas."
-        );
-    }
-    gives_up
-}
-
 /// Empties this node. Replicas of it begin anew: they must not continue from a replication log
 /// whose data is gone.
 fn drop_data(server: &Server) {
     let engine = &server.engine;
     let mut global = engine.enter_exclusive();
-    let flushed = global.flush(None);
-    engine.invalidate_all(&mut global);
-    engine.scripting.functions.flush_libraries();
-    engine.replace_transactions(None);
-    engine.log.adopt(random_id(), Offset(0), 0);
+    let flushed = engine.drop_replicated(&mut global, random_id());
     server.note_log_replaced();
     drop(global);
     engine.keyspace.discards().flushed(flushed);
@@ -459,10 +434,7 @@ fn adopt<T>(
     let engine = &server.engine;
     let mut global = engine.enter_exclusive();
     let replaced = replace(&mut global);
-    // They were changes of the old data.
-    engine.keys.replica.take_own_changes();
-    *engine.module_dialect.lock() = loaded.origin.module_dialect();
-    engine.log.adopt(grant.id, grant.offset, loaded.stream_db as u32);
+    engine.adopt_log(&mut global, grant, loaded);
     (replaced, server.persistence.aof.note_replaced(server, &mut global, base))
 }
 
@@ -497,8 +469,24 @@ mod tests {
     use tessera_cluster::Cluster;
     use tessera_engine::Mode;
     use tessera_log::ReplId;
-    use tessera_replication::Position;
-    use tessera_slot::Offset;
+    use tessera_replication::{FollowEvent, LinkPhase};
+
+    /// Takes the state machine through a handshake that ends in a full resync, without a socket.
+    fn grant(receiving: &mut Receiver) {
+        for event in
+            [FollowEvent::Tick, FollowEvent::Connected, FollowEvent::Received(b"+PONG\r\n")]
+        {
+            receiving.effects_of(event);
+        }
+        let asks = |effects| format!("{effects:?}").contains("Send");
+        while !asks(receiving.effects_of(FollowEvent::Received(b"+OK\r\n"))) {
+            let phase = receiving.follower.link().status(time::monotonic()).phase;
+            assert_eq!(phase, LinkPhase::Handshake);
+        }
+        let reply = format!("+FULLRESYNC {} 1\r\n$1\r\n", ReplId::from_random([2; 20]));
+        receiving.effects_of(FollowEvent::Received(reply.as_bytes()));
+        assert!(receiving.follower.grant().is_some());
+    }
 
     #[test]
     fn a_payload_drops_nothing_when_the_core_has_been_elected() {
@@ -516,7 +504,8 @@ mod tests {
         let mut receiving = Receiver::new(Arc::clone(&server), 0, primary, version);
 
         // When a full synchronisation is granted.
-        receiving.synchronise(Position { id: ReplId::from_random([2; 20]), offset: Offset(1) });
+        grant(&mut receiving);
+        receiving.synchronise();
 
         // Then the data that the node was elected with is all there.
         assert_eq!(server.engine.keyspace.peek_len(slot), 1);
@@ -537,7 +526,8 @@ mod tests {
         server.receiver.set(None);
 
         // When the receiver comes to it.
-        receiving.synchronise(Position { id: ReplId::from_random([2; 20]), offset: Offset(1) });
+        grant(&mut receiving);
+        receiving.synchronise();
 
         // Then the data is what it was.
         assert_eq!(server.engine.keyspace.peek_len(slot), 1);

@@ -1,4 +1,4 @@
-//! Following a primary: the driver of [`tessera_replication::ReplicaLink`], on a thread of its own
+//! Following a primary: the driver of [`tessera_replication::Follower`], on a thread of its own
 //! with a blocking socket.
 //!
 //! [`ReceiverHandle`] is the handle: others say whom to follow and read how it goes. The thread
@@ -19,7 +19,7 @@ use std::os::fd::OwnedFd;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use tessera_engine::{ClientInfo, Engine, Mode};
-use tessera_replication::{LinkPhase, LinkStatus};
+use tessera_replication::{LinkPhase, LinkStatus, ReplicaData};
 use tessera_slot::{Millis, NodeId};
 
 pub(crate) use link::Receiver;
@@ -81,19 +81,10 @@ struct State {
     /// waits for it.
     loading: bool,
     status: Option<ReceiverStatus>,
-    /// When something last came from a primary, since this node began to follow anybody. A replica
-    /// that is asked to follow another primary has its data still.
-    last_io: Option<Millis>,
     socket: Option<TcpStream>,
-    /// The data is not whole: a full synchronisation has begun to replace it and has not ended
-    /// well.
-    incomplete: bool,
-    /// Why this replica has halted (`halt.rs`). It holds until the data is replaced.
-    halted: Option<String>,
+    data: ReplicaData,
     /// Why the payload of the last full synchronisation could not be loaded.
     load_error: Option<String>,
-    /// The data is that of another shard: the link to this one's primary was not up yet.
-    has_other_data: bool,
     ack_requested: bool,
     quit: bool,
 }
@@ -176,12 +167,12 @@ impl ReceiverHandle {
     /// what was followed before.
     pub(crate) fn set(&self, primary: Option<Primary>) {
         let mut state = self.state.lock();
-        if state.wanted == primary && primary.is_some() && state.halted.is_none() {
+        if state.wanted == primary && primary.is_some() && state.data.halted.is_none() {
             return;
         }
         if primary.is_none() {
-            state.last_io = None;
-            state.has_other_data = false;
+            state.data.last_io = None;
+            state.data.is_of_other_shard = false;
         }
         state.wanted = primary;
         state.initial = None;
@@ -196,7 +187,7 @@ impl ReceiverHandle {
         }
         state.load_error = None;
         if state.wanted.is_none() {
-            state.halted = None;
+            state.data.halted = None;
         }
     }
 
@@ -248,34 +239,33 @@ impl ReceiverHandle {
     /// Whether the data is not whole: a full synchronisation has begun to replace it and has not
     /// ended well.
     pub(crate) fn is_incomplete(&self) -> bool {
-        self.state.lock().incomplete
+        self.state.lock().data.is_incomplete
     }
 
     /// Whether this replica must not be elected: its data is not whole, or it has halted.
     pub(crate) fn is_unfit(&self) -> bool {
-        let state = self.state.lock();
-        state.incomplete || state.halted.is_some()
+        self.state.lock().data.is_unfit()
     }
 
     /// Why this replica cannot apply its primary's commands or data.
     pub(crate) fn error(&self) -> Option<String> {
         let state = self.state.lock();
-        state.load_error.clone().or_else(|| state.halted.clone())
+        state.load_error.clone().or_else(|| state.data.halted.clone())
     }
 
     /// Notes whether the data is whole.
     pub(crate) fn set_incomplete(&self, incomplete: bool) {
-        self.state.lock().incomplete = incomplete;
+        self.state.lock().data.is_incomplete = incomplete;
     }
 
     /// Notes whether the data is that of another shard than the one whose primary is followed now.
     pub(crate) fn set_other_data(&self, is_other: bool) {
-        self.state.lock().has_other_data = is_other;
+        self.state.lock().data.is_of_other_shard = is_other;
     }
 
-    /// Whether the data is that of another shard, which this node has left.
-    pub(crate) fn has_other_data(&self) -> bool {
-        self.state.lock().has_other_data
+    /// The state of the data.
+    pub(crate) fn data(&self) -> ReplicaData {
+        self.state.lock().data.clone()
     }
 
     /// Whom this node follows, as clients are shown it: from the moment in which one has ordered
