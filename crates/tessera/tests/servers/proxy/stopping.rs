@@ -2,7 +2,7 @@
 
 use super::{KEYS, Shards, await_reply, read, run, send, show, words};
 use crate::autopilot::restart::{roll, stop};
-use crate::common::primaries::join;
+use crate::common::primaries::{id, join};
 use crate::common::server::Server;
 use crate::common::wire::{Reply, Wire};
 use crate::common::{TEST_TIMEOUT, await_halted, eventually, free_ports, valkey_server};
@@ -174,6 +174,31 @@ fn a_command_that_has_reached_its_shard_gets_its_reply() {
         assert!(client.is_closed_by_peer() && shards.nodes[0].await_end().success());
         assert_eq!(shards.nodes[1].say("EXISTS c").integer(), 0);
     }
+}
+
+#[test]
+fn a_participant_ends_its_prepared_part_and_tells_its_links_before_it_stops() {
+    let mut shards = Shards::start("");
+    // The node with the higher id decides.
+    let [preparing, deciding] =
+        if id(&shards.nodes[1]) < id(&shards.nodes[2]) { [1, 2] } else { [2, 1] };
+    let mut link = shards.nodes[preparing].wire();
+    assert!(!link.say(&format!("PEER HELLO 1 {}", id(&shards.nodes[0]))).is_error(""));
+    let mut client = shards.client(0);
+    assert_eq!(run(&mut client, "MULTI; INCR a; INCR c; EXEC"), "[1 1]");
+    assert_eq!(run(&mut client, "MGET a c; MULTI; INCR a; INCR c"), "QUEUED");
+    shards.nodes[deciding].signal(Signal::STOP);
+    await_halted(shards.nodes[deciding].pid());
+    send(&mut client, "EXEC");
+    shards.nodes[preparing].await_info("proxy_transactions_in_doubt", "1");
+
+    shards.nodes[preparing].signal(Signal::TERM);
+    shards.nodes[preparing].await_log("User requested shutdown");
+    shards.nodes[deciding].signal(Signal::CONT);
+
+    assert_eq!(read(&mut client), "[2 2]");
+    assert_eq!(read(&mut link), "CLUSTERDOWN The node is shutting down. Nothing was changed");
+    assert!(link.is_closed_by_peer() && shards.nodes[preparing].await_end().success());
 }
 
 #[test]
