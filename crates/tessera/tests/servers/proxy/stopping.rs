@@ -93,8 +93,8 @@ fn work(worker: usize, mut client: Retrying, is_over: &AtomicBool, count: &Atomi
         let job = tally.pushed.len();
         let [from, to] = [0, 1].map(|at| format!("{{{}}}{worker}", KEYS[(job + at) % 3]));
         let length = show(&client.say(&format!("RPUSH {from} {job}")));
-        let moved = show(&client.say(&format!("BLMOVE {from} {to} LEFT LEFT 1")));
-        let popped = show(&client.say(&format!("BLPOP {to} 1")));
+        let moved = show(&client.say(&format!("BLMOVE {from} {to} LEFT LEFT 30")));
+        let popped = show(&client.say(&format!("BLPOP {to} 30")));
         tally.pushed.push(format!("1 {job} [{to} {job}]"));
         tally.popped.push(format!("{length} {moved} {popped}"));
         count.fetch_add(1, Relaxed);
@@ -160,7 +160,8 @@ fn send_to_halted_shard(shards: &Shards, lines: &str) -> Wire {
 #[test]
 fn a_command_that_has_reached_its_shard_gets_its_reply() {
     for (line, reply) in [("RPUSH a more", "2"), ("BLPOP a 0", "[a job]")] {
-        let mut shards = Shards::start("");
+        // With one thread, the withdrawn pop shows that the stop has reached all clients.
+        let mut shards = Shards::start("--io-threads 1");
         let mut client = send_to_halted_shard(&shards, line);
         begin_stop(&shards, |node| node.signal(Signal::TERM));
 
