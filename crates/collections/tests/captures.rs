@@ -258,3 +258,26 @@ fn what_is_left_out_counts_and_what_has_gone_leaves_nothing_behind() {
     });
     assert!(steps >= STEPS && scores.memory(0) < LITTLE, "{steps} steps, {}", scores.memory(0));
 }
+
+#[test]
+fn the_capture_of_a_sorted_set_ends_while_an_import_adds_members_in_front_of_it() {
+    let mut set = SortedSet::new();
+    let mut next = u16::MAX;
+    let mut import = |set: &mut SortedSet, count| {
+        for _ in 0..count {
+            put_score(set, &name(next), next.into());
+            next -= 1;
+        }
+    };
+    import(&mut set, 100);
+    let expected = scores_of(&set);
+    let mut seen = Seen::default();
+    let mut steps = 0;
+    set.begin_capture();
+    while set.capture_step(1, &mut |part| seen.take(part)) {
+        import(&mut set, 2);
+        steps += 1;
+        assert!(steps <= 100, "the capture follows the import");
+    }
+    assert_eq!(seen.shown, expected);
+}

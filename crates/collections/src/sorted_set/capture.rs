@@ -7,6 +7,9 @@
 //! pace; a member that has come to a place which it has not passed is remembered by its text, so
 //! that the walk leaves it out. Members that the walk has passed are forgotten in both.
 //!
+//! The walk ends with the last old member. A slot import adds its members in front of the walk, and
+//! would otherwise keep it going until the import ends.
+//!
 //! Deliberately not here: the set itself, and the code that reports its changes (`ordered.rs`).
 
 use super::link::ordered;
@@ -22,6 +25,8 @@ use std::cmp::Ordering;
 pub(super) struct Capture {
     /// How many members it will have shown; told by the first step.
     length: Option<u64>,
+    /// How many members it has not shown yet.
+    unshown: usize,
     place: Place,
     /// Members as they were, which the walk has still to show.
     old: Ordered,
@@ -47,6 +52,7 @@ impl Capture {
     pub(super) fn of(members: usize) -> Capture {
         Capture {
             length: Some(members as u64),
+            unshown: members,
             place: Place::Start,
             old: Ordered::default(),
             new: Table::default(),
@@ -96,7 +102,7 @@ impl Capture {
         let (mut cost, mut shown_old, mut last) = (0, 0, None);
         while cost < budget.max(1) {
             let is_old = match (present.peek(), old.peek()) {
-                (None, None) => {
+                _ if self.unshown == 0 => {
                     self.place = Place::End;
                     break;
                 }
@@ -106,7 +112,7 @@ impl Capture {
                 (present, _) => present.is_none(),
             };
             let next = if is_old { old.next() } else { present.next() };
-            let (member, score) = next.expect("it was looked at");
+            let (member, score) = next.expect("each unshown member is in one of the sets");
             let is_left_out = !is_old
                 && !self.new.is_empty()
                 && self.new.take(member, hasher().hash(member), hasher()).is_some();
@@ -114,6 +120,7 @@ impl Capture {
                 true => LEFT_OUT,
                 false => Part::Scored { member, score }.show(see),
             };
+            self.unshown -= usize::from(!is_left_out);
             shown_old += usize::from(is_old);
             last = Some((score, member));
         }
