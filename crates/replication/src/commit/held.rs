@@ -17,6 +17,9 @@ const UNCOMMITTED: &str =
 const MOST_REPLIES: u64 = 16 << 10;
 const MOST_BYTES: u64 = 4 << 20;
 const MOST_LOG: u64 = 16 << 20;
+/// The same bytes of the log for a slot import. The shard's other writes are committed behind them,
+/// and a replica that needs too long for them leaves the in-sync set.
+const MOST_IMPORTED: u64 = 1 << 20;
 
 /// Which replies may leave.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -92,6 +95,8 @@ pub enum Release {
 pub struct HeldReplies {
     holds: VecDeque<Hold>,
     count: u64,
+    /// The connection brings slots.
+    is_import: bool,
 }
 
 impl HeldReplies {
@@ -111,6 +116,19 @@ impl HeldReplies {
             assert!(before.bytes.end <= last.bytes.start, "holds overlap");
             assert!(before.since.is_some() || last.since.is_none(), "a hold can never time out");
         }
+    }
+
+    /// The connection brings slots. A failed hold would end the whole import, so its holds have no
+    /// time limit while this node leads. The import has its own timeout.
+    pub fn note_import(&mut self) {
+        self.is_import = true;
+    }
+
+    /// The gate as it applies to this connection.
+    #[inline]
+    fn own(&self, gate: &Gate) -> Gate {
+        let is_unlimited = self.is_import && gate.offset.is_some();
+        Gate { longest_hold: if is_unlimited { u64::MAX } else { gate.longest_hold }, ..*gate }
     }
 
     /// Whether nothing waits.
@@ -160,7 +178,7 @@ impl HeldReplies {
         self.validate();
         match self.holds.front() {
             None => Release::All,
-            Some(hold) if hold.has_failed(gate, now) => Release::Failed,
+            Some(hold) if hold.has_failed(&self.own(gate), now) => Release::Failed,
             Some(hold) => Release::Until(hold.bytes.start),
         }
     }
@@ -169,6 +187,7 @@ impl HeldReplies {
     /// `first` on. Gives the number of errors, and whether the connection must end after them: it
     /// has missed a message, or a failure that no reply can tell.
     pub fn fail(&mut self, output: &mut Vec<u8>, first: u64, gate: &Gate, now: u64) -> (u64, bool) {
+        let gate = &self.own(gate);
         let old = std::mem::take(output);
         let (mut copied, mut errors, mut must_close) = (0, 0, false);
         while let Some(hold) = self.holds.pop_front_if(|hold| hold.has_failed(gate, now)) {
@@ -199,9 +218,10 @@ impl HeldReplies {
         let (Some(front), Some(back)) = (self.holds.front(), self.holds.back()) else {
             return false;
         };
+        let most_log = if self.is_import { MOST_IMPORTED } else { MOST_LOG };
         self.count > MOST_REPLIES
             || back.bytes.end - front.bytes.start > MOST_BYTES
-            || back.offset.0.saturating_sub(gate.offset.unwrap_or(front.offset).0) > MOST_LOG
+            || back.offset.0.saturating_sub(gate.offset.unwrap_or(front.offset).0) > most_log
     }
 }
 
@@ -282,5 +302,23 @@ mod tests {
                 && is_full(2, MOST_BYTES, 1)
                 && is_full(1, 5, MOST_LOG + 1)
         );
+    }
+
+    #[test]
+    fn an_import_waits_for_a_late_commit_and_stays_close_to_it() {
+        let mut held = HeldReplies::default();
+        held.note_import();
+        held.hold(Held::Reply, 0..0, Offset(2 * MOST_IMPORTED), 0);
+        let open = Gate { generation: 0, ..gate(0, u64::MAX) };
+        assert_eq!(held.release(&open, 0, drop), Release::Until(0));
+        assert!(held.is_full(&open));
+        assert!(!held.is_full(&Gate { offset: Some(Offset(MOST_IMPORTED)), ..open }));
+        for (gate, expected) in [
+            (open, Release::Until(0)),
+            (Gate { offset: None, ..open }, Release::Failed),
+            (Gate { generation: 1, ..open }, Release::Failed),
+        ] {
+            assert_eq!(held.release(&gate, 3_600_000_000, drop), expected, "{gate:?}");
+        }
     }
 }

@@ -182,6 +182,10 @@ impl Applier {
             Task::CleanUp(_) if engine.mode().intersects(Mode::REPLICA) => {}
             Task::CleanUp(job) => {
                 if let Some(job) = self.unless_paused(job) {
+                    let status = job.status();
+                    if status.phase == tessera_engine::Phase::CleaningUp {
+                        tracing::warn!("The import {} has failed: {}", job.name, status.message);
+                    }
                     self.delete(thread, deletion, &job.slots, Some(Arc::clone(&job)));
                 }
             }

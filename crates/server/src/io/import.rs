@@ -21,6 +21,9 @@ impl IoThread {
     /// Gives the connection of a migration's source to the import thread. False: it stays here.
     #[cold]
     pub(super) fn detach_import(&mut self, index: ConnId) -> bool {
+        if let Some(conn) = self.conns.get_mut(index) {
+            conn.output.held.note_import();
+        }
         if self.server.cluster.is_none()
             || !self
                 .conns

@@ -62,6 +62,9 @@ impl Conn {
         gate: &Gate,
     ) {
         let at = |at: usize| self.gone + (self.output.len() + at) as u64;
+        if self.session.brings_slots() {
+            self.held.note_import();
+        }
         if let Some(offset) = depends {
             self.held.hold(kind, at(place.start)..at(place.end), offset, gate.generation);
         }
