@@ -67,9 +67,9 @@ pub use keys::typed::FoundAs;
 pub use migration::Migrations;
 pub use migration::atomic::task::{end_task, source_of};
 pub use migration::atomic::{
-    FilterError, Holder, ImportTask, NoSource, Operation, Phase, SILENT, SlotFilter, SlotHold,
-    SlotMigration, SlotMigrations, SlotSource, SourceEnd, SourceEvent, SourceOrder, SourceView,
-    Status, TargetWord, may_lack,
+    DISCONNECTED, ExportHost, ExportLimits, ExportNews, ImportTask, NoSource, Operation, Outbox,
+    Phase, SILENT, SlotExport, SlotHold, SlotMigration, SlotMigrations, SourceEnd, Status,
+    TargetWord,
 };
 pub use migration::by_key::{
     Doubts, LargeParcel, Login, Migration, Packed, Parcel, Piece, Undelivered,

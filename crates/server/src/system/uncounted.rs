@@ -21,16 +21,6 @@ impl<'a> Uncounted<'a> {
         let before = std::mem::replace(&mut self.own, bytes as u64);
         self.total.fetch_add(self.own.wrapping_sub(before), Relaxed);
     }
-
-    /// Makes room for `more` bytes in a buffer. Other threads evict meanwhile, so the new room is
-    /// announced before it is allocated.
-    pub(crate) fn reserve(&mut self, buffer: &mut Vec<u8>, more: usize) {
-        if buffer.capacity() - buffer.len() < more {
-            let room = 2 * buffer.len() + more;
-            self.set(self.own as usize + room);
-            buffer.reserve_exact(room - buffer.len());
-        }
-    }
 }
 
 impl Drop for Uncounted<'_> {

@@ -1,39 +1,47 @@
-//! Slots that leave a node as a whole: the driver of [`SlotSource`].
+//! Slots that leave a node as a whole: the driver of [`SlotExport`].
 //!
 //! The snapshot is taken by the same walk as those for replicas (`sync.rs`), and goes out in
 //! pieces, while clients write on. Everything comes over one connection to the target's clients'
 //! port, where the real engine takes it in.
-//!
-//! Deliberately not here: the brake for a target that cannot keep up.
 
 use super::node::Node;
 use super::{Ctx, Output};
-use std::collections::VecDeque;
 use std::sync::Arc;
-use tessera_cluster::LinkId;
+use tessera_cluster::{Cluster, LinkId, Now, RoutingView};
 use tessera_dataset::{LoadOptions, Purpose, translate};
 use tessera_engine::{
-    Holder, Phase, SlotFilter, SlotHold, SlotMigration, SlotSource, SourceEnd, SourceEvent,
-    SourceOrder, SourceView, TargetWord, may_lack,
+    DISCONNECTED, ExportHost, ExportLimits, ExportNews, Outbox, Phase, SILENT, SlotExport,
+    SlotMigration, SourceEnd, TargetWord,
 };
 use tessera_log::Reader;
-use tessera_slot::{Millis, NodeId, Offset, Slot, SlotSet};
+use tessera_slot::{Millis, NodeId, Slot, SlotSet};
 
 /// Bytes that a socket takes while nothing of them arrives.
 const SOCKET: usize = 4 << 10;
 /// In how many pieces a snapshot goes out at most.
 const PIECES: u64 = 20;
-/// `cluster-manual-failover-timeout`, in milliseconds.
-const LONGEST_HOLD: u64 = 5000;
+/// Tiny limits in bytes, so that writes stay in the log and the brake is applied.
+const WINDOW: usize = 512;
+const MAY_LACK: u64 = 1024;
 
-/// How far the data is.
-enum Data {
-    /// The target has not agreed yet.
-    Unasked,
+/// How far the snapshot is.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Snapshot {
     Wanted,
     Walked,
-    Sending(VecDeque<Vec<u8>>),
+    /// The connection takes `piece` bytes with each tick, and may still take `credit`.
+    Sending {
+        piece: usize,
+        credit: usize,
+    },
     Sent,
+}
+
+enum Stage {
+    /// The target has not agreed yet. The connection was ordered at this time.
+    Asking(Millis),
+    Running(Box<SlotExport>, Snapshot),
+    Refused(SourceEnd),
 }
 
 /// A migration of slots from this node.
@@ -41,69 +49,137 @@ pub(crate) struct Export {
     job: Arc<SlotMigration>,
     /// The connection to the target, made or being made; `None`: it has ended.
     socket: Option<LinkId>,
-    /// `None`: the target has not agreed yet.
-    source: Option<SlotSource>,
     input: Vec<u8>,
-    /// Bytes for the target.
-    queue: Vec<u8>,
-    data: Data,
-    log: Option<(Reader, SlotFilter)>,
-    writes: Vec<u8>,
-    hold: Option<SlotHold>,
-    drains_to: Option<Offset>,
-    is_over: bool,
-    begun: Millis,
+    stage: Stage,
 }
 
 impl Export {
     /// Whether writes to this slot wait for the migration.
     pub(crate) fn holds(&self, slot: Slot) -> bool {
-        self.hold.is_some() && self.job.slots.contains(slot)
+        matches!(&self.stage, Stage::Running(machine, _) if machine.holds(slot))
     }
 
-    fn say(&mut self, word: &str) {
-        let words = ["CLUSTER", "SYNCSLOTS"].into_iter().chain(word.split(' '));
-        let words: Vec<&[u8]> = words.map(str::as_bytes).collect();
-        match &mut self.data {
-            // A piece may end within a command.
-            Data::Sending(pieces) => pieces.push_back(super::encoded(&words).to_vec()),
-            _ => self.queue.extend_from_slice(&super::encoded(&words)),
-        }
-    }
-
-    /// The next piece of the snapshot. True: that was all.
-    fn send_piece(&mut self) -> bool {
-        let Data::Sending(pieces) = &mut self.data else { return false };
-        match pieces.pop_front() {
-            Some(piece) => self.queue.extend(piece),
-            None => self.data = Data::Sent,
-        }
-        matches!(self.data, Data::Sent)
-    }
-
-    fn read_log(&mut self) -> Result<(), String> {
-        self.drains_to = self.hold.as_mut().and_then(SlotHold::take_end).or(self.drains_to);
-        let Some((reader, filter)) = &mut self.log else { return Ok(()) };
-        loop {
-            let bytes = reader.peek().map_err(|_| "The history was replaced")?;
-            if bytes.is_empty() {
-                return Ok(());
+    fn hear(&mut self, word: TargetWord, host: &mut Host<'_, '_>) {
+        match (&mut self.stage, word) {
+            (Stage::Running(machine, _), word) => machine.hear(word, host),
+            (Stage::Asking(_), TargetWord::Ok) => {
+                let engine = &host.node.engine;
+                let machine = SlotExport::new(engine, &self.job, Outbox::default(), host);
+                self.stage = Stage::Running(Box::new(machine), Snapshot::Wanted);
             }
-            let len = bytes.len();
-            filter.take(bytes, &mut self.writes).map_err(|why| why.to_string())?;
-            reader.advance(len);
+            (Stage::Asking(_), TargetWord::Refused(why)) => self.fail(&why, host),
+            _ => {}
         }
     }
 
-    /// Passes writes on that came behind the snapshot. True: all have gone out that were under way
-    /// when writes were held back.
-    fn pass_on(&mut self) -> bool {
-        if !matches!(self.data, Data::Sent) {
-            return false;
+    fn fail(&mut self, why: &str, host: &mut Host<'_, '_>) {
+        match &mut self.stage {
+            Stage::Running(machine, _) => machine.fail(why, host),
+            Stage::Asking(_) => self.stage = Stage::Refused(SourceEnd::Failed(why.to_owned())),
+            Stage::Refused(_) => {}
         }
-        self.queue.append(&mut self.writes);
-        let is_read = |end| self.log.as_ref().is_none_or(|(from, _)| from.offset() >= end);
-        self.drains_to.take_if(|end| is_read(*end)).is_some()
+    }
+
+    fn tick(&mut self, host: &mut Host<'_, '_>) {
+        match &mut self.stage {
+            Stage::Asking(_) if self.job.is_cancelled() => {
+                self.stage = Stage::Refused(SourceEnd::Cancelled);
+            }
+            Stage::Asking(since) if host.now().since(*since) > host.limits().silence => {
+                self.fail(SILENT, host);
+            }
+            Stage::Running(machine, snapshot) => {
+                if let Snapshot::Sending { piece, credit } = snapshot {
+                    *credit = *piece;
+                    if machine.has_room(&host.limits()) {
+                        *snapshot = Snapshot::Sent;
+                        machine.end_snapshot(host);
+                    }
+                }
+                machine.tick(host);
+            }
+            _ => {}
+        }
+    }
+
+    /// Sends what there is to be sent.
+    fn send(&mut self, host: &mut Host<'_, '_>) {
+        let Stage::Running(machine, snapshot) = &mut self.stage else { return };
+        let mut unlimited = usize::MAX;
+        let credit = match snapshot {
+            Snapshot::Sending { credit, .. } => credit,
+            _ => &mut unlimited,
+        };
+        let mut bytes = Vec::new();
+        loop {
+            machine.pump(host);
+            let outbox = machine.outbox();
+            let count = outbox.unsent().len().min(*credit);
+            let Some(link) = self.socket.filter(|_| count > 0) else { break };
+            if host.ctx.stalled(link) >= SOCKET {
+                outbox.note_full(host.now());
+                break;
+            }
+            bytes.extend_from_slice(&outbox.unsent()[..count]);
+            outbox.note_taken(count, host.now());
+            *credit -= count;
+        }
+        if let Some(link) = self.socket
+            && !bytes.is_empty()
+        {
+            host.ctx.out.push(Output::Send { link, bytes });
+        }
+    }
+
+    fn end(&self) -> Option<&SourceEnd> {
+        match &self.stage {
+            Stage::Asking(_) => None,
+            Stage::Running(machine, _) => machine.end(),
+            Stage::Refused(end) => Some(end),
+        }
+    }
+}
+
+/// A node, as the export with this name needs it.
+struct Host<'a, 'c> {
+    node: &'a Node,
+    ctx: &'a mut Ctx<'c>,
+    name: NodeId,
+}
+
+impl ExportHost for Host<'_, '_> {
+    fn now(&self) -> Millis {
+        self.ctx.now.mono
+    }
+
+    fn unix(&self) -> Millis {
+        self.ctx.now.unix
+    }
+
+    fn routing(&self) -> Option<Arc<RoutingView>> {
+        self.node.host.noted().routing.clone()
+    }
+
+    fn limits(&self) -> ExportLimits {
+        ExportLimits {
+            window: WINDOW,
+            may_lack: MAY_LACK,
+            silence: self.node.options.repl_timeout,
+            node_timeout: self.ctx.node_timeout,
+            ..ExportLimits::of(&self.node.engine.config(), Some(1 << 20))
+        }
+    }
+
+    fn with_core<T>(&self, act: impl FnOnce(&mut Cluster, Now) -> T) -> Option<T> {
+        self.node.host.with_core(act)
+    }
+
+    fn note(&mut self, news: ExportNews) {
+        match news {
+            ExportNews::Granted => self.ctx.oracle.granted(self.name, self.ctx.me),
+            ExportNews::Reclaimed => self.ctx.oracle.reclaimed(self.ctx.me),
+            ExportNews::Memory(_) | ExportNews::Paused => {}
+        }
     }
 }
 
@@ -120,20 +196,8 @@ impl Node {
                 continue;
             };
             ctx.out.push(Output::Connect { link, host });
-            self.exports.push(Export {
-                job,
-                socket: Some(link),
-                source: None,
-                input: Vec::new(),
-                queue: Vec::new(),
-                data: Data::Unasked,
-                log: None,
-                writes: Vec::new(),
-                hold: None,
-                drains_to: None,
-                is_over: false,
-                begun: ctx.now.mono,
-            });
+            let stage = Stage::Asking(ctx.now.mono);
+            self.exports.push(Export { job, socket: Some(link), input: Vec::new(), stage });
         }
     }
 
@@ -141,93 +205,34 @@ impl Node {
         self.exports.iter().any(|export| export.socket == Some(link))
     }
 
-    /// Lets `act` have the migration behind a link.
+    /// Drives the first migration that `is_it` chooses.
     fn with_export(
         &mut self,
-        link: LinkId,
+        is_it: impl Fn(&Export) -> bool,
         ctx: &mut Ctx<'_>,
-        act: impl FnOnce(&mut Node, &mut Export, &mut Ctx<'_>),
+        act: impl FnOnce(&mut Export, &mut Host<'_, '_>),
     ) {
-        let found = self.exports.iter().position(|export| export.socket == Some(link));
-        let Some(index) = found else { return };
-        let mut export = self.exports.remove(index);
-        act(self, &mut export, ctx);
-        self.go_on_with(export, ctx);
-    }
-
-    pub(crate) fn connected_to_target(&mut self, link: LinkId, ctx: &mut Ctx<'_>) {
-        self.with_export(link, ctx, |_, export, _| export.job.establish(&mut export.queue));
-    }
-
-    pub(crate) fn target_says(&mut self, link: LinkId, bytes: &[u8], ctx: &mut Ctx<'_>) {
-        self.with_export(link, ctx, |node, export, ctx| {
-            export.input.extend_from_slice(bytes);
-            while let Ok(Some(word)) = TargetWord::take(&mut export.input) {
-                export.job.acknowledge(ctx.now.unix);
-                match (&export.source, word) {
-                    (Some(_), word) => node.handle(export, SourceEvent::Heard(word), ctx),
-                    (None, TargetWord::Ok) => {
-                        let mut orders = Vec::new();
-                        export.source = Some(SlotSource::new(ctx.now.mono, &mut orders));
-                        export.data = Data::Wanted;
-                        orders.into_iter().for_each(|order| drop(node.obey(export, order, ctx)));
-                    }
-                    (None, TargetWord::Refused(why)) => {
-                        node.obey(export, SourceOrder::End(SourceEnd::Failed(why)), ctx);
-                    }
-                    (None, _) => {}
-                }
-            }
-        });
-    }
-
-    pub(crate) fn lost_target(&mut self, link: LinkId, ctx: &mut Ctx<'_>) {
-        self.with_export(link, ctx, |node, export, ctx| {
-            export.socket = None;
-            let why = "Connection lost to target".to_owned();
-            match export.source {
-                Some(_) => node.handle(export, SourceEvent::Failed(why), ctx),
-                None => drop(node.obey(export, SourceOrder::End(SourceEnd::Failed(why)), ctx)),
-            }
-        });
-    }
-
-    /// Takes all migrations a step on.
-    pub(crate) fn tick_exports(&mut self, ctx: &mut Ctx<'_>) {
-        for mut export in std::mem::take(&mut self.exports) {
-            let is_cancelled = export.source.is_none() && export.job.is_cancelled();
-            if is_cancelled {
-                self.obey(&mut export, SourceOrder::End(SourceEnd::Cancelled), ctx);
-            } else if export.source.is_some() {
-                if export.send_piece() && export.job.phase() == Phase::Snapshotting {
-                    self.handle(&mut export, SourceEvent::SnapshotSent, ctx);
-                }
-                self.handle(&mut export, SourceEvent::Tick, ctx);
-            } else if ctx.now.mono.since(export.begun) > self.options.repl_timeout {
-                let end = SourceEnd::Failed(tessera_engine::SILENT.to_owned());
-                self.obey(&mut export, SourceOrder::End(end), ctx);
-            }
-            self.go_on_with(export, ctx);
+        if let Some(index) = self.exports.iter().position(is_it) {
+            let export = self.exports.remove(index);
+            self.drive_export(export, ctx, act);
         }
     }
 
-    /// Sends what there is to be sent, and keeps the migration if it is not over.
-    fn go_on_with(&mut self, mut export: Export, ctx: &mut Ctx<'_>) {
-        if export.source.as_ref().is_some_and(SlotSource::is_sending) {
-            if let Err(why) = export.read_log() {
-                self.handle(&mut export, SourceEvent::Failed(why), ctx);
-            } else if export.source.as_ref().is_some_and(SlotSource::is_drained) {
-                export.writes.clear();
-            } else if export.pass_on() {
-                self.handle(&mut export, SourceEvent::Drained, ctx);
-            }
-        }
-        let has_room = export.socket.is_some_and(|link| ctx.stalled(link) < SOCKET);
-        if let Some(link) = export.socket.filter(|_| has_room && !export.queue.is_empty()) {
-            ctx.out.push(Output::Send { link, bytes: std::mem::take(&mut export.queue) });
-        }
-        if !export.is_over {
-            return self.exports.push(export);
+    /// Lets `act` have a migration, sends what is due, and keeps the migration if it is not over.
+    fn drive_export(
+        &mut self,
+        mut export: Export,
+        ctx: &mut Ctx<'_>,
+        act: impl FnOnce(&mut Export, &mut Host<'_, '_>),
+    ) {
+        let mut host = Host { node: self, ctx, name: export.job.name };
+        act(&mut export, &mut host);
+        export.send(&mut host);
+        let Some(end) = export.end() else { return self.exports.push(export) };
+        let (phase, why) = end.phase();
+        export.job.enter_with(phase, why, ctx.now.unix);
+        if *end == SourceEnd::Moved {
+            ctx.oracle.moved(&export.job, ctx.at);
         }
         if let Some(link) = export.socket {
             ctx.out.push(Output::Close { link });
@@ -236,129 +241,76 @@ impl Node {
         self.look_at_parked(ctx);
     }
 
-    fn handle(&mut self, export: &mut Export, event: SourceEvent, ctx: &mut Ctx<'_>) {
-        let mut events = VecDeque::from([event]);
-        while let Some(event) = events.pop_front() {
-            let (mut orders, view) = (Vec::new(), self.source_view(export, ctx));
-            let Some(source) = &mut export.source else { return };
-            source.handle(event, &view, &mut orders);
-            for order in orders {
-                events.extend(self.obey(export, order, ctx));
-            }
+    pub(crate) fn connected_to_target(&mut self, link: LinkId, ctx: &mut Ctx<'_>) {
+        if let Some(export) = self.exports.iter().find(|export| export.socket == Some(link)) {
+            let mut bytes = Vec::new();
+            export.job.establish(&mut bytes);
+            ctx.out.push(Output::Send { link, bytes });
         }
     }
 
-    fn source_view(&self, export: &Export, ctx: &Ctx<'_>) -> SourceView {
-        let view = self.host.noted().routing.clone();
-        let unread = export.log.as_ref().map_or(0, |(reader, _)| reader.lag());
-        let target = export.job.target;
-        let is_asking = export.source.as_ref().is_some_and(SlotSource::is_asking_voters);
-        let majority = self.host.with_core(|core, now| core.majority_replied_at(now));
-        SourceView {
-            now: ctx.now.mono,
-            holder: view.map_or(Holder::Here, |view| export.job.holder(&view)),
-            is_committed: export.hold.as_ref().is_some_and(SlotHold::is_committed),
-            release: self
-                .host
-                .with_core(|core, _| core.release_progress(&export.job.slots, target)),
-            is_cancelled: export.job.is_cancelled(),
-            lag: unread + (export.writes.len() + export.queue.len()) as u64,
-            may_pause: true,
-            replied: self.host.with_core(|core, _| core.replied_at(target)).flatten(),
-            majority_replied: majority.flatten().filter(|_| is_asking),
-            silence: self.options.repl_timeout,
-            may_lack: may_lack(0),
-            longest_hold: LONGEST_HOLD,
-            node_timeout: ctx.node_timeout,
-        }
+    pub(crate) fn target_says(&mut self, link: LinkId, bytes: &[u8], ctx: &mut Ctx<'_>) {
+        let is_it = |export: &Export| export.socket == Some(link);
+        self.with_export(is_it, ctx, |export, host| {
+            export.input.extend_from_slice(bytes);
+            while let Ok(Some(word)) = TargetWord::take(&mut export.input) {
+                export.hear(word, host);
+            }
+        });
     }
 
-    fn obey(
-        &mut self,
-        export: &mut Export,
-        order: SourceOrder,
-        ctx: &mut Ctx<'_>,
-    ) -> Option<SourceEvent> {
-        match order {
-            SourceOrder::Say(word) => export.say(word),
-            SourceOrder::Enter(phase) => {
-                if phase == Phase::Granted {
-                    ctx.oracle.granted(export.job.name, ctx.me);
-                }
-                export.job.enter(phase, ctx.now.unix);
-            }
-            SourceOrder::Release => {
-                let SlotMigration { slots, target, name, .. } = &*export.job;
-                let release =
-                    self.host.with_core(|core, now| core.release_slots(now, slots, *target, *name));
-                return release.map(SourceEvent::Release);
-            }
-            SourceOrder::Grant => {
-                let job = &export.job;
-                self.host.with_core(|core, now| core.grant_slots(now, &job.slots, job.target));
-            }
-            SourceOrder::Hold => {
-                let hold = SlotHold::new(&self.engine, export.job.name, &export.job.slots);
-                export.hold = Some(hold);
-            }
-            SourceOrder::Ask => {
-                self.host.with_core(|core, now| core.ask(now, export.job.target));
-            }
-            SourceOrder::AskVoters => {
-                self.host.with_core(|core, now| core.ask_voters(now));
-            }
-            SourceOrder::Reclaim => {
-                let slots = &export.job.slots;
-                let reclaimed = self.host.with_core(|core, now| core.reclaim_slots(now, slots));
-                if reclaimed.is_some_and(|reclaimed| reclaimed.is_ok()) {
-                    ctx.oracle.reclaimed(ctx.me);
-                    return Some(SourceEvent::Reclaimed);
-                }
-            }
-            SourceOrder::End(end) => {
-                let (phase, why) = end.phase();
-                export.job.enter_with(phase, why, ctx.now.unix);
-                (export.hold, export.log, export.is_over) = (None, None, true);
-                if end == SourceEnd::Moved {
-                    ctx.oracle.moved(&export.job, ctx.at);
-                }
-            }
+    pub(crate) fn lost_target(&mut self, link: LinkId, ctx: &mut Ctx<'_>) {
+        let is_it = |export: &Export| export.socket == Some(link);
+        self.with_export(is_it, ctx, |export, host| {
+            export.socket = None;
+            export.fail(DISCONNECTED, host);
+        });
+    }
+
+    /// Takes all migrations a step on.
+    pub(crate) fn tick_exports(&mut self, ctx: &mut Ctx<'_>) {
+        for export in std::mem::take(&mut self.exports) {
+            self.drive_export(export, ctx, Export::tick);
         }
-        None
     }
 
     /// The slots of which a snapshot is wanted next, for which migration, if one waits.
     pub(crate) fn wanted_slots(&self) -> Option<(NodeId, SlotSet)> {
-        let waits = |export: &&Export| matches!(export.data, Data::Wanted);
+        let waits = |export: &&Export| matches!(export.stage, Stage::Running(_, Snapshot::Wanted));
         self.exports.iter().find(waits).map(|export| (export.job.name, export.job.slots.clone()))
     }
 
-    /// The snapshot of a migration's slots begins, with a reader of the replication log.
-    pub(crate) fn walk_begins(&mut self, name: NodeId, reader: Reader, ctx: &Ctx<'_>) {
-        let export = self.exports.iter_mut().find(|export| export.job.name == name);
-        let export = export.expect("it has asked for it just now");
-        export.log = Some((reader, SlotFilter::new(export.job.slots.clone())));
-        export.data = Data::Walked;
-        export.job.enter(Phase::Snapshotting, ctx.now.unix);
+    /// The snapshot of a migration's slots begins, with a reader of the replication log. The caller
+    /// has the exclusive global lock.
+    pub(crate) fn walk_begins(&mut self, name: NodeId, reader: Reader, ctx: &mut Ctx<'_>) {
+        let mut exports = std::mem::take(&mut self.exports);
+        let export = exports.iter_mut().find(|export| export.job.name == name);
+        let Some(Stage::Running(machine, snapshot)) = export.map(|export| &mut export.stage) else {
+            unreachable!("it has asked for the snapshot just now");
+        };
+        machine.begin_snapshot(reader, &Host { node: self, ctx, name });
+        *snapshot = Snapshot::Walked;
+        self.exports = exports;
     }
 
     /// The snapshot is whole: it goes out in pieces.
     pub(crate) fn walk_ends(&mut self, name: NodeId, payload: &[u8], ctx: &mut Ctx<'_>) {
-        let engine = Arc::clone(&self.engine);
-        let Some(export) = self.exports.iter_mut().find(|export| export.job.name == name) else {
-            return;
-        };
-        let (mut commands, options) = (
-            Vec::new(),
-            LoadOptions::of(&engine.config(), tessera_engine::modules::loaders(), ctx.now.unix),
-        );
-        let mut write = |bytes: &[u8]| {
-            commands.extend_from_slice(bytes);
-            Ok(())
-        };
-        translate(payload, &mut write, &options, Purpose::Migration, &mut ())
-            .expect("it was just written");
-        let size = commands.len() / (1 + ctx.rng.below(PIECES) as usize);
-        export.data = Data::Sending(commands.chunks(size.max(1)).map(<[u8]>::to_vec).collect());
+        let loaders = tessera_engine::modules::loaders();
+        let options = LoadOptions::of(&self.engine.config(), loaders, ctx.now.unix);
+        let is_it = |export: &Export| export.job.name == name;
+        self.with_export(is_it, ctx, |export, host| {
+            let Stage::Running(machine, snapshot) = &mut export.stage else { return };
+            let mut write = |commands: &[u8]| {
+                machine.push_snapshot(commands, host);
+                Ok(())
+            };
+            let keys = translate(payload, &mut write, &options, Purpose::Migration, &mut ())
+                .expect("it was just written");
+            export.job.set_keys(keys, keys);
+            let pieces = 1 + host.ctx.rng.below(PIECES) as usize;
+            // A piece is larger than the messages that a tick adds.
+            let piece = (machine.outbox().unsent().len() / pieces).max(64);
+            *snapshot = Snapshot::Sending { piece, credit: 0 };
+        });
     }
 }

@@ -56,6 +56,7 @@ mod slot_migrations;
 mod slot_pieces;
 mod slot_stats;
 mod slot_values;
+mod slow_receivers;
 mod spill;
 mod start;
 mod stopping;

@@ -13,7 +13,7 @@ const LIMITS: Limits = Limits { max_bulk: u32::MAX as u64, authenticated: true }
 
 /// Why the replication log cannot be filtered for some slots.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum FilterError {
+pub(super) enum FilterError {
     /// All keys were deleted, and other ones may have come since.
     #[error("Data was flushed")]
     Flushed,
@@ -26,7 +26,7 @@ pub enum FilterError {
 }
 
 /// Reads the replication log, and passes on what is written to some slots.
-pub struct SlotFilter {
+pub(super) struct SlotFilter {
     slots: SlotSet,
     parser: RequestParser,
     /// The bytes read so far of an incomplete command.
@@ -42,7 +42,7 @@ pub struct SlotFilter {
 
 impl SlotFilter {
     /// For these slots. The replication log begins with SELECT, as it does for a new reader.
-    pub fn new(slots: SlotSet) -> SlotFilter {
+    pub(super) fn new(slots: SlotSet) -> SlotFilter {
         SlotFilter {
             slots,
             parser: RequestParser::new(),
@@ -56,7 +56,7 @@ impl SlotFilter {
 
     /// The most bytes that [`SlotFilter::take`] appends for `len` more bytes of the replication
     /// log. They may complete an earlier command or transaction, and a SELECT may precede that.
-    pub fn most_output(&self, len: usize) -> usize {
+    pub(super) fn most_output(&self, len: usize) -> usize {
         const FRAMING: usize = 128;
         len + self.input.len() + self.transaction.as_ref().map_or(0, Vec::len) + FRAMING
     }
@@ -66,7 +66,7 @@ impl SlotFilter {
     ///
     /// # Errors
     /// [`FilterError`]: nothing may be passed on after that.
-    pub fn take(&mut self, bytes: &[u8], out: &mut Vec<u8>) -> Result<(), FilterError> {
+    pub(super) fn take(&mut self, bytes: &[u8], out: &mut Vec<u8>) -> Result<(), FilterError> {
         let mut input = std::mem::take(&mut self.input);
         input.extend_from_slice(bytes);
         let mut done = 0;

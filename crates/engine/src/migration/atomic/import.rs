@@ -286,7 +286,10 @@ impl Engine {
     /// Once a second: ends imports whose source has been silent for `timeout` milliseconds.
     pub fn end_silent_imports(&self, now: Millis, timeout: u64) {
         for job in self.migration.slots.active(Operation::Import) {
-            if job.is_driven_here() && now.since(job.status().acknowledged) > timeout {
+            // The source's next message may stand behind a large value that is still arriving.
+            let active = job.client.as_ref().map(|it| it.activity.last_active.load(Relaxed));
+            let heard = job.status().acknowledged.max(Millis(active.unwrap_or(0)));
+            if job.is_driven_here() && now.since(heard) > timeout {
                 self.fail_import(&job, SILENT);
             }
         }

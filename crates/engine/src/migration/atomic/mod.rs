@@ -1,6 +1,6 @@
 //! Slots that move to another node as a whole (CLUSTER MIGRATESLOTS).
 //!
-//! The source connects to the target (`source.rs` has its decisions). It sends the slots' data as
+//! The source connects to the target (`export/` has its decisions). It sends the slots' data as
 //! commands, and after that what is written to them meanwhile. When little is left it holds such
 //! writes back (`hold.rs`), and the target claims the slots. Until then the target hides their keys
 //! (`import.rs`). So clients see one owner before and one after, and no slot is ever split.
@@ -11,10 +11,11 @@
 //!
 //! The target can be asked to ask for the slots, as in Redis 8.4 (`task.rs`).
 //!
-//! Not here: the source's connection and its reading of the replication log (`server`), who owns a
-//! slot (`cluster`), keys that move one by one (`migration`).
+//! Not here: the source's connection (`server`), who owns a slot (`cluster`), keys that move one by
+//! one (`migration`).
 
 mod catch_up;
+mod export;
 mod filter;
 mod hold;
 mod import;
@@ -23,12 +24,10 @@ mod source;
 pub(crate) mod task;
 
 pub(crate) use catch_up::CatchUp;
-pub use filter::{FilterError, SlotFilter};
+pub use export::{DISCONNECTED, ExportHost, ExportLimits, ExportNews, Outbox, SlotExport};
 pub use hold::SlotHold;
 pub use job::{Operation, Phase, SlotMigration, Status};
-pub use source::{
-    Holder, SlotSource, SourceEnd, SourceEvent, SourceOrder, SourceView, TargetWord, may_lack,
-};
+pub use source::{SourceEnd, TargetWord};
 pub use task::{ImportTask, NoSource};
 
 use hold::HeldSlots;

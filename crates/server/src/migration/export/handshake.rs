@@ -1,7 +1,7 @@
 //! The start of a migration's connection: the login, the check of the target's id, and its consent.
 
 use super::wire::Wire;
-use super::{DISCONNECTED, address_of, failed, lost, plain};
+use super::{address_of, failed, lost, plain};
 use crate::io::Mailbox;
 use crate::net::outgoing::Route;
 use crate::server::Server;
@@ -10,7 +10,8 @@ use crate::system::time;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use tessera_engine::{SILENT, SlotMigration, SourceEnd, TargetWord};
+use tessera_engine::{DISCONNECTED, Outbox, SILENT, SlotMigration, SourceEnd, TargetWord};
+use tessera_log::encode_command;
 
 /// The beginning of the message about a refused AUTH.
 const AUTH_FAILED: &str = "Failed to AUTH to target node: ";
@@ -18,11 +19,25 @@ const AUTH_FAILED: &str = "Failed to AUTH to target node: ";
 const LOGIN_RETRIES: usize = 20;
 const LOGIN_PAUSE: Duration = Duration::from_millis(100);
 
+/// A connection to the target.
+pub(super) struct Connection {
+    pub(super) wire: Wire,
+    pub(super) outbox: Outbox,
+    /// The snapshot's thread wakes the export's by it.
+    pub(super) news: Arc<Mailbox>,
+}
+
+impl Connection {
+    fn say(&mut self, words: &[&[u8]]) {
+        encode_command(self.outbox.buffer(), words);
+    }
+}
+
 /// Connects to the target, and has it agree.
 pub(super) fn agree(
     server: &Arc<Server>,
     job: &Arc<SlotMigration>,
-) -> Result<(Wire, Arc<Mailbox>), SourceEnd> {
+) -> Result<Connection, SourceEnd> {
     // A new shared password does not reach both nodes at the same moment.
     let retries = if server.engine.config().cluster.shared_settings { LOGIN_RETRIES } else { 0 };
     for _ in 0..retries {
@@ -38,10 +53,7 @@ pub(super) fn agree(
     attempt(server, job)
 }
 
-fn attempt(
-    server: &Arc<Server>,
-    job: &Arc<SlotMigration>,
-) -> Result<(Wire, Arc<Mailbox>), SourceEnd> {
+fn attempt(server: &Arc<Server>, job: &Arc<SlotMigration>) -> Result<Connection, SourceEnd> {
     let config = server.engine.config();
     let timeout = Duration::from_secs(config.replication.repl_timeout.into());
     // As replicas do: what comes over is their stream, too.
@@ -50,33 +62,34 @@ fn attempt(
         .ok_or_else(|| failed("Unable to connect to target node: its address is unknown"))?;
     let tls = is_encrypted.then_some(&server.tls);
     let route = Route::to(address, &config);
-    let mut wire = Wire::open(route, timeout, tls).map_err(|error| match error.kind() {
+    let wire = Wire::open(route, timeout, tls).map_err(|error| match error.kind() {
         io::ErrorKind::TimedOut => failed(SILENT),
         _ => failed(format!("Unable to connect to target node: {}", plain(&error))),
     })?;
     let news = Arc::new(Mailbox::new().map_err(|error| lost(&error))?);
+    let mut link = Connection { wire, outbox: Outbox::default(), news };
     let replication = &config.replication;
     if let Some(password) = replication.masterauth.reveal() {
         let user = Some(replication.masteruser.as_bytes()).filter(|user| !user.is_empty());
         let words: Vec<&[u8]> = [&b"AUTH"[..]].into_iter().chain(user).chain([password]).collect();
-        wire.say(&words);
-        await_consent(&mut wire, &news, job, AUTH_FAILED)?;
+        link.say(&words);
+        await_consent(&mut link, job, AUTH_FAILED)?;
     }
-    check_identity(&mut wire, &news, job)?;
+    check_identity(&mut link, job)?;
     if let Some(functions) = tessera_engine::functions_for_target(&server.engine, job) {
-        wire.say(&[b"FUNCTION", b"RESTORE", &functions, b"FLUSH"]);
-        await_consent(&mut wire, &news, job, "Failed to copy the functions: ")?;
+        link.say(&[b"FUNCTION", b"RESTORE", &functions, b"FLUSH"]);
+        await_consent(&mut link, job, "Failed to copy the functions: ")?;
     }
-    job.establish(wire.out());
-    await_consent(&mut wire, &news, job, "")?;
-    Ok((wire, news))
+    job.establish(link.outbox.buffer());
+    await_consent(&mut link, job, "")?;
+    Ok(link)
 }
 
 /// Fails unless the server at the target's address is the target.
-fn check_identity(wire: &mut Wire, news: &Mailbox, job: &SlotMigration) -> Result<(), SourceEnd> {
+fn check_identity(link: &mut Connection, job: &SlotMigration) -> Result<(), SourceEnd> {
     let stranger = || failed("Unable to connect to target node: another server has its address");
-    wire.say(&[b"CLUSTER", b"MYID"]);
-    match await_reply(wire, news, job)? {
+    link.say(&[b"CLUSTER", b"MYID"]);
+    match await_reply(link, job)? {
         TargetWord::Id(id) if id == job.target => return Ok(()),
         TargetWord::Refused(error) if error.starts_with("NOPERM") => {}
         TargetWord::Refused(error) if !error.ends_with("cluster support disabled") => {
@@ -85,8 +98,8 @@ fn check_identity(wire: &mut Wire, news: &Mailbox, job: &SlotMigration) -> Resul
         _ => return Err(stranger()),
     }
     // A user that may replicate can ask Tessera in this way.
-    wire.say(&[b"REPLCONF", b"primary-node-id", &job.target.to_hex()]);
-    match await_reply(wire, news, job)? {
+    link.say(&[b"REPLCONF", b"primary-node-id", &job.target.to_hex()]);
+    match await_reply(link, job)? {
         TargetWord::Ok => {}
         TargetWord::Refused(error) if !error.ends_with(tessera_replication::WRONG_NODE) => {
             limited!(
@@ -103,12 +116,11 @@ fn check_identity(wire: &mut Wire, news: &Mailbox, job: &SlotMigration) -> Resul
 
 /// Waits for an OK. `context` precedes the text of an error.
 fn await_consent(
-    wire: &mut Wire,
-    news: &Mailbox,
+    link: &mut Connection,
     job: &SlotMigration,
     context: &str,
 ) -> Result<(), SourceEnd> {
-    match await_reply(wire, news, job)? {
+    match await_reply(link, job)? {
         TargetWord::Ok => Ok(()),
         TargetWord::Refused(error) => {
             let error = tessera_resp::without_arguments(&error);
@@ -119,11 +131,8 @@ fn await_consent(
 }
 
 /// Waits for the reply to what was said.
-fn await_reply(
-    wire: &mut Wire,
-    news: &Mailbox,
-    job: &SlotMigration,
-) -> Result<TargetWord, SourceEnd> {
+fn await_reply(link: &mut Connection, job: &SlotMigration) -> Result<TargetWord, SourceEnd> {
+    let Connection { wire, outbox, news } = link;
     let asked = time::monotonic();
     loop {
         if job.is_cancelled() {
@@ -132,7 +141,7 @@ fn await_reply(
         if time::monotonic().since(asked) > wire.timeout {
             return Err(failed(SILENT));
         }
-        wire.iterate(news, Duration::from_millis(100)).map_err(|error| lost(&error))?;
+        wire.iterate(outbox, news, Duration::from_millis(100)).map_err(|error| lost(&error))?;
         if let Some(word) = wire.next().map_err(|error| lost(&error))? {
             return Ok(word);
         }

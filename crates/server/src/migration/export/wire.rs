@@ -4,13 +4,12 @@ use crate::io::Mailbox;
 use crate::net::outgoing::Route;
 use crate::net::socket::{ClientSocket, Received};
 use crate::net::tls::Encryption;
+use crate::system::time;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use std::io::{self, ErrorKind};
 use std::time::Duration;
-use tessera_engine::TargetWord;
-use tessera_log::encode_command;
-use tessera_slot::Millis;
+use tessera_engine::{Outbox, TargetWord};
 
 /// The longest message that a target sends.
 const LONGEST: usize = 16 << 10;
@@ -20,12 +19,6 @@ pub(super) struct Wire {
     socket: ClientSocket,
     /// The socket has taken bytes that it has not sent.
     is_behind: bool,
-    out: Vec<u8>,
-    sent: usize,
-    /// Bytes that the system has taken since the connection was opened.
-    pub(super) total: u64,
-    /// Since when the system has taken none of the bytes that wait, by the monotonic clock.
-    pub(super) full_since: Option<Millis>,
     input: Vec<u8>,
     /// How long its first replies may take, in milliseconds.
     pub(super) timeout: u64,
@@ -46,42 +39,8 @@ impl Wire {
             Some(tls) => ClientSocket::encrypted(socket.into(), tls.session_with_server()?),
             None => socket2::Socket::from(socket).into(),
         };
-        let (out, input) = (Vec::new(), Vec::new());
         let timeout = timeout.as_millis() as u64;
-        Ok(Wire {
-            socket,
-            is_behind: false,
-            out,
-            sent: 0,
-            total: 0,
-            full_since: None,
-            input,
-            timeout,
-        })
-    }
-
-    /// Bytes that the system has not taken yet.
-    pub(super) fn unsent(&self) -> usize {
-        self.out.len() - self.sent
-    }
-
-    /// The bytes that its buffer has allocated.
-    pub(super) fn room(&self) -> usize {
-        self.out.capacity()
-    }
-
-    /// Where whole commands are appended, which leave with the next iterations.
-    pub(super) fn out(&mut self) -> &mut Vec<u8> {
-        // A slow target never lets the buffer run empty.
-        if self.sent >= self.unsent() {
-            self.out.drain(..self.sent);
-            self.sent = 0;
-        }
-        &mut self.out
-    }
-
-    pub(super) fn say(&mut self, words: &[&[u8]]) {
-        encode_command(self.out(), words);
+        Ok(Wire { socket, is_behind: false, input: Vec::new(), timeout })
     }
 
     /// Sends what it can. Waits at most this long until the target takes or says something, or the
@@ -89,10 +48,15 @@ impl Wire {
     ///
     /// # Errors
     /// If the connection has ended.
-    pub(super) fn iterate(&mut self, news: &Mailbox, wait: Duration) -> io::Result<()> {
-        self.send()?;
+    pub(super) fn iterate(
+        &mut self,
+        outbox: &mut Outbox,
+        news: &Mailbox,
+        wait: Duration,
+    ) -> io::Result<()> {
+        self.send(outbox)?;
         // Until the end of a handshake the socket takes nothing, whatever room there is.
-        let waits = self.unsent() > 0 && !self.socket.is_handshaking();
+        let waits = !outbox.unsent().is_empty() && !self.socket.is_handshaking();
         let wanted = match waits || self.is_behind {
             false => PollFlags::IN,
             true => PollFlags::IN | PollFlags::OUT,
@@ -109,7 +73,7 @@ impl Wire {
             news.take();
         }
         if is_ready.contains(PollFlags::OUT) {
-            self.send()?;
+            self.send(outbox)?;
         }
         if !is_ready.difference(PollFlags::OUT).is_empty() {
             self.receive()?;
@@ -118,15 +82,13 @@ impl Wire {
     }
 
     /// Sends what the system takes at once.
-    pub(super) fn send(&mut self) -> io::Result<()> {
-        while self.unsent() > 0 {
-            let Some(count) = self.socket.send(&self.out[self.sent..])? else {
-                self.full_since.get_or_insert_with(crate::system::time::monotonic);
+    pub(super) fn send(&mut self, outbox: &mut Outbox) -> io::Result<()> {
+        while !outbox.unsent().is_empty() {
+            let Some(count) = self.socket.send(outbox.unsent())? else {
+                outbox.note_full(time::monotonic());
                 break;
             };
-            self.sent += count;
-            self.total += count as u64;
-            self.full_since = None;
+            outbox.note_taken(count, time::monotonic());
         }
         self.is_behind = !self.socket.finish()?;
         Ok(())

@@ -1,8 +1,8 @@
 //! The source's side: what it says to the target, when it holds writes back, and when it lets them
 //! go on.
 //!
-//! [`SlotSource`] only decides. A driver tells it what happens, and carries out its orders: the
-//! server's thread (`server/src/migration/export`), or the simulator.
+//! [`SlotSource`] only decides. The export (`export/`) tells it what happens, and carries out its
+//! orders.
 //!
 //! ```text
 //! sending ─► replicating ─► draining ─► paused ─► released ─► acquired or declined
@@ -53,7 +53,7 @@ const UNCONFIRMED: &str =
 
 /// The owner of a migration's slots, as its source sees it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Holder {
+pub(super) enum Holder {
     /// All of them are this node's.
     Here,
     /// Their handover is not decided, or their latest claim waits for a majority.
@@ -66,7 +66,7 @@ pub enum Holder {
 
 impl SlotMigration {
     /// The owner of the slots, by the present routing.
-    pub fn holder(&self, view: &RoutingView) -> Holder {
+    pub(super) fn holder(&self, view: &RoutingView) -> Holder {
         let lost = self.slots.iter().find(|&slot| !view.is_surely_mine(slot));
         let Some(lost) = lost else { return Holder::Here };
         let owner = view.owner(lost).map(|owner| owner.id);
@@ -83,39 +83,39 @@ impl SlotMigration {
 
 /// The current state that a source bases its decisions on.
 #[derive(Clone, Copy, Debug)]
-pub struct SourceView {
+pub(super) struct SourceView {
     /// By the monotonic clock.
-    pub now: Millis,
+    pub(super) now: Millis,
     /// The owner of the slots.
-    pub holder: Holder,
+    pub(super) holder: Holder,
     /// This shard has committed every write that preceded the hold.
-    pub is_committed: bool,
+    pub(super) is_committed: bool,
     /// How far the release is. It is not needed while [`SlotSource::is_sending`].
-    pub release: Option<ReleaseProgress>,
+    pub(super) release: Option<ReleaseProgress>,
     /// Somebody has ended the migration.
-    pub is_cancelled: bool,
+    pub(super) is_cancelled: bool,
     /// Bytes of writes that the target still lacks.
-    pub lag: u64,
+    pub(super) lag: u64,
     /// Writes may be held back: no test forbids it.
-    pub may_pause: bool,
+    pub(super) may_pause: bool,
     /// When the target has last answered over the cluster bus, by the monotonic clock.
-    pub replied: Option<Millis>,
+    pub(super) replied: Option<Millis>,
     /// Since when a majority of the voters has answered pings, by the monotonic clock. It is needed
     /// only while [`SlotSource::is_asking_voters`].
-    pub majority_replied: Option<Millis>,
+    pub(super) majority_replied: Option<Millis>,
     /// `repl-timeout`, in milliseconds.
-    pub silence: u64,
+    pub(super) silence: u64,
     /// Bytes that the target may lack when writes are held back.
-    pub may_lack: u64,
+    pub(super) may_lack: u64,
     /// How long writes may be held back (`cluster-manual-failover-timeout`), in milliseconds.
-    pub longest_hold: u64,
+    pub(super) longest_hold: u64,
     /// `cluster-node-timeout`, in milliseconds.
-    pub node_timeout: u64,
+    pub(super) node_timeout: u64,
 }
 
 /// An input to the source's state machine.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum SourceEvent {
+pub(super) enum SourceEvent {
     /// Time has passed.
     Tick,
     /// The target has said something.
@@ -134,7 +134,7 @@ pub enum SourceEvent {
 
 /// An effect that a source requests. Effects are carried out in order.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum SourceOrder {
+pub(super) enum SourceOrder {
     /// Send `CLUSTER SYNCSLOTS` with these words, after all that was to be sent before.
     Say(&'static str),
     /// Show how far the migration is.
@@ -217,7 +217,7 @@ struct Pings {
 
 /// The source of a migration that its target has agreed to.
 #[derive(Clone, Debug)]
-pub struct SlotSource {
+pub(super) struct SlotSource {
     stage: Stage,
     /// When the target was last heard.
     heard: Millis,
@@ -238,7 +238,7 @@ pub struct SlotSource {
 
 impl SlotSource {
     /// The target has agreed just now.
-    pub fn new(now: Millis, out: &mut Vec<SourceOrder>) -> SlotSource {
+    pub(super) fn new(now: Millis, out: &mut Vec<SourceOrder>) -> SlotSource {
         let mut source = SlotSource {
             stage: Stage::Sending,
             heard: now,
@@ -258,28 +258,33 @@ impl SlotSource {
     }
 
     /// Whether the target needs to hear of further writes: it may not claim the slots yet.
-    pub fn is_sending(&self) -> bool {
+    pub(super) fn is_sending(&self) -> bool {
         !self.is_drained() || matches!(self.stage, Stage::Paused(_))
     }
 
     /// Whether the target has been told that it has everything. Keys may still expire or be evicted
     /// after that. The target is not told: it expires them itself, and may keep the others.
-    pub fn is_drained(&self) -> bool {
+    pub(super) fn is_drained(&self) -> bool {
         !matches!(self.stage, Stage::Sending | Stage::Replicating | Stage::Draining(_))
     }
 
     /// Whether writes are about to be held back, as soon as the target lacks little.
-    pub fn is_catching_up(&self) -> bool {
+    pub(super) fn is_catching_up(&self) -> bool {
         self.stage == Stage::Replicating && self.wants_pause.is_some()
     }
 
     /// Whether the voters were pinged, and the pause has not begun yet.
-    pub fn is_asking_voters(&self) -> bool {
+    pub(super) fn is_asking_voters(&self) -> bool {
         self.stage == Stage::Replicating && self.pings.is_some()
     }
 
     /// Takes an event, and appends what is to be done.
-    pub fn handle(&mut self, event: SourceEvent, view: &SourceView, out: &mut Vec<SourceOrder>) {
+    pub(super) fn handle(
+        &mut self,
+        event: SourceEvent,
+        view: &SourceView,
+        out: &mut Vec<SourceOrder>,
+    ) {
         // A release that is not possible yet is asked for again with the next event.
         if self.stage == Stage::Over || event == SourceEvent::Release(Release::NotYet) {
             return;
@@ -290,7 +295,12 @@ impl SlotSource {
         }
     }
 
-    fn say_alive(&mut self, now: Millis, out: &mut Vec<SourceOrder>) {
+    /// The target has shown at this time that it is alive, for example by taking data.
+    pub(super) fn note_progress(&mut self, at: Millis) {
+        self.heard = self.heard.max(at);
+    }
+
+    pub(super) fn say_alive(&mut self, now: Millis, out: &mut Vec<SourceOrder>) {
         (self.said, self.has_reply) = (now, false);
         self.asked += 1;
         out.push(SourceOrder::Say("ACK"));
@@ -508,7 +518,7 @@ impl SlotSource {
 
 /// The bytes of writes that a target may lack when they are held back, as configured: at least a
 /// little, so that a migration ends under load.
-pub fn may_lack(configured: i64) -> u64 {
+pub(super) fn may_lack(configured: i64) -> u64 {
     const NEARLY_ALL: u64 = 64 << 10;
     u64::try_from(configured).map_or(u64::MAX, |bytes| bytes.max(NEARLY_ALL))
 }
