@@ -24,6 +24,7 @@ pub mod size;
 pub mod storage;
 pub mod survey;
 pub mod survival;
+pub mod transfer;
 pub mod verify;
 pub mod view;
 pub mod voting;

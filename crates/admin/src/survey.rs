@@ -10,6 +10,7 @@ use tessera_slot::{Slot, SlotSet};
 use crate::autopilot::Autopilot;
 use crate::checkup::Checkup;
 use crate::durability::{Durability, SyncSettings};
+use crate::transfer::{self, Transfer};
 use crate::view::{SeenNode, parse_nodes};
 use crate::voting::Voting;
 use crate::{Query, Refusal};
@@ -55,6 +56,8 @@ pub struct NodeStatus {
     pub voting: Voting,
     /// Its report about autopilot; `None`: that is off.
     pub autopilot: Option<Autopilot>,
+    /// The resyncs, backups and slot moves that it is sending.
+    pub transfers: Vec<Transfer>,
     /// Such as `tessera 0.1.0`.
     pub version: String,
     /// How far its clock is before that of this machine, in milliseconds.
@@ -220,6 +223,9 @@ pub fn ask<Q: Query>(
     let cluster = session.ask(&["CLUSTER", "INFO"])?.text().unwrap_or_default();
     status.voting = Voting::read(&cluster);
     status.autopilot = Autopilot::ask(session, &cluster)?;
+    if transfer::are_reported(&status) {
+        status.transfers = transfer::ask(session)?;
+    }
     if let Some(own) = seen.iter().find(|node| node.myself) {
         status.id = own.id.clone();
         status.replica_of = own.primary.clone();

@@ -66,7 +66,7 @@ pub use crate::core::{
 };
 pub use autopilot::{
     AUTOPILOT_KEY, AutopilotConfig, AutopilotState, AutopilotStatus, DataRequest, DataStatus,
-    Export, OPERATOR_PAUSE,
+    Export, OPERATOR_PAUSE, SlowTransfer,
 };
 pub use client_address::{ClientAddress, ClientWay};
 pub use config::{ClusterConfig, PreferredEndpoint, WantedVoters};

@@ -18,9 +18,21 @@ const VERSION: u32 = 2;
 /// Every version may act on what this one writes.
 const OLDEST_READER: u32 = 1;
 
-/// The tagged fields after a body. This version defines none.
+/// The tagged fields after a body. Each kind of body has its own tags.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Fields(Vec<(u32, Vec<u8>)>);
+
+impl Fields {
+    pub(crate) fn push(&mut self, tag: u32, value: &impl Serialize) {
+        self.0.push((tag, postcard::to_allocvec(value).expect("a vector has room")));
+    }
+
+    /// The value of an optional field; `None` if it is missing or does not decode.
+    pub(crate) fn get<T: DeserializeOwned>(&self, tag: u32) -> Option<T> {
+        let (_, bytes) = self.0.iter().find(|field| field.0 == tag)?;
+        postcard::from_bytes(bytes).ok()
+    }
+}
 
 /// Why a record or a message cannot be read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]

@@ -99,11 +99,28 @@ export interface Overview {
   /** By first slot. Shards without slots come last, and each arbiter or spare is listed as one. */
   shards: Shard[];
   moving: { slots: string; from: string; to: string; state: string }[];
+  transfers: Transfer[];
   /** Newest first, at most 100. */
   events: { time: number; text: string }[];
   /** The urgent first. `advice` has commands between backticks. */
   findings: { urgent: boolean; what: string; advice: string }[];
   gaps: Gap[];
+}
+
+/** A resync, a backup or a slot move. Nodes are given by address. Rates are bytes per second. */
+export interface Transfer {
+  kind: "full_resync" | "catch_up" | "backup" | "slot_move";
+  from: string;
+  to: string;
+  percent: number;
+  sent_bytes: number;
+  lag_bytes: number;
+  rate: number;
+  write_rate: number;
+  /** null: unknown, or never at these rates. */
+  remaining_seconds: number | null;
+  /** `slow`: the receiver is slower than the writes. */
+  state: "ok" | "slow" | "stalled";
 }
 
 export interface Shard {

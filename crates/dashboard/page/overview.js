@@ -19,6 +19,13 @@ const RULES = {
   named: "named voters",
 };
 
+const TRANSFERS = {
+  full_resync: "Full resync",
+  catch_up: "Catch-up",
+  backup: "Backup",
+  slot_move: "Slot move",
+};
+
 const mosaic = new Mosaic("Owner");
 const filter = new Filter();
 
@@ -143,6 +150,23 @@ function autopilot({ autopilot: report }) {
 }
 
 /** @param {Overview} overview */
+function transfers({ transfers: all }) {
+  if (all.length === 0) return null;
+  const items = all.map((transfer) => {
+    const { kind, from, to, percent, rate, write_rate, remaining_seconds, state } = transfer;
+    const left = remaining_seconds === null ? "" : `, ${format.duration(remaining_seconds)} left`;
+    const rates = `Receives ${format.bytes(rate)}/s, and writes add ${format.bytes(write_rate)}/s`;
+    const details = [
+      h("p", {}, `${TRANSFERS[kind]}: ${from} → ${to}`),
+      h("p", {}, bar(percent / 100, `${percent} %${left}`)),
+      h("p.muted", {}, rates),
+    ];
+    return h("li", {}, status(state === "ok" ? "ok" : "warn", state), h("div", {}, details));
+  });
+  return card("Transfers", null, scrolling("List of transfers", h("ul.findings", {}, items)));
+}
+
+/** @param {Overview} overview */
 function findings({ findings: all }) {
   const items = all.map(({ urgent, what, advice }) =>
     h(
@@ -186,7 +210,14 @@ export const overviewView = {
     mosaic.refresh();
   },
   draw: (overview) => [
-    h("div.column", {}, mosaic.draw(overview), autopilot(overview), events(overview)),
+    h(
+      "div.column",
+      {},
+      mosaic.draw(overview),
+      autopilot(overview),
+      transfers(overview),
+      events(overview),
+    ),
     h("div.column", {}, drawCharts(overview), shards(overview), findings(overview)),
   ],
 };

@@ -9,6 +9,7 @@ mod memory;
 mod outage;
 mod placement;
 mod shared_settings;
+mod transfers;
 mod voters;
 
 use std::collections::BTreeSet;
@@ -65,6 +66,7 @@ pub fn examine(survey: &Survey) -> Vec<Finding> {
     links(survey, &mut find);
     voters::examine(survey, &mut find);
     replicas(survey, &mut find);
+    transfers::examine(survey, &mut find);
     placement::examine(survey, &mut find);
     durable::examine(survey, &mut find);
     checkup::examine(survey, &mut find);
@@ -202,7 +204,13 @@ fn replicas(survey: &Survey, find: &mut Find<'_>) {
     }
     for (primary, replicas) in survey.shards() {
         for replica in replicas {
-            if !replica.is_linked {
+            if !replica.is_linked && transfers::is_resyncing(primary, replica) {
+                find(
+                    true,
+                    format!("{} is still in a full resync", replica.place),
+                    "It cannot take over until that ends. `tessera cluster status` shows the progress.",
+                );
+            } else if !replica.is_linked {
                 find(
                     true,
                     format!("{} is not connected to its primary", replica.place),

@@ -1,6 +1,6 @@
 //! `add-node` and `del-node`: nodes join a cluster, and leave it.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tessera_client::{Reply, restore_functions};
 
@@ -13,9 +13,6 @@ use super::{Context, Error, Obstacle, Place, released, text, voters};
 
 /// How a node replies that has forgotten another already.
 const UNKNOWN: &[u8] = b"ERR Unknown node";
-
-/// How long a node that has left may load data before it is reset.
-const LOAD_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Adds a new node, as a primary without slots or as a replica.
 pub fn add(cx: &Context<'_>, entry: &Place, (host, port): Place) -> Result<(), Error> {
@@ -175,11 +172,11 @@ pub(super) fn forget(cx: &Context<'_>, cluster: &mut Cluster, id: &str) -> Resul
 /// Makes a node that has left forget the others.
 pub(super) fn reset(cx: &Context<'_>, gone: &mut Node) -> Result<(), Error> {
     cx.step("Sending CLUSTER RESET SOFT to the deleted node.");
-    let begun = Instant::now();
     loop {
         match gone.try_ask(&["CLUSTER", "RESET", "SOFT"])? {
             // A primary that has given its last slot away loads the data of its new primary.
-            Reply::Error(why) if why.starts_with(b"LOADING") && begun.elapsed() < LOAD_TIMEOUT => {
+            Reply::Error(why) if why.starts_with(b"LOADING") => {
+                cx.check_stop()?;
                 std::thread::sleep(Duration::from_millis(50));
             }
             Reply::Error(why) => return Err(gone.refusal(&why)),

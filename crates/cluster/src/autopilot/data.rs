@@ -1,5 +1,6 @@
 //! Autopilot's exchange with the driver, which knows the keys and moves them.
 
+use serde::{Deserialize, Serialize};
 use tessera_plan::Memory;
 use tessera_slot::{NodeId, SlotSet};
 
@@ -25,6 +26,20 @@ pub struct DataRequest {
     pub export: Option<Export>,
 }
 
+/// A resync or a slot move that cannot finish at its rates, which are in bytes per second. It is
+/// sent over the bus, so its layout must not change.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct SlowTransfer {
+    /// The replica, or the target of the move.
+    pub receiver: NodeId,
+    /// It is a slot move.
+    pub is_move: bool,
+    /// The rate at which the receiver takes data.
+    pub rate: u64,
+    /// The rate at which writes add data.
+    pub write_rate: u64,
+}
+
 /// The reply to a [`DataRequest`].
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct DataStatus {
@@ -38,6 +53,8 @@ pub struct DataStatus {
     pub is_operated: bool,
     /// The node is shutting down, or its disk fails.
     pub is_failing: bool,
+    /// The transfers from this node whose receivers do not keep up.
+    pub slow_transfers: Vec<SlowTransfer>,
     /// The name of the requested migration if it has ended, and why it has failed.
     pub ended: Option<(NodeId, Result<(), String>)>,
 }

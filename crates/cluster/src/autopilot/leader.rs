@@ -1,7 +1,7 @@
 //! The leader's memory: the members' reports, and the pace of its orders.
 
 use super::message::{Report, Task};
-use super::{Summary, VALID_FOR};
+use super::{SlowTransfer, Summary, VALID_FOR};
 use std::collections::BTreeMap;
 use tessera_plan::shape::Obstacle;
 use tessera_slot::{Millis, NodeId};
@@ -12,6 +12,8 @@ const FIRST_RETRY: u64 = 1000;
 const LONGEST_RETRY: u64 = 60_000;
 /// A failover that fails has paused writes, so its pauses are longer by this factor.
 const FAILOVER_FACTOR: u64 = 10;
+/// The rates of a slow transfer are shown for this many milliseconds, since each change is logged.
+const RATES_LAST: u64 = 30_000;
 
 #[derive(Clone, Debug)]
 struct Attempt {
@@ -37,6 +39,8 @@ pub(crate) struct Leader {
     pub(crate) retiring: Vec<NodeId>,
     /// The first obstacle, and since when it has been that.
     obstacle: (Option<Obstacle>, Millis),
+    /// The slow transfer that the summary names, and when its rates were measured.
+    slow: Option<(SlowTransfer, Millis)>,
     /// Each node's last order.
     attempts: BTreeMap<NodeId, Attempt>,
 }
@@ -65,6 +69,20 @@ impl Leader {
             self.obstacle = (obstacle.cloned(), now);
         }
         now.since(self.obstacle.1)
+    }
+
+    /// Takes the slow transfer that is awaited, and returns it with the rates that are to be shown.
+    pub(crate) fn note_slow(
+        &mut self,
+        transfer: Option<SlowTransfer>,
+        now: Millis,
+    ) -> Option<SlowTransfer> {
+        let transfer = transfer?;
+        self.slow.take_if(|(shown, at)| {
+            (shown.receiver, shown.is_move) != (transfer.receiver, transfer.is_move)
+                || now.since(*at) >= RATES_LAST
+        });
+        Some(self.slow.get_or_insert((transfer, now)).0)
     }
 
     pub(crate) fn has_reported(&self, node: NodeId) -> bool {

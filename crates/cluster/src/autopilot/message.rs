@@ -1,10 +1,13 @@
 //! The ping extension of autopilot: a [`Message`] in the [`versioned`] encoding.
 
-use super::Summary;
+use super::{SlowTransfer, Summary};
 use crate::bus::Extension;
-use crate::versioned::{self, Unreadable};
+use crate::versioned::{self, Fields, Unreadable};
 use serde::{Deserialize, Serialize};
 use tessera_slot::{NodeId, Slot};
+
+/// The tag of [`Report::slow_transfers`].
+const SLOW_TRANSFERS: u32 = 1;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Message {
@@ -16,12 +19,24 @@ pub(crate) struct Message {
 
 impl Message {
     pub(crate) fn to_extension(&self) -> Extension {
-        Extension::Autopilot(versioned::encode(self))
+        let mut fields = Fields::default();
+        if let Some(report) = self.report.as_ref().filter(|it| !it.slow_transfers.is_empty()) {
+            fields.push(SLOW_TRANSFERS, &report.slow_transfers);
+        }
+        Extension::Autopilot(versioned::encode_with_fields(self, &fields))
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Message, Unreadable> {
+        let (mut message, fields): (Message, Fields) = versioned::decode_with_fields(bytes)?;
+        if let Some(report) = &mut message.report {
+            report.slow_transfers = fields.get(SLOW_TRANSFERS).unwrap_or_default();
+        }
+        Ok(message)
     }
 
     pub(crate) fn find(extensions: &[Extension]) -> Result<Option<Message>, Unreadable> {
         let found = extensions.iter().find_map(|extension| match extension {
-            Extension::Autopilot(bytes) => Some(versioned::decode(bytes)),
+            Extension::Autopilot(bytes) => Some(Message::decode(bytes)),
             _ => None,
         });
         found.transpose()
@@ -157,6 +172,9 @@ pub(crate) struct Report {
     /// Why its last order has failed.
     pub(crate) refusal: Option<String>,
     pub(crate) troubles: Vec<Trouble>,
+    /// A tagged field, which release 0.3.0 neither writes nor reads.
+    #[serde(skip)]
+    pub(crate) slow_transfers: Vec<SlowTransfer>,
 }
 
 /// A member that is down or not stable. Times are in milliseconds.
@@ -168,4 +186,28 @@ pub(crate) struct Trouble {
     pub(crate) failed_for: Option<u64>,
     /// Another node has its address.
     pub(crate) is_superseded: bool,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn slow_transfers_travel_behind_a_body_that_older_releases_read() {
+        let encoded = |slow_transfers| {
+            let report = Some(Report { slow_transfers, ..Report::default() });
+            let standing = Standing::default();
+            let message = Message { standing, regard: Regard::Member, poll: None, report };
+            let Extension::Autopilot(bytes) = message.to_extension() else { unreachable!() };
+            (postcard::to_allocvec(&message).unwrap(), bytes)
+        };
+        let slow =
+            SlowTransfer { receiver: NodeId([1; 20]), is_move: true, rate: 1, write_rate: 2 };
+        let (old_body, _) = encoded(Vec::new());
+        let (_, bytes) = encoded(vec![slow]);
+        assert!(bytes.starts_with(&old_body));
+        let read = |bytes| Message::decode(bytes).unwrap().report.unwrap().slow_transfers;
+        assert_eq!(read(&bytes), [slow]);
+        assert_eq!(read(&old_body), []);
+    }
 }

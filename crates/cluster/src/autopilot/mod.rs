@@ -16,7 +16,7 @@ mod seeds;
 mod status;
 
 use crate::Unreadable;
-pub use data::{DataRequest, DataStatus, Export};
+pub use data::{DataRequest, DataStatus, Export, SlowTransfer};
 pub(crate) use history::History;
 pub(crate) use leader::Leader;
 use message::{Poll, Standing};

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use tessera_admin::autopilot::Autopilot;
 use tessera_admin::doctor::{self, Finding};
 use tessera_admin::survey::{Missing, NodeStatus, Survey};
+use tessera_admin::transfer;
 use tessera_admin::voting::Voting;
 use tessera_admin::watch::Scene;
 use tessera_slot::SLOT_COUNT;
@@ -38,6 +39,7 @@ impl Picture<'_> {
         let survey = &self.scene.survey;
         let current = survey.nodes.iter().filter(|node| self.is_up(node) || self.is_lost());
         let voting = Voting::prevailing(current);
+        let senders = survey.nodes.iter().filter(|node| self.is_up(node));
         json!({
             "time": crate::now_ms(),
             "health": { "state": state, "text": text },
@@ -48,6 +50,7 @@ impl Picture<'_> {
             "autopilot": survey.autopilot().map(Autopilot::json),
             "shards": self.shards(&voting),
             "moving": moving.collect::<Value>(),
+            "transfers": transfer::json(survey, senders),
             "events": self.scene.events.iter().map(event).collect::<Value>(),
             "findings": doctor::json(&findings),
             "gaps": self.gaps(),

@@ -1,7 +1,7 @@
 //! The thread that asks one node.
 //!
-//! Each tick costs the node one CLUSTER INFO, and each second one INFO. CLUSTER NODES grows with
-//! the cluster, so it is asked only if CLUSTER INFO has changed or the observer wants it.
+//! Each tick costs the node one CLUSTER INFO, and each second INFO. CLUSTER NODES grows with the
+//! cluster, so it is asked only if CLUSTER INFO has changed or the observer wants it.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tessera_admin::autopilot::Autopilot;
 use tessera_admin::checkup::Checkup;
+use tessera_admin::transfer;
 use tessera_admin::view::SeenNode;
 use tessera_admin::voting::Voting;
 use tessera_admin::watch::Report;
@@ -181,6 +182,9 @@ impl Visit {
             let info = self.ask(&["INFO"])?.text().unwrap_or_default();
             self.reading.report.status.refresh(&info);
             self.reading.figures.read_info(&info);
+            if transfer::are_reported(&self.reading.report.status) {
+                self.reading.report.status.transfers = transfer::ask(self)?;
+            }
         }
         if is_due(SAMPLE_EVERY) {
             let info = self.ask(&["INFO", "commandstats"])?.text().unwrap_or_default();

@@ -2,10 +2,10 @@
 
 use super::atomic::{Operation, Phase, SlotMigration};
 use crate::keys::evict::uncounted_memory;
-use crate::{Engine, Mode};
+use crate::{Engine, Mode, Transfer};
 use std::sync::Arc;
-use tessera_cluster::{DataRequest, DataStatus, Export, Memory, OPERATOR_PAUSE};
-use tessera_slot::{NodeId, Slot, SlotSet};
+use tessera_cluster::{DataRequest, DataStatus, Export, Memory, OPERATOR_PAUSE, SlowTransfer};
+use tessera_slot::{NodeId, Slot, SlotSet, TransferKind, TransferState};
 use tessera_store::{SharedGuard, SlotGuard, used_memory};
 
 /// One migration takes slots until it has about this many bytes, so a failure loses little work...
@@ -57,6 +57,7 @@ impl PlannedMoves {
             is_migrating: migrations.active_count() > 0 || !migrations.dropping().is_empty(),
             is_operated: migrations.all().iter().any(is_operators),
             is_failing: engine.mode().intersects(Mode::DISK_ERROR),
+            slow_transfers: engine.transfers.all().iter().filter_map(slow_transfer).collect(),
             ended,
         })
     }
@@ -90,6 +91,18 @@ impl PlannedMoves {
         }
         None
     }
+}
+
+/// A transfer to another node, if that does not keep up.
+fn slow_transfer(transfer: &Transfer) -> Option<SlowTransfer> {
+    let Transfer { kind, node, report, .. } = transfer;
+    let is_slow = report.state != TransferState::Ok && *kind != TransferKind::Backup;
+    is_slow.then_some(SlowTransfer {
+        receiver: (*node)?,
+        is_move: *kind == TransferKind::SlotMove,
+        rate: report.rate,
+        write_rate: report.write_rate,
+    })
 }
 
 fn begin(

@@ -161,12 +161,13 @@ impl ExportHost for Host<'_, '_> {
     }
 
     fn limits(&self) -> ExportLimits {
+        let engine = &self.node.engine;
         ExportLimits {
             window: WINDOW,
             may_lack: MAY_LACK,
             silence: self.node.options.repl_timeout,
             node_timeout: self.ctx.node_timeout,
-            ..ExportLimits::of(&self.node.engine.config(), Some(1 << 20))
+            ..ExportLimits::of(&engine.config(), engine.log.spill_limit())
         }
     }
 

@@ -1,9 +1,11 @@
 //! Planned work on a serving cluster: a rolling [`restart`], a [`resize`], and the drain of a node.
 //!
-//! Each looks at all members again and again (`roster.rs`), and waits a bounded time for each
-//! condition. `spare.rs` decides whether the cluster can do without a node.
+//! Each looks at all members again and again (`roster.rs`), and waits for each condition as long
+//! as there is progress (`patience.rs`). `spare.rs` decides whether the cluster can do without a
+//! node.
 
 mod drain;
+mod patience;
 mod resize;
 mod restart;
 mod roster;
@@ -17,6 +19,7 @@ use tessera_client::cluster::LinkError;
 use super::{Context, Event, Operator, Place};
 use crate::autopilot::State;
 pub use drain::{Member, await_drained, set_draining};
+use patience::Patience;
 pub use resize::{Shape, resize};
 pub use restart::{Tally, Target, restart};
 use roster::{Picture, Roster};
@@ -26,9 +29,6 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 /// A shorter wait is not reported.
 const REPORT_AFTER: Duration = Duration::from_secs(1);
-
-/// How many timeouts a wait may last while nodes load, synchronise or move data.
-const BUSY_TIMEOUTS_MAX: u32 = 60;
 
 /// The progress of an operation. Nodes are given by their addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -162,7 +162,7 @@ impl<'a> Maintenance<'a> {
         mut check: impl FnMut(&mut Roster, &Picture) -> Result<T, Reason>,
     ) -> Result<(T, Picture), Error> {
         let begun = Instant::now();
-        let mut last_busy = begun;
+        let mut patience = Patience::default();
         let mut reported = None;
         loop {
             let picture = self.roster.look();
@@ -173,11 +173,7 @@ impl<'a> Maintenance<'a> {
                 Ok(value) => return Ok((value, picture)),
                 Err(reason) => reason,
             };
-            if picture.is_busy {
-                last_busy = Instant::now();
-            }
-            let timeout = self.timeout;
-            if last_busy.elapsed() > timeout || begun.elapsed() / BUSY_TIMEOUTS_MAX > timeout {
+            if patience.is_over(&picture, begun.elapsed(), self.timeout) {
                 return Err(Error::Timeout(reason));
             }
             if begun.elapsed() >= REPORT_AFTER && reported.as_ref() != Some(&reason) {

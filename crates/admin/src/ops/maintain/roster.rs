@@ -9,6 +9,7 @@ use tessera_client::{Reply, info_field};
 use super::Reason;
 use crate::migration::{self, Migration};
 use crate::survey::{self, Missing, NodeStatus, Survey};
+use crate::view::show_slots;
 
 const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -36,6 +37,8 @@ pub(super) struct Picture {
     pub(super) absent: BTreeMap<String, Reason>,
     /// Whether a node loads, synchronises or moves data.
     pub(super) is_busy: bool,
+    /// The bytes that each such task has done, by a name that stays the same if it is retried.
+    pub(super) progress: Vec<(String, u64)>,
 }
 
 impl Picture {
@@ -151,6 +154,10 @@ impl Roster {
         let info = link.call(&["INFO"])?.text().unwrap_or_default();
         let is_set = |name| info_field(&info, name) == Some("1");
         picture.is_busy |= is_set("loading") || is_set("master_sync_in_progress");
+        let count = |name| info_field(&info, name).and_then(|it| it.parse().ok()).unwrap_or(0);
+        for name in ["loading_loaded_bytes", "master_sync_read_bytes"] {
+            picture.progress.push((format!("{} {name}", member.id), count(name)));
+        }
         if is_set("loading") {
             return Ok(Some(Reason::Loading(link.place())));
         }
@@ -166,6 +173,18 @@ impl Roster {
         let exports = migration::exports(link)?.unwrap_or_default();
         let is_exporting = exports.iter().any(Migration::is_active);
         picture.is_busy |= is_exporting;
+        for export in exports.iter().filter(|export| export.is_active()) {
+            let name = format!("{} {}", member.id, show_slots(&export.slots));
+            picture.progress.push((name, count("slot_migration_sent_bytes")));
+        }
+        for transfer in status.transfers.iter().filter(|it| it.kind != "backup") {
+            picture.is_busy = true;
+            if transfer.is_ok() {
+                picture
+                    .progress
+                    .push((format!("{} {}", transfer.node, transfer.kind), transfer.sent));
+            }
+        }
         let details = Details {
             port: member.port,
             run_id: info_field(&info, "run_id").unwrap_or_default().to_owned(),

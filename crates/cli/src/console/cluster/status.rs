@@ -4,6 +4,7 @@ use tessera_admin::autopilot::{Autopilot, State};
 use tessera_admin::doctor::{examine, json as findings_json};
 use tessera_admin::survey::{NodeStatus, Survey, lag, nodes_json};
 use tessera_admin::survival::{Forecast, forecasts};
+use tessera_admin::transfer;
 use tessera_admin::voting::Rule;
 use tessera_slot::{SLOT_COUNT, Slot};
 
@@ -28,6 +29,7 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failur
             "nodes": nodes_json(&survey),
             "voting": survey.voting().json(&survey),
             "autopilot": survey.autopilot().map(Autopilot::json),
+            "transfers": transfer::json(&survey, &survey.nodes),
             "survival": forecasts(&survey).iter().map(Forecast::json).collect::<Vec<_>>(),
             "findings": findings_json(&findings),
         });
@@ -37,6 +39,9 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failur
     screen::print(format!("{}\n{}\n", picture(&survey), table(&survey)));
     if survey.is_durable() {
         screen::print(format!("{}\n", columns(&durable_rows(&survey, |_| true))));
+    }
+    if survey.nodes.iter().any(|node| !node.transfers.is_empty()) {
+        screen::print(format!("{}\n", columns(&transfer_rows(&survey))));
     }
     screen::print(format!("  voters  {}\n\n", voters(&survey)));
     if let Some(lines) = autopilot(&survey) {
@@ -183,6 +188,34 @@ pub(super) fn durable_rows(
                 survey.places_of(&report.members),
             ],
         });
+    }
+    rows
+}
+
+/// A row for each resync, backup and slot move, behind one with the titles.
+fn transfer_rows(survey: &Survey) -> Vec<[String; 8]> {
+    let titles = ["transfer", "from", "to", "done", "sent", "rate", "writes", "remaining"];
+    let mut rows = vec![titles.map(str::to_owned)];
+    for node in &survey.nodes {
+        for transfer in &node.transfers {
+            let [rate, write_rate] = transfer.rates();
+            let remaining = match transfer.remaining_seconds {
+                _ if !transfer.is_ok() => transfer.state.clone(),
+                None => "unknown".to_owned(),
+                Some(seconds @ ..60) => format!("{seconds} s"),
+                Some(seconds) => format!("{} min {} s", seconds / 60, seconds % 60),
+            };
+            rows.push([
+                transfer.title(),
+                node.place.clone(),
+                transfer.receiver(survey).to_owned(),
+                format!("{} %", transfer.percent),
+                human(transfer.sent.cast_signed()),
+                rate,
+                write_rate,
+                remaining,
+            ]);
+        }
     }
     rows
 }

@@ -5,7 +5,7 @@ use super::observe::Observation;
 use crate::autopilot::{Summary, VALID_FOR};
 use crate::core::Cluster;
 use crate::node::Support;
-use crate::{AutopilotState, AutopilotStatus, LogLevel, VoterRule, voters};
+use crate::{AutopilotState, AutopilotStatus, LogLevel, SlowTransfer, VoterRule, voters};
 use tessera_plan::shape::{Action, Decision, Obstacle};
 use tessera_slot::NodeId;
 
@@ -192,6 +192,31 @@ impl Cluster {
         let ids = |nodes: &[usize]| nodes.iter().map(|&node| seen.ids[node]).collect();
         let spares = ids(&decision.spares);
         Summary { state, text, leader: None, shards, replicas, spares, drained: ids(&drained) }
+    }
+
+    /// The slow transfer that keeps the planner from its next step, if there is one.
+    pub(super) fn awaited_transfer(&self, decision: &Decision) -> Option<SlowTransfer> {
+        if decision.steps.is_some() {
+            return None;
+        }
+        let is_awaited = |transfer: &&SlowTransfer| match decision.obstacles.first() {
+            Some(Obstacle::Busy(_)) => transfer.is_move,
+            Some(Obstacle::Syncing { .. }) => !transfer.is_move,
+            _ => false,
+        };
+        let reports = self.autopilot.leader.as_ref()?.reports.values();
+        reports.flat_map(|report| &report.slow_transfers).find(is_awaited).copied()
+    }
+
+    pub(super) fn describe_slow(&self, transfer: SlowTransfer) -> String {
+        let what = if transfer.is_move { "move of slots to" } else { "resync of" };
+        let [rate, write_rate] =
+            [transfer.rate, transfer.write_rate].map(|rate| rate as f64 / f64::from(1 << 20));
+        format!(
+            "The {what} {} cannot finish at these rates: it receives {rate:.2} MiB/s, and writes \
+             add {write_rate:.2} MiB/s",
+            self.place_of(transfer.receiver)
+        )
     }
 
     /// Logs news. Of the steps, which the leader logs one by one, it names only the first.

@@ -135,6 +135,11 @@ impl Cluster {
         {
             summary.text = self.leader().work.clone();
         }
+        let awaited = self.awaited_transfer(&decision);
+        if let Some(transfer) = self.leader().note_slow(awaited, now) {
+            summary.state = AutopilotState::Waiting;
+            summary.text = self.describe_slow(transfer);
+        }
         if summary.state == AutopilotState::Idle {
             self.leader().work.clear();
         }

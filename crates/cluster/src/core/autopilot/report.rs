@@ -152,6 +152,7 @@ impl Cluster {
             counted: self.in_sync.is_committed().then(|| self.in_sync.counted()),
             refusal: autopilot.refusal.clone(),
             troubles: autopilot.history.troubles(&self.nodes, now),
+            slow_transfers: autopilot.data.slow_transfers.clone(),
         })
     }
 }

@@ -26,10 +26,10 @@ use tessera_cluster::{Cluster, Now, RoutingView};
 use tessera_dataset::{LoadOptions, Observer, Progress, Purpose, translate};
 use tessera_engine::{
     DISCONNECTED, Departure, ExportHost, ExportLimits, ExportNews, Operation, Phase, SlotExport,
-    SlotMigration, SourceEnd,
+    SlotMigration, SourceEnd, Transfer, TransferId,
 };
 use tessera_replication::{Payload as _, PayloadPiece};
-use tessera_slot::{Millis, NodeId};
+use tessera_slot::{Millis, NodeId, TransferKind, TransferMeter};
 use wire::Wire;
 
 /// The most migrations from this node at a time.
@@ -39,6 +39,8 @@ const NAP: Duration = Duration::from_millis(1);
 /// The time between two iterations while the snapshot flows, in milliseconds. A loop iteration
 /// looks at all slots.
 const ITERATE_EVERY: u64 = 10;
+/// The time between two reports of the progress, in milliseconds.
+const REPORT_EVERY: u64 = 250;
 
 /// The migration is over: [`SlotExport::end`] says how.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -69,6 +71,7 @@ fn run(server: &Arc<Server>, job: &Arc<SlotMigration>) {
         Ok(connection) => Export::new(server, job, connection).run(),
         Err(end) => end,
     };
+    server.engine.transfers.remove(TransferId::Migration(job.name));
     server.engine.announce_end(Departure::Export(job.name));
     server.wake_waiting();
     let took = time::monotonic().since(began);
@@ -112,7 +115,8 @@ impl ExportHost for Host<'_> {
     }
 
     fn limits(&self) -> ExportLimits {
-        ExportLimits::of(&self.server.engine.config(), None)
+        let engine = &self.server.engine;
+        ExportLimits::of(&engine.config(), engine.log.spill_limit())
     }
 
     fn with_core<T>(&self, act: impl FnOnce(&mut Cluster, Now) -> T) -> Option<T> {
@@ -142,6 +146,10 @@ struct Export<'a> {
     turned_at: Millis,
     /// The snapshot's thread wakes this one by it.
     news: Arc<Mailbox>,
+    meter: TransferMeter,
+    reported_at: Millis,
+    /// The part of the snapshot that was read, from 0 to 1.
+    snapshot_done: f64,
     /// The last field, so that the buffers are freed before they count toward `maxmemory` again.
     host: Host<'a>,
 }
@@ -155,6 +163,9 @@ impl<'a> Export<'a> {
             wire: Some(link.wire),
             turned_at: time::monotonic(),
             news: link.news,
+            meter: TransferMeter::default(),
+            reported_at: time::monotonic(),
+            snapshot_done: 0.0,
             host,
         }
     }
@@ -186,9 +197,30 @@ impl<'a> Export<'a> {
         self.check_end()
     }
 
+    /// Shows the progress in INFO, and warns of a target that does not keep up.
+    fn report(&mut self, now: Millis) {
+        self.reported_at = now;
+        let Host { server, job, .. } = self.host;
+        let address = address_of(server, job.target, server.engine.config().tls.replication);
+        let transfer = Transfer {
+            kind: TransferKind::SlotMove,
+            peer: address.map(|address| address.to_string()).unwrap_or_default(),
+            node: Some(job.target),
+            report: self.meter.sample(now, self.machine.sample(self.snapshot_done, now)),
+        };
+        if let Some(warning) =
+            server.engine.transfers.set(TransferId::Migration(job.name), transfer)
+        {
+            tracing::warn!("{warning}");
+        }
+    }
+
     /// One iteration of the connection. Waits at most this long if there is nothing to do.
     fn iterate(&mut self, wait: Duration) -> Result<(), Over> {
         self.turned_at = time::monotonic();
+        if self.turned_at.since(self.reported_at) >= REPORT_EVERY {
+            self.report(self.turned_at);
+        }
         self.machine.tick(&mut self.host);
         self.machine.pump(&mut self.host);
         self.check_end()?;
@@ -307,7 +339,11 @@ impl Read for Payload<'_, '_, '_> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         while self.taken == self.chunk.len() {
             match self.pipe.next() {
-                PayloadPiece::Chunk(chunk) => (self.chunk, self.taken) = (chunk, 0),
+                PayloadPiece::Chunk(chunk) => {
+                    self.chunk = chunk;
+                    self.taken = 0;
+                    self.export.borrow_mut().snapshot_done = self.pipe.done();
+                }
                 PayloadPiece::End => return Ok(0),
                 PayloadPiece::Failed => return Err(io::ErrorKind::UnexpectedEof.into()),
                 PayloadPiece::Empty => self.export.borrow_mut().iterate(NAP).map_err(stopped)?,

@@ -10,12 +10,12 @@ use serde_json::{Value, json};
 use crate::common::{TESSERA, TEST_TIMEOUT, eventually};
 
 /// A `tessera dashboard` that is killed when the test ends.
-pub(super) struct Dashboard(Child);
+pub(crate) struct Dashboard(Child);
 
 impl Dashboard {
     /// Starts it for the node on this port.
     #[track_caller]
-    pub(super) fn start(node: u16, more: &[&str]) -> (Dashboard, Browser) {
+    pub(crate) fn start(node: u16, more: &[&str]) -> (Dashboard, Browser) {
         let mut command = Command::new(TESSERA);
         command.args(["dashboard", &format!("127.0.0.1:{node}"), "--listen", "0"]).args(more);
         let mut dashboard = Dashboard(command.stdout(Stdio::piped()).spawn().expect("it starts"));
@@ -113,7 +113,7 @@ impl Browser {
     }
 
     #[track_caller]
-    pub(super) fn await_reply(&self, route: &str, is_good: impl Fn(&Value) -> bool) -> Value {
+    pub(crate) fn await_reply(&self, route: &str, is_good: impl Fn(&Value) -> bool) -> Value {
         eventually(route, || match self.try_get(route) {
             Response { status: 200, body, .. } if is_good(&body) => Ok(body),
             other => Err(other.body.to_string()),

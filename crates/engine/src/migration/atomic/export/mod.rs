@@ -29,7 +29,7 @@ use tessera_cluster::{Cluster, Now, RoutingView};
 use tessera_config::Config;
 use tessera_config::special::OutputLimit;
 use tessera_log::{Reader, encode_command};
-use tessera_slot::{Millis, Offset, Slot};
+use tessera_slot::{Millis, Offset, Slot, TransferSample};
 use writes::Writes;
 
 /// The message of a migration whose connection has ended.
@@ -194,6 +194,19 @@ impl SlotExport {
         let has_writes = self.writes.as_ref().is_some_and(Writes::has_more);
         !self.outbox.is_full()
             && (!self.outbox.unsent().is_empty() || has_writes && self.flow != Flow::Snapshot)
+    }
+
+    /// The counters for a [`tessera_slot::TransferMeter`]. `snapshot_done` is from 0 to 1.
+    pub fn sample(&self, snapshot_done: f64, now: Millis) -> TransferSample {
+        let (written, pending) = self.writes.as_ref().map_or((0, 0), Writes::estimate);
+        let in_snapshot = self.flow == Flow::Snapshot;
+        TransferSample {
+            snapshot_done: if in_snapshot { snapshot_done } else { 1.0 },
+            sent: self.outbox.total(),
+            lag: pending + if in_snapshot { 0 } else { self.outbox.outstanding(now) },
+            written,
+            is_paused: self.writes.is_none(),
+        }
     }
 
     /// The snapshot begins. `reader` stands at its moment.

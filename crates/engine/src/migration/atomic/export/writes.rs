@@ -5,7 +5,7 @@
 
 use crate::migration::atomic::filter::SlotFilter;
 use std::collections::VecDeque;
-use tessera_log::Reader;
+use tessera_log::{LogLost, Reader};
 use tessera_slot::{Offset, SlotSet};
 
 /// The bytes of the log that one call reads at most, so that the connection is served in between.
@@ -80,7 +80,7 @@ impl Writes {
             left = left.saturating_sub(count);
         }
         // A reader with a full window may have been cut off too.
-        self.reader.peek().map(drop).map_err(lost)
+        self.reader.check().map_err(lost)
     }
 
     /// Takes the oldest commands.
@@ -129,6 +129,6 @@ impl Writes {
     }
 }
 
-fn lost(why: impl std::fmt::Display) -> String {
+fn lost(why: LogLost) -> String {
     format!("The target cannot get the latest writes: {why}")
 }
