@@ -31,6 +31,8 @@ const RELEASE_TIMEOUT: u64 = 1000;
 pub enum FollowEvent<'a> {
     /// [`LinkEvent::Tick`].
     Tick,
+    /// [`LinkEvent::Busy`].
+    Busy,
     /// [`LinkEvent::Connected`].
     Connected,
     /// [`LinkEvent::Closed`]. A full resync goes on until the driver reports its end.
@@ -218,6 +220,7 @@ impl Follower {
     ) {
         match event {
             FollowEvent::Tick => self.tell_link(now, LinkEvent::Tick, effects),
+            FollowEvent::Busy => self.tell_link(now, LinkEvent::Busy, effects),
             FollowEvent::Connected => self.tell_link(now, LinkEvent::Connected, effects),
             FollowEvent::Closed => self.tell_link(now, LinkEvent::Closed, effects),
             FollowEvent::Received(bytes) => {

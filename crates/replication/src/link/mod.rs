@@ -77,6 +77,8 @@ pub struct Position {
 pub enum LinkEvent<'a> {
     /// The moment of [`ReplicaLink::deadline`] has come (or any other: it does no harm).
     Tick,
+    /// The driver is not reading, because it loads what has come of the payload.
+    Busy,
     /// The connection asked for by [`LinkEffect::Connect`] is there.
     Connected,
     /// The connection could not be made, or is lost.
@@ -300,6 +302,7 @@ impl ReplicaLink {
     pub fn handle(&mut self, now: Millis, event: LinkEvent<'_>, effects: &mut Vec<LinkEffect>) {
         match event {
             LinkEvent::Tick => self.on_tick(now, effects),
+            LinkEvent::Busy => self.on_busy(now, effects),
             LinkEvent::Connected => self.on_connected(now, effects),
             LinkEvent::Closed => self.on_closed(now),
             LinkEvent::Received(bytes) => self.on_received(now, bytes, effects),
@@ -380,6 +383,18 @@ impl ReplicaLink {
             State::Streaming { .. } => self.fail(now, LinkFault::Silence, effects),
             State::Payload { .. } => self.fail(now, LinkFault::PayloadTimeout, effects),
             _ => self.fail(now, LinkFault::Timeout, effects),
+        }
+    }
+
+    /// Neither side may take a slow load for the silence of the other.
+    fn on_busy(&mut self, now: Millis, effects: &mut Vec<LinkEffect>) {
+        match self.state {
+            State::Payload { .. } => {
+                self.last_io = now;
+                effects.push(LinkEffect::Send(b"\n".to_vec()));
+            }
+            State::Loading { .. } => self.on_tick(now, effects),
+            _ => {}
         }
     }
 

@@ -10,6 +10,7 @@
 //! first. The append-only file begins anew with the payload as its base, if it could be kept.
 
 use super::Receiver;
+use super::keepalive::{Source, while_loading};
 use crate::persistence::snapshots::{KeptFile, Spool, Spooled};
 use crate::persistence::{Into, Watch, count_keys, fill};
 use crate::server::{Server, random_id};
@@ -103,7 +104,13 @@ impl Read for Payload<'_> {
     }
 }
 
-/// A payload that is whole. While it is read, the primary hears that this replica is alive.
+impl Source for Payload<'_> {
+    fn receiver(&mut self) -> &mut Receiver {
+        self.receiving
+    }
+}
+
+/// A payload that is whole.
 struct Received<'a> {
     receiving: &'a mut Receiver,
     file: Spooled,
@@ -114,9 +121,14 @@ impl Read for Received<'_> {
         if !self.receiving.is_wanted() {
             return Err(io::Error::other(NOT_WANTED));
         }
-        self.receiving.event(FollowEvent::Tick, &[]);
         self.receiving.publish();
         self.file.read(out)
+    }
+}
+
+impl Source for Received<'_> {
+    fn receiver(&mut self) -> &mut Receiver {
+        self.receiving
     }
 }
 
@@ -439,14 +451,18 @@ fn adopt<T>(
 }
 
 /// Reads a whole payload into a keyspace.
-fn take_in(payload: &mut impl Read, into: Into<'_>, taking: &mut Taking) -> Result<Loaded, String> {
+fn take_in(
+    payload: &mut impl Source,
+    into: Into<'_>,
+    taking: &mut Taking,
+) -> Result<Loaded, String> {
     tracing::info!("PRIMARY <-> REPLICA sync: Loading DB in memory");
     let options = LoadOptions::of(
         &taking.server.engine.config(),
         tessera_engine::modules::loaders(),
         crate::system::time::unix(),
     );
-    let loaded = fill(&mut *payload, into, &options, taking);
+    let loaded = while_loading(payload, |payload| fill(payload, into, &options, taking));
     let loaded = loaded.map_err(|error| format!("Internal error in RDB: {error}"))?;
     let transactions = loaded.origin.transactions.as_deref();
     taking.server.engine.check_transactions(transactions).map_err(|error| error.to_string())?;

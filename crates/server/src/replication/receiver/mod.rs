@@ -9,6 +9,7 @@
 mod apply;
 mod gauge;
 mod halt;
+mod keepalive;
 mod link;
 mod load;
 
