@@ -277,14 +277,17 @@ impl SlotExport {
         self.job.set_remaining(self.pending() + self.outbox.unsent().len() as u64);
         match self.flow {
             Flow::Snapshot | Flow::Writes => self.restrain(&limits, host),
-            Flow::Cutover(Some(end)) if !self.source.is_drained() => {
-                if self.writes.as_ref().is_none_or(|writes| writes.is_drained_to(end)) {
-                    self.handle(SourceEvent::Drained, host);
-                }
+            Flow::Cutover(Some(end)) if self.has_just_drained(end) => {
+                self.handle(SourceEvent::Drained, host);
             }
             Flow::Cutover(_) => {}
         }
         self.validate();
+    }
+
+    /// Whether all writes before `end` were passed on, and the target has not been told yet.
+    fn has_just_drained(&self, end: Offset) -> bool {
+        !self.source.is_drained() && self.writes.as_ref().is_none_or(|it| it.is_drained_to(end))
     }
 
     /// Finds the end of the writes to the held slots, once no transaction pins them.
