@@ -46,7 +46,7 @@ pub struct Engine {
     /// The part of the log and of snapshots that waits for slow receivers.
     pub spill: Arc<Spill>,
     /// The progress of resyncs, backups and slot moves.
-    pub transfers: crate::observe::transfers::Transfers,
+    pub transfers: crate::migration::transfers::Transfers,
     /// Counters.
     pub stats: Stats,
     /// The connected clients.

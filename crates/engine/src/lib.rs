@@ -76,13 +76,13 @@ pub use migration::by_key::{
 };
 pub use migration::handover::{check_slot, close_slots};
 pub use migration::planned::{PlannedMoves, functions_for_target};
+pub use migration::transfers::{Transfer, TransferId, Transfers};
 pub use mode::Mode;
 pub use observe::metrics::families::expose;
 pub use observe::metrics::{Exposition, Metric, MetricKind, MetricValue, Metrics, Unit, metrics};
 pub use observe::peak::RecentPeak;
 pub use observe::slot_use::{Metered, SlotCall, SlotUse};
 pub use observe::stats::{CommandStats, Runs, Stats, ThreadStats};
-pub use observe::transfers::{Transfer, TransferId, Transfers};
 pub use observe::{FinishedCall, Limits, Observed, WaitingCall};
 pub use peer::transactions::{Transactions, UnreadableRecord};
 pub use peer::wire;

@@ -4,6 +4,7 @@ pub(crate) mod atomic;
 pub(crate) mod by_key;
 pub(crate) mod handover;
 pub(crate) mod planned;
+pub(crate) mod transfers;
 
 /// The keys and slots that move between nodes.
 #[derive(Default)]

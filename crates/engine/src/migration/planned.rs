@@ -1,8 +1,9 @@
 //! The data's part in autopilot: its size, and the migrations that autopilot orders.
 
 use super::atomic::{Operation, Phase, SlotMigration};
+use super::transfers::Transfer;
 use crate::keys::evict::uncounted_memory;
-use crate::{Engine, Mode, Transfer};
+use crate::{Engine, Mode};
 use std::sync::Arc;
 use tessera_cluster::{DataRequest, DataStatus, Export, Memory, OPERATOR_PAUSE, SlowTransfer};
 use tessera_slot::{NodeId, Slot, SlotSet, TransferKind, TransferState};

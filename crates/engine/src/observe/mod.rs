@@ -26,7 +26,6 @@ pub(crate) mod overhead;
 pub(crate) mod peak;
 pub(crate) mod slot_use;
 pub(crate) mod stats;
-pub(crate) mod transfers;
 pub(crate) mod ttl;
 
 use crate::exec::iteration::CallContext;

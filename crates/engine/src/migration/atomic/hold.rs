@@ -45,7 +45,7 @@ impl SlotHold {
 
     /// The offset behind the last write to the slots. It is given once, as soon as no transaction
     /// pins them. The caller is not under the global lock.
-    pub fn take_end(&mut self) -> Option<Offset> {
+    pub(crate) fn take_end(&mut self) -> Option<Offset> {
         let engine = &self.engine;
         let is_pinned = |slots: &SlotSet| engine.transactions.pin(|slot| slots.contains(slot));
         self.written.as_ref().filter(|slots| !is_pinned(slots))?;

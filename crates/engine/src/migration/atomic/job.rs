@@ -302,12 +302,12 @@ impl SlotMigration {
     }
 
     /// The target still lacks so many bytes of writes.
-    pub fn set_remaining(&self, bytes: u64) {
+    pub(crate) fn set_remaining(&self, bytes: u64) {
         self.status.lock().remaining = bytes;
     }
 
     /// Notes the bytes that the source has sent so far.
-    pub fn set_sent(&self, bytes: u64) {
+    pub(crate) fn set_sent(&self, bytes: u64) {
         self.status.lock().sent = bytes;
     }
 

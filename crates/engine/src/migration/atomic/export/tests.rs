@@ -47,7 +47,7 @@ impl ExportHost for Host {
 struct Fixture {
     export: SlotExport,
     host: Host,
-    /// What the connection has taken, and how many of its ACKs the target has answered.
+    /// The bytes that the connection has taken, and the ACKs that the target has answered.
     sent: String,
     answered: usize,
 }
