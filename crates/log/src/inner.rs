@@ -33,6 +33,8 @@ pub(crate) struct Follower {
 pub(crate) struct Inner {
     pub(crate) active: bool,
     pub(crate) identity: Identity,
+    /// The log got its name at a restart, and no replica has learned it since.
+    pub(crate) is_name_private: bool,
     /// The database in which the stream stands at the end of the log.
     pub(crate) stream_db: u32,
     /// The next command selects its database even if the stream stands there: not every reader
@@ -68,6 +70,7 @@ impl Inner {
         Inner {
             active: false,
             identity,
+            is_name_private: false,
             stream_db: 0,
             select_next: true,
             end: 0,
@@ -223,6 +226,7 @@ impl Inner {
         self.readers.drain(..).for_each(|reader| reader.position.cut_off(LogLost::Replaced));
         self.blocks.clear();
         self.retained = None;
+        self.is_name_private = false;
         self.omissions.clear();
         self.allocated = 0;
         self.stream_db = 0;

@@ -295,9 +295,28 @@ impl Log {
     pub fn shift_replication_id(&self, new: ReplId) {
         self.shared.change_alone(|inner| {
             inner.identity.shift(new, Offset(inner.end));
+            inner.is_name_private = false;
             self.shared.names.fetch_add(1, Ordering::Release);
             inner.select_next = true;
         });
+    }
+
+    /// As [`Log::shift_replication_id`], for a primary that has just loaded exactly the data at the
+    /// log's end. It may have been replaced meanwhile, by a node that knows only the old name.
+    pub fn shift_after_restart(&self, new: ReplId) {
+        self.shift_replication_id(new);
+        self.shared.lock().is_name_private = true;
+    }
+
+    /// The name and the offset with which this node asks a primary to resume. The name is the one
+    /// from before a restart, if the new one has not been used.
+    pub fn resume_position(&self) -> (ReplId, Offset) {
+        let inner = self.shared.lock();
+        let end = Offset(inner.end);
+        match inner.identity.second {
+            Some(old) if inner.is_name_private && old.until == end => (old.id, end),
+            _ => (inner.identity.id, end),
+        }
     }
 
     /// The database in which the stream stands at the end of the log: in which a reader that
@@ -318,6 +337,7 @@ impl Log {
         self.trim();
         let mut inner = self.shared.lock();
         inner.check(id, offset)?;
+        inner.is_name_private = false;
         Ok(self.reader_at(&mut inner, offset.0, true))
     }
 
@@ -332,13 +352,20 @@ impl Log {
         })
     }
 
+    /// As [`Log::start_full_sync`], for another node, which learns the name. Its bytes may spill.
+    pub fn start_transfer(&self) -> (ReplId, Reader) {
+        let (id, reader) = self.start_full_sync();
+        self.shared.lock().is_name_private = false;
+        (id, reader.allow_spilling())
+    }
+
     /// The oldest offset that can be served; INFO shows the number of the byte after it
     /// (`repl_backlog_first_byte_offset`).
     pub fn first_offset(&self) -> Offset {
         Offset(self.shared.lock().first())
     }
 
-    /// The bytes by which a reader that [may spill](Reader::allow_spilling) can lag before it is
+    /// The bytes by which a reader that [may spill](Log::start_transfer) can lag before it is
     /// cut off. `None`: nothing spills, and such a reader's bytes stay in memory.
     pub fn spill_limit(&self) -> Option<u64> {
         self.shared.spill_limit()

@@ -94,7 +94,7 @@ impl Reader {
     /// Lets the bytes that only this reader needs leave memory. From now on [`Reader::peek`] may
     /// have to wait for them, and the reader may be cut off.
     #[must_use]
-    pub fn allow_spilling(mut self) -> Reader {
+    pub(crate) fn allow_spilling(mut self) -> Reader {
         self.may_spill = true;
         if let Some(follower) = self.shared.lock().follower(&self.position) {
             follower.may_spill = true;

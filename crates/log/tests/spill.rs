@@ -48,7 +48,7 @@ impl Node {
     }
 
     fn reader(&self) -> Reader {
-        self.log.start_full_sync().1.allow_spilling()
+        self.log.start_transfer().1
     }
 
     fn append(&self, count: u64) {
@@ -214,7 +214,7 @@ fn readers_come_and_go_while_the_spiller_works_on_another_thread() {
         });
         let reading = scope.spawn(|| {
             for round in 0..200 {
-                let mut readers = vec![log.start_full_sync().1.allow_spilling()];
+                let mut readers = vec![log.start_transfer().1];
                 for _ in 0..round % 7 + 1 {
                     log.append_raw(0, &bytes(log.offset().0, 30 * KIB));
                     readers.extend(log.open_reader(&id, log.first_offset()));

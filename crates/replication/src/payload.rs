@@ -82,9 +82,9 @@ impl PayloadQueue {
 
     /// The snapshot stands at the end of this log. The caller has the exclusive global lock.
     pub fn begin(&self, log: &Log) {
-        let (id, reader) = log.start_full_sync();
+        let (id, reader) = log.start_transfer();
         let offset = reader.offset();
-        let reader = self.has_stream.then(|| reader.allow_spilling());
+        let reader = self.has_stream.then_some(reader);
         let mut state = self.state.lock();
         if state.stage == Stage::Open {
             state.start = Some(PayloadStart { id, offset, reader, length: None });

@@ -22,7 +22,8 @@ impl ReplicaData {
     /// its log, and so is an empty log's name: the new primary may know both.
     pub fn position(&self, log: &Log) -> Option<Position> {
         let may_resume = log.is_active() && self.halted.is_none();
-        may_resume.then(|| Position { id: log.identity().id, offset: log.offset() })
+        let (id, offset) = log.resume_position();
+        may_resume.then_some(Position { id, offset })
     }
 
     /// Whether the replica must not be elected.

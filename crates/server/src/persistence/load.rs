@@ -198,7 +198,7 @@ impl Watch for Reloading<'_> {
 /// The replication log goes on where the append-only file ends.
 fn go_on(server: &Arc<Server>, Replayed { mut dir, tail }: Replayed) -> Result<AofWriter<OsDisk>> {
     match tail.position {
-        Some((identity, offset)) => resume_log(server, identity, offset, tail.db),
+        Some((identity, offset)) => resume_log(server, identity, offset, tail.db, true),
         None => {
             // It was written by another server, which does not say.
             let global = server.engine.enter_exclusive();
@@ -214,14 +214,17 @@ fn go_on(server: &Arc<Server>, Replayed { mut dir, tail }: Replayed) -> Result<A
 
 /// The replication log goes on from what was loaded. On a primary it has another name from here on:
 /// others may have seen more of it than was saved. Nobody goes on from a log that does not tell all
-/// that this node has, since it was a replica with changes of its own.
-fn resume_log(server: &Server, identity: Identity, offset: Offset, db: u32) {
+/// that this node has, since it was a replica with changes of its own. `is_exact`: no expired key
+/// was left out, so the node can resume as a replica if it has been replaced.
+fn resume_log(server: &Server, identity: Identity, offset: Offset, db: u32, is_exact: bool) {
     let log = &server.engine.log;
     let is_replica = is_replica(server);
     let global = server.engine.enter_exclusive();
     log.resume(identity, offset, db);
     if !is_replica && server.engine.keys.replica.take_own_changes() {
         log.adopt(random_id(), offset, db);
+    } else if !is_replica && is_exact {
+        log.shift_after_restart(random_id());
     } else if !is_replica {
         log.shift_replication_id(random_id());
     }
@@ -237,9 +240,10 @@ fn is_replica(server: &Server) -> bool {
 }
 
 /// How keys of a snapshot are taken in when the server starts. A primary leaves out what has
-/// expired.
+/// expired, unless its shard keeps the log for it: its successor may have extended those keys.
 pub(super) fn options(server: &Server) -> LoadOptions {
-    let expired = if is_replica(server) { Expired::Keep } else { Expired::Drop };
+    let may_resume = server.cluster.is_some() && server.engine.spills(&server.engine.config());
+    let expired = if is_replica(server) || may_resume { Expired::Keep } else { Expired::Drop };
     LoadOptions {
         expired,
         ..LoadOptions::of(
@@ -325,11 +329,13 @@ fn load_snapshot(server: &Arc<Server>, disk: &OsDisk, name: &str, thread: usize)
     server.persistence.loading.set_total(disk.len(name)?);
     let started = Instant::now();
     let into = Into { keyspace: &server.engine.keyspace, thread };
-    let loaded = AtStart::of(server).load(file, into, &options(server))?;
+    let options = options(server);
+    let loaded = AtStart::of(server).load(file, into, &options)?;
     if let Some((id, offset)) = loaded.origin.repl_id.zip(loaded.origin.repl_offset)
         && let Ok(id) = ReplId::parse(&id)
     {
-        resume_log(server, Identity::new(id), offset, loaded.stream_db as u32);
+        let is_exact = options.expired == Expired::Keep || loaded.expired == 0;
+        resume_log(server, Identity::new(id), offset, loaded.stream_db as u32, is_exact);
         if loaded.expired > 0 && !is_replica(server) {
             // Before replicas go on: so they see all of it deleted, or synchronise in full.
             // A node of a cluster deletes nothing yet: a replica may have more data.

@@ -134,7 +134,7 @@ impl Node {
         if ctx.may_lose_data {
             engine.set_mode(Mode::REPLICA.union(Mode::STALE).union(Mode::READ_ONLY), true);
         } else {
-            engine.log.shift_replication_id(ctx.random_id());
+            engine.log.shift_after_restart(ctx.random_id());
             ctx.oracle.logs.continued(engine.log.identity().id, identity.id, offset);
         }
         engine.set_mode(Mode::LOADING, false);

@@ -227,9 +227,9 @@ impl Node {
             LinkEffect::Payload(range) => receiver.payload.extend_from_slice(&received[range]),
             LinkEffect::PayloadHeld(bytes) => receiver.payload.extend(bytes),
             LinkEffect::EndPayload => receiver.payload_ended = true,
-            LinkEffect::Resume { id, renamed } => {
-                if renamed {
-                    let (before, at) = (self.engine.log.identity().id, self.engine.log.offset());
+            LinkEffect::Resume { id, .. } => {
+                if id != self.engine.log.identity().id {
+                    let (before, at) = self.engine.log.resume_position();
                     self.engine.log.shift_replication_id(id);
                     ctx.oracle.logs.renamed(id, before, at, ctx.at);
                     self.disconnect_replicas(ctx);

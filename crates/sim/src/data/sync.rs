@@ -90,7 +90,7 @@ impl Node {
         let mut replicas = Vec::new();
         match export {
             Some(name) => {
-                let reader = engine.log.start_full_sync().1.allow_spilling();
+                let reader = engine.log.start_transfer().1;
                 self.walk_begins(name, reader, ctx);
             }
             None => replicas = std::mem::take(&mut self.waiting),

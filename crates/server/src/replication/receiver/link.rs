@@ -353,8 +353,8 @@ impl Receiver {
             LinkEffect::Payload(range) => self.payload.extend(&received[range]),
             LinkEffect::PayloadHeld(bytes) => self.payload.extend(bytes),
             LinkEffect::EndPayload => self.payload_ended = true,
-            LinkEffect::Resume { id, renamed } => {
-                self.resume(id, renamed);
+            LinkEffect::Resume { id, .. } => {
+                self.resume(id);
                 self.server.failover.note_reply(true);
             }
             LinkEffect::Stream(range) => self.applier.receive(&received[range]),
@@ -425,9 +425,10 @@ impl Receiver {
         })
     }
 
-    fn resume(&mut self, id: ReplId, renamed: bool) {
+    fn resume(&mut self, id: ReplId) {
         tracing::info!("Successful partial resynchronization with primary.");
-        if renamed {
+        // The link may have asked under the name from before a restart.
+        if id != self.server.engine.log.identity().id {
             let mut global = self.server.engine.enter_exclusive();
             self.server.engine.log.shift_replication_id(id);
             self.server.persistence.aof.note_renamed(&self.server, &mut global);

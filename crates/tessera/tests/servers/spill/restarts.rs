@@ -3,7 +3,7 @@
 use super::{SMALL_LIMITS, await_same, number, overwrite};
 use crate::common::eventually;
 use crate::common::primaries::{await_well, id, join};
-use crate::common::server::Server;
+use crate::common::server::{Server, start};
 use tempfile::TempDir;
 
 const DURABLE: [&str; 10] = [
@@ -117,4 +117,31 @@ fn a_primary_that_was_replaced_after_its_stop_resumes() {
     shard.stop(0, &["SHUTDOWN"]);
     let primary = shard.write_at_one_of(&[1, 2]);
     shard.must_resume(0, primary);
+}
+
+/// A node that loads quickly is still a primary then, and gives its log a new name.
+#[test]
+fn a_primary_that_learns_of_its_successor_only_after_loading_resumes() {
+    for (files, expires, full_resyncs) in [
+        (["--appendonly", "yes"], false, 0),
+        (["--save", "3600 1"], false, 0),
+        // It leaves out an expired key of its snapshot, so its data is no longer that of the log.
+        (["--save", "3600 1"], true, 1),
+    ] {
+        let (_a, mut old) = start(&[&SMALL_LIMITS[..], &files].concat());
+        let (_b, new) = start(&SMALL_LIMITS);
+        new.follow(&old);
+        old.run_all(&["SET k v", "SET brief v"]);
+        if expires {
+            old.run_all(&["DEBUG SET-ACTIVE-EXPIRE 0", "PEXPIRE brief 1"]);
+        }
+        let _ = old.wire().try_ask(&["SHUTDOWN"]);
+        old.await_end();
+        new.run_all(&["REPLICAOF NO ONE", "SET later v"]);
+
+        old.restart();
+        old.follow(&new);
+        assert_eq!(number(&new, "sync_full"), full_resyncs, "{files:?}");
+        assert_eq!(old.say("GET later").text(), "v");
+    }
 }
