@@ -371,7 +371,7 @@ impl Server {
         let log = &self.engine.log;
         let is_alone = || {
             let is_primary = !self.engine.mode().intersects(Mode::REPLICA);
-            is_primary && log.is_active() && self.replicas.count() == 0
+            is_primary && log.is_active() && !self.replicas.any_follows()
         };
         // Durable writes count by the log's offsets, also without a replica.
         let is_needed = || self.engine.mode().intersects(Mode::IN_SYNC);
@@ -379,7 +379,7 @@ impl Server {
         let mut since = self.unread_since.lock();
         if ttl == 0 || !is_alone() {
             *since = None;
-            if self.replicas.count() > 0 || self.engine.mode().intersects(Mode::REPLICA) {
+            if self.replicas.any_follows() || self.engine.mode().intersects(Mode::REPLICA) {
                 log.set_replicated(true);
             }
         } else if now.since(*since.get_or_insert(now)) >= ttl {
@@ -478,6 +478,11 @@ impl Replicas {
 
     pub(crate) fn count(&self) -> usize {
         self.0.lock().len()
+    }
+
+    /// Whether any wants the stream. The backlog counts toward `maxmemory` only for those.
+    fn any_follows(&self) -> bool {
+        self.0.lock().values().any(|entry| !entry.status.is_snapshot_only)
     }
 
     pub(crate) fn all(&self) -> Vec<ReplicaEntry> {

@@ -221,6 +221,8 @@ pub struct SessionStatus {
     pub version: Option<[u8; 3]>,
     /// After a GETACK it acknowledges each batch for a while.
     pub is_prompt: bool,
+    /// It wants only a snapshot, and no stream.
+    pub is_snapshot_only: bool,
     /// Where it would resume, if that is so far back that the backlog may not cover it. Only a
     /// [`Sender`](crate::Sender) knows this.
     pub resumes_at: Option<Offset>,
@@ -384,6 +386,7 @@ impl ReplicaSession {
             lag_seconds: if self.is_online() { self.lag_seconds(now) } else { 0 },
             version: self.announced.version,
             is_prompt: self.announced.prompt_ack,
+            is_snapshot_only: self.announced.rdb_only,
             resumes_at: None,
         })
     }

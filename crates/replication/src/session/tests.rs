@@ -133,6 +133,7 @@ fn partial_resync() {
         lag_seconds: 0,
         version: None,
         is_prompt: false,
+        is_snapshot_only: false,
         resumes_at: None,
     };
     assert_eq!(trace.session.status(Millis(0)), Some(expected));

@@ -271,7 +271,7 @@ fn carry_out(
                      of backlog starting from offset {}.",
                     offset.0 + 1
                 );
-                become_replica(server, client, thread);
+                become_replica(server, client, thread, true);
             }
             SenderEffect::NotResumed(offset, reason) => {
                 stats.bump(|stats| &stats.refused_partial_syncs, 1);
@@ -293,7 +293,7 @@ fn carry_out(
                 stats.bump(|stats| &stats.full_syncs, 1);
                 limited!(info, "Full resync requested by replica {addr}");
                 request_snapshot(server, sender, thread, eof_capable, contents);
-                become_replica(server, client, thread);
+                become_replica(server, client, thread, contents.has_stream);
             }
             SenderEffect::Streaming => {
                 limited!(info, "Synchronization with replica {addr} succeeded");
@@ -377,10 +377,12 @@ fn take_over(
 }
 
 /// From now on the connection is a replica's.
-fn become_replica(server: &Server, client: &ClientInfo, thread: usize) {
+fn become_replica(server: &Server, client: &ClientInfo, thread: usize, has_stream: bool) {
     if client.kind() != ClientKind::Replica {
         client.set_kind(ClientKind::Replica);
         server.note_sender_thread(thread, true);
+    }
+    if has_stream {
         server.engine.log.set_replicated(true);
     }
 }

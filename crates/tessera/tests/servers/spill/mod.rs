@@ -118,6 +118,22 @@ fn no_log_is_kept_for_a_backup_even_without_spilling() {
 }
 
 #[test]
+fn a_backup_does_not_make_the_backlog_of_a_lone_server_count() {
+    let more = ["--appendonly", "yes", "--auto-aof-rewrite-percentage", "0"];
+    let (_temp, server) = start(&[&SPILLS[..], &more].concat());
+    // The keys and the backlog of 10 MiB together exceed `maxmemory`.
+    overwrite(&mut server.wire(), 1050, 60);
+    assert!(number(&server, "used_memory") > 64 * MIB);
+    let _backup = Receiver::new(&server, true);
+    // A timer checks once a second whether there are replicas.
+    let uptime = number(&server, "uptime_in_seconds");
+    while number(&server, "uptime_in_seconds") < uptime + 3 {
+        overwrite(&mut server.wire(), 1050, 1);
+        std::thread::sleep(std::time::Duration::from_millis(100));
+    }
+}
+
+#[test]
 fn a_stalled_backup_and_replica_cause_no_oom_and_then_finish() {
     let (_temp, server) = start(&[&SMALL_LIMITS[..], &SPILLS].concat());
     overwrite(&mut server.wire(), 950, 46);
