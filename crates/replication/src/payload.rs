@@ -42,6 +42,9 @@ pub trait Payload {
     /// The next piece.
     fn next(&self) -> PayloadPiece;
 
+    /// Whether it will never be complete, although the receiver may still be busy with a piece.
+    fn has_failed(&self) -> bool;
+
     /// The part of the payload that was taken, from 0 to 1. It is an estimate during the walk.
     fn done(&self) -> f64;
 
@@ -97,11 +100,6 @@ impl PayloadQueue {
         self.bytes.push(bytes).ok()
     }
 
-    /// Whether the receiver is still there, and the payload was not given up.
-    pub fn is_wanted(&self) -> bool {
-        self.bytes.check().is_ok()
-    }
-
     /// Notes the part of the keys that the walk has written, from 0 to 1.
     pub fn note_walked(&self, part: f64) {
         self.state.lock().walked = part;
@@ -149,6 +147,10 @@ impl Payload for PayloadQueue {
             Ok(_) if is_complete && self.bytes.waiting() == 0 => PayloadPiece::End,
             Ok(_) => PayloadPiece::Empty,
         }
+    }
+
+    fn has_failed(&self) -> bool {
+        self.bytes.check().is_err()
     }
 
     fn done(&self) -> f64 {

@@ -210,6 +210,10 @@ impl<P: Payload> Sender<P> {
                 }
             }
         }
+        // A stalled replica would not notice, and the log would still be kept for it.
+        if matches!(&self.stage, Stage::Payload { source, .. } if source.has_failed()) {
+            return effects.push(SenderEffect::Close(SendError::Snapshot));
+        }
         // The rest of the payload is useless without the log that follows it.
         if let Some(Err(lost)) = self.reader().map(Reader::check) {
             return effects.push(SenderEffect::Close(lost.into()));

@@ -129,6 +129,15 @@ fn a_resync_ends_as_soon_as_its_log_is_given_up() {
 }
 
 #[test]
+fn a_resync_ends_as_soon_as_its_payload_is_given_up() {
+    let mut primary = Primary::new();
+    primary.full_resync(&vec![b's'; 60 * MIB]);
+    primary.limits.most = MIB as u64;
+    let (effects, _) = primary.second(0, 0);
+    assert_eq!(effects, [SenderEffect::Close(SendError::Snapshot)]);
+}
+
+#[test]
 fn a_replica_does_not_resume_a_part_that_it_cannot_apply() {
     for (resumable_from, resumes) in [(10, true), (11, false)] {
         let mut primary = Primary::new();

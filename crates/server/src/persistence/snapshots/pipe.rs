@@ -71,7 +71,7 @@ impl Pipe {
     }
 
     pub(super) fn is_closed(&self) -> bool {
-        !self.queue.is_wanted()
+        self.queue.has_failed()
     }
 
     /// The snapshot stands at this moment. The caller has the exclusive global lock.
@@ -154,6 +154,10 @@ impl Payload for Pipe {
             self.room.unpark();
         }
         piece
+    }
+
+    fn has_failed(&self) -> bool {
+        self.queue.has_failed()
     }
 
     fn done(&self) -> f64 {
