@@ -53,7 +53,7 @@ impl Transfer {
         [self.rate, self.write_rate].map(|rate| format!("{}/s", human(rate.cast_signed())))
     }
 
-    fn parse(line: &str) -> Option<Transfer> {
+    pub(crate) fn parse(line: &str) -> Option<Transfer> {
         let (index, fields) = line.strip_prefix("transfer")?.split_once(':')?;
         index.parse::<usize>().ok()?;
         let field = |name: &str| {

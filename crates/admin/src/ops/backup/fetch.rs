@@ -1,4 +1,4 @@
-//! Receives the snapshots side by side, since each node keeps old values until its own has left.
+//! Receives the snapshots side by side, since each node keeps its own until it has left.
 
 use std::io;
 use std::net::{Shutdown, TcpStream};
@@ -17,6 +17,7 @@ use crate::ops::manifest::{Hasher, Listed, Shard, Sum};
 use crate::ops::nodes::{Cluster, Node};
 use crate::ops::{Context, Error, Event, Phase, Progress};
 use crate::storage::Location;
+use crate::transfer::Transfer;
 
 /// How long a node may send nothing.
 const SILENCE: Duration = Duration::from_secs(60);
@@ -93,9 +94,15 @@ pub(super) fn all(
     Ok(fetched)
 }
 
-/// An estimate of a snapshot's size, by the share of its keys that the node has written.
+/// An estimate of a snapshot's size, of which `bytes` have arrived. Nodes before 0.4.0 report only
+/// the share of the keys that they have written.
 fn size(node: &mut Node, bytes: u64) -> Option<u64> {
-    let info = node.try_ask(&["INFO", "persistence"]).ok().and_then(|reply| reply.text());
+    let info = node.try_ask(&["INFO", "persistence", "transfers"]).ok().and_then(|it| it.text());
+    let transfers = info.as_deref()?.lines().filter_map(Transfer::parse);
+    let backups = transfers.filter(|transfer| transfer.kind == "backup");
+    if let Some(own) = backups.min_by_key(|backup| backup.sent.abs_diff(bytes)) {
+        return (own.sent * 100).checked_div(own.percent);
+    }
     let keys = |field| info_field(info.as_deref()?, field)?.parse::<f64>().ok();
     match (keys("current_save_keys_processed"), keys("current_save_keys_total")) {
         (Some(done @ 1.0..), Some(total)) => Some((bytes as f64 * total / done) as u64),
@@ -138,7 +145,7 @@ fn receive(
 /// `stall` is the longest time for which the storage has kept the node waiting.
 fn torn(place: &str, why: &LinkError, stall: Duration) -> Setback {
     if stall < LONG_STALL {
-        return Setback::Torn(format!("node {place}: {why}"));
+        return Setback::Torn(format!("node {place}: {why}. The node's log may say why"));
     }
     Setback::Torn(format!(
         "node {place}: {why}. The storage took no data for {} s. A node waits for repl-timeout, \
