@@ -101,6 +101,18 @@ class Deployment:
                 return f"{primary} has no replica in sync"
         return None
 
+    def await_failed(self, count: int, deadline: Deadline) -> None:
+        """Waits until every running node has marked so many others as failed."""
+
+        def obstacle() -> str | None:
+            for node in self.nodes:
+                lines = self.connections.call(node, "CLUSTER NODES").decode().splitlines()
+                if sum("fail" in line.split()[2].split(",") for line in lines) < count:
+                    return f"{node} has not noticed the failure"
+            return None
+
+        deadline.wait(obstacle)
+
     def spare_hosts(self) -> list[str]:
         """The hosts on which no node has a copy of a shard."""
         ranges = self.connections.call(self.nodes[0], "CLUSTER SLOTS")

@@ -82,8 +82,11 @@ class Steps:
         """The host with the sorted set's primary fails silently, and an empty one takes over."""
         cluster = self.cluster
         lost = cluster.owners()[SET_SLOT].host
+        failed = sum(node.host == lost for node in cluster.nodes)
         self.network.disconnect(lost)
         cluster.stop([lost], deadline, signal.SIGKILL)
+        # A spare that joins before the failure is noticed waits for cluster-replace-after.
+        cluster.await_failed(failed, deadline)
         cluster.add_host("host4")
         receivers = cluster.spare_hosts()
         with self.network.slow_snapshots(receivers, self._snapshot_rate()):
