@@ -199,10 +199,15 @@ impl Cluster {
         if decision.steps.is_some() {
             return None;
         }
-        let is_awaited = |transfer: &&SlowTransfer| match decision.obstacles.first() {
-            Some(Obstacle::Busy(_)) => transfer.is_move,
-            Some(Obstacle::Syncing { .. }) => !transfer.is_move,
-            _ => false,
+        let is_awaited = |transfer: &&SlowTransfer| {
+            decision.obstacles.iter().any(|obstacle| match obstacle {
+                Obstacle::Busy(_) => transfer.is_move,
+                // The stream to a failed node stalls too, but nobody waits for that.
+                Obstacle::Syncing { node, .. } => {
+                    !transfer.is_move && *node == self.place_of(transfer.receiver)
+                }
+                _ => false,
+            })
         };
         let reports = self.autopilot.leader.as_ref()?.reports.values();
         reports.flat_map(|report| &report.slow_transfers).find(is_awaited).copied()
