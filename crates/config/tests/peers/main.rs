@@ -32,6 +32,8 @@ const OURS_ONLY: &[&str] = &[
     "bf-expansion-factor",
     "bf-initial-size",
     "replicas-have-modules",
+    "repl-spill",
+    "repl-spill-limit",
     "admin-port",
     "admin-socket",
     "cluster-bus-secret",
