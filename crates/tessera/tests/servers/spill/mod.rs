@@ -121,14 +121,16 @@ fn no_log_is_kept_for_a_backup_even_without_spilling() {
 fn a_backup_does_not_make_the_backlog_of_a_lone_server_count() {
     let more = ["--appendonly", "yes", "--auto-aof-rewrite-percentage", "0"];
     let (_temp, server) = start(&[&SPILLS[..], &more].concat());
-    // The keys and the backlog of 10 MiB together exceed `maxmemory`.
-    overwrite(&mut server.wire(), 1050, 60);
-    assert!(number(&server, "used_memory") > 64 * MIB);
+    overwrite(&mut server.wire(), 5, 20);
+    // There is room for the keys, but not for the backlog of 10 MiB too.
+    let limit = number(&server, "used_memory") - number(&server, "mem_not_counted_for_evict");
+    server.run_all(&[&format!("CONFIG SET maxmemory {}", limit + 4 * MIB)]);
+    assert!(number(&server, "mem_replication_backlog") > 9 * MIB);
     let _backup = Receiver::new(&server, true);
     // A timer checks once a second whether there are replicas.
     let uptime = number(&server, "uptime_in_seconds");
     while number(&server, "uptime_in_seconds") < uptime + 3 {
-        overwrite(&mut server.wire(), 1050, 1);
+        overwrite(&mut server.wire(), 5, 1);
         std::thread::sleep(std::time::Duration::from_millis(100));
     }
 }
