@@ -303,7 +303,9 @@ fn no_acknowledged_write_is_lost_under_faults() {
 #[test]
 #[ignore = "full tier: long"]
 fn more_seeds_under_faults() {
-    run_seeds(&Vec::from_iter(FEW..DEFAULT_SEEDS)).must_have_reached_every_path();
+    let tally = run_seeds(&Vec::from_iter(FEW..DEFAULT_SEEDS));
+    tally.must_have_reached_every_path();
+    tally.must_have_spilled();
 }
 
 #[test]

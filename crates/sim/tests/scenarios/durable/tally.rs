@@ -49,10 +49,15 @@ impl Tally {
         }
     }
 
+    /// Only workloads with large values write enough to fill the disk.
+    #[track_caller]
+    pub(super) fn must_have_spilled(&self) {
+        assert!(self.read_back > 0 && self.aborted > 0, "too little has spilled: {self}");
+    }
+
     #[track_caller]
     pub(super) fn must_have_reached_every_path(&self) {
         self.must_have_tested_something();
-        assert!(self.read_back > 0 && self.aborted > 0, "too little has spilled: {self}");
         assert_eq!(self.marks.missed(), [], "no run has reached these paths");
     }
 }
