@@ -2,15 +2,17 @@
 //!
 //! A capture begins at once, whatever the size of the value. From then on it is read a step at a
 //! time, and a change of a part that is still to be read puts the old one aside first. So memory
-//! grows with what is changed meanwhile, and no change costs more than its own part. Each part is
-//! shown exactly once. Lists and streams come in their order, hashes and sets in any, sorted sets
-//! nearly from the last member to the first.
+//! grows with what is changed meanwhile ([`OldParts`]), and no change costs more than its own part.
+//! Each part is shown exactly once. Lists and streams come in their order, hashes and sets in any,
+//! sorted sets nearly from the last member to the first.
 //!
 //! Deliberately not here: which values are large enough for it, and how parts are written.
 
 use crate::listpack::Element;
 use crate::module::Module;
 use crate::{Idempotence, NodeRef, StreamHistory, StreamId};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// A part of a value, in the order in which RDB files have them: first the number of nodes, members
 /// or fields, then these. A stream has the number of nodes, the nodes, the history, then each group
@@ -120,6 +122,60 @@ impl Part<'_> {
             Part::Group { name, .. } | Part::Consumer { name, .. } => name.len(),
             _ => 0,
         }
+    }
+}
+
+/// The memory of the old parts that one capture keeps. It is included in a total, until the parts
+/// are shown or this is dropped.
+#[derive(Debug, Default)]
+pub struct OldParts {
+    total: Arc<AtomicU64>,
+    own: u64,
+}
+
+impl OldParts {
+    /// A count of zero, to be included in this total of bytes.
+    pub fn within(total: &Arc<AtomicU64>) -> OldParts {
+        OldParts { total: Arc::clone(total), own: 0 }
+    }
+
+    /// Another count within the same total.
+    pub(crate) fn sibling(&self) -> OldParts {
+        OldParts::within(&self.total)
+    }
+
+    /// Counts a part of this size.
+    pub fn add(&mut self, bytes: usize) {
+        let bytes = Self::with_overhead(bytes);
+        self.own += bytes;
+        self.total.fetch_add(bytes, Relaxed);
+    }
+
+    /// Stops counting a part of this size.
+    pub fn remove(&mut self, bytes: usize) {
+        let bytes = Self::with_overhead(bytes).min(self.own);
+        self.own -= bytes;
+        self.total.fetch_sub(bytes, Relaxed);
+    }
+
+    /// Adds the allocator's rounding, and a place in a table or a tree. Too low a count would have
+    /// keys evicted, so it errs upward.
+    fn with_overhead(bytes: usize) -> u64 {
+        (bytes + bytes / 8 + 32) as u64
+    }
+}
+
+impl Drop for OldParts {
+    fn drop(&mut self) {
+        self.total.fetch_sub(self.own, Relaxed);
+    }
+}
+
+/// A part that a capture can keep.
+pub(crate) trait OldPart {
+    /// The bytes that it has allocated.
+    fn allocated(&self) -> usize {
+        0
     }
 }
 

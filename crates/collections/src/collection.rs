@@ -1,7 +1,7 @@
 //! The common ground of all collections: how an entry of the keyspace keeps one in a byte and a
 //! word.
 
-use crate::capture::{Part, Remains};
+use crate::capture::{OldParts, Part, Remains};
 use crate::defrag::{Cursor, Defrag};
 use crate::hasher::HashCode;
 use crate::module::Module;
@@ -103,11 +103,12 @@ pub unsafe trait Collection:
     /// cannot: what is one block is read at once.
     fn is_capturable(&self) -> bool;
 
-    /// Begins a capture. A copy of the value is not captured.
+    /// Begins a capture, which counts the parts that it keeps in `old_parts`. A module's value cannot
+    /// count them. A copy of the value is not captured.
     ///
     /// # Panics
     /// If it cannot be captured, or is already.
-    fn begin_capture(&mut self);
+    fn begin_capture(&mut self, old_parts: OldParts);
 
     /// Shows the next parts, of about `budget` bytes; none, if much is passed over that is not to
     /// be shown. False: these were the last.
@@ -240,8 +241,8 @@ impl AnyCollection {
     ///
     /// # Panics
     /// As there.
-    pub fn begin_capture(&mut self) {
-        for_any!(self, collection => collection.begin_capture());
+    pub fn begin_capture(&mut self, old_parts: OldParts) {
+        for_any!(self, collection => collection.begin_capture(old_parts));
     }
 
     /// As [`Collection::capture_step`].

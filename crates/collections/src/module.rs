@@ -3,7 +3,7 @@
 //! A capture is a copy of the value. So a type shares the parts of a large value between its
 //! copies, and copies a part before it changes it.
 
-use crate::capture::{Part, Remains};
+use crate::capture::{OldParts, Part, Remains};
 use crate::defrag::{Cursor, Defrag};
 use crate::hasher::HashCode;
 use crate::{Collection, Kind};
@@ -360,7 +360,7 @@ unsafe impl Collection for Module {
         self.holder().captured.is_none()
     }
 
-    fn begin_capture(&mut self) {
+    fn begin_capture(&mut self, _: OldParts) {
         assert!(self.is_capturable(), "it is captured already");
         self.holder_mut().captured = Some(self.clone());
     }
@@ -449,7 +449,7 @@ mod tests {
             module.0 != address
         };
         assert!(moves(&mut module));
-        module.begin_capture();
+        module.begin_capture(OldParts::default());
         assert!(!moves(&mut module));
         module.get_mut::<Numbers>().expect("its type").0.push(2);
         let mut shown = None;

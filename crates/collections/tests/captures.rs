@@ -3,7 +3,9 @@
 
 use proptest::prelude::*;
 use std::collections::BTreeMap;
-use tessera_collections::capture::Part;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use tessera_collections::capture::{OldParts, Part};
 use tessera_collections::set::{Limits as SetLimits, Probe};
 use tessera_collections::sorted_set::Limits as SortedSetLimits;
 use tessera_collections::{Collection, Expiry, Hash, HashLimits, Set, SortedSet};
@@ -80,7 +82,8 @@ fn run<T: Collection>(
     for _ in 0..2 {
         let (expected, mut seen, mut more) = (content(&value), Seen::default(), true);
         assert!(value.is_capturable());
-        value.begin_capture();
+        let kept = Arc::default();
+        value.begin_capture(OldParts::within(&kept));
         for &what in acts {
             match what {
                 Act::Step(budget) if more => {
@@ -92,12 +95,13 @@ fn run<T: Collection>(
         }
         // A copy is not captured.
         let mut copy = value.clone();
-        copy.begin_capture();
+        copy.begin_capture(OldParts::default());
         drop(copy.end_capture());
         while more {
             more = value.capture_step(100, &mut |part| seen.take(part));
         }
         drop(value.end_capture());
+        assert_eq!(kept.load(Relaxed), 0);
         assert_eq!(seen.length, Some(expected.len() as u64));
         assert_eq!(seen.shown, expected);
     }
@@ -207,7 +211,7 @@ fn steps_after_removing<T: Collection>(
     budget: usize,
     remove: impl FnOnce(&mut T),
 ) -> usize {
-    value.begin_capture();
+    value.begin_capture(OldParts::default());
     remove(value);
     let (mut seen, mut steps) = (Seen::default(), 1);
     while value.capture_step(budget, &mut |part| seen.take(part)) {
@@ -273,7 +277,7 @@ fn the_capture_of_a_sorted_set_ends_while_an_import_adds_members_in_front_of_it(
     let expected = scores_of(&set);
     let mut seen = Seen::default();
     let mut steps = 0;
-    set.begin_capture();
+    set.begin_capture(OldParts::default());
     while set.capture_step(1, &mut |part| seen.take(part)) {
         import(&mut set, 2);
         steps += 1;

@@ -404,7 +404,8 @@ impl Keyspace {
         }
     }
 
-    /// About how many bytes of large values are deleted, and kept until a snapshot has shown them.
+    /// About how many bytes are kept only until a snapshot has shown them: deleted large values,
+    /// the old parts of changed ones, and flushed tables.
     pub fn kept_for_snapshot(&self) -> u64 {
         self.snapshots.large().kept_bytes()
     }

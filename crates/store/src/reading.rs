@@ -11,7 +11,7 @@ use crate::hash::KeyHash;
 use crate::slot::SlotGuard;
 use crate::snapshot::{BYTES_PER_STEP, LargeHead, Shown, is_large};
 use tessera_collections::AnyCollection;
-use tessera_collections::capture::Remains;
+use tessera_collections::capture::{OldParts, Remains};
 use tessera_collections::table::Item;
 
 /// A large value that is being read.
@@ -42,7 +42,7 @@ impl SlotGuard<'_> {
             return None;
         }
         let value = entry.value_address()?;
-        entry.edit_collection(AnyCollection::begin_capture);
+        entry.edit_collection(|any| any.begin_capture(OldParts::default()));
         Some(Reading { head: LargeHead::of(db, &entry), value, shown: 0 })
     }
 
@@ -78,7 +78,7 @@ impl SlotGuard<'_> {
         let entry = table.get_mut(&reading.head.key, hash.code);
         if let Some(mut entry) = entry.filter(|entry| entry.value_address() == Some(reading.value))
         {
-            entry.edit_collection(AnyCollection::begin_capture);
+            entry.edit_collection(|any| any.begin_capture(OldParts::default()));
         }
         remains
     }

@@ -8,7 +8,7 @@
 use super::field::Field;
 use super::{Expiry, FieldRef, Hash};
 use crate::Element;
-use crate::capture::{Part, Remains};
+use crate::capture::{OldPart, OldParts, Part, Remains};
 use crate::defrag::{Cursor, Defrag};
 use crate::hasher::{HashCode, hasher};
 use crate::table::{Elements, Ref, Table};
@@ -217,8 +217,8 @@ impl Fields {
     }
 
     /// As [`crate::Collection::begin_capture`].
-    pub(super) fn begin_capture(&mut self) {
-        self.table.begin_capture();
+    pub(super) fn begin_capture(&mut self, old_parts: OldParts) {
+        self.table.begin_capture(old_parts);
     }
 
     /// As [`crate::Collection::capture_step`].
@@ -268,6 +268,12 @@ impl Fields {
     /// As [`crate::Collection::defrag`].
     pub(super) fn defrag(&mut self, cursor: &mut Cursor, defrag: &mut Defrag) -> bool {
         self.table.defrag(cursor, defrag, Field::defrag)
+    }
+}
+
+impl OldPart for Field {
+    fn allocated(&self) -> usize {
+        self.memory()
     }
 }
 

@@ -13,7 +13,7 @@ mod field;
 mod fields;
 mod random;
 
-use crate::capture::{Part, Remains};
+use crate::capture::{OldParts, Part, Remains};
 use crate::collection::{AGING, Collection, Kind};
 use crate::defrag::{Cursor, Defrag};
 use crate::hasher::HashCode;
@@ -473,9 +473,9 @@ unsafe impl Collection for Hash {
         matches!(self, Hash::Table(fields) if !fields.is_captured())
     }
 
-    fn begin_capture(&mut self) {
+    fn begin_capture(&mut self, old_parts: OldParts) {
         let Hash::Table(fields) = self else { panic!("a hash that can be captured") };
-        fields.begin_capture();
+        fields.begin_capture(old_parts);
     }
 
     fn capture_step(&mut self, budget: usize, see: &mut dyn FnMut(Part<'_>)) -> bool {

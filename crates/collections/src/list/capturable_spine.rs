@@ -7,7 +7,7 @@
 use super::capture::{Capture, Range};
 use super::node::Node;
 use super::spine::{Place, Spine};
-use crate::capture::{Part, Remains};
+use crate::capture::{OldParts, Part, Remains};
 use crate::defrag::{Cursor, Defrag};
 use std::ops::Deref;
 
@@ -169,9 +169,9 @@ impl CapturableSpine {
     }
 
     /// Begins a capture.
-    pub(super) fn begin_capture(&mut self) {
+    pub(super) fn begin_capture(&mut self, old_parts: OldParts) {
         assert!(!self.is_captured(), "the list is captured already");
-        self.capture = Some(Box::new(Capture::new(&self.spine)));
+        self.capture = Some(Box::new(Capture::new(&self.spine, old_parts)));
     }
 
     /// As [`crate::Collection::capture_step`].

@@ -17,7 +17,7 @@
 
 use super::node::{Node, Unpacked};
 use super::spine::{Counted, Place, Spine};
-use crate::capture::Part;
+use crate::capture::{OldParts, Part};
 
 /// A stretch of the list: first the elements that have been passed, then the live ones. Every run
 /// but the last has live elements.
@@ -97,15 +97,17 @@ pub(super) struct Capture {
     found: (Place, usize),
     /// The number of nodes when it began, until that was shown.
     length: Option<usize>,
+    /// The memory of the saved nodes.
+    old_parts: OldParts,
 }
 
 impl Capture {
     /// A capture of this list.
-    pub(super) fn new(spine: &Spine) -> Capture {
+    pub(super) fn new(spine: &Spine, old_parts: OldParts) -> Capture {
         let mut runs = Spine::default();
         runs.push_back(Run { live: spine.elements(), ..Run::default() });
         let found = (first(&runs), 0);
-        Capture { runs, found, length: Some(spine.nodes()) }
+        Capture { runs, found, length: Some(spine.nodes()), old_parts }
     }
 
     /// Learns what the last change has come to: all it was told before is where that is going to
@@ -161,9 +163,11 @@ impl Capture {
         let run = self.runs.get(at);
         let Some(before) = offset.checked_sub(run.passed) else { return };
         let behind = run.live - before - count;
+        let node = node();
+        self.old_parts.add(node.memory());
         if before == 0 {
             self.runs.edit(at, |run| {
-                run.save_last(node());
+                run.save_last(node);
                 run.passed += count;
                 run.live = behind;
             });
@@ -174,14 +178,14 @@ impl Capture {
         let next = match self.runs.next(at).filter(|_| behind == 0) {
             Some(next) => {
                 self.runs.edit(next, |next| {
-                    next.save_first(node());
+                    next.save_first(node);
                     next.passed += count;
                 });
                 next
             }
             None => {
                 let mut rest = Run { saved: None, passed: count, live: behind };
-                rest.save_last(node());
+                rest.save_last(node);
                 self.runs.insert_after(at, rest)
             }
         };
@@ -249,7 +253,8 @@ impl Capture {
     fn node_was_shown(&mut self, count: usize) {
         let at = first(&self.runs);
         self.runs.edit(at, |run| {
-            if run.saved.is_some() {
+            if let Some(saved) = run.first_saved() {
+                self.old_parts.remove(saved.memory());
                 run.drop_first_saved();
             } else {
                 run.passed += count;

@@ -18,7 +18,7 @@ pub use limits::ListLimits;
 pub use node::NodeRef;
 pub use quicklist::Quicklist;
 
-use crate::capture::{Part, Remains};
+use crate::capture::{OldParts, Part, Remains};
 use crate::collection::{Collection, Kind};
 use crate::defrag::{Cursor, Defrag};
 use crate::hasher::HashCode;
@@ -407,10 +407,10 @@ unsafe impl Collection for List {
         matches!(self, List::Quick(list) if !list.is_captured())
     }
 
-    fn begin_capture(&mut self) {
+    fn begin_capture(&mut self, old_parts: OldParts) {
         match self {
             List::Packed(_) => panic!("a listpack is read at once"),
-            List::Quick(list) => list.begin_capture(),
+            List::Quick(list) => list.begin_capture(old_parts),
         }
     }
 

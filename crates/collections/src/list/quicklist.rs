@@ -17,7 +17,7 @@ pub(super) use super::node::NodeRef;
 use super::node::{Node, Unpacked, plain_element};
 use super::spine::Place;
 use super::{Direction, End, ListLimits};
-use crate::capture::{Part, Remains};
+use crate::capture::{OldParts, Part, Remains};
 use crate::defrag::{Cursor, Defrag};
 use crate::listpack::{Element, Listpack};
 use crate::undo;
@@ -319,8 +319,8 @@ impl Quicklist {
     }
 
     /// Begins a capture.
-    pub(super) fn begin_capture(&mut self) {
-        self.spine.begin_capture();
+    pub(super) fn begin_capture(&mut self, old_parts: OldParts) {
+        self.spine.begin_capture(old_parts);
     }
 
     /// As [`crate::Collection::capture_step`].

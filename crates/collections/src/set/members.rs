@@ -1,7 +1,7 @@
 //! The table of a large set, and its members.
 
 use super::{Probe, Set};
-use crate::capture::{Part, Remains};
+use crate::capture::{OldPart, OldParts, Part, Remains};
 use crate::defrag::{Cursor, Defrag};
 use crate::hasher::{HashCode, hasher};
 use crate::table::{self, Elements, Item, Place, Ref};
@@ -88,6 +88,12 @@ impl Member {
     fn defrag(&mut self, defrag: &mut Defrag) {
         // SAFETY: it was allocated with this layout, and this is the only pointer to it.
         self.0 = unsafe { defrag.block(self.0, layout(self.text().len())) };
+    }
+}
+
+impl OldPart for Member {
+    fn allocated(&self) -> usize {
+        self.memory()
     }
 }
 
@@ -218,8 +224,8 @@ impl Members {
     }
 
     /// As [`crate::Collection::begin_capture`].
-    pub(super) fn begin_capture(&mut self) {
-        self.0.begin_capture();
+    pub(super) fn begin_capture(&mut self, old_parts: OldParts) {
+        self.0.begin_capture(old_parts);
     }
 
     /// As [`crate::Collection::capture_step`].

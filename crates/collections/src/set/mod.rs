@@ -20,7 +20,7 @@ pub use int_set::{IntSet, Iter as IntSetIter};
 pub use members::{Iter as MembersIter, Member, Members};
 pub use probe::Probe;
 
-use crate::capture::{Part, Remains};
+use crate::capture::{OldParts, Part, Remains};
 use crate::collection::{Collection, Kind};
 use crate::defrag::{Cursor, Defrag};
 use crate::hasher::{HashCode, hasher};
@@ -360,9 +360,9 @@ unsafe impl Collection for Set {
         matches!(self, Set::Table(members) if !members.is_captured())
     }
 
-    fn begin_capture(&mut self) {
+    fn begin_capture(&mut self, old_parts: OldParts) {
         let Set::Table(members) = self else { panic!("a set that can be captured") };
-        members.begin_capture();
+        members.begin_capture(old_parts);
     }
 
     fn capture_step(&mut self, budget: usize, see: &mut dyn FnMut(Part<'_>)) -> bool {

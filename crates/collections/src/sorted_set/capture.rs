@@ -15,11 +15,14 @@
 use super::link::ordered;
 use super::member::Member;
 use super::ordered::Ordered;
-use crate::capture::{LEFT_OUT, Part};
+use crate::capture::{LEFT_OUT, OldParts, Part};
 use crate::hasher::{HashCode, hasher};
 use crate::set;
 use crate::table::Table;
 use std::cmp::Ordering;
+
+/// The bytes that an old member takes besides its text: its score and its place in the tree.
+const PER_MEMBER: usize = 48;
 
 /// The state of a capture.
 pub(super) struct Capture {
@@ -32,6 +35,8 @@ pub(super) struct Capture {
     old: Ordered,
     /// The texts of members that the walk would come to, and must not show.
     new: Table<set::Member>,
+    /// The memory of `old` and `new`.
+    old_parts: OldParts,
 }
 
 /// The position of the walk.
@@ -49,13 +54,14 @@ fn compare((score, text): (f64, &[u8]), (other_score, other_text): (f64, &[u8]))
 
 impl Capture {
     /// A capture of this many members.
-    pub(super) fn of(members: usize) -> Capture {
+    pub(super) fn of(members: usize, old_parts: OldParts) -> Capture {
         Capture {
             length: Some(members as u64),
             unshown: members,
             place: Place::Start,
             old: Ordered::default(),
             new: Table::default(),
+            old_parts,
         }
     }
 
@@ -70,6 +76,7 @@ impl Capture {
     /// A member comes to a place.
     pub(super) fn on_added(&mut self, text: &[u8], hash: HashCode, score: f64) {
         if !self.has_passed(text, score) {
+            self.old_parts.add(text.len());
             self.new.insert(hash, set::Member::new(text), hasher());
         }
     }
@@ -77,7 +84,13 @@ impl Capture {
     /// A member leaves its place. It is kept as it is now if it is still to be shown.
     pub(super) fn keep_old(&mut self, member: &Member, hash: HashCode) {
         let (text, score) = (member.text(), member.score());
-        if !self.has_passed(text, score) && self.new.take(text, hash, hasher()).is_none() {
+        if self.has_passed(text, score) {
+            return;
+        }
+        if self.new.take(text, hash, hasher()).is_some() {
+            self.old_parts.remove(text.len());
+        } else {
+            self.old_parts.add(text.len() + PER_MEMBER);
             self.old.insert(text, hash, score);
         }
     }
@@ -120,6 +133,11 @@ impl Capture {
                 true => LEFT_OUT,
                 false => Part::Scored { member, score }.show(see),
             };
+            if is_old {
+                self.old_parts.remove(member.len() + PER_MEMBER);
+            } else if is_left_out {
+                self.old_parts.remove(member.len());
+            }
             self.unshown -= usize::from(!is_left_out);
             shown_old += usize::from(is_old);
             last = Some((score, member));

@@ -21,7 +21,7 @@ mod tree;
 pub use ordered::Ordered;
 pub use range::{LexBound, LexRange, ScoreRange};
 
-use crate::capture::{Part, Remains};
+use crate::capture::{OldParts, Part, Remains};
 use crate::collection::{Collection, Kind};
 use crate::defrag::{Cursor, Defrag};
 use crate::hasher::{HashCode, hasher};
@@ -445,9 +445,9 @@ unsafe impl Collection for SortedSet {
         matches!(self, SortedSet::Tree(tree) if !tree.is_captured())
     }
 
-    fn begin_capture(&mut self) {
+    fn begin_capture(&mut self, old_parts: OldParts) {
         let SortedSet::Tree(tree) = self else { panic!("a sorted set that can be captured") };
-        tree.begin_capture();
+        tree.begin_capture(old_parts);
     }
 
     fn capture_step(&mut self, budget: usize, see: &mut dyn FnMut(Part<'_>)) -> bool {

@@ -9,7 +9,7 @@ use super::link::Link;
 use super::member::Member;
 use super::range::{LexRange, ScoreRange};
 use super::tree::Tree;
-use crate::capture::{Part, Remains};
+use crate::capture::{OldParts, Part, Remains};
 use crate::defrag::{Cursor, Defrag};
 use crate::hasher::{HashCode, hasher};
 use crate::table::{Table, prefetch};
@@ -194,9 +194,9 @@ impl Ordered {
     }
 
     /// As [`crate::Collection::begin_capture`].
-    pub(super) fn begin_capture(&mut self) {
+    pub(super) fn begin_capture(&mut self, old_parts: OldParts) {
         assert!(self.capture.is_none(), "one capture at a time");
-        self.capture = Some(Box::new(Capture::of(self.len())));
+        self.capture = Some(Box::new(Capture::of(self.len(), old_parts)));
     }
 
     /// As [`crate::Collection::capture_step`].

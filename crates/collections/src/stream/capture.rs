@@ -13,7 +13,7 @@ use super::id::StreamId;
 use super::load::StreamHistory;
 use super::node::Node;
 use super::walk::Walk;
-use crate::capture::Part;
+use crate::capture::{OldPart, OldParts, Part};
 use crate::listpack::Listpack;
 use std::fmt::{self, Debug};
 
@@ -143,13 +143,13 @@ enum Stage {
 
 impl Entries {
     /// Begins the capture of the entries of a stream that has this many groups.
-    pub(super) fn begin_capture(&mut self, groups: u64) {
+    pub(super) fn begin_capture(&mut self, groups: u64, old_parts: OldParts) {
         let nodes = &self.nodes;
         let counters = Some((self.max_deleted_id, self.added));
         let capture = EntriesCapture {
             stage: Stage::Length,
             len: nodes.len() as u64,
-            nodes: Walk::to(nodes.last().map(|at| nodes.get(at).first)),
+            nodes: Walk::to(nodes.last().map(|at| nodes.get(at).first), old_parts),
             history: StreamHistory { len: self.len, last_id: self.last_id, counters },
             first_id: self.first_id,
             groups,
@@ -185,6 +185,12 @@ impl Entries {
     /// Ends the capture, however far it is.
     pub(super) fn end_capture(&mut self) -> Option<Box<EntriesCapture>> {
         self.nodes.capture.take()
+    }
+}
+
+impl OldPart for Listpack {
+    fn allocated(&self) -> usize {
+        self.memory()
     }
 }
 

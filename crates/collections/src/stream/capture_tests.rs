@@ -1,6 +1,7 @@
 //! Captures of streams that change meanwhile, against copies made when the captures began.
 
 use super::*;
+use crate::capture::OldParts;
 use proptest::prelude::*;
 
 /// A part that outlives the step which showed it.
@@ -272,7 +273,7 @@ proptest! {
         let mut stream = Stream::new();
         before.iter().for_each(|op| apply(op, node_entries, &mut stream));
         let (expected, mut free) = (stream.clone(), stream.clone());
-        stream.begin_capture();
+        stream.begin_capture(OldParts::default());
         let (mut shown, mut more) = (Vec::new(), true);
         for (ops, budget) in meanwhile.iter().take(end_after) {
             for op in ops {
@@ -293,7 +294,7 @@ proptest! {
             prop_assert_eq!(parts_of(&loaded(&shown)), expected);
         }
         // Nothing of it is left: the next one begins anew.
-        stream.begin_capture();
+        stream.begin_capture(OldParts::default());
         prop_assert_eq!(rest(&mut stream), parts_of(&stream.clone()));
         drop(stream.end_capture());
     }
@@ -318,10 +319,10 @@ pub(super) fn stream_of(count: u64) -> Stream {
 #[test]
 fn a_copy_is_not_captured() {
     let mut stream = stream_of(3);
-    stream.begin_capture();
+    stream.begin_capture(OldParts::default());
     let mut copy = stream.clone();
     assert_eq!(copy, stream);
-    copy.begin_capture();
+    copy.begin_capture(OldParts::default());
     assert_eq!(rest(&mut copy), parts_of(&stream));
     drop(copy.end_capture());
     assert_eq!(rest(&mut stream), parts_of(&copy));
@@ -330,7 +331,7 @@ fn a_copy_is_not_captured() {
 #[test]
 fn an_empty_stream_is_shown_in_two_parts() {
     let mut stream = Stream::new();
-    stream.begin_capture();
+    stream.begin_capture(OldParts::default());
     let mut shown = Vec::new();
     assert!(step(&mut stream, 0, &mut shown));
     assert!(!step(&mut stream, 0, &mut shown));
@@ -343,7 +344,7 @@ fn an_empty_stream_is_shown_in_two_parts() {
 fn all_can_be_removed_while_it_is_captured() {
     let mut stream = stream_of(300);
     let expected = parts_of(&stream);
-    stream.begin_capture();
+    stream.begin_capture(OldParts::default());
     let mut shown = Vec::new();
     assert!(step(&mut stream, 1000, &mut shown));
     stream.entries.trim(Keep::Last(0), true, 0);
@@ -363,7 +364,7 @@ fn all_can_be_removed_while_it_is_captured() {
 #[test]
 fn the_end_takes_out_what_was_not_shown() {
     let mut stream = stream_of(10);
-    stream.begin_capture();
+    stream.begin_capture(OldParts::default());
     stream.entries.trim(Keep::Last(5), false, 0);
     stream.groups.get_mut(b"g").unwrap().acknowledge(StreamId::new(3, 0));
     drop(stream.end_capture());
@@ -380,7 +381,7 @@ fn a_step_passes_over_no_more_than_it_may_show() {
     group.assign(StreamId::MAX, Pending { consumer, time: 1, count: 1 });
     stream.groups.insert((*b"g").into(), group);
     let expected = parts_of(&stream);
-    stream.begin_capture();
+    stream.begin_capture(OldParts::default());
     let group = stream.groups.get_mut(b"g").unwrap();
     for ms in 1..=1000 {
         group.assign(StreamId::new(ms, 0), Pending { consumer, time: 1, count: 1 });
@@ -398,7 +399,7 @@ fn a_step_passes_over_no_more_than_it_may_show() {
 fn the_number_of_a_deleted_consumer_is_given_out_again() {
     let mut stream = stream_of(6);
     let expected = parts_of(&stream);
-    stream.begin_capture();
+    stream.begin_capture(OldParts::default());
     let group = stream.groups.get_mut(b"g").unwrap();
     let old = group.find(&[0]).unwrap();
     assert_eq!(group.delete_consumer(&[0]), Some(3));
@@ -417,7 +418,7 @@ fn the_number_of_a_deleted_consumer_is_given_out_again() {
 #[test]
 fn what_a_capture_does_not_show_of_consumers_is_not_put_aside() {
     let mut stream = stream_of(10);
-    stream.begin_capture();
+    stream.begin_capture(OldParts::default());
     let group = stream.groups.get_mut(b"g").unwrap();
     // Behind the last name; and what is pending is put aside by its own.
     for name in 2..100 {
@@ -442,7 +443,7 @@ fn groups_are_captured_when_they_change_or_their_turn_comes() {
     let captured =
         |stream: &Stream| stream.groups.values().filter(|group| group.capture.is_there()).count();
     let expected = parts_of(&stream);
-    stream.begin_capture();
+    stream.begin_capture(OldParts::default());
     assert_eq!(captured(&stream), 0);
     stream.groups.get_mut(&[70]).unwrap().last_id = StreamId::MAX;
     assert!(stream.groups.remove(&[80]));
@@ -467,7 +468,7 @@ fn groups_are_captured_when_they_change_or_their_turn_comes() {
 #[test]
 fn what_is_added_behind_the_end_is_not_put_aside() {
     let mut stream = stream_of(10);
-    stream.begin_capture();
+    stream.begin_capture(OldParts::default());
     for ms in 11..1000 {
         let id = StreamId::new(ms, 0);
         add(&mut stream, id, b"v", 1);
@@ -484,7 +485,7 @@ fn what_is_added_behind_the_end_is_not_put_aside() {
 fn the_records_of_producers_are_shown_once_and_as_they_were() {
     let (mut stream, before) = (Stream::new(), Idempotence::new(Retention::DEFAULT));
     stream.idempotence = Some(Arc::new(before.clone()));
-    stream.begin_capture();
+    stream.begin_capture(OldParts::default());
     Arc::make_mut(stream.idempotence.as_mut().unwrap()).record(b"p", b"m", StreamId::new(1, 0));
     let mut shown = Vec::new();
     let mut see = |part: Part<'_>| {

@@ -11,7 +11,7 @@ use super::capture::Step;
 use super::group::{ConsumerId, Group, Pending};
 use super::id::StreamId;
 use super::walk::Walk;
-use crate::capture::Part;
+use crate::capture::{OldPart, OldParts, Part};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The capture of a group.
@@ -38,6 +38,16 @@ pub(super) struct Frozen {
     pub(super) id: ConsumerId,
     pub(super) seen: i64,
     pub(super) active: Option<i64>,
+}
+
+impl OldPart for Frozen {}
+
+impl OldPart for Pending {}
+
+impl OldPart for Group {
+    fn allocated(&self) -> usize {
+        self.memory(1)
+    }
 }
 
 /// The part that the capture of a group shows next.
@@ -90,15 +100,15 @@ impl Ids {
 
 impl Group {
     /// Begins the capture of the group.
-    pub(super) fn begin_capture(&mut self) {
+    pub(super) fn begin_capture(&mut self, old_parts: OldParts) {
         let capture = GroupCapture {
             stage: Stage::Group,
             last_id: self.last_id,
             entries_read: self.entries_read,
             pending_count: self.pending() as u64,
-            pending: Walk::to(self.last_pending()),
+            pending: Walk::to(self.last_pending(), old_parts.sibling()),
             consumer_count: self.consumers() as u64,
-            consumers: Walk::to(self.last_name()),
+            consumers: Walk::to(self.last_name(), old_parts),
             ids: BTreeMap::new(),
             owned: Ids::default(),
         };

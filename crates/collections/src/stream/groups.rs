@@ -11,6 +11,7 @@ use super::group::{Group, GroupCursor};
 use super::group_capture::GroupCapture;
 use super::map::{self, Iter, KeyWalk, Rebuild};
 use super::walk::Walk;
+use crate::capture::OldParts;
 use crate::defrag::Defrag;
 use crate::undo;
 use std::collections::BTreeSet;
@@ -49,7 +50,7 @@ impl GroupsCapture {
     #[cold]
     fn before_change(&mut self, name: &[u8], group: &mut Group) {
         if self.walk.awaits(name) && self.captured.insert(name.into()) {
-            group.begin_capture();
+            group.begin_capture(self.walk.old_parts.sibling());
         }
     }
 }
@@ -189,10 +190,11 @@ impl Groups {
     }
 
     /// Begins the capture of all groups.
-    pub(super) fn begin_capture(&mut self) {
+    pub(super) fn begin_capture(&mut self, old_parts: OldParts) {
         let body = self.0.get_or_insert_default();
         let last = body.map.last_key_value().map(|(name, _)| name.clone());
-        body.capture.begin(GroupsCapture { walk: Walk::to(last), ..GroupsCapture::default() });
+        let walk = Walk::to(last, old_parts);
+        body.capture.begin(GroupsCapture { walk, ..GroupsCapture::default() });
     }
 
     /// How many parts of all groups, and groups, are put aside.

@@ -33,7 +33,7 @@ pub use idempotence::{Idempotence, Retention};
 pub use load::{GroupLoader, StreamHistory, StreamLoader};
 pub use range::{Range, RangeBack};
 
-use crate::capture::{Part, Remains};
+use crate::capture::{OldParts, Part, Remains};
 use crate::collection::{Collection, Kind};
 use crate::defrag::{Cursor, Defrag};
 use crate::hasher::HashCode;
@@ -230,10 +230,10 @@ unsafe impl Collection for Stream {
         !self.groups.is_captured()
     }
 
-    fn begin_capture(&mut self) {
+    fn begin_capture(&mut self, old_parts: OldParts) {
         let groups = self.groups.len() as u64;
-        self.entries.begin_capture(groups);
-        self.groups.begin_capture();
+        self.entries.begin_capture(groups, old_parts.sibling());
+        self.groups.begin_capture(old_parts);
         if let Some(idempotence) = self.idempotence.clone() {
             self.captured_idempotence.begin(idempotence);
         }

@@ -2,6 +2,7 @@
 
 use super::capture_tests::{add, stream_of};
 use super::*;
+use crate::capture::OldParts;
 use crate::listpack::{Corrupt, Element, Listpack};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
@@ -393,7 +394,7 @@ fn time_of_changes(mut stream: Stream, is_captured: bool) -> Duration {
     let (count, mut shown) = (stream.entries.len(), 0u64);
     let start = Instant::now();
     if is_captured {
-        stream.begin_capture();
+        stream.begin_capture(OldParts::default());
     }
     let mut more = is_captured;
     for ms in 1..=count {
@@ -450,7 +451,7 @@ fn neither_a_beginning_nor_an_estimate_goes_through_all_consumers() {
     }
     let copying = shortest(|| drop(stream.clone()));
     let beginning = shortest(|| {
-        stream.begin_capture();
+        stream.begin_capture(OldParts::default());
         // As a reader of the stream meets it.
         let group = stream.groups.get_mut(b"g").expect("it was made");
         let consumer = group.find(b"consumer 050000").expect("it was made");

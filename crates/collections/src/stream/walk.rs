@@ -7,6 +7,7 @@
 //! and those added behind its end, cost nothing.
 
 use super::capture::Step;
+use crate::capture::{OldPart, OldParts};
 use std::borrow::{Borrow, Cow};
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -20,18 +21,25 @@ pub(super) struct Walk<K, T> {
     /// Parts still to be passed that have changed since: what they were, `None` if they were not
     /// there.
     aside: BTreeMap<K, Option<T>>,
+    /// The memory of `aside`.
+    pub(super) old_parts: OldParts,
 }
 
 impl<K, T> Default for Walk<K, T> {
     fn default() -> Walk<K, T> {
-        Walk { passed: None, end: None, aside: BTreeMap::new() }
+        Walk { passed: None, end: None, aside: BTreeMap::new(), old_parts: OldParts::default() }
     }
 }
 
-impl<K: Ord + Clone, T> Walk<K, T> {
+impl<K: Ord + Clone, T: OldPart> Walk<K, T> {
     /// A walk up to the last part, if there is any.
-    pub(super) fn to(last: Option<K>) -> Walk<K, T> {
-        Walk { end: last, ..Walk::default() }
+    pub(super) fn to(last: Option<K>, old_parts: OldParts) -> Walk<K, T> {
+        Walk { passed: None, end: last, aside: BTreeMap::new(), old_parts }
+    }
+
+    /// The bytes of an entry of `aside`, whose nodes may be half empty.
+    fn memory_of(old: Option<&T>) -> usize {
+        2 * size_of::<(K, Option<T>)>() + old.map_or(0, T::allocated)
     }
 
     /// Whether all parts were passed.
@@ -65,7 +73,9 @@ impl<K: Ord + Clone, T> Walk<K, T> {
     /// before.
     pub(super) fn keep(&mut self, key: &K, old: impl FnOnce() -> Option<T>) {
         if self.awaits::<K>(key) {
-            self.aside.insert(key.clone(), old());
+            let old = old();
+            self.old_parts.add(Self::memory_of(old.as_ref()));
+            self.aside.insert(key.clone(), old);
         }
     }
 
@@ -90,6 +100,9 @@ impl<K: Ord + Clone, T> Walk<K, T> {
     /// The next part is passed, whose key this is. Gives what was put aside of it.
     pub(super) fn pass(&mut self, key: K) -> Option<T> {
         let old = self.aside.remove(&key);
+        if let Some(old) = &old {
+            self.old_parts.remove(Self::memory_of(old.as_ref()));
+        }
         self.end.take_if(|end| *end == key);
         self.passed = Some(key);
         old.flatten()
@@ -118,6 +131,7 @@ impl<K: Ord + Clone, T> Walk<K, T> {
             } else {
                 let aside = self.aside.pop_first();
                 let (key, old) = aside.expect("the last part is present or put aside");
+                self.old_parts.remove(Self::memory_of(old.as_ref()));
                 // The part that is there now, if any, is another one.
                 present.next_if(|&(present, _)| *present == key);
                 match old {

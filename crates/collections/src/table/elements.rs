@@ -11,7 +11,7 @@
 //! Deliberately not here: what elements are, and what is shown of them.
 
 use super::{Item, Place, RefMut, Table};
-use crate::capture::{LEFT_OUT, Remains};
+use crate::capture::{LEFT_OUT, OldPart, OldParts, Remains};
 use crate::defrag::{Cursor, Defrag};
 use crate::hasher::{HashCode, hasher};
 use crate::set::Member;
@@ -39,6 +39,8 @@ struct Capture<T: Item> {
     /// Whether the walk may stand within a bucket of the table: that has shrunk, or is less fine
     /// than the old elements' table.
     is_within: bool,
+    /// The memory of `old` and `new`.
+    old_parts: OldParts,
 }
 
 impl<T: Item> Default for Elements<T> {
@@ -55,7 +57,7 @@ impl<T: Item> Deref for Elements<T> {
     }
 }
 
-impl<T: Item + Clone + Send + 'static> Elements<T> {
+impl<T: Item + OldPart + Clone + Send + 'static> Elements<T> {
     /// Adds an element that is not there.
     #[inline]
     pub(crate) fn insert(&mut self, hash: HashCode, element: T) {
@@ -130,7 +132,7 @@ impl<T: Item + Clone + Send + 'static> Elements<T> {
     ///
     /// # Panics
     /// If a capture is under way.
-    pub(crate) fn begin_capture(&mut self) {
+    pub(crate) fn begin_capture(&mut self, old_parts: OldParts) {
         assert!(self.capture.is_none(), "one capture at a time");
         self.capture = Some(Box::new(Capture {
             length: Some(self.table.len() as u64),
@@ -138,6 +140,7 @@ impl<T: Item + Clone + Send + 'static> Elements<T> {
             old: Table::default(),
             new: Table::default(),
             is_within: false,
+            old_parts,
         }));
     }
 
@@ -174,7 +177,7 @@ fn rank(hash: HashCode) -> u64 {
     hash.index_bits().reverse_bits()
 }
 
-impl<T: Item + Clone> Capture<T> {
+impl<T: Item + OldPart + Clone> Capture<T> {
     fn has_passed(&self, hash: HashCode) -> bool {
         self.cursor.is_none_or(|cursor| rank(hash) < cursor.reverse_bits())
     }
@@ -182,24 +185,43 @@ impl<T: Item + Clone> Capture<T> {
     /// An element is added.
     fn on_added(&mut self, key: &[u8], hash: HashCode) {
         if !self.has_passed(hash) {
-            self.new.insert(hash, Member::new(key), hasher());
+            self.remember_new(key, hash);
         }
     }
 
     /// An element is about to change.
     fn on_change(&mut self, element: &T, hash: HashCode) {
         if !self.has_passed(hash) && self.new.find(element.key(), hash).is_none() {
-            self.new.insert(hash, Member::new(element.key()), hasher());
-            self.old.insert(hash, element.clone(), hasher());
+            self.remember_new(element.key(), hash);
+            self.keep_old(element.clone(), hash);
         }
     }
 
     /// An element has been removed.
     fn on_removed(&mut self, element: T, hash: HashCode) {
         self.is_within = true;
-        if !self.has_passed(hash) && self.new.take(element.key(), hash, hasher()).is_none() {
-            self.old.insert(hash, element, hasher());
+        if !self.has_passed(hash) && !self.forget_new(element.key(), hash) {
+            self.keep_old(element, hash);
         }
+    }
+
+    fn keep_old(&mut self, element: T, hash: HashCode) {
+        self.old_parts.add(element.allocated());
+        self.old.insert(hash, element, hasher());
+    }
+
+    fn remember_new(&mut self, key: &[u8], hash: HashCode) {
+        self.old_parts.add(key.len());
+        self.new.insert(hash, Member::new(key), hasher());
+    }
+
+    /// Returns whether the element was new.
+    fn forget_new(&mut self, key: &[u8], hash: HashCode) -> bool {
+        let was_new = self.new.take(key, hash, hasher()).is_some();
+        if was_new {
+            self.old_parts.remove(key.len());
+        }
+        was_new
     }
 
     /// Goes on by a bucket of whichever table has the smaller ones; gives what that has cost.
@@ -222,7 +244,9 @@ impl<T: Item + Clone> Capture<T> {
         });
         while let Some((place, hash)) = self.first_passed(cursor) {
             // SAFETY: the place was just found.
-            cost += see(&unsafe { self.old.remove(place, hash, true, hasher()) });
+            let old = unsafe { self.old.remove(place, hash, true, hasher()) };
+            cost += see(&old);
+            self.old_parts.remove(old.allocated());
         }
         cost
     }
@@ -232,7 +256,7 @@ impl<T: Item + Clone> Capture<T> {
     fn is_left_out(&mut self, element: &T, cursor: u64) -> bool {
         let hash = hasher().hash(element.key());
         let is_here = rank(hash) >= cursor.reverse_bits() && self.has_passed(hash);
-        !is_here || self.new.take(element.key(), hash, hasher()).is_some()
+        !is_here || self.forget_new(element.key(), hash)
     }
 
     /// An old element that the walk has passed, in the bucket at this cursor.

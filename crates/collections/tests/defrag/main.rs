@@ -3,6 +3,7 @@
 mod allocator;
 mod values;
 
+use tessera_collections::capture::OldParts;
 use tessera_collections::defrag::{Cursor, Defrag};
 use tessera_collections::{AnyCollection, SharedBytes, growth};
 use values::{TYPES, add, filled, remove, thinned};
@@ -81,7 +82,7 @@ fn a_walk_completes_after_another_was_abandoned() {
 fn next_parts(value: &mut AnyCollection) -> Vec<String> {
     let mut parts = Vec::new();
     if value.is_capturable() {
-        value.begin_capture();
+        value.begin_capture(OldParts::default());
     } else if !value.capture_step(300, &mut |part| parts.push(format!("{part:?}"))) {
         drop(value.end_capture());
     }
@@ -120,7 +121,7 @@ fn with_address(value: AnyCollection) -> (AnyCollection, usize) {
 fn a_captured_value_keeps_its_address() {
     for new in TYPES {
         let (mut value, address) = with_address(filled(new(), 50));
-        value.begin_capture();
+        value.begin_capture(OldParts::default());
         assert!(!step(&mut value, &mut Cursor::default(), usize::MAX));
         assert_eq!(with_address(value).1, address);
     }

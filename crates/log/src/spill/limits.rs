@@ -59,7 +59,8 @@ pub struct MemoryUse {
     pub used: u64,
     /// The part of the log that is due to spill, and the copies of old values for a snapshot.
     pub in_transit: u64,
-    /// The large values that have left the keyspace, and that a snapshot still needs.
+    /// The data that has left the keyspace, and that a snapshot still needs: large values, their
+    /// replaced parts, and flushed tables.
     pub deleted: u64,
 }
 
@@ -84,7 +85,7 @@ impl MemoryUse {
     pub fn is_short(&self) -> bool {
         let budget = self.budget;
         match self.limit {
-            // Deleting a value has not made the process larger.
+            // The deleted data cannot outgrow the data that the snapshot began with.
             0 => self.in_transit > budget,
             limit => self.in_transit + self.deleted > budget && self.used > limit + budget,
         }

@@ -23,6 +23,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use tessera_collections::Kind;
+use tessera_collections::capture::OldParts;
 use tessera_collections::hasher::KeyHasher;
 use tessera_collections::table::{Item, Table};
 use tessera_slot::{Millis, Slot};
@@ -148,6 +149,7 @@ pub(super) struct TextCapture {
     shown: usize,
     /// By their numbers: those that have been changed since, and are still to be shown.
     aside: BTreeMap<usize, Box<[u8]>>,
+    old_parts: OldParts,
 }
 
 /// The large values of a snapshot.
@@ -158,6 +160,8 @@ pub(crate) struct LargeValues {
     count: AtomicUsize,
     /// About how many bytes have left the keyspace, and are kept.
     kept_bytes: AtomicU64,
+    /// About how many bytes the old parts of changed values take, and flushed tables.
+    old_parts: Arc<AtomicU64>,
     /// A leaf: nothing is locked under it, and nothing is copied or freed.
     values: RwLock<Values>,
 }
@@ -216,11 +220,16 @@ impl LargeValues {
     pub(super) fn begin(&self, home: usize, hash: KeyHash, entry: &mut Entry) {
         let head = LargeHead::of(home, entry);
         let len = head.len;
-        entry.edit_collection(|any| any.begin_capture());
+        entry.edit_collection(|any| any.begin_capture(self.old_parts()));
         let large = Large {
             head: Arc::new(head),
             place: Place::Taken,
-            text: TextCapture { len, ..TextCapture::default() },
+            text: TextCapture {
+                len,
+                shown: 0,
+                aside: BTreeMap::new(),
+                old_parts: self.old_parts(),
+            },
             kept_bytes: 0,
         };
         let address = entry.value_address().expect("a large value has an allocation of its own");
@@ -231,9 +240,14 @@ impl LargeValues {
         self.count.fetch_add(1, Relaxed);
     }
 
+    /// A new count that is included in [`LargeValues::kept_bytes`].
+    pub(super) fn old_parts(&self) -> OldParts {
+        OldParts::within(&self.old_parts)
+    }
+
     /// About how many bytes have left the keyspace, and are kept until they have been shown.
     pub(crate) fn kept_bytes(&self) -> u64 {
-        self.kept_bytes.load(Relaxed)
+        self.kept_bytes.load(Relaxed) + self.old_parts.load(Relaxed)
     }
 
     /// Takes an entry that leaves the keyspace, if its value is captured, and gives about how many
@@ -430,7 +444,10 @@ impl TextCapture {
         }
         for block in range.start / BLOCK..=(range.end - 1) / BLOCK {
             let at = self.bytes_of(block);
-            self.aside.entry(block).or_insert_with(|| bytes[at].into());
+            self.aside.entry(block).or_insert_with(|| {
+                self.old_parts.add(at.len());
+                bytes[at].into()
+            });
         }
     }
 
@@ -444,7 +461,10 @@ impl TextCapture {
         let at = self.bytes_of(block);
         self.shown = at.end;
         match self.aside.remove(&block) {
-            Some(old) => see(&old),
+            Some(old) => {
+                see(&old);
+                self.old_parts.remove(old.len());
+            }
             None => see(&bytes[at]),
         }
         self.shown < self.len

@@ -20,6 +20,7 @@
 
 mod large;
 
+use crate::discard::SAMPLES;
 use crate::entry::{Entry, StringRef};
 use crate::hash::KeyHash;
 use crate::keyspace::{ExclusiveGuard, Keyspace, SharedGuard};
@@ -28,7 +29,7 @@ use parking_lot::{Mutex, RwLock};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use tessera_collections::AnyCollection;
-use tessera_collections::capture::{Part, Remains};
+use tessera_collections::capture::{OldParts, Part, Remains};
 use tessera_collections::table::Table;
 use tessera_slot::{Slot, SlotSet};
 
@@ -99,6 +100,15 @@ struct FlushedTable {
     /// Its database's number at the start.
     home: usize,
     table: Table<Entry>,
+    /// Counts its memory until it is freed.
+    _counted: OldParts,
+}
+
+/// An estimate of the bytes that a table takes with its entries.
+fn memory_of(table: &Table<Entry>) -> usize {
+    let seen = table.len().min(SAMPLES);
+    let of_seen: usize = table.iter().take(seen).map(|entry| entry.allocated(SAMPLES)).sum();
+    table.memory() + of_seen / seen.max(1) * table.len()
 }
 
 /// The snapshot under way, as writers need to know it.
@@ -207,7 +217,10 @@ impl Snapshots {
         table: Table<Entry>,
     ) -> Option<Table<Entry>> {
         if !table.is_empty() && self.pending(walked).is_some() {
-            self.flushed.lock().push(FlushedTable { slot, home: self.home_of(db), table });
+            let mut counted = self.large.old_parts();
+            counted.add(memory_of(&table));
+            let home = self.home_of(db);
+            self.flushed.lock().push(FlushedTable { slot, home, table, _counted: counted });
             return None;
         }
         Some(table)
@@ -226,7 +239,7 @@ pub struct Snapshot {
     /// The flushed table under way.
     flushed: Option<FlushedTable>,
     /// Flushed tables that have been shown. They are freed at the end, when no lock is held.
-    spent: Vec<Table<Entry>>,
+    spent: Vec<FlushedTable>,
     /// The large value under way.
     large: Option<Showing>,
     /// It is of all slots.
@@ -415,21 +428,22 @@ impl Snapshot {
             self.flushed = self.keyspace.snapshots().flushed.lock().pop();
             self.bucket = 0;
         }
-        let Some(FlushedTable { slot, home, mut table }) = self.flushed.take() else {
+        let Some(mut flushed) = self.flushed.take() else {
             self.ended = true;
             return false;
         };
+        let FlushedTable { slot, home, ref mut table, .. } = flushed;
         let end = (self.bucket + BUCKETS_PER_STEP).min(table.bucket_count());
         for bucket in self.bucket..end {
-            self.show(home, &mut table, bucket, see);
+            self.show(home, table, bucket, see);
         }
         // Large values are found by their keys in the keyspace, or kept.
-        self.keyspace.snapshots().large.rescue(slot, &mut table, self.keyspace.hasher());
+        self.keyspace.snapshots().large.rescue(slot, table, self.keyspace.hasher());
         self.bucket = end;
         if end < table.bucket_count() {
-            self.flushed = Some(FlushedTable { slot, home, table });
+            self.flushed = Some(flushed);
         } else {
-            self.spent.push(table);
+            self.spent.push(flushed);
         }
         true
     }

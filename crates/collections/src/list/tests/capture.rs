@@ -1,6 +1,7 @@
 //! Captures of lists that are changed meanwhile: they show the list as it was when they began.
 
 use super::*;
+use crate::capture::OldParts;
 use proptest::prelude::*;
 use std::time::{Duration, Instant};
 
@@ -75,7 +76,7 @@ proptest! {
         let mut list = quick_list(&texts, limits);
         let mut model = texts.clone();
         let (mut shown, mut has_more) = (Shown::default(), true);
-        list.begin_capture();
+        list.begin_capture(OldParts::default());
         for event in events {
             match event {
                 Event::Change(op) => apply(op, &mut list, &mut model, &mut limits),
@@ -128,7 +129,7 @@ fn a_step_shows_about_as_much_as_it_is_asked_for() {
     const BUDGET: usize = 20_000;
     let texts = numbers(0..30_000);
     let mut list = quick_list(&texts, ListLimits::default());
-    list.begin_capture();
+    list.begin_capture(OldParts::default());
     let (mut shown, mut nodes) = (Shown::default(), 0);
     while step(&mut list, BUDGET, &mut shown) {
         // Nodes are of 8 KiB.
@@ -142,7 +143,7 @@ fn a_step_shows_about_as_much_as_it_is_asked_for() {
 fn a_copy_is_not_captured() {
     let texts = numbers(0..3000);
     let mut list = quick_list(&texts, ListLimits::default());
-    list.begin_capture();
+    list.begin_capture(OldParts::default());
     let mut copy = list.clone();
     copy.remove_range(0, 2999, ListLimits::default());
     assert_eq!(copy.encoding(), "listpack", "it shrinks");
@@ -154,7 +155,7 @@ fn a_list_that_is_captured_is_no_listpack_until_the_capture_has_ended() {
     let (texts, limits) = (numbers(0..3000), ListLimits::default());
     let mut list = quick_list(&texts, limits);
     assert!(list.is_capturable() && !List::new().is_capturable());
-    list.begin_capture();
+    list.begin_capture(OldParts::default());
     list.remove_range(1, 2999, limits);
     assert_eq!(list.encoding(), "quicklist");
     assert!(list.pop(End::Left, limits, |_| ()).is_some());
@@ -171,10 +172,10 @@ fn a_list_can_be_captured_again() {
     let (texts, limits) = (numbers(0..3000), ListLimits::default());
     let mut list = quick_list(&texts, limits);
     drop(list.end_capture());
-    list.begin_capture();
+    list.begin_capture(OldParts::default());
     list.remove_range(0, 1000, limits);
     drop(list.end_capture());
-    list.begin_capture();
+    list.begin_capture(OldParts::default());
     list.remove_range(0, 1000, limits);
     assert_eq!(show_all(&mut list), texts[1000..]);
 }
@@ -193,7 +194,7 @@ fn large_elements_are_moved_aside_and_not_copied() {
         before.push(address(element));
         ControlFlow::<()>::Continue(())
     });
-    list.begin_capture();
+    list.begin_capture(OldParts::default());
     assert!(list.set(1, &[9; 100_000], limits) && list.set(2, b"small", limits));
     list.pop(End::Right, limits, |_| ());
     let mut after = Vec::new();
@@ -224,7 +225,7 @@ fn beginning_and_changing_both_ends_takes_no_longer_for_a_long_list() {
     let (texts, limits) = (numbers(0..MANY), ListLimits::new(1, 0));
     let mut list = quick_list(&texts, limits);
     let took = time(|| {
-        list.begin_capture();
+        list.begin_capture(OldParts::default());
         for end in [End::Left, End::Right].repeat(10_000) {
             list.pop(end, limits, |_| ());
             list.push(end, [b"new".as_slice()].into_iter(), limits);
@@ -241,7 +242,7 @@ fn beginning_and_changing_both_ends_takes_no_longer_for_a_long_list() {
 fn trimming_moves_nodes_aside() {
     let (texts, limits) = (numbers(0..MANY), ListLimits::new(8, 0));
     let mut list = quick_list(&texts, limits);
-    list.begin_capture();
+    list.begin_capture(OldParts::default());
     let took = time(|| {
         list.remove_range(10, MANY / 2, limits);
         list.remove_range(10, MANY / 2 - 20, limits);
@@ -256,7 +257,7 @@ fn trimming_moves_nodes_aside() {
 fn a_list_that_is_changed_everywhere_is_described_by_its_nodes() {
     let (texts, limits) = (numbers(0..MANY), ListLimits::default());
     let mut list = quick_list(&texts, limits);
-    list.begin_capture();
+    list.begin_capture(OldParts::default());
     let took = time(|| {
         for number in 0..50_000 {
             assert!(list.set(number * 7_919 % MANY, b"new", limits));
@@ -275,7 +276,7 @@ fn steps_find_their_way_through_many_runs() {
     // Every other node of a hundred thousand is kept aside.
     let (texts, limits) = (numbers(0..100_000), ListLimits::new(1, 0));
     let mut list = quick_list(&texts, limits);
-    list.begin_capture();
+    list.begin_capture(OldParts::default());
     (0..100_000).step_by(2).for_each(|number| assert!(list.set(number, b"new", limits)));
     let mut shown = Vec::new();
     let took = time(|| shown = show_all(&mut list));
@@ -291,7 +292,7 @@ fn times_as_long(each: usize, limits: ListLimits, what: impl Fn(&mut List)) -> f
     let mut list = quick_list(&texts, limits);
     let mut copy = list.clone();
     let without = time(|| what(&mut copy));
-    list.begin_capture();
+    list.begin_capture(OldParts::default());
     let with = time(|| what(&mut list));
     validate(&list);
     assert!(show_all(&mut list) == texts);

@@ -1,5 +1,6 @@
 //! Data in transit waits on disk: slow and stalled readers cost neither memory nor their transfer.
 
+mod old_parts;
 mod restarts;
 
 use crate::common::eventually;
