@@ -31,6 +31,7 @@ pub use client::acl::certificate::log_in_by_certificate;
 pub use client::acl::lines::config_users;
 pub use client::acl::{Acl, Users, UsersError};
 pub use client::memory::{EvictedClients, client_memory_limit};
+pub use client::output_limit::Excess;
 pub use client::registry::{
     AckWait, ClientActivity, ClientBuffers, ClientFilter, ClientInfo, ClientKind, ClientNames,
     ClientOptions, ClientSocket, ClientTransaction, ClientWait, Clients, UNBLOCKED,

@@ -2,6 +2,7 @@
 
 pub(crate) mod acl;
 pub(crate) mod memory;
+pub(crate) mod output_limit;
 pub(crate) mod registry;
 pub(crate) mod remote;
 pub(crate) mod session;

@@ -8,7 +8,6 @@
 use super::held::Holding;
 use super::shared::{PARTS, SharedStrings};
 use super::spare::{PIECE, Spare};
-use crate::net::output_limit::Excess;
 use crate::net::socket::ClientSocket;
 use rustix::io::Errno;
 use std::collections::VecDeque;
@@ -16,6 +15,7 @@ use std::io::IoSlice;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_config::Config;
 use tessera_config::special::OutputLimit;
+use tessera_engine::Excess;
 use tessera_engine::{ClientInfo, ClientKind};
 use tessera_replication::{Held, HeldReplies, Release};
 use tessera_resp::Reply;

@@ -3,6 +3,5 @@
 pub(crate) mod accept;
 pub(crate) mod listeners;
 pub(crate) mod outgoing;
-pub(crate) mod output_limit;
 pub(crate) mod socket;
 pub(crate) mod tls;

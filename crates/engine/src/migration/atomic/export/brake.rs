@@ -13,6 +13,7 @@
 //! A target that takes nothing at all holds no writer back.
 
 use super::ExportLimits;
+use crate::Excess;
 use tessera_config::special::OutputLimit;
 use tessera_slot::Millis;
 
@@ -60,8 +61,7 @@ pub(super) struct Brake {
     looked: Option<(Millis, u64)>,
     /// The first ceiling, and [`Backlog::logged`] at that time.
     ceiling: Option<(u64, u64)>,
-    /// Since when the pending writes are beyond the soft limit.
-    above_soft_limit: Option<Millis>,
+    excess: Excess,
 }
 
 impl Brake {
@@ -70,7 +70,7 @@ impl Brake {
         let must_wait = if let Some(limit) = limits.spill {
             let room = limit as f64 * (6.0 + snapshot_done) / 8.0;
             is_catching_up && self.is_above_ceiling(backlog, limits) || pending > room as u64
-        } else if self.is_too_much(backlog, &limits.output) && is_stalled {
+        } else if self.excess.is_too_much(pending, &limits.output, backlog.now) && is_stalled {
             return Verdict::Overrun;
         } else {
             is_catching_up && self.is_in_share(backlog)
@@ -95,14 +95,6 @@ impl Brake {
         // The whole period is taken only from writers that are ahead of the target.
         let most = if lag == 0 { PERIOD - 1 } else { PERIOD };
         now.0 % PERIOD < self.share.min(most)
-    }
-
-    fn is_too_much(&mut self, backlog: &Backlog, limit: &OutputLimit) -> bool {
-        let reaches = |bytes: u64| bytes > 0 && backlog.pending >= bytes;
-        let since = self.above_soft_limit.unwrap_or(backlog.now);
-        self.above_soft_limit = reaches(limit.soft_bytes).then_some(since);
-        let is_overdue = backlog.now.since(since) >= limit.soft_seconds * 1000;
-        reaches(limit.hard_bytes) || reaches(limit.soft_bytes) && is_overdue
     }
 }
 

@@ -5,11 +5,11 @@ use tessera_slot::Millis;
 
 /// Since when the pending output is beyond the soft limit, by the monotonic clock.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Excess(Option<Millis>);
+pub struct Excess(Option<Millis>);
 
 impl Excess {
     /// Whether so many bytes are too much now.
-    pub(crate) fn is_too_much(&mut self, pending: u64, limit: &OutputLimit, now: Millis) -> bool {
+    pub fn is_too_much(&mut self, pending: u64, limit: &OutputLimit, now: Millis) -> bool {
         if limit.hard_bytes > 0 && pending >= limit.hard_bytes {
             return true;
         }
