@@ -124,9 +124,9 @@ impl Receiver {
                 self.data = load(&self.payload);
                 return Some(LinkEvent::Loaded);
             }
-            LinkEffect::Resume { id, renamed } => {
+            LinkEffect::Resume { id } => {
                 self.partial_resyncs += 1;
-                if renamed {
+                if id != self.log.identity().id {
                     self.log.shift_replication_id(id);
                 }
             }

@@ -139,8 +139,6 @@ pub enum LinkEffect {
         /// known by the old one (`Log::shift_replication_id`), and replicas of this replica must
         /// reconnect.
         id: ReplId,
-        /// Whether the name is a new one.
-        renamed: bool,
     },
     /// A piece of the stream of commands. Each command that is whole is appended to the replication
     /// log as it is, applied, and reported by `Applied`; the beginning of one that is not waits for
@@ -561,9 +559,8 @@ impl ReplicaLink {
                     return Err(LinkFault::Protocol(text.to_owned()));
                 };
                 let id = new_id.unwrap_or(position.id);
-                let renamed = id != position.id;
                 position.id = id;
-                effects.push(LinkEffect::Resume { id, renamed });
+                effects.push(LinkEffect::Resume { id });
                 self.stream(now, effects);
             }
         }

@@ -328,7 +328,7 @@ fn partial_resync_after_a_lost_connection() {
     assert_eq!(trace.receive("+OK\r\n+OK\r\n+OK\r\n"), [sent(&[&psync])]);
     // The primary was replaced meanwhile: the same replication log under a new name.
     let effects = trace.receive(format!("+CONTINUE {}\r\n*1\r\n", repl_id(2)));
-    let resume = LinkEffect::Resume { id: repl_id(2), renamed: true };
+    let resume = LinkEffect::Resume { id: repl_id(2) };
     assert_eq!(effects, [resume, sent(&["REPLCONF ACK 150"]), LinkEffect::Stream(52..56)]);
     let position = Position { id: repl_id(2), offset: Offset(150) };
     assert_eq!(trace.link.position(), Some(position));
@@ -339,7 +339,7 @@ fn partial_resync_after_a_lost_connection() {
 #[test]
 fn continue_without_a_name_keeps_it() {
     let at = Position { id: repl_id(1), offset: Offset(9) };
-    let resume = LinkEffect::Resume { id: repl_id(1), renamed: false };
+    let resume = LinkEffect::Resume { id: repl_id(1) };
     let effects = Trace::at_psync(Some(at)).receive("+CONTINUE\r\n");
     assert_eq!(effects, [resume, sent(&["REPLCONF ACK 9"])]);
     // The replica did not ask to continue.

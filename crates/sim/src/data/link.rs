@@ -227,7 +227,7 @@ impl Node {
             LinkEffect::Payload(range) => receiver.payload.extend_from_slice(&received[range]),
             LinkEffect::PayloadHeld(bytes) => receiver.payload.extend(bytes),
             LinkEffect::EndPayload => receiver.payload_ended = true,
-            LinkEffect::Resume { id, .. } => {
+            LinkEffect::Resume { id } => {
                 if id != self.engine.log.identity().id {
                     let (before, at) = self.engine.log.resume_position();
                     self.engine.log.shift_replication_id(id);

@@ -353,7 +353,7 @@ impl Receiver {
             LinkEffect::Payload(range) => self.payload.extend(&received[range]),
             LinkEffect::PayloadHeld(bytes) => self.payload.extend(bytes),
             LinkEffect::EndPayload => self.payload_ended = true,
-            LinkEffect::Resume { id, .. } => {
+            LinkEffect::Resume { id } => {
                 self.resume(id);
                 self.server.failover.note_reply(true);
             }
