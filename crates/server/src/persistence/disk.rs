@@ -8,6 +8,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tessera_persist::{Disk, DiskFile};
 
+/// The size from which a removed file is freed in the background, in bytes.
+const SLOW_TO_FREE: u64 = 16 << 20;
+
 /// A directory of the file system.
 #[derive(Clone, Debug)]
 pub(crate) struct OsDisk(Arc<Path>);
@@ -61,7 +64,17 @@ impl Disk for OsDisk {
     }
 
     fn remove(&self, name: &str) -> Result<()> {
-        std::fs::remove_file(self.path(name))
+        // The blocks are freed when the last descriptor is closed, which can take a second for each
+        // gigabyte. The thread of the append-only file must not wait for that, since writes do.
+        let path = self.path(name);
+        let is_large = std::fs::metadata(&path).is_ok_and(|file| file.len() >= SLOW_TO_FREE);
+        let kept_open = if is_large { File::open(&path).ok() } else { None };
+        std::fs::remove_file(&path)?;
+        if let Some(file) = kept_open {
+            // If the thread cannot start, the file is closed here.
+            let _ = std::thread::Builder::new().name("close".to_owned()).spawn(|| drop(file));
+        }
+        Ok(())
     }
 
     fn list(&self, dir: &str) -> Result<Vec<String>> {
@@ -185,5 +198,15 @@ mod tests {
         disk.remove("sub/b").expect("it is there");
         let error = disk.read("sub/b", 0).expect_err("it is gone");
         assert_eq!(error.kind(), ErrorKind::NotFound);
+    }
+
+    #[test]
+    fn a_large_file_loses_its_name_at_once() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let disk = OsDisk::at(dir.path().to_str().expect("it is text"));
+        disk.create("a").expect("a file").truncate(SLOW_TO_FREE).expect("it can be sparse");
+        disk.remove("a").expect("it is there");
+        assert!(disk.list("").expect("it is there").is_empty());
+        assert_eq!(disk.remove("a").expect_err("it is gone").kind(), ErrorKind::NotFound);
     }
 }
