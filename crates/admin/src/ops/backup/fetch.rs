@@ -94,16 +94,20 @@ pub(super) fn all(
     Ok(fetched)
 }
 
-/// An estimate of a snapshot's size, of which `bytes` have arrived. Nodes before 0.4.0 report only
-/// the share of the keys that they have written.
+/// An estimate of a snapshot's size, of which `bytes` have arrived.
 fn size(node: &mut Node, bytes: u64) -> Option<u64> {
-    let info = node.try_ask(&["INFO", "persistence", "transfers"]).ok().and_then(|it| it.text());
-    let transfers = info.as_deref()?.lines().filter_map(Transfer::parse);
+    let info = node.try_ask(&["INFO", "persistence", "transfers"]).ok()?.text()?;
+    size_by_info(&info, bytes)
+}
+
+/// Nodes before 0.4.0 report only the share of the keys that they have written.
+fn size_by_info(info: &str, bytes: u64) -> Option<u64> {
+    let transfers = info.lines().filter_map(Transfer::parse);
     let backups = transfers.filter(|transfer| transfer.kind == "backup");
     if let Some(own) = backups.min_by_key(|backup| backup.sent.abs_diff(bytes)) {
         return (own.sent * 100).checked_div(own.percent);
     }
-    let keys = |field| info_field(info.as_deref()?, field)?.parse::<f64>().ok();
+    let keys = |field| info_field(info, field)?.parse::<f64>().ok();
     match (keys("current_save_keys_processed"), keys("current_save_keys_total")) {
         (Some(done @ 1.0..), Some(total)) => Some((bytes as f64 * total / done) as u64),
         _ => None,
@@ -152,4 +156,29 @@ fn torn(place: &str, why: &LinkError, stall: Duration) -> Setback {
          or less if it needs another snapshot",
         stall.as_secs()
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn transfer(index: usize, kind: &str, percent: u64, sent: u64) -> String {
+        format!(
+            "transfer{index}:kind={kind},peer=10.0.0.2:0,node=,percent={percent},\
+             sent_bytes={sent},lag_bytes=0,rate=1,write_rate=0,remaining_seconds=9,state=ok\r\n"
+        )
+    }
+
+    #[test]
+    fn the_size_follows_from_the_transfer_that_matches_the_received_bytes() {
+        let keys = "current_save_keys_processed:50\r\ncurrent_save_keys_total:100\r\n";
+        let transfers = [
+            transfer(0, "full_resync", 80, 1000),
+            transfer(1, "backup", 90, 9000),
+            transfer(2, "backup", 10, 1100),
+        ];
+        assert_eq!(size_by_info(&(keys.to_owned() + &transfers.concat()), 1000), Some(11_000));
+        assert_eq!(size_by_info(keys, 1000), Some(2000), "as from 0.3.0");
+        assert_eq!(size_by_info(&transfer(0, "backup", 0, 10), 10), None);
+    }
 }
