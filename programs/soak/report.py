@@ -4,10 +4,12 @@ import threading
 import time
 from collections import Counter, defaultdict
 from dataclasses import dataclass, field
+from datetime import datetime
 from pathlib import Path
 
 from options import MB
 
+LOGGED_STALL_SECONDS = 0.2
 HEADER = (
     "step     seconds  full resyncs  client errors  longest stall  peak memory  writes  "
     "   jobs  lost  doubled"
@@ -50,7 +52,8 @@ class Report:
         self.has_failed = False
 
     def _note(self, text: str) -> None:
-        self.log.write(f"{time.strftime('%T')} {self.step.name}: {text}\n")
+        now = datetime.now().astimezone().time().isoformat("milliseconds")
+        self.log.write(f"{now} {self.step.name}: {text}\n")
 
     def fail(self, kind: str, case: str) -> None:
         with self.lock:
@@ -65,8 +68,11 @@ class Report:
 
     def waited(self, since: float, written_bytes: int = 0) -> None:
         """Records the end of a client's write, including all its attempts."""
+        seconds = time.monotonic() - since
         with self.lock:
-            self.step.longest_stall = max(self.step.longest_stall, time.monotonic() - since)
+            if seconds > LOGGED_STALL_SECONDS:
+                self._note(f"a client has waited for {seconds * 1000:.0f} ms")
+            self.step.longest_stall = max(self.step.longest_stall, seconds)
             self.step.written_bytes += written_bytes
 
     def begin_step(self, name: str) -> None:
