@@ -42,7 +42,8 @@ impl Progress {
         }
         *logged_at = Instant::now();
         drop(since);
-        let (total, left) = (self.total.load(Relaxed), self.seconds_left());
+        // The total leaves out the keys of an import that is under way.
+        let (total, left) = (self.total.load(Relaxed).max(keys), self.seconds_left());
         let percent = keys * 100 / total.max(1);
         tracing::info!(
             "Saving: {keys} of {total} keys, {bytes} bytes, {percent} %, some {left} s to go"
