@@ -141,16 +141,20 @@ impl Ownership<'_> {
             self.release_all_slots(sender);
             self.note_change(is_newcomer, Context::changed);
         }
+        let own_shard = self.nodes.me().shard;
         let new_role = Role::Replica { of: known_primary };
         let Some(node) = self.nodes.get_mut(sender) else { return Vec::new() };
         let keeps = matches!(node.role, Role::Replica { of: Some(_) }) && known_primary.is_none();
-        if node.role == new_role || keeps {
-            return Vec::new();
+        if node.role != new_role && !keeps {
+            node.role = new_role;
+            self.note_change(is_newcomer, Context::changed);
+            if let Some(primary) = known_primary {
+                self.joined_shard(sender, primary);
+            }
         }
-        node.role = new_role;
-        self.note_change(is_newcomer, Context::changed);
-        let joined = known_primary.and_then(|primary| self.joined_shard(sender, primary));
-        joined.into_iter().collect()
+        let left =
+            known_primary.and_then(|above| self.leave_replica_chain(sender, above, own_shard));
+        left.into_iter().collect()
     }
 
     /// A primary speaks by a view older than its own claim: the message was overtaken, or the node
@@ -286,7 +290,7 @@ impl Ownership<'_> {
         }
     }
 
-    fn joined_shard(&mut self, replica: NodeId, primary: NodeId) -> Option<Outcome> {
+    fn joined_shard(&mut self, replica: NodeId, primary: NodeId) {
         let (name, of) = (self.nodes.name_of(replica), self.nodes.name_of(primary));
         self.context.log(LogLevel::Notice, format!("Node {name} is now a replica of node {of}"));
         if let Some(node) = self.nodes.get_mut(primary) {
@@ -300,15 +304,22 @@ impl Ownership<'_> {
                 self.context.save_durably();
             }
         }
-        self.leave_replica_chain(own_shard)
     }
 
     /// A replica of a replica follows that one's primary instead. Its slots stay open if that is a
     /// failover within `own_shard`.
-    fn leave_replica_chain(&mut self, own_shard: ShardId) -> Option<Outcome> {
-        let my_primary = self.nodes.me().primary();
-        let above = my_primary.and_then(|id| self.nodes.get(id)).and_then(|node| node.primary());
-        let above = above.filter(|above| *above != self.nodes.my_id())?;
+    ///
+    /// Only a packet in which `sender` itself names the node `above` it counts. The role that this
+    /// node remembers may be old, and lead into another shard.
+    fn leave_replica_chain(
+        &mut self,
+        sender: NodeId,
+        above: NodeId,
+        own_shard: ShardId,
+    ) -> Option<Outcome> {
+        if self.nodes.me().primary() != Some(sender) || above == self.nodes.my_id() {
+            return None;
+        }
         let name = self.nodes.name_of(above);
         let text = format!("I'm a sub-replica! Reconfiguring myself as a replica of {name}");
         self.context.log(LogLevel::Notice, text);

@@ -218,3 +218,31 @@ fn two_nodes_that_are_killed_in_turn_replace_each_other_each_time() {
         }
     }
 }
+
+#[test]
+fn a_returning_replica_stays_in_its_shard_though_the_new_primary_came_from_another() {
+    for seed in 0..10 {
+        let config = ClusterConfig { allow_replica_migration: false, ..ClusterConfig::default() };
+        let mut sim = Setup { shards: 3, replicas: 2 }.resumed(seed, config);
+        sim.run_for(6000);
+        let role = |sim: &Simulation, host| sim.cluster(host).expect("it runs").role();
+
+        // While host 3 is down, host 4 leaves the shard of host 1, and takes over from host 0.
+        sim.kill(3);
+        sim.command(4, &format!("REPLICATE {}", sim.id(0).expect("it runs")));
+        sim.run_for(3000);
+        sim.command(4, "FAILOVER TAKEOVER");
+        sim.run_for(3000);
+        let follows = ViewRole::Replica(sim.id(4));
+        assert_eq!([role(&sim, 0), role(&sim, 6)], [follows; 2], "seed {seed}");
+
+        // Host 3 hears from all others before it hears from the new primary.
+        sim.pause(4);
+        sim.start(3);
+        sim.run_for(1000);
+        sim.resume(4);
+        sim.run_for(3000);
+        assert_eq!(role(&sim, 3), follows, "seed {seed}");
+        assert_eq!(sim.shard_id(3), sim.shard_id(4), "seed {seed}");
+    }
+}
