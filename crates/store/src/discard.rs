@@ -64,7 +64,7 @@ impl Discards {
 
     /// Frees flushed tables, now or later.
     pub fn flushed(&self, flushed: Flushed) {
-        let keys = flushed.keys() as u64;
+        let keys = flushed.entries() as u64;
         if keys > 0 {
             self.put(Parcel::Tables(flushed), keys, 0);
         }

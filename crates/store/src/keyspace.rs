@@ -621,16 +621,24 @@ pub struct ExclusiveGuard<'k>(SharedGuard<'k>);
 
 /// Tables that were flushed. Dropping it frees them, which may take long.
 #[derive(Default)]
-pub struct Flushed(Vec<Table<Entry>>);
+pub struct Flushed {
+    tables: Vec<Table<Entry>>,
+    keys: usize,
+}
 
 impl Flushed {
-    /// The number of keys that were flushed.
+    /// The number of keys that were flushed, including those that a snapshot has kept.
     pub fn keys(&self) -> usize {
-        self.0.iter().map(Table::len).sum()
+        self.keys
+    }
+
+    /// The number of entries in its tables.
+    pub(crate) fn entries(&self) -> usize {
+        self.tables.iter().map(Table::len).sum()
     }
 
     pub(crate) fn into_tables(self) -> impl Iterator<Item = Table<Entry>> {
-        self.0.into_iter()
+        self.tables.into_iter()
     }
 }
 
@@ -675,8 +683,9 @@ impl<'k> ExclusiveGuard<'k> {
                 guard.on_flush(index);
                 let table = guard.data.table_mut(index, *databases);
                 let mut table = std::mem::take(table);
+                flushed.keys += table.len();
                 snapshots.large().rescue(slot, &mut table, hasher);
-                flushed.0.extend(snapshots.keep_flushed(walked, slot, index, table));
+                flushed.tables.extend(snapshots.keep_flushed(walked, slot, index, table));
             }
         }
         guard.publish_layout();

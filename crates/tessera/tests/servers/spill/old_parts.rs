@@ -14,8 +14,8 @@ fn ask(wire: &mut Wire, words: &[&str]) {
 }
 
 /// Writes the parts, and then replaces all of them while a backup is stalled and the disk is full.
-/// `write` gets the number of the write, and a value.
-fn replace_all(write: impl Fn(&mut Wire, usize, &str)) {
+/// `write` gets the number of the write, and a value. Returns the server's log.
+fn replace_all(write: impl Fn(&mut Wire, usize, &str)) -> String {
     let no_room = ["--repl-spill-limit", "1"];
     let (_temp, server) = start(&[&SMALL_LIMITS[..], &SPILLS, &no_room].concat());
     let mut wire = server.wire();
@@ -32,6 +32,7 @@ fn replace_all(write: impl Fn(&mut Wire, usize, &str)) {
         }
     }
     assert_eq!(number(&server, "spill_aborted_transfers"), 1);
+    server.log_text()
 }
 
 #[test]
@@ -76,10 +77,11 @@ fn of_a_string() {
 
 #[test]
 fn of_a_flushed_database() {
-    replace_all(|wire, round, value| {
+    let log = replace_all(|wire, round, value| {
         if round == PARTS {
             ask(wire, &["FLUSHALL"]);
         }
         ask(wire, &["SET", &round.to_string(), value]);
     });
+    assert!(log.contains(&format!("FLUSHALL has removed {PARTS} key(s)")), "{log}");
 }
