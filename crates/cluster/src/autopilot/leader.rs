@@ -13,6 +13,7 @@ const LONGEST_RETRY: u64 = 60_000;
 /// A failover that fails has paused writes, so its pauses are longer by this factor.
 const FAILOVER_FACTOR: u64 = 10;
 /// The rates of a slow transfer are shown for this many milliseconds, since each change is logged.
+/// A stall is shown at once.
 const RATES_LAST: u64 = 30_000;
 
 #[derive(Clone, Debug)]
@@ -80,6 +81,7 @@ impl Leader {
         let transfer = transfer?;
         self.slow.take_if(|(shown, at)| {
             (shown.receiver, shown.is_move) != (transfer.receiver, transfer.is_move)
+                || shown.rate > 0 && transfer.rate == 0
                 || now.since(*at) >= RATES_LAST
         });
         Some(self.slow.get_or_insert((transfer, now)).0)

@@ -4,7 +4,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use tessera_slot::{Millis, NodeId, TransferKind, TransferReport, TransferState};
 
-/// The time between two warnings about one transfer, in milliseconds.
+/// The time between two warnings about one transfer, in milliseconds. A new stall does not wait.
 const WARN_EVERY: u64 = 30_000;
 
 /// The name of a transfer.
@@ -76,7 +76,10 @@ impl Transfers {
         let now = transfer.report.at;
         let mut all = self.0.lock();
         let warned_at = all.get(&id).and_then(|entry| entry.warned_at);
-        let is_due = warned_at.is_none_or(|at| now.since(at) >= WARN_EVERY);
+        let is_stalled = |it: &Transfer| it.report.state == TransferState::Stalled;
+        let was_stalled = all.get(&id).is_some_and(|entry| is_stalled(&entry.transfer));
+        let is_due = warned_at.is_none_or(|at| now.since(at) >= WARN_EVERY)
+            || is_stalled(&transfer) && !was_stalled;
         let warning = if is_due { transfer.warning() } else { None };
         let warned_at = if warning.is_some() { Some(now) } else { warned_at };
         all.insert(id, Entry { transfer, warned_at });

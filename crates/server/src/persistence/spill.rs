@@ -5,7 +5,7 @@
 
 use super::temporary_name;
 use crate::server::{Flag, ReplicaEntry, Server};
-use crate::system::logging::limited;
+use crate::system::logging::{Limit, limited};
 use crate::system::time;
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -134,10 +134,12 @@ impl Spilling<'_> {
     }
 
     fn hold_writes(&self, is_memory_short: bool) {
+        // This runs every millisecond while writers wait.
+        static WARNINGS: Limit = Limit::new(1, 10_000);
         let engine = &self.server.engine;
         let was_short = engine.mode().intersects(Mode::SPILL_BEHIND);
-        if is_memory_short {
-            limited!(warn, "Data in transit has used up its memory: writes wait for the disk.");
+        if is_memory_short && WARNINGS.admit(time::monotonic()).is_some() {
+            tracing::warn!("Data in transit has used up its memory: writes wait for the disk.");
         }
         if is_memory_short != was_short {
             engine.set_mode(Mode::SPILL_BEHIND, is_memory_short);
