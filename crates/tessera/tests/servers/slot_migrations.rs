@@ -260,7 +260,7 @@ fn slots_move_to_valkey_and_back_with_every_value() {
 }
 
 /// Makes a new node a replica of one of these nodes.
-fn add_replica(nodes: &[&Server], replica: &Server, primary: &Server) {
+pub(crate) fn add_replica(nodes: &[&Server], replica: &Server, primary: &Server) {
     primary.say(&format!("CLUSTER MEET 127.0.0.1 {}", replica.port));
     await_well(&[nodes, &[replica]].concat());
     replicate(replica, primary);

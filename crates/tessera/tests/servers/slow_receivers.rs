@@ -7,8 +7,9 @@ use crate::common::primaries::{id, join};
 use crate::common::server::Server;
 use crate::common::wire::command;
 use crate::dashboard::browser::Dashboard;
-use crate::slot_migrations::{CLUSTER, await_state, field};
+use crate::slot_migrations::{CLUSTER, add_replica, await_state, field};
 use crate::voters::{await_text, place, run};
+use rustix::process::Signal;
 use serde_json::Value;
 use std::io::{self, Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -162,6 +163,27 @@ fn a_move_outlasts_a_commit_that_is_too_late_for_a_client() {
     source.run_all(&["DEBUG SLOTMIGRATION PREVENT-PAUSE 0"]);
     await_state(source.port, "success");
     assert_eq!(target.say(&format!("LLEN {}", key("list"))).integer(), pushed);
+}
+
+#[test]
+fn a_move_to_a_frozen_target_ends_when_its_replica_takes_over() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let options = [&CLUSTER[..], &["--repl-timeout", "600"]].concat();
+    let [source, target, voter, replica] =
+        &[(); 4].map(|()| Server::tessera(temp.path(), &options));
+    join(&[source, target, voter]);
+    add_replica(&[source, target, voter], replica, target);
+    replica.await_info("master_link_status", "up");
+    fill(source, 1);
+    source.run_all(&["DEBUG SLOTMIGRATION PREVENT-PAUSE 1"]);
+    begin_move(source, target);
+    await_state(source.port, "waiting-to-pause");
+
+    target.signal(Signal::STOP);
+    await_state(source.port, "failed");
+    assert!(field(source.port, "message").ends_with("one of its replicas has taken over"));
+    assert_eq!(replica.wire().info("replication", "role"), "master");
+    assert_eq!(source.say("DBSIZE").integer(), 1);
 }
 
 #[test]

@@ -266,4 +266,10 @@ impl Cluster {
     pub fn replied_at(&self, node: NodeId) -> Option<Millis> {
         self.nodes.get(node)?.heartbeat.pong_received
     }
+
+    /// Whether a node's shard has another primary, which has not failed.
+    pub fn is_replaced(&self, node: NodeId) -> bool {
+        let mut primaries = self.nodes.members().filter(|it| it.is_primary() && !it.has_failed());
+        primaries.any(|other| other.id != node && self.nodes.same_shard(other.id, node))
+    }
 }

@@ -37,6 +37,7 @@ pub const DISCONNECTED: &str = "Connection lost to target";
 const OVERRUN: &str = "Connection lost to target: it lacks more writes than \
                        client-output-buffer-limit allows for replicas";
 const FORGOTTEN: &str = "The target is no longer a node of this cluster";
+const REPLACED: &str = "The target has failed, and one of its replicas has taken over";
 
 /// The limits of an export. Times are in milliseconds.
 #[derive(Clone, Copy, Debug)]
@@ -247,6 +248,10 @@ impl SlotExport {
     pub fn tick(&mut self, host: &mut impl ExportHost) {
         if let Some(view) = host.routing() {
             match view.node(self.job.target) {
+                // A failed target may come back and go on, unless it was replaced.
+                Some(target) if target.failed && self.has_lost_target(host) => {
+                    self.fail(REPLACED, host);
+                }
                 Some(target) => self.answers &= !target.is_stock,
                 // This node would not hear the target's claim, and writes would wait.
                 None if self.source.is_sending() => self.fail(FORGOTTEN, host),
@@ -259,6 +264,12 @@ impl SlotExport {
         self.job.set_sent(self.outbox.total());
         self.source.note_progress(self.outbox.advanced());
         self.handle(SourceEvent::Tick, host);
+    }
+
+    /// Whether data still goes to a target from which a replica has taken over.
+    fn has_lost_target(&self, host: &impl ExportHost) -> bool {
+        self.source.is_sending()
+            && host.with_core(|core, _| core.is_replaced(self.job.target)) == Some(true)
     }
 
     /// Reads new writes, passes them on if they are due, and applies the brake.
