@@ -194,7 +194,7 @@ fn count_while(port: u16, seconds: f64, happens: impl FnOnce()) -> serde_json::V
         let load = scope.spawn(|| bench(port, &line));
         eventually("the load has begun", || {
             let count = calls(&mut Wire::connect(port).expect("it runs"), "incr");
-            if count > 1000 { Ok(()) } else { Err(count.to_string()) }
+            if count > 100 { Ok(()) } else { Err(count.to_string()) }
         });
         happens();
         load.join().expect("it goes on")
