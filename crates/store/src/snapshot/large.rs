@@ -110,10 +110,16 @@ impl Aside {
     }
 }
 
+/// An entry that has left the keyspace.
+pub(super) struct Kept {
+    pub(super) entry: Entry,
+    /// Counts its bytes until it is freed, or the discards count them.
+    _count: OldParts,
+}
+
 enum Place {
     Slot(Address),
-    /// It has left the keyspace.
-    Kept(Entry),
+    Kept(Kept),
     /// A journal has it.
     Aside(SharedEntry),
     /// The walk has taken what was kept.
@@ -126,8 +132,6 @@ struct Large {
     place: Place,
     /// The capture of a string.
     text: TextCapture,
-    /// About how many bytes it has, once it has left the keyspace.
-    kept_bytes: u64,
 }
 
 impl Large {
@@ -158,9 +162,7 @@ pub(crate) struct LargeValues {
     /// How many there are. The caller that asks for a value holds the lock of its slot, under which
     /// it was counted.
     count: AtomicUsize,
-    /// About how many bytes have left the keyspace, and are kept.
-    kept_bytes: AtomicU64,
-    /// About how many bytes the old parts of changed values take, and flushed tables.
+    /// About how many bytes are kept: deleted values, old parts of changed ones, flushed tables.
     old_parts: Arc<AtomicU64>,
     /// A leaf: nothing is locked under it, and nothing is copied or freed.
     values: RwLock<Values>,
@@ -230,7 +232,6 @@ impl LargeValues {
                 aside: BTreeMap::new(),
                 old_parts: self.old_parts(),
             },
-            kept_bytes: 0,
         };
         let address = entry.value_address().expect("a large value has an allocation of its own");
         let mut values = self.values.write();
@@ -247,7 +248,7 @@ impl LargeValues {
 
     /// About how many bytes have left the keyspace, and are kept until they have been shown.
     pub(crate) fn kept_bytes(&self) -> u64 {
-        self.kept_bytes.load(Relaxed) + self.old_parts.load(Relaxed)
+        self.old_parts.load(Relaxed)
     }
 
     /// Takes an entry that leaves the keyspace, if its value is captured, and gives about how many
@@ -262,11 +263,9 @@ impl LargeValues {
         let Some(address) = entry.value_address().filter(|&value| self.has(value)) else {
             return Err(entry);
         };
-        let bytes = entry.allocated(SAMPLES) as u64;
-        let mut values = self.values.write();
-        values.put(address, Place::Kept(entry));
-        self.count_kept(&mut values, address, bytes);
-        Ok(bytes)
+        let bytes = entry.allocated(SAMPLES);
+        self.values.write().put(address, self.kept(entry, bytes));
+        Ok(bytes as u64)
     }
 
     /// Prepares an entry that leaves the keyspace for a journal.
@@ -297,11 +296,10 @@ impl LargeValues {
         self.values.read().by_address.contains_key(&value)
     }
 
-    fn count_kept(&self, values: &mut Values, value: usize, bytes: u64) {
-        if let Some(large) = values.by_address.get_mut(&value) {
-            large.kept_bytes = bytes;
-            self.kept_bytes.fetch_add(bytes, Relaxed);
-        }
+    fn kept(&self, entry: Entry, bytes: usize) -> Place {
+        let mut count = self.old_parts();
+        count.add(bytes);
+        Place::Kept(Kept { entry, _count: count })
     }
 
     /// A value has come to this entry; it may be one that is captured.
@@ -342,9 +340,8 @@ impl LargeValues {
                 is_it.then(|| table.remove(place, hash.code, false, hasher))
             });
             if let Some(entry) = taken {
-                let bytes = entry.allocated(SAMPLES) as u64;
-                values.put(value, Place::Kept(entry));
-                self.count_kept(&mut values, value, bytes);
+                let bytes = entry.allocated(SAMPLES);
+                values.put(value, self.kept(entry, bytes));
             }
         }
     }
@@ -370,13 +367,13 @@ impl LargeValues {
     }
 
     /// Takes a value that has left the keyspace.
-    pub(super) fn take_kept(&self, value: usize) -> Option<Entry> {
+    pub(super) fn take_kept(&self, value: usize) -> Option<Kept> {
         let mut values = self.values.write();
         if !matches!(values.by_address.get(&value)?.place, Place::Kept(_)) {
             return None;
         }
         match values.put(value, Place::Taken)? {
-            Place::Kept(entry) => Some(entry),
+            Place::Kept(kept) => Some(kept),
             Place::Slot(_) | Place::Aside(_) | Place::Taken => None,
         }
     }
@@ -400,9 +397,8 @@ impl LargeValues {
 
     /// A value has been shown.
     pub(super) fn remove(&self, value: usize) {
-        if let Some(large) = self.values.write().remove(value) {
+        if self.values.write().remove(value).is_some() {
             self.count.fetch_sub(1, Relaxed);
-            self.kept_bytes.fetch_sub(large.kept_bytes, Relaxed);
         }
     }
 
@@ -410,7 +406,6 @@ impl LargeValues {
     /// take long to free.
     pub(super) fn drain(&self) -> LeftValues {
         self.count.store(0, Relaxed);
-        self.kept_bytes.store(0, Relaxed);
         LeftValues(std::mem::take(&mut *self.values.write()).by_address)
     }
 }

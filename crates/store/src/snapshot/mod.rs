@@ -24,7 +24,7 @@ use crate::discard::SAMPLES;
 use crate::entry::{Entry, StringRef};
 use crate::hash::KeyHash;
 use crate::keyspace::{ExclusiveGuard, Keyspace, SharedGuard};
-use large::{Address, LargeValues, LeftValues};
+use large::{Address, Kept, LargeValues, LeftValues};
 use parking_lot::{Mutex, RwLock};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -253,7 +253,7 @@ struct Showing {
     /// The address of its allocation.
     value: usize,
     /// Its entry, once that has left the keyspace.
-    kept: Option<Entry>,
+    kept: Option<Kept>,
 }
 
 impl Snapshot {
@@ -384,7 +384,7 @@ impl Snapshot {
         if showing.kept.is_none() {
             showing.kept = large.take_kept(value);
         }
-        let remains = if let Some(entry) = &mut showing.kept {
+        let remains = if let Some(Kept { entry, .. }) = &mut showing.kept {
             show_parts(large, value, entry, self.groups_first, see)
         } else if let Some(shared) = large.aside(value) {
             match &mut *shared.lock() {
@@ -415,8 +415,8 @@ impl Snapshot {
         if let Some(remains) = remains {
             see(Shown::End);
             drop(remains);
-            if let Some(entry) = self.large.take().and_then(|showing| showing.kept) {
-                keyspace.discards().entry(entry);
+            if let Some(kept) = self.large.take().and_then(|showing| showing.kept) {
+                keyspace.discards().entry(kept.entry);
             }
         }
         Some(true)
