@@ -9,7 +9,7 @@
 //! Deliberately not here: which values are large enough for it, and how parts are written.
 
 use crate::listpack::Element;
-use crate::module::Module;
+use crate::module::{CopyCount, Module};
 use crate::{Idempotence, NodeRef, StreamHistory, StreamId};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -95,7 +95,8 @@ pub enum Part<'a> {
     /// The records of a stream's producers. They come last, if it has any.
     Idempotence(&'a Idempotence),
     /// All of a module's value. The reader copies it, and writes the copy when nothing is locked.
-    Module(&'a Module),
+    /// It keeps a clone of the count meanwhile.
+    Module(&'a Module, &'a CopyCount),
 }
 
 /// The cost of passing over a part that is not shown.

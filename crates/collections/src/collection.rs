@@ -103,8 +103,8 @@ pub unsafe trait Collection:
     /// cannot: what is one block is read at once.
     fn is_capturable(&self) -> bool;
 
-    /// Begins a capture, which counts the parts that it keeps in `old_parts`. A module's value
-    /// cannot count them. A copy of the value is not captured.
+    /// Begins a capture, which counts the parts that it keeps in `old_parts`. A copy of the
+    /// value is not captured.
     ///
     /// # Panics
     /// If it cannot be captured, or is already.

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use tessera_collections::Kind;
 use tessera_collections::capture::Part;
+use tessera_collections::module::CopyCount;
 use tessera_config::Config;
 use tessera_config::table::memory::MaxmemoryPolicy;
 use tessera_rdb::ModuleWriter;
@@ -183,6 +184,8 @@ pub struct SnapshotEncoder {
     large: Option<LargeValue>,
     /// A value that has come whole, with its database.
     whole: Option<(usize, Whole)>,
+    /// The count of the old parts that the copy of a module's value keeps.
+    copy_count: Option<CopyCount>,
     is_for_commands: bool,
     divides_modules: bool,
     pieces: Option<Pieces>,
@@ -195,6 +198,7 @@ impl SnapshotEncoder {
             format,
             large: None,
             whole: None,
+            copy_count: None,
             is_for_commands: false,
             divides_modules: false,
             pieces: None,
@@ -269,7 +273,8 @@ impl SnapshotEncoder {
             (Shown::Text(bytes), Some(large)) => {
                 batch.add(large.head.db, |out| out.extend_from_slice(bytes));
             }
-            (Shown::Part(Part::Module(module)), Some(large)) => {
+            (Shown::Part(Part::Module(module, count)), Some(large)) => {
+                self.copy_count = Some(count.clone());
                 large.whole = Some(if self.divides_modules {
                     let eviction = format.eviction(large.head.access);
                     Whole::ModulePieces(ModulePieces::new(module, &large.head, eviction))
@@ -300,6 +305,7 @@ impl SnapshotEncoder {
         });
         if !more {
             self.whole = None;
+            self.copy_count = None;
         }
     }
 }

@@ -43,6 +43,18 @@ pub(crate) enum Step<'a> {
 }
 
 impl Pending<'_> {
+    /// The most memory that is allocated already, and becomes part of the document without a copy.
+    #[inline]
+    pub fn linked_memory(&self) -> usize {
+        match &self.0 {
+            Step::One(_, change) => {
+                let linked = change.values().iter().filter(|it| !matches!(it.0, Owned::Packed(_)));
+                linked.map(|value| value.node().memory()).sum()
+            }
+            Step::Whole(copy) => copy.node().memory(),
+        }
+    }
+
     /// Makes the changes in the document that they were prepared for.
     #[inline]
     pub fn apply(self, document: &mut Document) {

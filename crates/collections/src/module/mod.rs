@@ -3,16 +3,21 @@
 //! A capture is a copy of the value. So a type shares the parts of a large value between its
 //! copies, and copies a part before it changes it.
 
+mod capture;
+
 use crate::capture::{OldParts, Part, Remains};
 use crate::defrag::{Cursor, Defrag};
 use crate::hasher::HashCode;
 use crate::{Collection, Kind};
+use capture::Captures;
 use std::alloc::Layout;
 use std::any::Any;
 use std::borrow::Cow;
 use std::fmt::{self, Debug};
 use std::ptr::NonNull;
 use std::sync::Arc;
+
+pub use capture::CopyCount;
 
 /// The characters of a type's name, by their six bits.
 const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
@@ -233,7 +238,7 @@ pub trait ModuleValue: Any + Debug + Send + Sync {
 #[repr(C)]
 struct Holder<T: ?Sized> {
     widen: fn(NonNull<u8>) -> NonNull<Holder<dyn ModuleValue>>,
-    captured: Option<Module>,
+    captures: Option<Box<Captures>>,
     value: T,
 }
 
@@ -249,7 +254,7 @@ impl Module {
     /// Takes a value of some type.
     pub fn new<T: ModuleValue>(value: T) -> Module {
         let widen = |address: NonNull<u8>| address.cast::<Holder<T>>() as NonNull<Holder<_>>;
-        let holder = Box::new(Holder { widen, captured: None, value });
+        let holder = Box::new(Holder { widen, captures: None, value });
         Module(NonNull::from(Box::leak(holder)).cast())
     }
 
@@ -283,6 +288,21 @@ impl Module {
         self.holder_mut().value.unshare();
     }
 
+    /// Whether a snapshot may have a copy. Changes then call [`Module::count_old_parts`].
+    #[inline]
+    pub fn has_copies(&self) -> bool {
+        self.holder().captures.is_some()
+    }
+
+    /// Reports that a change has left at most so many bytes to the copies of snapshots.
+    pub fn count_old_parts(&mut self, bytes: usize) {
+        self.holder_mut().captures.take_if(|captures| !captures.count(bytes));
+    }
+
+    fn open_capture(&self) -> Option<&(Module, CopyCount)> {
+        self.holder().captures.as_ref()?.open.as_deref()
+    }
+
     /// The value, if it has this type.
     #[inline]
     pub fn get<T: ModuleValue>(&self) -> Option<&T> {
@@ -298,6 +318,7 @@ impl Module {
 
 impl Drop for Module {
     fn drop(&mut self) {
+        self.count_old_parts(usize::MAX);
         // SAFETY: the pointer came from a box, and this is its only owner.
         drop(unsafe { Box::from_raw(self.pointer().as_ptr()) });
     }
@@ -357,21 +378,22 @@ unsafe impl Collection for Module {
     }
 
     fn is_capturable(&self) -> bool {
-        self.holder().captured.is_none()
+        self.open_capture().is_none()
     }
 
-    fn begin_capture(&mut self, _: OldParts) {
-        assert!(self.is_capturable(), "it is captured already");
-        self.holder_mut().captured = Some(self.clone());
+    fn begin_capture(&mut self, old_parts: OldParts) {
+        let copy = self.clone();
+        self.holder_mut().captures.get_or_insert_default().begin(copy, old_parts);
     }
 
     fn capture_step(&mut self, _: usize, see: &mut dyn FnMut(Part<'_>)) -> bool {
-        see(Part::Module(self.holder().captured.as_ref().expect("it is captured")));
+        let (copy, count) = self.open_capture().expect("it is captured");
+        see(Part::Module(copy, count));
         false
     }
 
     fn end_capture(&mut self) -> Remains {
-        Remains::of(self.holder_mut().captured.take().map(Box::new))
+        Remains::of(self.holder_mut().captures.as_mut().and_then(|captures| captures.open.take()))
     }
 
     fn encoding(&self) -> &'static str {
@@ -390,6 +412,7 @@ unsafe impl Collection for Module {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
     #[derive(Clone, Debug, PartialEq)]
     struct Numbers(Vec<u64>, Arc<()>);
@@ -454,7 +477,7 @@ mod tests {
         module.get_mut::<Numbers>().expect("its type").0.push(2);
         let mut shown = None;
         module.capture_step(0, &mut |part| {
-            let Part::Module(old) = part else { panic!("{part:?}") };
+            let Part::Module(old, _) = part else { panic!("{part:?}") };
             shown = old.get::<Numbers>().cloned();
         });
         assert_eq!(shown, Some(numbers(&[1])));
@@ -462,5 +485,44 @@ mod tests {
         assert!(module.is_capturable() && module.get() == Some(&numbers(&[1, 2])));
         drop((module, shown));
         assert_eq!(Arc::strong_count(&alive), 1, "every copy is dropped");
+    }
+
+    #[test]
+    fn old_parts_count_until_the_writer_has_dropped_its_copy() {
+        let total = Arc::new(AtomicU64::new(0));
+        let counted = || total.load(Relaxed);
+        let mut module = Module::new(Numbers(vec![0; 100_000], Arc::new(())));
+        module.begin_capture(OldParts::within(&total));
+        assert_eq!(counted(), 0);
+        module.count_old_parts(80_000);
+        assert!((80_000..100_000).contains(&counted()));
+
+        let mut of_writer = None;
+        module.capture_step(0, &mut |part| {
+            let Part::Module(_, count) = part else { panic!("{part:?}") };
+            of_writer = Some(count.clone());
+        });
+        drop(module.end_capture());
+        module.count_old_parts(80_000);
+        assert!((160_000..200_000).contains(&counted()));
+
+        // Another reader does not end the count of the first.
+        module.begin_capture(OldParts::default());
+        drop(module.end_capture());
+        drop(module);
+        assert!((800_000..1_000_000).contains(&counted()), "the copy keeps everything");
+        drop(of_writer);
+        assert_eq!(counted(), 0);
+    }
+
+    #[test]
+    fn a_value_stops_counting_when_its_copies_are_gone() {
+        let mut module = Module::new(Numbers(vec![0], Arc::new(())));
+        module.begin_capture(OldParts::default());
+        module.count_old_parts(1);
+        assert!(module.has_copies());
+        drop(module.end_capture());
+        module.count_old_parts(1);
+        assert!(!module.has_copies());
     }
 }

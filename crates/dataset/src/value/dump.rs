@@ -33,7 +33,7 @@ impl LargePayload {
     /// Appends what is shown of the value.
     pub fn put(&mut self, head: &LargeHead, shown: Shown<'_>, out: &mut Vec<u8>) {
         self.pieces.put(out, |out| match shown {
-            Shown::Part(Part::Module(module)) => self.module = Some(ModuleWriter::new(module)),
+            Shown::Part(Part::Module(module, _)) => self.module = Some(ModuleWriter::new(module)),
             Shown::Text(bytes) => out.extend_from_slice(bytes),
             Shown::Part(part) => put_part(head, part, &mut Encoder::new(out, options())),
             Shown::Entry(..) | Shown::Large(_) | Shown::End => {}

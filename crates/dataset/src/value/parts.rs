@@ -80,6 +80,6 @@ pub(crate) fn put_part(head: &LargeHead, part: Part<'_>, encoder: &mut Encoder<'
         }
         Part::Owned(id) => encoder.raw_id(id),
         Part::Idempotence(idempotence) => encoder.idempotence(idempotence),
-        Part::Module(module) => put_module(module, encoder),
+        Part::Module(module, _) => put_module(module, encoder),
     }
 }

@@ -8,6 +8,7 @@ use std::marker::PhantomData;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_collections::module::Module;
 use tessera_collections::undo;
+use tessera_store::taken_by_thread;
 
 const CHECKED: &str = "the type was checked when it was found";
 
@@ -27,23 +28,32 @@ impl<'g, 'k, T: DataType> Held<'g, 'k, T> {
         read(&self.0.get().get::<Stored<T>>().expect(CHECKED).0)
     }
 
-    /// Changes the value. WATCH and snapshots count that as a change, so a command that may change
-    /// nothing looks first. The handler then calls [`Cx::changed`].
+    /// Changes the value, possibly all of it. WATCH and snapshots count that as a change, so a
+    /// command that may change nothing looks first. The handler then calls [`Cx::changed`].
     #[inline]
     pub(super) fn edit<R>(&mut self, edit: impl FnOnce(&mut T) -> R) -> R {
-        self.edit_with_inverse(|value| {
-            if undo::is_on() {
-                record_copy(value);
-            }
-            edit(value)
-        })
+        let mut module = self.0.edit();
+        module.count_old_parts(usize::MAX);
+        let value = value_mut(&mut module);
+        if undo::is_on() {
+            record_copy(value);
+        }
+        edit(value)
     }
 
-    /// As [`Held::edit`], but `edit` itself calls [`record_inverse`] or [`record_copy`] if
-    /// [`undo::is_on`].
+    /// As [`Held::edit`], for a change of some parts. `edit` itself calls [`record_inverse`] or
+    /// [`record_copy`] if [`undo::is_on`]. `linked` is the memory that it adds to the value without
+    /// allocating it.
     #[inline]
-    pub(super) fn edit_with_inverse<R>(&mut self, edit: impl FnOnce(&mut T) -> R) -> R {
-        edit(&mut self.0.edit().get_mut::<Stored<T>>().expect(CHECKED).0)
+    pub(super) fn edit_parts<R>(&mut self, linked: usize, edit: impl FnOnce(&mut T) -> R) -> R {
+        let mut module = self.0.edit();
+        let before = module.has_copies().then(|| memory_outside(&module));
+        let result = edit(value_mut(&mut module));
+        if let Some(before) = before {
+            let kept = memory_outside(&module) - before + linked as i64;
+            module.count_old_parts(kept.max(0) as usize);
+        }
+        result
     }
 
     /// Deletes the key.
@@ -52,14 +62,24 @@ impl<'g, 'k, T: DataType> Held<'g, 'k, T> {
     }
 }
 
+#[inline]
+fn value_mut<T: DataType>(module: &mut Module) -> &mut T {
+    &mut module.get_mut::<Stored<T>>().expect(CHECKED).0
+}
+
+/// This thread's memory without the value's. A change raises it by the parts that it replaces and
+/// cannot free, because a copy shares them.
+#[cold]
+fn memory_outside(module: &Module) -> i64 {
+    taken_by_thread() - module.value().memory(1) as i64
+}
+
 /// As [`undo::record`].
 pub(super) fn record_inverse<T: DataType>(
     bytes: usize,
     inverse: impl FnOnce(&mut T) + Send + 'static,
 ) {
-    undo::record(bytes, |module: &mut Module| {
-        inverse(&mut module.get_mut::<Stored<T>>().expect(CHECKED).0);
-    });
+    undo::record(bytes, |module: &mut Module| inverse(value_mut(module)));
 }
 
 /// Records a copy of a value before a change that has no inverse.

@@ -1,7 +1,7 @@
 //! A snapshot that cannot spill keeps old data in memory. That data causes no OOM error.
 
 use super::{MIB, Receiver, SMALL_LIMITS, SPILLS, VALUE, number};
-use crate::common::server::start;
+use crate::common::server::{Server, start};
 use crate::common::wire::{Reply, Wire};
 
 /// The parts of the data, which then takes three quarters of `maxmemory`.
@@ -13,11 +13,14 @@ fn ask(wire: &mut Wire, words: &[&str]) {
     assert!(!matches!(reply, Reply::Error(_)), "{} gives {reply:?}", words[0]);
 }
 
+fn start_without_room() -> (tempfile::TempDir, Server) {
+    start(&[&SMALL_LIMITS[..], &SPILLS, &["--repl-spill-limit", "1"]].concat())
+}
+
 /// Writes the parts, and then replaces all of them while a backup is stalled and the disk is full.
 /// `write` gets the number of the write, and a value. Returns the server's log.
 fn replace_all(write: impl Fn(&mut Wire, usize, &str)) -> String {
-    let no_room = ["--repl-spill-limit", "1"];
-    let (_temp, server) = start(&[&SMALL_LIMITS[..], &SPILLS, &no_room].concat());
+    let (_temp, server) = start_without_room();
     let mut wire = server.wire();
     let mut write =
         |round: usize| write(&mut wire, round, &format!("{round:10}").repeat(VALUE / 10));
@@ -73,6 +76,77 @@ fn of_a_string() {
         let offset = (PARTS - 1 - round % PARTS) * VALUE;
         ask(wire, &["SETRANGE", "k", &offset.to_string(), value]);
     });
+}
+
+/// Sets a member of a document, which is created if necessary.
+fn set_member(wire: &mut Wire, key: &str, member: usize, value: &str) {
+    ask(wire, &["JSON.SET", key, "$", "{}", "NX"]);
+    ask(wire, &["JSON.SET", key, &format!("$.m{member}"), &format!("\"{value}\"")]);
+}
+
+#[test]
+fn of_a_document_that_is_being_written() {
+    replace_all(|wire, round, value| set_member(wire, "k", round % PARTS, value));
+}
+
+#[test]
+fn of_documents_that_wait() {
+    replace_all(|wire, round, value| {
+        set_member(wire, &(round % 90).to_string(), round % PARTS, value);
+    });
+}
+
+#[test]
+fn of_documents_that_are_replaced_whole() {
+    replace_all(|wire, round, value| {
+        if round % 4 == 0 {
+            let document = format!("[\"{value}\",\"{value}\",\"{value}\",\"{value}\"]");
+            ask(wire, &["JSON.SET", &(round % PARTS).to_string(), "$", &document]);
+        }
+    });
+}
+
+#[test]
+fn of_a_document_that_is_deleted_while_it_is_written() {
+    replace_all(|wire, round, value| {
+        if round == PARTS + 50 {
+            ask(wire, &["DEL", "old"]);
+        }
+        set_member(wire, if round < PARTS { "old" } else { "new" }, round, value);
+    });
+}
+
+#[test]
+fn of_a_bloom_filter() {
+    replace_all(|wire, round, value| {
+        if round == 0 {
+            ask(wire, &["BF.RESERVE", "k", "0.01", "41000000", "NONSCALING"]);
+        }
+        if round < PARTS {
+            // A filter takes its memory as its bits are set, and chunks set them fastest.
+            let chunk = [value, &value[..4000]].concat();
+            let end = 1 + (round + 1) * chunk.len();
+            ask(wire, &["BF.LOADCHUNK", "k", &end.to_string(), &chunk]);
+        } else {
+            ask(wire, &["BF.ADD", "k", &round.to_string()]);
+        }
+    });
+}
+
+#[test]
+fn small_changes_of_a_document_leave_maxmemory_in_force() {
+    let (_temp, server) = start_without_room();
+    let (mut wire, value) = (server.wire(), "v".repeat(VALUE));
+    (0..PARTS).for_each(|member| set_member(&mut wire, "k", member, &value));
+
+    let _backup = Receiver::new(&server, true);
+    (0..50).for_each(|round| set_member(&mut wire, "k", round % 2, &value));
+    let refusal = (0..PARTS).find_map(|key| match wire.ask(&["SET", &key.to_string(), &value]) {
+        Reply::Error(text) => Some(text),
+        _ => None,
+    });
+    assert!(refusal.is_some_and(|text| text.starts_with("OOM")));
+    assert_eq!(number(&server, "spill_aborted_transfers"), 0);
 }
 
 #[test]

@@ -212,7 +212,7 @@ fn add_item(cx: &Cx<'_>, filter: &mut Held<'_, '_, Filter>, item: &[u8]) -> Resu
         return Ok(true);
     }
     let Some((probe, next)) = new? else { return Ok(false) };
-    filter.edit_with_inverse(|filter| filter.insert(probe, next));
+    filter.edit_parts(0, |filter| filter.insert(probe, next));
     Ok(true)
 }
 
