@@ -9,7 +9,7 @@ use crate::table::command::{Command, Flags, Role};
 use crate::table::values::int32;
 use crate::{Args, Engine, Fail, Mode, Session};
 use tessera_cluster::{ClientWay, ClusterState, RoutingView};
-use tessera_slot::{Slot, SlotState};
+use tessera_slot::{Millis, Slot, SlotState};
 use tessera_store::{Busy, KeyHash};
 
 const DOWN: &str = "CLUSTERDOWN The cluster is down";
@@ -84,7 +84,6 @@ impl Engine {
         if let Some(refusal) = outage(&routing, slot, flags, calls) {
             return Some(Fail::text(refusal));
         }
-        let moved = || routing.moved(slot, way).map(Fail::text);
         let is_open = matches!(state, SlotState::Migrating { .. } | SlotState::Importing { .. });
         if is_open && calls.iter().all(|call| call.command.role == Role::Migrate) {
             return None;
@@ -106,16 +105,33 @@ impl Engine {
                 .or_else(|| self.refuse_doubted(slot, flags, calls)),
             SlotState::Importing { .. } => {
                 if !session.asking && !flags.contains(Flags::ASKING) {
-                    return moved();
+                    return routing.moved(slot, way).map(Fail::text);
                 }
                 let presence = presence(db, calls);
                 (presence.are_several && presence.missing > 0).then(try_again)
             }
             SlotState::Provisional => Some(await_majority(&routing, slot)),
-            // The routing view follows the slot's state. Until then it would name this very node.
-            SlotState::Remote { .. } if routing.is_mine(slot) => Some(Busy::slot(slot).into()),
-            SlotState::Remote { .. } => moved(),
+            SlotState::Remote { .. } => {
+                self.redirect_remote(&routing, slot, session, calls, db.now)
+            }
         }
+    }
+
+    /// MOVED for a slot that another node serves, or a short wait for it.
+    fn redirect_remote(
+        &self,
+        routing: &RoutingView,
+        slot: Slot,
+        session: &Session,
+        calls: &[Call<'_>],
+        now: Millis,
+    ) -> Option<Fail> {
+        let may_wait = calls.iter().all(|call| call.holds == Holds::Await);
+        // The routing view follows the slot's state. Until then it would name this very node.
+        if routing.is_mine(slot) || may_wait && self.delays_redirect(session, now) {
+            return Some(Busy::slot(slot).into());
+        }
+        routing.moved(slot, session.info.socket.way()).map(Fail::text)
     }
 
     /// The refusal of a write to a key that the slot's target may have too.

@@ -286,7 +286,7 @@ impl Applier {
             Effect::Promote => crate::replication::role::set_primary(&self.server, None),
             Effect::Routing(view) => {
                 // First, so that the push precedes the MOVED of the writes that have waited.
-                engine.announce_view(&view);
+                engine.announce_view(&view, time::unix());
                 self.cluster.set_routing(engine, Arc::clone(&view));
                 engine.settle_claims(&view);
                 engine.redirect_blocked(thread);

@@ -6,6 +6,7 @@ use crate::common::wire::{Reply, Wire, command};
 use crate::common::{await_halted, eventually, free_ports};
 use crate::slot_migrations::{CLUSTER, begun, migrate};
 use rustix::process::Signal;
+use std::time::{Duration, Instant};
 
 const ASK: &str = "CLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type internal-ip";
 
@@ -148,6 +149,33 @@ fn a_failover_and_a_shutdown_with_one_are_moves_of_all_slots() {
     assert_eq!(first.expect(&end), second.expect(&end));
     assert!(other.await_end().success() && second.0.is_closed_by_peer());
     first.expect_nothing();
+}
+
+#[test]
+fn after_a_failover_a_listener_has_time_to_connect_before_it_is_redirected() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let [one, other] = [(); 2].map(|()| Server::tessera(temp.path(), &CLUSTER));
+    shard(&one, &other);
+    let Listener(mut wire) = Listener::of(one.port);
+    let mut last_served = Instant::now();
+    other.run_all(&["CLUSTER FAILOVER"]);
+    let mut pushes = Vec::new();
+    let refusal = loop {
+        let sent = Instant::now();
+        let mut reply = wire.say("SET key value");
+        while let Reply::Array(push) = &reply {
+            pushes.push(push[0].text());
+            reply = wire.read_reply().expect("the reply comes");
+        }
+        match reply {
+            Reply::Error(text) => break text,
+            _ => last_served = sent,
+        }
+    };
+    // A slow machine only makes this longer.
+    assert!(last_served.elapsed() >= Duration::from_millis(95));
+    assert_eq!(refusal, format!("MOVED 12539 127.0.0.1:{}", other.port));
+    assert_eq!(pushes, ["SMIGRATING", "SMIGRATED"]);
 }
 
 #[test]
