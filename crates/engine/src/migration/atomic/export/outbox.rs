@@ -9,6 +9,10 @@ use tessera_slot::Millis;
 /// A target is behind if a reply takes longer than this, in milliseconds.
 const BEHIND_AFTER: u64 = 100;
 
+/// The bytes that stay free for the messages of one iteration, such as an ACK. They are appended
+/// unannounced, and would otherwise double a buffer that a large value has filled exactly.
+const MESSAGE_ROOM: usize = 4 << 10;
+
 /// An ACK that is not answered yet.
 #[derive(Clone, Copy, Debug)]
 struct Question {
@@ -59,16 +63,28 @@ impl Outbox {
 
     /// The buffer to which whole commands are appended.
     pub fn buffer(&mut self) -> &mut Vec<u8> {
+        self.drop_taken();
+        &mut self.bytes
+    }
+
+    fn drop_taken(&mut self) {
         // A slow target never lets the buffer run empty.
         if self.taken >= self.unsent().len() {
             self.bytes.drain(..self.taken);
             self.taken = 0;
         }
-        &mut self.bytes
+    }
+
+    fn has_room(&self, more: usize) -> bool {
+        self.bytes.capacity() - self.bytes.len() >= more + MESSAGE_ROOM
     }
 
     pub(super) fn push_data(&mut self, commands: &[u8]) {
-        self.buffer().extend_from_slice(commands);
+        self.drop_taken();
+        if !self.has_room(commands.len()) {
+            self.bytes.reserve(commands.len() + 2 * MESSAGE_ROOM);
+        }
+        self.bytes.extend_from_slice(commands);
         self.data += commands.len() as u64;
     }
 
@@ -123,16 +139,33 @@ impl Outbox {
         self.total
     }
 
-    /// The bytes that are allocated at most while `more` bytes are appended.
+    /// The bytes that are allocated at most while `more` bytes and a few messages are appended.
     pub(super) fn memory_with(&self, more: usize) -> usize {
         let capacity = self.bytes.capacity();
-        let has_room = capacity - self.bytes.len() >= more;
-        if has_room { capacity } else { 3 * capacity + more }
+        if self.has_room(more) { capacity } else { 3 * capacity + more + 2 * MESSAGE_ROOM }
     }
 
     pub(super) fn validate(&self) {
         assert!(self.taken <= self.bytes.len(), "the connection has taken more than there was");
         let oldest = self.questions.front().map_or(self.data, |question| question.data);
         assert!(self.confirmed <= oldest && oldest <= self.data, "questions are out of order");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_after_a_large_value_take_no_unannounced_memory() {
+        let mut outbox = Outbox::default();
+        let value = vec![0; 1 << 20];
+        let mut announced = outbox.memory_with(value.len());
+        outbox.push_data(&value);
+        for _ in 0..1000 {
+            outbox.buffer().extend_from_slice(&[0; 50]);
+            assert!(outbox.bytes.capacity() <= announced);
+            announced = outbox.memory_with(0);
+        }
     }
 }
