@@ -26,9 +26,10 @@ impl Transit {
             return;
         }
         let end = engine.log.offset().0;
-        // A short command can have a large value copied for a snapshot.
+        // A short command can have a large value, or many parts of one, copied for a snapshot.
+        let old = engine.old_values.load(Relaxed) + engine.keyspace.kept_for_snapshot();
         if end.abs_diff(self.checked_at.load(Relaxed)) >= CHECK_EVERY
-            || engine.old_values.load(Relaxed) > MemoryUse::LEAST_BUDGET
+            || old > MemoryUse::LEAST_BUDGET
         {
             self.checked_at.store(end, Relaxed);
             check(engine);
