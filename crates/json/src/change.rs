@@ -38,20 +38,17 @@ pub struct Pending<'a>(pub(crate) Step<'a>);
 #[derive(Debug)]
 pub(crate) enum Step<'a> {
     One(Place, Change<'a>),
-    /// A copy with several changes.
-    Whole(Document),
+    /// A copy with several changes, and the memory that it shares with the values of the changes.
+    Whole(Document, usize),
 }
 
 impl Pending<'_> {
-    /// The most memory that is allocated already, and becomes part of the document without a copy.
+    /// The most memory that is allocated already, and is new to the document.
     #[inline]
     pub fn linked_memory(&self) -> usize {
         match &self.0 {
-            Step::One(_, change) => {
-                let linked = change.values().iter().filter(|it| !matches!(it.0, Owned::Packed(_)));
-                linked.map(|value| value.node().memory()).sum()
-            }
-            Step::Whole(copy) => copy.node().memory(),
+            Step::One(_, change) => change.linked_memory(),
+            Step::Whole(copy, linked) => copy.own_memory() + linked,
         }
     }
 
@@ -60,7 +57,7 @@ impl Pending<'_> {
     pub fn apply(self, document: &mut Document) {
         match self.0 {
             Step::One(place, change) => change.apply(document, &place),
-            Step::Whole(copy) => *document = copy,
+            Step::Whole(copy, _) => *document = copy,
         }
     }
 }
@@ -100,7 +97,7 @@ pub fn prepare<'c, R, E: From<Error>>(
 
     let order = last_first(matches);
     let mut results: Vec<Option<R>> = matches.iter().map(|_| None).collect();
-    let (mut copy, mut is_changed) = (document.clone(), false);
+    let (mut copy, mut is_changed, mut linked) = (document.clone(), false, 0);
     for (done, &at) in order.iter().enumerate() {
         let place = &matches[at].place;
         let target = copy.node().at(place);
@@ -122,11 +119,13 @@ pub fn prepare<'c, R, E: From<Error>>(
         if is_limited && is_changed {
             change.apply_unshared(&mut copy, place);
         } else {
+            linked += change.linked_memory();
             change.apply(&mut copy, place);
         }
         is_changed = true;
     }
-    Ok((is_changed.then_some(Pending(Step::Whole(copy))), results.into_iter().flatten().collect()))
+    let pending = is_changed.then_some(Pending(Step::Whole(copy, linked)));
+    Ok((pending, results.into_iter().flatten().collect()))
 }
 
 /// The indexes of the matches, from the document's end to its beginning.
@@ -145,6 +144,13 @@ impl Change<'_> {
             Change::Insert(_, values) => values,
             Change::Remove(_) | Change::Keep(_) | Change::Delete => &[],
         }
+    }
+
+    /// The memory of its values that a document shares, instead of copying them.
+    #[inline]
+    fn linked_memory(&self) -> usize {
+        let linked = self.values().iter().filter(|value| !matches!(value.0, Owned::Packed(_)));
+        linked.map(|value| value.node().memory()).sum()
     }
 
     /// A low estimate of the memory that it adds, in bytes.

@@ -95,6 +95,16 @@ impl Document {
         if let Owned::Packed(bytes) = &self.0 { bytes } else { &[] }
     }
 
+    /// The memory of the parts that it shares with no other document.
+    pub fn own_memory(&self) -> usize {
+        match &self.0 {
+            Owned::String(text) if !text.is_unique() => 0,
+            Owned::Packed(_) | Owned::String(_) => self.node().memory(),
+            Owned::Large(large) if large.is_unique() => large.own_memory(),
+            Owned::Large(_) => 0,
+        }
+    }
+
     /// Copies every part that it shares with another document.
     pub fn unshare(&mut self) {
         match &mut self.0 {

@@ -88,11 +88,11 @@ where
         if let Some(first) = self.step.take_if(|step| matches!(step, Step::One(..))) {
             let mut copy = self.document.clone();
             Pending(first).apply(&mut copy);
-            self.step = Some(Step::Whole(copy));
+            self.step = Some(Step::Whole(copy, 0));
         }
         // A value that is selected twice changes twice.
         let (whole, target) = match &self.step {
-            Some(Step::Whole(copy)) => (copy, copy.node().at(&found.place)),
+            Some(Step::Whole(copy, _)) => (copy, copy.node().at(&found.place)),
             _ => (self.document, found.node),
         };
         let new = match (self.plan)(target.shape()) {
@@ -121,7 +121,7 @@ where
         let change = Change::Replace(Cow::Owned(new));
         change.check_size(whole, target, self.limits)?;
         match &mut self.step {
-            Some(Step::Whole(copy)) => change.apply(copy, &found.place),
+            Some(Step::Whole(copy, _)) => change.apply(copy, &found.place),
             step => *step = Some(Step::One(found.place, change)),
         }
         Ok(())

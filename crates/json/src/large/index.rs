@@ -35,6 +35,12 @@ impl Index {
         self.slots * size_of::<u32>() + self.blocks.len() * 5 * size_of::<usize>()
     }
 
+    pub(super) fn own_memory(&self) -> usize {
+        let shared = self.blocks.iter().filter(|block| !block.is_unique());
+        let shared = shared.map(|block| size_of_val(&block[..]) + 4 * size_of::<usize>());
+        self.memory() - shared.sum::<usize>()
+    }
+
     pub(super) fn unshare(&mut self) {
         for block in &mut self.blocks {
             Arc::make_mut(block);

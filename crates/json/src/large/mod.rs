@@ -125,6 +125,20 @@ impl Large {
             + self.bytes
     }
 
+    /// The part of [`Large::memory`] that no copy shares.
+    pub(crate) fn own_memory(&self) -> usize {
+        let mut memory = COUNTER + size_of::<Large>() + self.pages.len() * size_of::<Page>();
+        memory += self.index.as_ref().map_or(0, Index::own_memory);
+        for page in self.pages.iter().filter(|page| page.chunks.is_unique()) {
+            memory += COUNTER + size_of::<Vec<Chunk>>();
+            for chunk in page.chunks.iter() {
+                let links = chunk.links.iter().map(|it| size_of::<Document>() + it.own_memory());
+                memory += size_of::<Chunk>() + chunk.bytes.len() + links.sum::<usize>();
+            }
+        }
+        memory
+    }
+
     pub(crate) fn unshare(&mut self) {
         self.index.iter_mut().for_each(Index::unshare);
         for chunk in self.pages.iter_mut().flat_map(|page| Arc::make_mut(&mut page.chunks)) {

@@ -80,6 +80,23 @@ fn defragment(document: &mut Document, mut cursor: Cursor, budget: usize) -> Vec
 }
 
 #[test]
+fn a_copy_owns_the_memory_that_it_does_not_share() {
+    let members = list(50_000, |at| format!(r#""field{at}":{at}"#));
+    let given = format!(r#"[{{{members}}},"{}",[{}]]"#, "x".repeat(2000), list(900, record));
+    let document = parse(&given);
+    let all = document.node().memory();
+    assert_eq!(document.own_memory(), all);
+
+    let mut copy = document.clone();
+    assert_eq!(copy.own_memory(), 0);
+    let replace = Change::Replace(Cow::Owned(parse("1")));
+    assert_eq!(change(&mut copy, "$[0].field7", &replace, &Limits::CLIENT), Ok(()));
+    assert!((10_000..100_000).contains(&copy.own_memory()), "{} of {all}", copy.own_memory());
+    copy.unshare();
+    assert_eq!(copy.own_memory(), copy.node().memory());
+}
+
+#[test]
 fn defragmentation_moves_each_unshared_allocation_once_in_short_steps() {
     let members = list(2000, |at| format!(r#""field{at}":{at}"#));
     let given = format!(r#"[{{{members}}},"{}",[{}]]"#, "x".repeat(2000), list(900, record));

@@ -28,24 +28,28 @@ impl<'g, 'k, T: DataType> Held<'g, 'k, T> {
         read(&self.0.get().get::<Stored<T>>().expect(CHECKED).0)
     }
 
-    /// Changes the value, possibly all of it. WATCH and snapshots count that as a change, so a
-    /// command that may change nothing looks first. The handler then calls [`Cx::changed`].
+    /// Changes the value. WATCH and snapshots count that as a change, so a command that may change
+    /// nothing looks first. The handler then calls [`Cx::changed`].
+    ///
+    /// `linked` is the memory that `edit` adds to the value without allocating it.
     #[inline]
-    pub(super) fn edit<R>(&mut self, edit: impl FnOnce(&mut T) -> R) -> R {
-        let mut module = self.0.edit();
-        module.count_old_parts(usize::MAX);
-        let value = value_mut(&mut module);
-        if undo::is_on() {
-            record_copy(value);
-        }
-        edit(value)
+    pub(super) fn edit<R>(&mut self, linked: usize, edit: impl FnOnce(&mut T) -> R) -> R {
+        self.edit_with_inverse(linked, |value| {
+            if undo::is_on() {
+                record_copy(value);
+            }
+            edit(value)
+        })
     }
 
-    /// As [`Held::edit`], for a change of some parts. `edit` itself calls [`record_inverse`] or
-    /// [`record_copy`] if [`undo::is_on`]. `linked` is the memory that it adds to the value without
-    /// allocating it.
+    /// As [`Held::edit`], but `edit` itself calls [`record_inverse`] or [`record_copy`] if
+    /// [`undo::is_on`].
     #[inline]
-    pub(super) fn edit_parts<R>(&mut self, linked: usize, edit: impl FnOnce(&mut T) -> R) -> R {
+    pub(super) fn edit_with_inverse<R>(
+        &mut self,
+        linked: usize,
+        edit: impl FnOnce(&mut T) -> R,
+    ) -> R {
         let mut module = self.0.edit();
         let before = module.has_copies().then(|| memory_outside(&module));
         let result = edit(value_mut(&mut module));

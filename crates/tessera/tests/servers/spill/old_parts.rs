@@ -90,6 +90,25 @@ fn of_a_document_that_is_being_written() {
 }
 
 #[test]
+fn of_a_document_that_is_changed_in_several_places_at_once() {
+    replace_all(|wire, round, value| {
+        if round < PARTS {
+            return set_member(wire, "k", round, value);
+        }
+        let (text, at) = (format!("\"{value}\""), round - PARTS);
+        let [first, second] = [at, at + 1].map(|member| format!("m{member}"));
+        match at % 4 {
+            0 => ask(wire, &["JSON.SET", "k", &format!("$['{first}','{second}']"), &text]),
+            2 => {
+                let [first, second] = [first, second].map(|name| format!("$.{name}"));
+                ask(wire, &["JSON.MSET", "k", &first, &text, "k", &second, &text]);
+            }
+            _ => {}
+        }
+    });
+}
+
+#[test]
 fn of_documents_that_wait() {
     replace_all(|wire, round, value| {
         set_member(wire, &(round % 90).to_string(), round % PARTS, value);
@@ -140,7 +159,12 @@ fn small_changes_of_a_document_leave_maxmemory_in_force() {
     (0..PARTS).for_each(|member| set_member(&mut wire, "k", member, &value));
 
     let _backup = Receiver::new(&server, true);
-    (0..50).for_each(|round| set_member(&mut wire, "k", round % 2, &value));
+    let text = format!("\"{value}\"");
+    for _ in 0..20 {
+        set_member(&mut wire, "k", 0, &value);
+        ask(&mut wire, &["JSON.SET", "k", "$['m1','m500']", &text]);
+        ask(&mut wire, &["JSON.MSET", "k", "$.m2", &text, "k", "$.m600", &text]);
+    }
     let refusal = (0..PARTS).find_map(|key| match wire.ask(&["SET", &key.to_string(), &value]) {
         Reply::Error(text) => Some(text),
         _ => None,

@@ -208,11 +208,11 @@ fn add_item(cx: &Cx<'_>, filter: &mut Held<'_, '_, Filter>, item: &[u8]) -> Resu
     // Valkey's hash gives other false positives, so its filter may still have had room. An import
     // fails instead, since this node's replicas would refuse the item.
     if new.is_err() && cx.session.is_primary && dialect(cx) == Some(ModuleDialect::Valkey) {
-        filter.edit(|filter| filter.overfill(item));
+        filter.edit(0, |filter| filter.overfill(item));
         return Ok(true);
     }
     let Some((probe, next)) = new? else { return Ok(false) };
-    filter.edit_parts(0, |filter| filter.insert(probe, next));
+    filter.edit_with_inverse(0, |filter| filter.insert(probe, next));
     Ok(true)
 }
 

@@ -83,7 +83,7 @@ fn loadchunk(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
             if chunk.len() > filter.with(|filter| filter.layers[layer].bitmap.len()) - at {
                 return Err(Fail::text("ERR invalid chunk - Too big for current filter"));
             }
-            filter.edit(|filter| filter.layers[layer].bitmap.write(at, chunk));
+            filter.edit(0, |filter| filter.layers[layer].bitmap.write(at, chunk));
         }
         None if cursor == 1 => {
             let filter = format::of_header(chunk).map_err(|_| Fail::text(BAD_DATA))?;

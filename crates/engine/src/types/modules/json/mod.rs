@@ -212,7 +212,7 @@ fn note_change(cx: &mut Cx<'_>, event: &'static str, key: &[u8]) {
 #[inline]
 fn commit(held: &mut Held<'_, '_, Document>, pending: Option<Pending<'_>>) -> bool {
     let Some(pending) = pending else { return false };
-    held.edit_parts(pending.linked_memory(), |document| {
+    held.edit_with_inverse(pending.linked_memory(), |document| {
         if undo::is_on() {
             match pending.inverse(document) {
                 Some(inverse) => record_inverse(inverse.bytes, |document| inverse.apply(document)),

@@ -120,7 +120,7 @@ fn put(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>, value: Document, mo
     let is_changed = match find(db, key)? {
         Some(_) if path.is_root() && mode == Mode::IfMissing => false,
         Some(mut held) if path.is_root() && mode != Mode::Merge => {
-            held.edit(|document| *document = value);
+            held.edit(value.node().memory(), |document| *document = value);
             true
         }
         Some(mut held) => {
@@ -257,7 +257,7 @@ fn mset(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         if let Some(mut held) = find(db, key)?
             && let Some(copy) = copy.take()
         {
-            held.edit(|document| *document = copy);
+            held.edit(copy.own_memory(), |document| *document = copy);
         }
         if let Some(new) = copy {
             keys::create(db, cx, key, new)?;
