@@ -258,6 +258,7 @@ fn snapshot(
         (Shown::Part(Part::Member(_) | Part::Field { .. } | Part::Scored { .. }), Some(last)) => {
             last.1.push(format!("{shown:?}"))
         }
+        (Shown::Part(Part::Module(value, _)), Some(last)) => last.1.push(format!("{value:?}")),
         (Shown::End, Some(last)) => last.1.sort(),
         (_, last) => last.expect("a value has begun").1[0] += &format!("{shown:?}"),
     };
