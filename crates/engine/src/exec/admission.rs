@@ -11,6 +11,7 @@ use crate::exec::execute::{PROPAGATED, Refusal};
 use crate::script::slow;
 use crate::table::command::{Command, Flags, Keys, Role};
 use crate::{Args, ClientKind, Done, Engine, Fail, Iteration, Mode, Park, Session};
+use tessera_cluster::CommandError;
 use tessera_config::Config;
 use tessera_config::table::general::ProtectedAction;
 use tessera_store::Busy;
@@ -55,6 +56,14 @@ pub(crate) fn check(
     }
     if mode.intersects(Mode::HOLDS_LOGINS) && may_log_in(session, command) {
         return Err(Refusal::Wait(Park::WritesPaused));
+    }
+    // A source becomes a replica with the loss of its last slot, and may be loading when redis-cli
+    // tells it the new owner. That tool takes only this error for success.
+    if mode.intersects(Mode::LOADING.union(Mode::ASYNC_LOADING))
+        && mode.contains(Mode::REPLICA.union(Mode::CLUSTER))
+        && command.name == "setslot"
+    {
+        return Err(Fail::text(CommandError::SetSlotOnReplica.to_string()).into());
     }
     // The state of the shards counts for these, and not this node's. Only its pause does.
     let mode = match session.is_proxied()

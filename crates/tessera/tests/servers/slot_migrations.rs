@@ -679,3 +679,18 @@ fn an_import_has_a_thread_until_its_connection_is_killed() {
         await_state(target.port, "failed");
     }
 }
+
+#[test]
+fn a_former_source_that_loads_refuses_setslot_as_any_replica_does() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let flags = [&CLUSTER[..], &["--key-load-delay", "100000"]].concat();
+    let [target, source] = [(); 2].map(|()| Server::tessera(temp.path(), &flags));
+    join(&[&target]);
+    (0..1000).for_each(|key| target.run_all(&[&format!("SET {key} value")]));
+    target.run_all(&[&format!("CLUSTER MEET 127.0.0.1 {}", source.port)]);
+    await_well(&[&target, &source]);
+    source.run_all(&[&format!("CLUSTER REPLICATE {}", id(&target))]);
+    source.await_info("loading", "1");
+    let reply = source.say(&format!("CLUSTER SETSLOT 0 NODE {}", id(&target)));
+    assert_eq!(reply.text(), "ERR Please use SETSLOT only with masters.");
+}
