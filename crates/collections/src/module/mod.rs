@@ -219,6 +219,10 @@ pub trait ModuleValue: Any + Debug + Send + Sync {
     }
     /// A copy. That of a large value takes no time to speak of.
     fn copy(&self) -> Module;
+    /// A copy that is only to be saved. It may be slow to read, if that makes changes cheaper.
+    fn capture(&mut self) -> Module {
+        self.copy()
+    }
     /// Copies every part that it shares, so that it takes all of [`ModuleValue::allocated`].
     fn unshare(&mut self) {}
     /// As [`Collection::defrag`], for the parts that no copy shares. The cursor's phase is taken.
@@ -382,7 +386,7 @@ unsafe impl Collection for Module {
     }
 
     fn begin_capture(&mut self, old_parts: OldParts) {
-        let copy = self.clone();
+        let copy = self.holder_mut().value.capture();
         self.holder_mut().captures.get_or_insert_default().begin(copy, old_parts);
     }
 

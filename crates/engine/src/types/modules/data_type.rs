@@ -34,6 +34,11 @@ pub(crate) trait DataType: Clone + Debug + Send + Sync + 'static {
         item.text_len()
     }
 
+    /// As [`ModuleValue::capture`].
+    fn capture(&mut self) -> Self {
+        self.clone()
+    }
+
     /// Copies every part that it shares, so that it takes all of [`DataType::allocated`].
     fn unshare(&mut self);
 
@@ -160,6 +165,10 @@ impl<T: DataType> ModuleValue for Stored<T> {
 
     fn copy(&self) -> Module {
         Stored::module(self.0.clone())
+    }
+
+    fn capture(&mut self) -> Module {
+        Stored::module(self.0.capture())
     }
 
     fn save(&self, put: &mut dyn FnMut(Item<'_>)) {

@@ -47,6 +47,16 @@ impl Bitmap {
         Bitmap::Large(pieces.enumerate().map(block).collect(), len)
     }
 
+    /// A copy for a snapshot, as [`Block::capture`].
+    pub(super) fn capture(&mut self) -> Bitmap {
+        match self {
+            Bitmap::Small(_) => self.clone(),
+            Bitmap::Large(blocks, len) => {
+                Bitmap::Large(blocks.iter_mut().map(Block::capture).collect(), *len)
+            }
+        }
+    }
+
     pub(super) fn to_item(&self) -> Item<'_> {
         match self {
             Bitmap::Small(bytes) => Item::Text(Cow::Borrowed(bytes)),
@@ -58,7 +68,7 @@ impl Bitmap {
     pub(super) fn pieces(&self) -> LongText {
         let len = self.len();
         let blocks = match self {
-            Bitmap::Small(bytes) => vec![Block::Dense(bytes[..].into())],
+            Bitmap::Small(bytes) => vec![Block::dense(bytes[..].into())],
             Bitmap::Large(blocks, _) => blocks.to_vec(),
         };
         let piece = move |(index, block): (usize, Block)| block.to_bytes(Bounds::of(index, len));
@@ -113,7 +123,7 @@ impl Bitmap {
             Bitmap::Small(bytes) => prefetch(&bytes[(bit / 8) as usize]),
             Bitmap::Large(blocks, _) => {
                 let (index, bit) = locate(bit);
-                if let Block::Dense(bytes) = &blocks[index] {
+                if let Block::Dense(bytes, _) = &blocks[index] {
                     prefetch(&bytes[bit as usize / 8]);
                 }
             }
@@ -216,6 +226,42 @@ mod tests {
             prop_assert!(*bitmap.read(start, len - start) == model[start..]);
             prop_assert!(*Bitmap::of(model.clone()).read(0, len) == model);
             prop_assert!(*copy.read(0, len) == vec![0; len]);
+        }
+
+        #[test]
+        fn captures_and_clones_do_not_affect_each_other(
+            steps in prop::collection::vec((0..8u8, any::<usize>(), 0..24u64), 0..60),
+        ) {
+            const LEN: usize = 2 * BLOCK + 9;
+            let first = vec![0x55; LEN];
+            let mut all = vec![(Bitmap::of(first.clone()), first)];
+            for (action, which, place) in steps {
+                let which = which % all.len();
+                let (bitmap, model) = &mut all[which];
+                let (byte, bit) = (place as usize / 8 * BLOCK, place % 8);
+                match action {
+                    0 | 1 => {
+                        let copy = if action == 0 { bitmap.clone() } else { bitmap.capture() };
+                        let model = model.clone();
+                        all.push((copy, model));
+                    }
+                    2 => {
+                        bitmap.write(byte, &[0x0f]);
+                        model[byte] = 0x0f;
+                    }
+                    3 | 4 => {
+                        bitmap.clear(8 * byte as u64 + bit);
+                        model[byte] &= !(1 << bit);
+                    }
+                    _ => {
+                        bitmap.set(8 * byte as u64 + bit);
+                        model[byte] |= 1 << bit;
+                    }
+                }
+            }
+            for (bitmap, model) in all {
+                prop_assert!(*bitmap.read(0, LEN) == model);
+            }
         }
     }
 }

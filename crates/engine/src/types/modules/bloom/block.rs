@@ -4,7 +4,8 @@
 //! short BF.MADD would allocate the entire filter, faster than eviction can make room. For the same
 //! reason, the blocks have different limits for their lists, and so become dense one by one.
 
-use std::sync::Arc;
+use super::old_block::OldBlock;
+use std::sync::{Arc, Weak};
 use tessera_collections::defrag::Defrag;
 use tessera_collections::module::PIECE;
 
@@ -40,12 +41,19 @@ impl Bounds {
 pub(super) enum Block {
     /// The numbers of the set bits, in ascending order.
     Sparse(Arc<[u32]>),
-    Dense(Arc<[u8]>),
+    /// The bytes, and the snapshot's view of them if one is to be told of changes.
+    Dense(Arc<[u8]>, Weak<OldBlock>),
+    /// A dense block in the copy of a snapshot.
+    Old(Arc<OldBlock>),
 }
 
 impl Block {
     pub(super) fn empty() -> Block {
         Block::Sparse(Arc::default())
+    }
+
+    pub(super) fn dense(bytes: Arc<[u8]>) -> Block {
+        Block::Dense(bytes, Weak::new())
     }
 
     pub(super) fn of(bytes: Arc<[u8]>, bounds: Bounds) -> Block {
@@ -63,15 +71,24 @@ impl Block {
                 }
             }
             if bits.len() > bounds.listed {
-                return Block::Dense(bytes);
+                return Block::dense(bytes);
             }
         }
         if bits.is_empty() { Block::empty() } else { Block::Sparse(bits.into()) }
     }
 
+    /// A copy for a snapshot. Changing a bit afterwards does not copy a dense block.
+    pub(super) fn capture(&mut self) -> Block {
+        let Block::Dense(bytes, watcher) = self else { return self.clone() };
+        let old = Arc::new(OldBlock::of(bytes));
+        *watcher = Arc::downgrade(&old);
+        Block::Old(old)
+    }
+
     pub(super) fn to_bytes(&self, bounds: Bounds) -> Arc<[u8]> {
         match self {
-            Block::Dense(bytes) => Arc::clone(bytes),
+            Block::Dense(bytes, _) => Arc::clone(bytes),
+            Block::Old(old) => old.to_bytes(),
             Block::Sparse(bits) => {
                 let mut bytes = vec![0u8; bounds.len];
                 bits.iter().for_each(|&bit| bytes[bit as usize / 8] |= 1 << (bit % 8));
@@ -84,7 +101,8 @@ impl Block {
     pub(super) fn allocated(&self) -> usize {
         match self {
             Block::Sparse(bits) => size_of_val(&bits[..]),
-            Block::Dense(bytes) => bytes.len(),
+            Block::Dense(bytes, _) => bytes.len(),
+            Block::Old(old) => old.len(),
         }
     }
 
@@ -92,7 +110,8 @@ impl Block {
     pub(super) fn get(&self, bit: u32) -> bool {
         match self {
             Block::Sparse(bits) => bits.binary_search(&bit).is_ok(),
-            Block::Dense(bytes) => bytes[bit as usize / 8] >> (bit % 8) & 1 == 1,
+            Block::Dense(bytes, _) => is_set(bytes, bit),
+            Block::Old(old) => is_set(&old.to_bytes(), bit),
         }
     }
 
@@ -103,25 +122,50 @@ impl Block {
                 let Err(at) = bits.binary_search(&bit) else { return };
                 *bits = [&bits[..at], &[bit], &bits[at..]].concat().into();
                 if bits.len() > bounds.listed {
-                    *self = Block::Dense(self.to_bytes(bounds));
+                    *self = Block::dense(self.to_bytes(bounds));
                 }
             }
-            Block::Dense(bytes) => Arc::make_mut(bytes)[bit as usize / 8] |= 1 << (bit % 8),
+            _ => self.put_dense(bit, true),
         }
     }
 
     pub(super) fn clear(&mut self, bit: u32) {
         match self {
             Block::Sparse(bits) => *bits = bits.iter().copied().filter(|&it| it != bit).collect(),
-            Block::Dense(bytes) => Arc::make_mut(bytes)[bit as usize / 8] &= !(1 << (bit % 8)),
+            _ => self.put_dense(bit, false),
         }
+    }
+
+    #[inline]
+    fn put_dense(&mut self, bit: u32, value: bool) {
+        if let Block::Dense(bytes, _) = self
+            && let Some(bytes) = Arc::get_mut(bytes)
+        {
+            let byte = &mut bytes[bit as usize / 8];
+            *byte = *byte & !(1 << (bit % 8)) | u8::from(value) << (bit % 8);
+        } else if self.get(bit) != value {
+            self.flip_shared(bit);
+        }
+    }
+
+    #[cold]
+    fn flip_shared(&mut self, bit: u32) {
+        if let Block::Dense(bytes, watcher) = self
+            && watcher.upgrade().is_some_and(|old| old.flip_current(bytes, bit))
+        {
+            return;
+        }
+        let value = !self.get(bit);
+        self.unshare();
+        self.put_dense(bit, value);
     }
 
     /// Stops sharing memory with its clones.
     pub(super) fn unshare(&mut self) {
         match self {
             Block::Sparse(bits) => _ = Arc::make_mut(bits),
-            Block::Dense(bytes) => _ = Arc::make_mut(bytes),
+            Block::Dense(bytes, _) => _ = Arc::make_mut(bytes),
+            Block::Old(old) => *self = Block::dense(old.to_bytes()[..].into()),
         }
     }
 
@@ -129,9 +173,15 @@ impl Block {
     pub(super) fn defrag(&mut self, defrag: &mut Defrag) {
         match self {
             Block::Sparse(bits) => defrag_slice(bits, defrag),
-            Block::Dense(bytes) => defrag_slice(bytes, defrag),
+            Block::Dense(bytes, _) => defrag_slice(bytes, defrag),
+            Block::Old(_) => defrag.charge(1),
         }
     }
+}
+
+#[inline]
+fn is_set(bytes: &[u8], bit: u32) -> bool {
+    bytes[bit as usize / 8] >> (bit % 8) & 1 == 1
 }
 
 fn defrag_slice<T: Copy>(slice: &mut Arc<[T]>, defrag: &mut Defrag) {

@@ -6,6 +6,7 @@ mod block;
 mod chunks;
 mod filter;
 mod format;
+mod old_block;
 mod read;
 
 pub use filter::Filter;
@@ -65,6 +66,11 @@ impl DataType for Filter {
             Item::Long(text) => Bitmap::of_pieces(text.clone()).allocated(),
             _ => 0,
         }
+    }
+
+    fn capture(&mut self) -> Filter {
+        let capture = |layer: &mut Layer| Layer { bitmap: layer.bitmap.capture(), ..*layer };
+        Filter { layers: self.layers.iter_mut().map(capture).collect(), ..*self }
     }
 
     fn unshare(&mut self) {
