@@ -2,8 +2,8 @@
 //!
 //! Writers encode what they hand over themselves ([`PreservedEntries`]), the thread that walks
 //! encodes what the walk shows ([`SnapshotEncoder`]). Large values come part by part, and are
-//! written as they come. A large string that is to be compressed is first put together, and
-//! compressed when nothing is locked. A large value of a module is written then too, in steps.
+//! written as they come. A large string is compressed a block at a time, when nothing is locked. A
+//! large value of a module is written then too, in steps.
 //!
 //! Deliberately not here: where the bytes go.
 
@@ -19,8 +19,8 @@ use tessera_collections::capture::Part;
 use tessera_collections::module::CopyCount;
 use tessera_config::Config;
 use tessera_config::table::memory::MaxmemoryPolicy;
-use tessera_rdb::ModuleWriter;
 use tessera_rdb::{Compression, Encoder, Eviction, Options, Version, encode_entry, encode_head};
+use tessera_rdb::{ModuleWriter, StringPacker};
 use tessera_slot::Millis;
 use tessera_store::{Entry, Keyspace, LargeHead, Lfu, Shown, Snapshot, SnapshotSink};
 
@@ -113,6 +113,10 @@ impl EntryFormat {
         encode_entry(out, entry.key(), entry.expiry(), eviction, payload, self.options);
     }
 
+    fn compresses(self) -> bool {
+        self.options.compression != Compression::Off
+    }
+
     fn eviction(self, access: u32) -> Option<Eviction> {
         match self.clock {
             Clock::Unused => None,
@@ -170,12 +174,18 @@ struct LargeValue {
     whole: Option<Whole>,
 }
 
-/// A large value that is written when nothing is locked.
+/// A module's value, which is written when nothing is locked.
 enum Whole {
-    /// A string that is to be compressed, as far as it has come.
-    Text(Vec<u8>),
     Module(Box<ModuleWriter>),
     ModulePieces(ModulePieces),
+}
+
+/// A large string that is being compressed.
+struct PackedText {
+    db: usize,
+    packer: StringPacker,
+    /// The block that was shown last, until it is compressed.
+    block: Vec<u8>,
 }
 
 /// Makes bytes of what the walk of a snapshot shows.
@@ -184,6 +194,7 @@ pub struct SnapshotEncoder {
     large: Option<LargeValue>,
     /// A value that has come whole, with its database.
     whole: Option<(usize, Whole)>,
+    text: Option<PackedText>,
     /// The count of the old parts that the copy of a module's value keeps.
     copy_count: Option<CopyCount>,
     is_for_commands: bool,
@@ -192,12 +203,16 @@ pub struct SnapshotEncoder {
 }
 
 impl SnapshotEncoder {
-    /// Nothing has been shown yet.
-    pub fn new(format: EntryFormat) -> SnapshotEncoder {
+    /// The snapshot must not have shown anything yet.
+    pub fn new(format: EntryFormat, snapshot: &mut Snapshot) -> SnapshotEncoder {
+        if format.compresses() {
+            snapshot.show_strings_twice();
+        }
         SnapshotEncoder {
             format,
             large: None,
             whole: None,
+            text: None,
             copy_count: None,
             is_for_commands: false,
             divides_modules: false,
@@ -207,28 +222,31 @@ impl SnapshotEncoder {
 
     /// For a snapshot that only [`crate::translate`] reads: large module values are written in
     /// pieces.
-    pub fn for_translation(format: EntryFormat) -> SnapshotEncoder {
-        SnapshotEncoder { divides_modules: true, ..SnapshotEncoder::new(format) }
+    pub fn for_translation(format: EntryFormat, snapshot: &mut Snapshot) -> SnapshotEncoder {
+        SnapshotEncoder { divides_modules: true, ..SnapshotEncoder::new(format, snapshot) }
     }
 
-    /// As [`SnapshotEncoder::for_translation`], with large strings and streams in pieces too. The
-    /// snapshot must not have shown anything yet.
-    pub fn for_commands(format: EntryFormat, snapshot: &mut Snapshot) -> SnapshotEncoder {
+    /// As [`SnapshotEncoder::for_translation`], with large strings and streams in pieces too.
+    /// The encoder compresses nothing.
+    pub fn for_commands(mut format: EntryFormat, snapshot: &mut Snapshot) -> SnapshotEncoder {
+        format.options.compression = Compression::Off;
         snapshot.show_groups_first();
-        SnapshotEncoder { is_for_commands: true, ..SnapshotEncoder::for_translation(format) }
+        let encoder = SnapshotEncoder::for_translation(format, snapshot);
+        SnapshotEncoder { is_for_commands: true, ..encoder }
     }
 
-    /// Whether a large value waits for [`SnapshotEncoder::write_whole`]. Until it is complete,
-    /// nothing else may be shown or written.
-    pub fn has_whole(&self) -> bool {
-        self.whole.is_some()
+    /// Whether work waits for [`SnapshotEncoder::write_deferred`]. Until it is done, nothing else
+    /// may be shown or written.
+    pub fn has_deferred(&self) -> bool {
+        self.whole.is_some() || self.text.as_ref().is_some_and(|text| !text.block.is_empty())
     }
 
-    /// The memory that [`SnapshotEncoder::write_whole`] takes for a module's value, in bytes.
-    pub fn module_buffers(&self) -> u64 {
-        match &self.whole {
-            Some((_, Whole::Module(_) | Whole::ModulePieces(_))) => ModuleWriter::BUFFERS as u64,
-            _ => 0,
+    /// The memory that [`SnapshotEncoder::write_deferred`] takes, in bytes.
+    pub fn buffers(&self) -> u64 {
+        match (&self.whole, &self.text) {
+            (Some(_), _) => ModuleWriter::BUFFERS as u64,
+            (None, Some(text)) => (text.packer.memory() + 3 * text.block.capacity()) as u64,
+            (None, None) => 0,
         }
     }
 
@@ -261,18 +279,19 @@ impl SnapshotEncoder {
             }
             (Shown::Large(head), large) => {
                 batch.keys += 1;
-                let large = large.insert(LargeValue::of(head, format));
+                let large = large.insert(LargeValue { head: head.clone(), whole: None });
+                if head.is_string() && format.compresses() {
+                    let packer = StringPacker::new(head.len);
+                    self.text = Some(PackedText { db: head.db, packer, block: Vec::new() });
+                }
                 if !(self.divides_modules && head.kind == Kind::Module) {
                     batch.add(head.db, |out| large.encode_head(out, format));
                 }
             }
-            (Shown::Text(bytes), Some(LargeValue { whole: Some(Whole::Text(text)), .. })) => {
-                text.extend_from_slice(bytes);
-                batch.bytes += bytes.len();
-            }
-            (Shown::Text(bytes), Some(large)) => {
-                batch.add(large.head.db, |out| out.extend_from_slice(bytes));
-            }
+            (Shown::Text(bytes), Some(large)) => match &mut self.text {
+                Some(text) => text.block.extend_from_slice(bytes),
+                None => batch.add(large.head.db, |out| out.extend_from_slice(bytes)),
+            },
             (Shown::Part(Part::Module(module, count)), Some(large)) => {
                 self.copy_count = Some(count.clone());
                 large.whole = Some(if self.divides_modules {
@@ -293,13 +312,20 @@ impl SnapshotEncoder {
         }
     }
 
-    /// Writes a large string that has come whole, or the next part of a module's value.
-    pub fn write_whole(&mut self, batch: &mut EncodedBatch) {
-        let Some((db, whole)) = &mut self.whole else { return };
+    /// Compresses a block of a large string, or writes the next part of a module's value.
+    pub fn write_deferred(&mut self, batch: &mut EncodedBatch) {
         let options = self.format.options;
+        if let Some(PackedText { db, packer, block }) = &mut self.text
+            && !block.is_empty()
+        {
+            let mut more = false;
+            batch.add(*db, |out| more = packer.put(block, &mut Encoder::new(out, options)));
+            block.clear();
+            self.text.take_if(|_| !more);
+        }
+        let Some((db, whole)) = &mut self.whole else { return };
         let mut more = false;
         batch.add(*db, |out| match whole {
-            Whole::Text(text) => Encoder::new(out, options).string(text),
             Whole::Module(writer) => more = writer.step(&mut Encoder::new(out, options)),
             Whole::ModulePieces(pieces) => more = pieces.step(out, options),
         });
@@ -311,18 +337,12 @@ impl SnapshotEncoder {
 }
 
 impl LargeValue {
-    fn of(head: &LargeHead, format: EntryFormat) -> LargeValue {
-        let is_compressed = head.is_string() && format.options.compression != Compression::Off;
-        let whole = is_compressed.then(|| Whole::Text(Vec::with_capacity(head.len)));
-        LargeValue { head: head.clone(), whole }
-    }
-
     fn encode_head(&self, out: &mut Vec<u8>, format: EntryFormat) {
         let (head, options) = (&self.head, format.options);
         let value_type = large_value_type(head, options.version);
         let eviction = format.eviction(head.access);
         encode_head(out, &head.key, head.expiry, eviction, value_type, options);
-        if head.is_string() && self.whole.is_none() {
+        if head.is_string() && !format.compresses() {
             Encoder::new(out, options).length(head.len as u64);
         }
     }

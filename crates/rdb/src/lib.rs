@@ -38,6 +38,7 @@ pub use encoder::{Encode, Encoder, Options};
 pub use envelope::Unwrapped;
 pub use error::Error;
 pub use format::{Dialect, SourceVersion, ValueType, Version, VersionCheck};
+pub use long_text::StringPacker;
 pub use module::ModuleWriter;
 pub use reader::{Entry, Head, Item, Limits, Packed, PackedEntry, Piece, Reader, Step, Text};
 pub use strings::Compression;

@@ -1,4 +1,4 @@
-//! Long strings in module values, which are read and written in pieces.
+//! Long strings, which are read and written in pieces.
 //!
 //! LZF has no header and only refers backwards, so separately compressed pieces form one valid
 //! stream. RDB needs that stream's length first. The writer therefore compresses a text once to
@@ -9,6 +9,7 @@ use crate::error::Error;
 use crate::format::{length, special};
 use crate::input::Input;
 use crate::strings::Compression;
+use std::collections::VecDeque;
 use std::io::Read;
 use std::sync::Arc;
 use tessera_collections::lzf;
@@ -117,11 +118,77 @@ impl Measurement {
         if self.packed_len >= len {
             return Some(TextWriter::plain(self.whole, encoder));
         }
-        encoder.out.push(length::SPECIAL << 6 | special::LZF);
-        encoder.length(self.packed_len as u64);
-        encoder.length(len as u64);
+        put_packed_head(encoder, self.packed_len, len);
         encoder.out.extend(self.kept);
         self.after_kept.map(TextWriter::Compressed)
+    }
+}
+
+fn put_packed_head(encoder: &mut Encoder<'_>, packed_len: usize, len: usize) {
+    encoder.out.push(length::SPECIAL << 6 | special::LZF);
+    encoder.length(packed_len as u64);
+    encoder.length(len as u64);
+}
+
+/// Compresses a string whose owner passes all its pieces two times, divided in the same way.
+#[derive(Debug)]
+pub struct StringPacker {
+    len: usize,
+    /// The bytes that it was given, in both passes together.
+    taken: usize,
+    packed_len: usize,
+    /// The first pieces, compressed.
+    kept: VecDeque<Box<[u8]>>,
+}
+
+impl StringPacker {
+    /// The most compressed bytes that it keeps from the first pass.
+    const KEPT_MAX: usize = 4 << 20;
+
+    /// For a string of `len` bytes.
+    pub fn new(len: usize) -> StringPacker {
+        StringPacker { len, taken: 0, packed_len: 0, kept: VecDeque::new() }
+    }
+
+    /// The most bytes that it has allocated.
+    pub fn memory(&self) -> usize {
+        self.packed_len.min(Self::KEPT_MAX)
+    }
+
+    /// Takes the next piece. Returns false if that has completed the string.
+    pub fn put(&mut self, piece: &[u8], encoder: &mut Encoder<'_>) -> bool {
+        if self.taken < self.len {
+            self.measure(piece, encoder);
+        } else if !self.is_compressed() {
+            encoder.out.extend_from_slice(piece);
+        } else if let Some(packed) = self.kept.pop_front() {
+            encoder.out.extend_from_slice(&packed);
+        } else {
+            encoder.out.extend(compress(piece));
+        }
+        self.taken += piece.len();
+        self.taken < 2 * self.len
+    }
+
+    fn measure(&mut self, piece: &[u8], encoder: &mut Encoder<'_>) {
+        let packed = compress(piece);
+        self.packed_len += packed.len();
+        if self.packed_len <= Self::KEPT_MAX {
+            self.kept.push_back(packed[..].into());
+        }
+        if self.taken + piece.len() < self.len {
+            return;
+        }
+        if self.is_compressed() {
+            put_packed_head(encoder, self.packed_len, self.len);
+        } else {
+            encoder.length(self.len as u64);
+        }
+    }
+
+    fn is_compressed(&self) -> bool {
+        // Redis unpacks with 32-bit lengths.
+        self.packed_len < self.len && u32::try_from(self.len).is_ok()
     }
 }
 
@@ -132,6 +199,22 @@ mod tests {
     fn noise(len: usize) -> Vec<u8> {
         let next = |it: &u64| Some(it.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1));
         std::iter::successors(Some(1), next).map(|it| (it >> 56) as u8).take(len).collect()
+    }
+
+    #[test]
+    fn a_string_that_is_packed_in_two_passes_is_an_ordinary_string() {
+        let dense = noise(StringPacker::KEPT_MAX + 2 * PIECE);
+        let mixed = [&dense[..], &vec![0; 9 * PIECE], b"end"].concat();
+        for (text, shrinks) in [(vec![7; PIECE + 1], true), (mixed, true), (dense, false)] {
+            let mut out = Vec::new();
+            let mut encoder = Encoder::new(&mut out, Compression::Lzf.into());
+            let mut packer = StringPacker::new(text.len());
+            let mut pieces = text.chunks(PIECE).chain(text.chunks(PIECE));
+            while packer.put(pieces.next().unwrap(), &mut encoder) {}
+            assert_eq!(pieces.next(), None);
+            assert_eq!(out.len() < text.len(), shrinks);
+            assert!(Input::of_bytes(&out, u64::MAX).string().unwrap() == text);
+        }
     }
 
     #[test]

@@ -3,7 +3,7 @@
 //! A value is large from [`LARGE`] bytes on, if it is not one block that commands read and write as
 //! a whole anyhow. When a snapshot comes to it, or a command that is about to change it, a capture
 //! begins, which takes no time: collections keep their old parts themselves
-//! ([`tessera_collections::capture`]), for strings this is done here, by blocks. From then on the
+//! ([`tessera_collections::capture`]), and [`TextCapture`] does it for strings. From then on the
 //! value is on the list of large values, found by the address of its allocation, until the walk has
 //! shown all of it.
 //!
@@ -14,6 +14,7 @@
 //! Deliberately not here: when the walk goes on with a large value (the parent), and how parts are
 //! written.
 
+use super::text::TextCapture;
 use crate::discard::SAMPLES;
 use crate::entry::{Entry, StringRef};
 use crate::hash::KeyHash;
@@ -30,8 +31,6 @@ use tessera_slot::{Millis, Slot};
 
 /// Bytes from which a value is large: what a slot may be locked for to be shown at once.
 pub(crate) const LARGE: usize = 128 << 10;
-/// Bytes of a string that are put aside together.
-const BLOCK: usize = 64 << 10;
 
 /// A large value without its parts, as it was when the snapshot started.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -144,18 +143,6 @@ impl Large {
     }
 }
 
-/// A string's blocks as they were.
-#[derive(Default)]
-pub(super) struct TextCapture {
-    /// Bytes at the start.
-    len: usize,
-    /// How many of them have been shown.
-    shown: usize,
-    /// By their numbers: those that have been changed since, and are still to be shown.
-    aside: BTreeMap<usize, Box<[u8]>>,
-    old_parts: OldParts,
-}
-
 /// The large values of a snapshot.
 #[derive(Default)]
 pub(crate) struct LargeValues {
@@ -226,12 +213,7 @@ impl LargeValues {
         let large = Large {
             head: Arc::new(head),
             place: Place::Taken,
-            text: TextCapture {
-                len,
-                shown: 0,
-                aside: BTreeMap::new(),
-                old_parts: self.old_parts(),
-            },
+            text: TextCapture::new(len, self.old_parts()),
         };
         let address = entry.value_address().expect("a large value has an allocation of its own");
         let mut values = self.values.write();
@@ -428,40 +410,5 @@ impl LeftValues {
             Place::Slot(address) => Some((value, address)),
             Place::Kept(_) | Place::Aside(_) | Place::Taken => None,
         })
-    }
-}
-
-impl TextCapture {
-    fn put_aside(&mut self, bytes: &[u8], range: Range<usize>) {
-        let range = range.start.max(self.shown)..range.end.min(self.len);
-        if range.is_empty() {
-            return;
-        }
-        for block in range.start / BLOCK..=(range.end - 1) / BLOCK {
-            let at = self.bytes_of(block);
-            self.aside.entry(block).or_insert_with(|| {
-                self.old_parts.add(at.len());
-                bytes[at].into()
-            });
-        }
-    }
-
-    fn bytes_of(&self, block: usize) -> Range<usize> {
-        block * BLOCK..((block + 1) * BLOCK).min(self.len)
-    }
-
-    /// Shows the next block. False: it was the last.
-    pub(super) fn step(&mut self, bytes: &[u8], see: impl FnOnce(&[u8])) -> bool {
-        let block = self.shown / BLOCK;
-        let at = self.bytes_of(block);
-        self.shown = at.end;
-        match self.aside.remove(&block) {
-            Some(old) => {
-                see(&old);
-                self.old_parts.remove(old.len());
-            }
-            None => see(&bytes[at]),
-        }
-        self.shown < self.len
     }
 }

@@ -19,6 +19,7 @@
 //! a silent walk before that ([`Keyspace::has_old_marks`]) saves it.
 
 mod large;
+mod text;
 
 use crate::discard::SAMPLES;
 use crate::entry::{Entry, StringRef};
@@ -244,8 +245,15 @@ pub struct Snapshot {
     large: Option<Showing>,
     /// It is of all slots.
     is_whole: bool,
-    groups_first: bool,
+    order: Order,
     ended: bool,
+}
+
+/// How the parts of large values are shown.
+#[derive(Clone, Copy, Default)]
+struct Order {
+    groups_first: bool,
+    strings_twice: bool,
 }
 
 /// A large value that is being shown.
@@ -309,7 +317,7 @@ impl Snapshot {
             spent: Vec::new(),
             large: None,
             is_whole,
-            groups_first: false,
+            order: Order::default(),
             ended: false,
         })
     }
@@ -317,7 +325,13 @@ impl Snapshot {
     /// Has large streams shown with their groups before their nodes. To be called before the first
     /// step.
     pub fn show_groups_first(&mut self) {
-        self.groups_first = true;
+        self.order.groups_first = true;
+    }
+
+    /// Has the bytes of each large string shown two times in a row, so that the first pass can
+    /// measure them. To be called before the first step.
+    pub fn show_strings_twice(&mut self) {
+        self.order.strings_twice = true;
     }
 
     /// Shows the next parts of a large value, or the entries of some more buckets; false at the end
@@ -385,10 +399,10 @@ impl Snapshot {
             showing.kept = large.take_kept(value);
         }
         let remains = if let Some(Kept { entry, .. }) = &mut showing.kept {
-            show_parts(large, value, entry, self.groups_first, see)
+            show_parts(large, value, entry, self.order, see)
         } else if let Some(shared) = large.aside(value) {
             match &mut *shared.lock() {
-                Some(entry) => show_parts(large, value, entry, self.groups_first, see),
+                Some(entry) => show_parts(large, value, entry, self.order, see),
                 None => return Some(true),
             }
         } else {
@@ -407,7 +421,7 @@ impl Snapshot {
             let table = guard.data.table_mut(self.now_of(address.home), databases);
             let entry = table.get_mut(&address.key, address.hash.code);
             match entry.filter(|entry| entry.value_address() == Some(value)) {
-                Some(mut entry) => show_parts(large, value, &mut entry, self.groups_first, see),
+                Some(mut entry) => show_parts(large, value, &mut entry, self.order, see),
                 None => return Some(false),
             }
         };
@@ -502,20 +516,20 @@ fn show_parts(
     large: &LargeValues,
     value: usize,
     entry: &mut Entry,
-    groups_first: bool,
+    order: Order,
     see: &mut impl FnMut(Shown<'_>),
 ) -> Option<Remains> {
     let more = match entry.string() {
         Some(StringRef::Bytes(bytes)) => {
             let mut text = large.take_text(value);
-            let more = text.step(bytes, |bytes| see(Shown::Text(bytes)));
+            let more = text.step(bytes, order.strings_twice, |bytes| see(Shown::Text(bytes)));
             large.put_text(value, text);
             Some(more)
         }
         _ => entry.edit_collection(|any| {
             let see = &mut |part: Part<'_>| see(Shown::Part(part));
             match any {
-                AnyCollection::Stream(stream) if groups_first => {
+                AnyCollection::Stream(stream) if order.groups_first => {
                     stream.capture_step_groups_first(BYTES_PER_STEP, see)
                 }
                 _ => any.capture_step(BYTES_PER_STEP, see),

@@ -115,8 +115,8 @@ impl Walk {
         let sink = Arc::clone(&preserved) as Arc<dyn SnapshotSink>;
         let mut snapshot = Snapshot::start_of(&engine.keyspace, global, &slots, sink)?;
         let encoder = match plan.encoding {
-            Encoding::Rdb => SnapshotEncoder::new(format),
-            Encoding::CommandFile => SnapshotEncoder::for_translation(format),
+            Encoding::Rdb => SnapshotEncoder::new(format, &mut snapshot),
+            Encoding::CommandFile => SnapshotEncoder::for_translation(format, &mut snapshot),
             Encoding::Commands => SnapshotEncoder::for_commands(format, &mut snapshot),
         };
         Ok(Walk {
@@ -194,13 +194,13 @@ impl Walk {
             return Some(0);
         }
         // No old value is added after the last step, since every slot has been walked.
-        if !self.has_more && !self.encoder.has_whole() {
+        if !self.has_more && !self.encoder.has_deferred() {
             return None;
         }
         let mut batch = EncodedBatch::default();
         let mut global = self.engine.keyspace.enter(thread);
         for _ in 0..most_steps {
-            if !self.has_more || batch.bytes >= PORTION || self.encoder.has_whole() {
+            if !self.has_more || batch.bytes >= PORTION || self.encoder.has_deferred() {
                 break;
             }
             let encoder = &mut self.encoder;
@@ -211,8 +211,8 @@ impl Walk {
             }
         }
         drop(global);
-        self.engine.snapshot_buffers.store(self.encoder.module_buffers(), Relaxed);
-        self.encoder.write_whole(&mut batch);
+        self.engine.snapshot_buffers.store(self.encoder.buffers(), Relaxed);
+        self.encoder.write_deferred(&mut batch);
         self.shown_keys += batch.keys;
         batch.entries.iter().for_each(|(db, entries)| self.write(*db, entries));
         Some(batch.keys)
@@ -224,7 +224,7 @@ impl Walk {
         let mut bytes = 0;
         while bytes < OLD_VALUES
             && !self.snapshot.is_within_large()
-            && !self.encoder.has_whole()
+            && !self.encoder.has_deferred()
             && let Some((db, entries)) = self.preserved.take()
         {
             self.write(db, &entries);
