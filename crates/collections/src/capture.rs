@@ -10,7 +10,7 @@
 
 use crate::listpack::Element;
 use crate::module::{CopyCount, Module};
-use crate::{Idempotence, NodeRef, StreamHistory, StreamId};
+use crate::{CopyLimit, Idempotence, NodeRef, StreamHistory, StreamId};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -132,17 +132,30 @@ impl Part<'_> {
 pub struct OldParts {
     total: Arc<AtomicU64>,
     own: u64,
+    limit: Option<Arc<CopyLimit>>,
 }
 
 impl OldParts {
     /// A count of zero, to be included in this total of bytes.
     pub fn within(total: &Arc<AtomicU64>) -> OldParts {
-        OldParts { total: Arc::clone(total), own: 0 }
+        OldParts { total: Arc::clone(total), own: 0, limit: None }
+    }
+
+    /// Has the parts reported to this limit.
+    pub fn with_limit(mut self, limit: Option<&Arc<CopyLimit>>) -> OldParts {
+        self.limit = limit.cloned();
+        self
+    }
+
+    /// Whether the capture will not be read any further, so that it need not keep anything.
+    #[inline]
+    pub fn is_given_up(&self) -> bool {
+        self.limit.as_ref().is_some_and(|limit| limit.is_exceeded())
     }
 
     /// Another count within the same total.
     pub(crate) fn sibling(&self) -> OldParts {
-        OldParts::within(&self.total)
+        OldParts::within(&self.total).with_limit(self.limit.as_ref())
     }
 
     /// Counts a part of this size.
@@ -150,6 +163,9 @@ impl OldParts {
         let bytes = Self::with_overhead(bytes);
         self.own += bytes;
         self.total.fetch_add(bytes, Relaxed);
+        if let Some(limit) = &self.limit {
+            limit.note(bytes as usize);
+        }
     }
 
     /// Stops counting a part of this size.

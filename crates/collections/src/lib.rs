@@ -14,6 +14,7 @@
 
 pub mod capture;
 mod collection;
+mod copy_limit;
 pub mod defrag;
 mod double;
 pub mod growth;
@@ -31,6 +32,7 @@ pub mod table;
 pub mod undo;
 
 pub use collection::{AGING, AnyCollection, Collection, Kind};
+pub use copy_limit::CopyLimit;
 pub use double::{
     DoubleText, all_digits, parse_double, parse_double_lossy, significant_digits, whole,
 };

@@ -159,6 +159,9 @@ impl Capture {
     /// A node of this many elements is changed, taken out or replaced: if it is live it is kept
     /// aside, and its elements are passed from now on. `node` gives the node as it was, or a copy.
     pub(super) fn pass(&mut self, range: Range, count: usize, node: impl FnOnce() -> Node) {
+        if self.old_parts.is_given_up() {
+            return;
+        }
         let (at, offset) = self.find(range);
         let run = self.runs.get(at);
         let Some(before) = offset.checked_sub(run.passed) else { return };
@@ -194,6 +197,9 @@ impl Capture {
 
     /// A node is added, which is going to begin at `range.start`.
     pub(super) fn add(&mut self, range: Range) {
+        if self.old_parts.is_given_up() {
+            return;
+        }
         let (at, offset) = self.find(range);
         let run = self.runs.get(at);
         if offset <= run.passed {

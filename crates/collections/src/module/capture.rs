@@ -9,7 +9,14 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 /// Keeps the old parts of a value counted. It is to be dropped after the copy that it comes with.
 #[derive(Clone, Debug)]
-pub struct CopyCount(#[expect(dead_code, reason = "it is only held")] Arc<Mutex<Count>>);
+pub struct CopyCount(Arc<Mutex<Count>>);
+
+/// A capture that has not ended.
+pub(super) struct Open {
+    /// `None`: the capture was given up.
+    pub(super) copy: Option<Module>,
+    pub(super) count: CopyCount,
+}
 
 #[derive(Debug)]
 struct Count {
@@ -22,8 +29,7 @@ struct Count {
 /// The state of a value that is captured, or whose copy may still be with a writer.
 #[derive(Default)]
 pub(super) struct Captures {
-    /// The capture that has not ended.
-    pub(super) open: Option<Box<(Module, CopyCount)>>,
+    pub(super) open: Option<Box<Open>>,
     counts: Vec<Weak<Mutex<Count>>>,
 }
 
@@ -34,7 +40,7 @@ impl Captures {
         let count = Arc::new(Mutex::new(Count { old_parts, counted: 0, most }));
         self.counts.retain(|count| count.strong_count() > 0);
         self.counts.push(Arc::downgrade(&count));
-        self.open = Some(Box::new((copy, CopyCount(count))));
+        self.open = Some(Box::new(Open { copy: Some(copy), count: CopyCount(count) }));
     }
 
     /// Counts so many more bytes for each copy. Returns whether any copy is left.
@@ -44,6 +50,11 @@ impl Captures {
             count.lock().unwrap_or_else(PoisonError::into_inner).add(bytes);
             true
         });
+        if let Some(open) = &mut self.open
+            && open.count.0.lock().unwrap_or_else(PoisonError::into_inner).old_parts.is_given_up()
+        {
+            open.copy = None;
+        }
         !self.counts.is_empty()
     }
 }

@@ -9,7 +9,7 @@ use crate::capture::{OldParts, Part, Remains};
 use crate::defrag::{Cursor, Defrag};
 use crate::hasher::HashCode;
 use crate::{Collection, Kind};
-use capture::Captures;
+use capture::{Captures, Open};
 use std::alloc::Layout;
 use std::any::Any;
 use std::borrow::Cow;
@@ -303,7 +303,7 @@ impl Module {
         self.holder_mut().captures.take_if(|captures| !captures.count(bytes));
     }
 
-    fn open_capture(&self) -> Option<&(Module, CopyCount)> {
+    fn open_capture(&self) -> Option<&Open> {
         self.holder().captures.as_ref()?.open.as_deref()
     }
 
@@ -391,8 +391,8 @@ unsafe impl Collection for Module {
     }
 
     fn capture_step(&mut self, _: usize, see: &mut dyn FnMut(Part<'_>)) -> bool {
-        let (copy, count) = self.open_capture().expect("it is captured");
-        see(Part::Module(copy, count));
+        let Open { copy, count } = self.open_capture().expect("it is captured");
+        see(Part::Module(copy.as_ref().expect("it is not given up"), count));
         false
     }
 

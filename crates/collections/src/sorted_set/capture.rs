@@ -73,9 +73,14 @@ impl Capture {
         }
     }
 
+    /// Whether a change at this place must be recorded.
+    fn awaits(&self, text: &[u8], score: f64) -> bool {
+        !self.has_passed(text, score) && !self.old_parts.is_given_up()
+    }
+
     /// A member comes to a place.
     pub(super) fn on_added(&mut self, text: &[u8], hash: HashCode, score: f64) {
-        if !self.has_passed(text, score) {
+        if self.awaits(text, score) {
             self.old_parts.add(text.len());
             self.new.insert(hash, set::Member::new(text), hasher());
         }
@@ -84,7 +89,7 @@ impl Capture {
     /// A member leaves its place. It is kept as it is now if it is still to be shown.
     pub(super) fn keep_old(&mut self, member: &Member, hash: HashCode) {
         let (text, score) = (member.text(), member.score());
-        if self.has_passed(text, score) {
+        if !self.awaits(text, score) {
             return;
         }
         if self.new.take(text, hash, hasher()).is_some() {

@@ -72,7 +72,7 @@ impl<K: Ord + Clone, T: OldPart> Walk<K, T> {
     /// A part changes: its old state is put aside, unless the walk has passed it, or it has changed
     /// before.
     pub(super) fn keep(&mut self, key: &K, old: impl FnOnce() -> Option<T>) {
-        if self.awaits::<K>(key) {
+        if self.awaits::<K>(key) && !self.old_parts.is_given_up() {
             let old = old();
             self.old_parts.add(Self::memory_of(old.as_ref()));
             self.aside.insert(key.clone(), old);

@@ -182,16 +182,21 @@ impl<T: Item + OldPart + Clone> Capture<T> {
         self.cursor.is_none_or(|cursor| rank(hash) < cursor.reverse_bits())
     }
 
+    /// Whether a change of an element with this hash must be recorded.
+    fn awaits(&self, hash: HashCode) -> bool {
+        !self.has_passed(hash) && !self.old_parts.is_given_up()
+    }
+
     /// An element is added.
     fn on_added(&mut self, key: &[u8], hash: HashCode) {
-        if !self.has_passed(hash) {
+        if self.awaits(hash) {
             self.remember_new(key, hash);
         }
     }
 
     /// An element is about to change.
     fn on_change(&mut self, element: &T, hash: HashCode) {
-        if !self.has_passed(hash) && self.new.find(element.key(), hash).is_none() {
+        if self.awaits(hash) && self.new.find(element.key(), hash).is_none() {
             self.remember_new(element.key(), hash);
             self.keep_old(element.clone(), hash);
         }
@@ -200,7 +205,7 @@ impl<T: Item + OldPart + Clone> Capture<T> {
     /// An element has been removed.
     fn on_removed(&mut self, element: T, hash: HashCode) {
         self.is_within = true;
-        if !self.has_passed(hash) && !self.forget_new(element.key(), hash) {
+        if self.awaits(hash) && !self.forget_new(element.key(), hash) {
             self.keep_old(element, hash);
         }
     }

@@ -1,7 +1,9 @@
 //! The memory budget of data in transit: when it spills, and when writers wait for it.
 
 use crate::{Engine, Mode};
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use tessera_collections::CopyLimit;
 use tessera_config::Config;
 use tessera_config::table::replication::ReplSpill;
 use tessera_log::MemoryUse;
@@ -21,6 +23,39 @@ impl Engine {
                 has_files && config.cluster.enabled && (is_durable || config.cluster.autopilot)
             }
         }
+    }
+
+    /// Makes writes wait if data in transit has used up its memory. Only the spill thread lets them
+    /// go on, so the node must be spilling.
+    #[cold]
+    pub fn check_transit(&self) -> MemoryUse {
+        let memory = self.transit_memory(&self.config());
+        if memory.is_short() {
+            self.set_mode(Mode::SPILL_BEHIND, true);
+            self.spill.wake();
+        } else if self.spill.unspilled(MemoryUse::window(memory.budget)) > 0 {
+            self.spill.wake();
+        }
+        memory
+    }
+
+    /// Whether a snapshot keeps so much old data that writes may have to wait.
+    #[inline]
+    pub fn keeps_much_for_snapshot(&self) -> bool {
+        self.old_values.load(Relaxed) + self.keyspace.kept_for_snapshot() > MemoryUse::LEAST_BUDGET
+    }
+
+    /// The limit for a snapshot. Only a transfer is given up: a failed save can stop all writes.
+    pub(super) fn copy_limit(self: &Arc<Engine>, is_transfer: bool) -> CopyLimit {
+        let engine = Arc::downgrade(self);
+        CopyLimit::new(move || {
+            let Some(engine) = engine.upgrade() else { return true };
+            if engine.log.spill_limit().is_none() || !engine.keeps_much_for_snapshot() {
+                return true;
+            }
+            let memory = engine.check_transit();
+            !(is_transfer && memory.is_exhausted())
+        })
     }
 
     /// The memory that data in transit takes, compared with the budget for `maxmemory`.

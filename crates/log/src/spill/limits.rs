@@ -83,7 +83,16 @@ impl MemoryUse {
 
     /// Whether writers must wait. Data in transit may use all the room below `maxmemory`.
     pub fn is_short(&self) -> bool {
-        let budget = self.budget;
+        self.exceeds(self.budget)
+    }
+
+    /// Whether a transfer must be given up, because a write that cannot wait is copying data for
+    /// it. The Helm chart leaves a third of `maxmemory`, and this is at a quarter.
+    pub fn is_exhausted(&self) -> bool {
+        self.limit > 0 && self.exceeds(4 * self.budget)
+    }
+
+    fn exceeds(&self, budget: u64) -> bool {
         match self.limit {
             // The deleted data cannot outgrow the data that the snapshot began with.
             0 => self.in_transit > budget,
@@ -132,6 +141,21 @@ mod tests {
             let budget = MemoryUse::budget(limit);
             let memory = MemoryUse { limit, budget, used, in_transit, deleted };
             assert_eq!(memory.is_short(), is_short, "{memory:?}");
+        }
+    }
+
+    #[test]
+    fn memory_is_exhausted_a_quarter_above_the_limit() {
+        for (limit, used, deleted, is_exhausted) in [
+            (1600, 2001, 401, true),
+            (1600, 2000, 1500, false),
+            (1600, 3000, 400, false),
+            (0, 9000, 4000, false),
+        ] {
+            let [limit, used, deleted] = [limit, used, deleted].map(|it: u64| it * MIB);
+            let budget = MemoryUse::budget(limit);
+            let memory = MemoryUse { limit, budget, used, in_transit: 0, deleted };
+            assert_eq!(memory.is_exhausted(), is_exhausted, "{memory:?}");
         }
     }
 }

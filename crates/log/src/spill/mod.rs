@@ -135,6 +135,11 @@ impl Spill {
     pub fn aborted(&self) -> u64 {
         self.aborted.load(Relaxed)
     }
+
+    /// Counts a transfer that was given up for lack of room.
+    pub fn count_aborted(&self) {
+        self.aborted.fetch_add(1, Relaxed);
+    }
 }
 
 impl std::fmt::Debug for Spill {

@@ -251,7 +251,7 @@ impl Spiller {
             position.cut_off(reason);
             inner.unregister(position);
         });
-        self.spill.aborted.fetch_add(1, Relaxed);
+        self.spill.count_aborted();
         source.note_change();
     }
 }

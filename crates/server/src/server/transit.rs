@@ -5,8 +5,7 @@
 
 use crossbeam_utils::CachePadded;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use tessera_engine::{Engine, Mode};
-use tessera_log::MemoryUse;
+use tessera_engine::Engine;
 
 /// The growth of the log between two checks, in bytes.
 const CHECK_EVERY: u64 = 512 << 10;
@@ -26,24 +25,12 @@ impl Transit {
             return;
         }
         let end = engine.log.offset().0;
-        // A short command can have a large value, or many parts of one, copied for a snapshot.
-        let old = engine.old_values.load(Relaxed) + engine.keyspace.kept_for_snapshot();
+        // A short command can delete much, or allocate much next to what was deleted.
         if end.abs_diff(self.checked_at.load(Relaxed)) >= CHECK_EVERY
-            || old > MemoryUse::LEAST_BUDGET
+            || engine.keeps_much_for_snapshot()
         {
             self.checked_at.store(end, Relaxed);
-            check(engine);
+            engine.check_transit();
         }
-    }
-}
-
-#[cold]
-fn check(engine: &Engine) {
-    let memory = engine.transit_memory(&engine.config());
-    if memory.is_short() {
-        engine.set_mode(Mode::SPILL_BEHIND, true);
-        engine.spill.wake();
-    } else if engine.spill.unspilled(MemoryUse::window(memory.budget)) > 0 {
-        engine.spill.wake();
     }
 }

@@ -82,7 +82,8 @@ impl Node {
         let engine = Arc::clone(&self.engine);
         let encoding = if export.is_some() { Encoding::Commands } else { Encoding::Rdb };
         let version = Version::V11;
-        let plan = WalkPlan { extent, encoding, version, types: version, now: ctx.now.unix };
+        let now = ctx.now.unix;
+        let plan = WalkPlan { extent, encoding, version, types: version, is_transfer: true, now };
         let mut global = engine.enter_exclusive();
         engine.log.activate(ctx.random_id());
         let walk = Walk::start(&engine, &mut global, plan);

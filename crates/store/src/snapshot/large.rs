@@ -23,10 +23,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
-use tessera_collections::Kind;
 use tessera_collections::capture::OldParts;
 use tessera_collections::hasher::KeyHasher;
 use tessera_collections::table::{Item, Table};
+use tessera_collections::{CopyLimit, Kind};
 use tessera_slot::{Millis, Slot};
 
 /// Bytes from which a value is large: what a slot may be locked for to be shown at once.
@@ -206,14 +206,21 @@ impl LargeValues {
     }
 
     /// Begins the capture of a large value.
-    pub(super) fn begin(&self, home: usize, hash: KeyHash, entry: &mut Entry) {
+    pub(super) fn begin(
+        &self,
+        home: usize,
+        hash: KeyHash,
+        entry: &mut Entry,
+        limit: Option<&Arc<CopyLimit>>,
+    ) {
+        let old_parts = || self.old_parts().with_limit(limit);
         let head = LargeHead::of(home, entry);
         let len = head.len;
-        entry.edit_collection(|any| any.begin_capture(self.old_parts()));
+        entry.edit_collection(|any| any.begin_capture(old_parts()));
         let large = Large {
             head: Arc::new(head),
             place: Place::Taken,
-            text: TextCapture::new(len, self.old_parts()),
+            text: TextCapture::new(len, old_parts()),
         };
         let address = entry.value_address().expect("a large value has an allocation of its own");
         let mut values = self.values.write();

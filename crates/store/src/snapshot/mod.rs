@@ -29,9 +29,9 @@ use large::{Address, Kept, LargeValues, LeftValues};
 use parking_lot::{Mutex, RwLock};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use tessera_collections::AnyCollection;
 use tessera_collections::capture::{OldParts, Part, Remains};
 use tessera_collections::table::Table;
+use tessera_collections::{AnyCollection, CopyLimit};
 use tessera_slot::{Slot, SlotSet};
 
 pub(crate) use large::LARGE;
@@ -115,6 +115,7 @@ fn memory_of(table: &Table<Entry>) -> usize {
 /// The snapshot under way, as writers need to know it.
 struct Present {
     sink: Arc<dyn SnapshotSink>,
+    limit: Option<Arc<CopyLimit>>,
     /// By database: its number at the start of the snapshot. Empty as long as none were exchanged.
     homes: Vec<usize>,
 }
@@ -154,12 +155,17 @@ impl Snapshots {
 
     #[cold]
     pub(crate) fn preserve(&self, db: usize, hash: KeyHash, entry: &mut Entry) {
-        if let Some(present) = &*self.present.read() {
-            let home = present.home_of(db);
-            if is_large(entry) {
-                self.large.begin(home, hash, entry);
-            } else {
-                present.sink.preserve(home, entry);
+        let Some(present) = &*self.present.read() else { return };
+        let (home, limit) = (present.home_of(db), present.limit.as_ref());
+        if limit.is_some_and(|limit| limit.is_exceeded()) {
+            return;
+        }
+        if is_large(entry) {
+            self.large.begin(home, hash, entry, limit);
+        } else {
+            present.sink.preserve(home, entry);
+            if let Some(limit) = limit {
+                limit.note(entry.allocated(SAMPLES));
             }
         }
     }
@@ -246,6 +252,7 @@ pub struct Snapshot {
     /// It is of all slots.
     is_whole: bool,
     order: Order,
+    limit: Option<Arc<CopyLimit>>,
     ended: bool,
 }
 
@@ -299,7 +306,7 @@ impl Snapshot {
             snapshots.given_up.store(0, Ordering::Relaxed);
         }
         let epoch = (state as u8).wrapping_add(1);
-        *snapshots.present.write() = Some(Present { sink, homes: Vec::new() });
+        *snapshots.present.write() = Some(Present { sink, limit: None, homes: Vec::new() });
         snapshots.state.store(u32::from(epoch) | ACTIVE, Ordering::Relaxed);
         snapshots.begun.fetch_add(1, Ordering::Relaxed);
         let is_whole = *slots == SlotSet::FULL;
@@ -318,8 +325,22 @@ impl Snapshot {
             large: None,
             is_whole,
             order: Order::default(),
+            limit: None,
             ended: false,
         })
+    }
+
+    /// Has the writers' copies reported to this limit. To be called under the lock of the start.
+    pub fn limit_copies(&mut self, _: &ExclusiveGuard<'_>, limit: CopyLimit) {
+        self.limit = Some(Arc::new(limit));
+        if let Some(present) = &mut *self.keyspace.snapshots().present.write() {
+            present.limit.clone_from(&self.limit);
+        }
+    }
+
+    /// Whether the writers have stopped keeping old values, so that it cannot be completed.
+    pub fn exceeds_limit(&self) -> bool {
+        self.limit.as_ref().is_some_and(|limit| limit.is_exceeded())
     }
 
     /// Has large streams shown with their groups before their nodes. To be called before the first
@@ -338,7 +359,7 @@ impl Snapshot {
     /// of the walk, or if it cannot be completed ([`Snapshot::is_complete`]). Never holds a slot's
     /// lock for more than a few buckets, or [`BYTES_PER_STEP`] of a large value.
     pub fn step(&mut self, global: &mut SharedGuard<'_>, mut see: impl FnMut(Shown<'_>)) -> bool {
-        if self.is_abandoned() {
+        if self.is_abandoned() || self.exceeds_limit() {
             return false;
         }
         if let Some(more) = self.step_large(global, &mut see) {
@@ -394,15 +415,19 @@ impl Snapshot {
             self.large = Some(Showing { value, kept: None });
             return Some(true);
         };
-        let value = showing.value;
+        let (value, order, limit) = (showing.value, self.order, self.limit.as_ref());
+        let mut show = |entry: &mut Entry| {
+            let is_readable = !limit.is_some_and(|limit| limit.is_exceeded());
+            is_readable.then(|| show_parts(large, value, entry, order, see))?
+        };
         if showing.kept.is_none() {
             showing.kept = large.take_kept(value);
         }
         let remains = if let Some(Kept { entry, .. }) = &mut showing.kept {
-            show_parts(large, value, entry, self.order, see)
+            show(entry)
         } else if let Some(shared) = large.aside(value) {
             match &mut *shared.lock() {
-                Some(entry) => show_parts(large, value, entry, self.order, see),
+                Some(entry) => show(entry),
                 None => return Some(true),
             }
         } else {
@@ -421,7 +446,7 @@ impl Snapshot {
             let table = guard.data.table_mut(self.now_of(address.home), databases);
             let entry = table.get_mut(&address.key, address.hash.code);
             match entry.filter(|entry| entry.value_address() == Some(value)) {
-                Some(mut entry) => show_parts(large, value, &mut entry, self.order, see),
+                Some(mut entry) => show(&mut entry),
                 None => return Some(false),
             }
         };
@@ -482,7 +507,7 @@ impl Snapshot {
             }
             if is_large(entry) {
                 let hash = self.keyspace.locate(entry.key());
-                self.keyspace.snapshots().large.begin(db, hash, entry);
+                self.keyspace.snapshots().large.begin(db, hash, entry, self.limit.as_ref());
             } else {
                 see(Shown::Entry(db, entry));
             }

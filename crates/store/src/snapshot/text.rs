@@ -36,6 +36,9 @@ impl TextCapture {
             return;
         }
         for start in (range.start / PIECE * PIECE..range.end).step_by(PIECE) {
+            if self.old_parts.is_given_up() {
+                return;
+            }
             let piece = &bytes[start..(start + PIECE).min(self.len)];
             self.aside.entry(start).or_insert_with(|| {
                 self.old_parts.add(piece.len());

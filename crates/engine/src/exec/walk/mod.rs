@@ -55,6 +55,8 @@ pub struct WalkPlan<'a> {
     pub version: Version,
     /// The version whose value types it uses.
     pub types: Version,
+    /// Whether it is only sent to others, and not saved.
+    pub is_transfer: bool,
     /// The time, Unix ms.
     pub now: Millis,
 }
@@ -67,16 +69,22 @@ pub enum WalkError {
     Abandoned,
     #[error("A snapshot has lost a value, and is given up")]
     LostValue,
+    #[error(
+        "A transfer is given up: one command, transaction or script has changed so much data that \
+         there is no memory for the old values. Change less at once, or raise maxmemory."
+    )]
+    NoMemory,
 }
 
 /// A snapshot under way. Dropping it gives it up.
 pub struct Walk {
     engine: Arc<Engine>,
     version: Version,
+    /// It frees its copies before the snapshot, whose end waits for all running commands.
+    encoder: SnapshotEncoder,
     snapshot: Snapshot,
     slots: SlotSet,
     preserved: Arc<PreservedEntries>,
-    encoder: SnapshotEncoder,
     head: Head,
     /// `None` until the head is written.
     writer: Option<Writer<Vec<u8>>>,
@@ -114,6 +122,7 @@ impl Walk {
         let preserved = Arc::new(PreservedEntries::new(format, Arc::clone(&engine.old_values)));
         let sink = Arc::clone(&preserved) as Arc<dyn SnapshotSink>;
         let mut snapshot = Snapshot::start_of(&engine.keyspace, global, &slots, sink)?;
+        snapshot.limit_copies(global, engine.copy_limit(plan.is_transfer));
         let encoder = match plan.encoding {
             Encoding::Rdb => SnapshotEncoder::new(format, &mut snapshot),
             Encoding::CommandFile => SnapshotEncoder::for_translation(format, &mut snapshot),
@@ -188,6 +197,9 @@ impl Walk {
     /// Writes the next portion, with at most so many steps through the keyspace. Returns the number
     /// of keys that those steps have met; `None`: there is nothing left to write.
     pub fn step(&mut self, thread: usize, most_steps: usize) -> Option<u64> {
+        if self.snapshot.exceeds_limit() {
+            return None;
+        }
         let old_bytes = self.write_old_values();
         if old_bytes >= OLD_VALUES {
             // They take memory, so they go first.
@@ -198,24 +210,31 @@ impl Walk {
             return None;
         }
         let mut batch = EncodedBatch::default();
+        // A script may hold the global lock for long, and have a module's value copied meanwhile.
+        if !self.encoder.has_deferred() {
+            self.walk_on(thread, most_steps, &mut batch);
+        }
+        self.engine.snapshot_buffers.store(self.encoder.buffers(), Relaxed);
+        self.encoder.write_deferred(&mut batch);
+        self.shown_keys += batch.keys;
+        batch.entries.iter().for_each(|(db, entries)| self.write(*db, entries));
+        Some(batch.keys)
+    }
+
+    /// Takes steps through the keyspace, under one hold of the global lock.
+    fn walk_on(&mut self, thread: usize, most_steps: usize, batch: &mut EncodedBatch) {
         let mut global = self.engine.keyspace.enter(thread);
         for _ in 0..most_steps {
             if !self.has_more || batch.bytes >= PORTION || self.encoder.has_deferred() {
                 break;
             }
             let encoder = &mut self.encoder;
-            self.has_more = self.snapshot.step(&mut global, |it| encoder.take(&mut batch, it));
+            self.has_more = self.snapshot.step(&mut global, |it| encoder.take(batch, it));
             // A step through a large value takes its time, even one that shows little.
             if self.snapshot.is_within_large() {
                 break;
             }
         }
-        drop(global);
-        self.engine.snapshot_buffers.store(self.encoder.buffers(), Relaxed);
-        self.encoder.write_deferred(&mut batch);
-        self.shown_keys += batch.keys;
-        batch.entries.iter().for_each(|(db, entries)| self.write(*db, entries));
-        Some(batch.keys)
     }
 
     /// Writes entries that writers have handed over, and returns their size. They cannot be written
@@ -245,6 +264,10 @@ impl Walk {
     pub fn finish(&mut self) -> Result<Vec<u8>, WalkError> {
         if self.snapshot.is_abandoned() {
             return Err(WalkError::Abandoned);
+        }
+        if self.snapshot.exceeds_limit() {
+            self.engine.spill.count_aborted();
+            return Err(WalkError::NoMemory);
         }
         if !self.snapshot.is_complete() {
             return Err(WalkError::LostValue);

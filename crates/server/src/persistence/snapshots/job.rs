@@ -80,7 +80,9 @@ impl Job {
             // The replication log begins, if it did not yet, exactly where the snapshot stands.
             engine.log.activate(random_id());
         }
-        let plan = WalkPlan { extent, encoding: encoding_for(&sinks), version, types, now };
+        let is_transfer = sinks.iter().all(|sink| sink.is_for_replicas() || sink.is_for_commands());
+        let encoding = encoding_for(&sinks);
+        let plan = WalkPlan { extent, encoding, version, types, is_transfer, now };
         let Ok(walk) = Walk::start(engine, &mut global, plan) else {
             drop(global);
             return refuse(sinks, UNDER_WAY, UNDER_WAY);
@@ -140,7 +142,7 @@ impl Job {
         }
         match self.walk.finish() {
             Ok(tail) => return self.push(&tail, others_wait),
-            Err(error @ WalkError::Abandoned) => tracing::warn!("{error}"),
+            Err(error @ (WalkError::Abandoned | WalkError::NoMemory)) => tracing::warn!("{error}"),
             Err(error @ WalkError::LostValue) => tracing::error!("{error}"),
         }
         false
