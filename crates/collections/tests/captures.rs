@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use tessera_collections::capture::{OldParts, Part};
 use tessera_collections::set::{Limits as SetLimits, Probe};
 use tessera_collections::sorted_set::Limits as SortedSetLimits;
-use tessera_collections::{Collection, Expiry, Hash, HashLimits, Set, SortedSet};
+use tessera_collections::{Collection, CopyLimit, Expiry, Hash, HashLimits, Set, SortedSet};
 
 const HASH: HashLimits = HashLimits { entries: 0, value: 0 };
 const SET: SetLimits = SetLimits { intset_entries: 0, listpack_entries: 0, listpack_value: 0 };
@@ -284,4 +284,22 @@ fn the_capture_of_a_sorted_set_ends_while_an_import_adds_members_in_front_of_it(
         assert!(steps <= 100, "the capture follows the import");
     }
     assert_eq!(seen.shown, expected);
+}
+
+#[test]
+fn a_capture_that_is_given_up_keeps_no_more_parts() {
+    const MANY: u16 = 20_000;
+    fn check<T: Collection>(mut value: T, put: impl Fn(&mut T, &[u8], u8)) {
+        (0..MANY).for_each(|at| put(&mut value, &name(at), 1));
+        let (kept, limit) = (Arc::default(), Arc::new(CopyLimit::new(|| false)));
+        value.begin_capture(OldParts::within(&kept).with_limit(Some(&limit)));
+        (0..MANY).for_each(|at| put(&mut value, &name(at), 2));
+        assert!(limit.is_exceeded() && kept.load(Relaxed) < 300_000, "{kept:?}");
+        drop(value.end_capture());
+        assert_eq!((kept.load(Relaxed), value.len()), (0, MANY.into()));
+    }
+    check(SortedSet::new(), |set, member, score| put_score(set, member, score.into()));
+    check(Hash::new(), |hash, field, value| {
+        hash.set(field, &[value], Expiry::Never, 0, HASH);
+    });
 }

@@ -520,6 +520,19 @@ mod tests {
     }
 
     #[test]
+    fn a_capture_that_is_given_up_frees_its_copy_at_once() {
+        let alive = Arc::new(());
+        let mut module = Module::new(Numbers(vec![0; 100_000], Arc::clone(&alive)));
+        let limit = Arc::new(crate::CopyLimit::new(|| false));
+        module.begin_capture(OldParts::default().with_limit(Some(&limit)));
+        module.count_old_parts(1000);
+        assert_eq!(Arc::strong_count(&alive), 3);
+        module.count_old_parts(500_000);
+        assert_eq!(Arc::strong_count(&alive), 2);
+        assert!(!module.is_capturable(), "the snapshot still knows it by its address");
+    }
+
+    #[test]
     fn a_value_stops_counting_when_its_copies_are_gone() {
         let mut module = Module::new(Numbers(vec![0], Arc::new(())));
         module.begin_capture(OldParts::default());

@@ -78,6 +78,17 @@ impl TextCapture {
 mod tests {
     use super::*;
     use proptest::prelude::*;
+    use std::sync::Arc;
+    use tessera_collections::CopyLimit;
+
+    #[test]
+    fn it_keeps_no_more_pieces_once_it_is_given_up() {
+        let (bytes, limit) = (vec![0; 4 << 20], Arc::new(CopyLimit::new(|| false)));
+        let old_parts = OldParts::default().with_limit(Some(&limit));
+        let mut capture = TextCapture::new(bytes.len(), old_parts);
+        capture.put_aside(&bytes, 0..bytes.len());
+        assert!(limit.is_exceeded() && capture.aside.len() * PIECE < 1 << 20);
+    }
 
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(64))]

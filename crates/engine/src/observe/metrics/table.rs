@@ -432,7 +432,7 @@ pub(crate) const TRANSFERS: Metrics = &[
         Whole(source.engine.spill.written_bytes())
     })
     .unit(Bytes),
-    Metric::counter("spill_aborted_transfers", "Transfers that could not spill.", |source| {
+    Metric::counter("spill_aborted_transfers", "Transfers that ran out of room.", |source| {
         Whole(source.engine.spill.aborted())
     }),
 ];

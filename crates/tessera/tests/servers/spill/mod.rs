@@ -2,6 +2,7 @@
 
 mod old_parts;
 mod restarts;
+mod wide_writes;
 
 use crate::common::eventually;
 use crate::common::server::{Server, start};

@@ -1,0 +1,170 @@
+//! Short writes that change data all over the keyspace, while a backup is stalled.
+
+use super::{MIB, Receiver, SMALL_LIMITS, VALUE, digest, number};
+use crate::common::server::{Server, start};
+use crate::common::wire::{Reply, Wire, command};
+use crate::slot_pieces::peak;
+
+/// The size of the data. A transfer ends when 48 MiB of it have been copied.
+const SIZE: usize = 112 * MIB;
+const PARTS: usize = SIZE / VALUE;
+const SPILLS: [&str; 4] = ["--repl-spill", "yes", "--maxmemory", "128mb"];
+const NO_ROOM: [&str; 2] = ["--repl-spill-limit", "1"];
+/// The snapshot makes almost no progress.
+const SLOW_WALK: [&str; 2] = ["--rdb-key-save-delay", "1000000"];
+
+type Words = Vec<String>;
+
+fn words(line: &str) -> Words {
+    line.split(' ').map(str::to_owned).collect()
+}
+
+fn start_with(more: &[&str]) -> (tempfile::TempDir, Server) {
+    start(&[&SMALL_LIMITS[..], &SPILLS, more].concat())
+}
+
+#[track_caller]
+fn assert_succeeded(reply: &Reply) {
+    match reply {
+        Reply::Error(text) => panic!("{text}"),
+        Reply::Array(replies) => replies.iter().for_each(assert_succeeded),
+        _ => {}
+    }
+}
+
+fn pipeline(wire: &mut Wire, commands: &[Words]) {
+    let bytes: Vec<u8> = commands.iter().flat_map(|words| command(words)).collect();
+    wire.send(&bytes).expect("it is connected");
+    for _ in commands {
+        assert_succeeded(&wire.read_reply().expect("a reply comes"));
+    }
+}
+
+fn transaction(commands: impl Iterator<Item = Words>) -> Vec<Words> {
+    [words("MULTI")].into_iter().chain(commands).chain([words("EXEC")]).collect()
+}
+
+fn script(text: &str) -> Vec<Words> {
+    vec![vec!["EVAL".into(), text.into(), "0".into()]]
+}
+
+/// Sends the commands for each part. They get its number, and a value.
+fn fill(server: &Server, commands: impl Fn(usize, &str) -> String) {
+    let mut wire = server.wire();
+    for part in 0..PARTS {
+        let lines = commands(part, &format!("{part:010}").repeat(VALUE / 10));
+        pipeline(&mut wire, &lines.split('\n').map(words).collect::<Vec<_>>());
+    }
+}
+
+fn fill_keys(server: &Server) {
+    fill(server, |part, value| format!("SET {part} {value}"));
+}
+
+/// Changes every key without changing its size.
+fn script_for_all_keys() -> Vec<Words> {
+    script(&format!("for key = 0, {} do redis.call('EXPIRE', key, 99999) end", PARTS - 1))
+}
+
+/// The backup survives the commands, and memory grows by less than so many MiB.
+fn assert_backup_survives(server: &Server, commands: &[Words], mebibytes: usize) {
+    let (old, resident) = (digest(server), peak(server));
+    let mut backup = Receiver::new(server, true);
+    pipeline(&mut server.wire(), commands);
+    assert_eq!(backup.digest_of_snapshot(), old);
+    let growth = (peak(server) - resident) / MIB;
+    assert!(growth < mebibytes, "memory has grown by {growth} MiB");
+    assert_ne!(digest(server), old);
+}
+
+/// The commands end the backup before they have copied all data, and the next backup is right.
+fn assert_backup_ends(server: &Server, commands: &[Words]) {
+    let resident = peak(server);
+    let mut backup = Receiver::new(server, true);
+    pipeline(&mut server.wire(), commands);
+    let growth = (peak(server) - resident) / MIB;
+    assert!(growth < 80, "memory has grown by {growth} MiB");
+
+    server.run_all(&["CONFIG SET rdb-key-save-delay 0"]);
+    std::io::copy(&mut backup.stream, &mut std::io::sink()).expect("the connection is closed");
+    assert_eq!(number(server, "spill_aborted_transfers"), 1);
+    assert!(server.log_text().contains("A transfer is given up"));
+    assert_eq!(Receiver::new(server, true).digest_of_snapshot(), digest(server));
+}
+
+#[test]
+fn items_do_not_copy_a_bloom_filter() {
+    let (_temp, server) = start_with(&NO_ROOM);
+    server.run_all(&["BF.RESERVE k 0.01 99000000 NONSCALING"]);
+    // A filter takes its memory as its bits are set, and chunks set them fastest.
+    fill(&server, |part, value| format!("BF.LOADCHUNK k {} {value}", 1 + (part + 1) * VALUE));
+    let items = (0..3000).map(|item| item.to_string());
+    let add = words("BF.MADD k").into_iter().chain(items).collect();
+    assert_backup_survives(&server, &[add], 24);
+}
+
+#[test]
+fn a_bitmap_is_copied_neither_for_scattered_writes_nor_for_compression() {
+    let (_temp, server) = start_with(&NO_ROOM);
+    // From the end, so that the string has its full size at once.
+    fill(&server, |part, value| format!("SETRANGE k {} {value}", (PARTS - 1 - part) * VALUE));
+    server.run_all(&["CONFIG SET rdbcompression yes"]);
+    let set = |part| words(&format!("SETBIT k {} 1", 8 * part * VALUE));
+    assert_backup_survives(&server, &transaction((0..PARTS).map(set)), 24);
+}
+
+#[test]
+fn a_pipeline_waits_for_the_disk() {
+    let (_temp, server) = start_with(&[]);
+    fill_keys(&server);
+    let expire = |key| words(&format!("EXPIRE {key} 99999"));
+    assert_backup_survives(&server, &(0..PARTS).map(expire).collect::<Vec<_>>(), 96);
+}
+
+#[test]
+fn a_script_that_changes_all_keys_ends_the_backup() {
+    let (_temp, server) = start_with(&SLOW_WALK);
+    fill_keys(&server);
+    assert_backup_ends(&server, &script_for_all_keys());
+    assert!(server.log_text().contains("Change less at once, or raise maxmemory."));
+}
+
+#[test]
+fn a_script_that_changes_all_keys_does_not_end_a_save() {
+    let (_temp, mut server) = start_with(&SLOW_WALK);
+    fill_keys(&server);
+    let old = digest(&server);
+    server.run_all(&["BGSAVE"]);
+    server.await_info("current_save_keys_total", &PARTS.to_string());
+    pipeline(&mut server.wire(), &script_for_all_keys());
+    server.run_all(&["CONFIG SET rdb-key-save-delay 0"]);
+    server.await_info("rdb_bgsave_in_progress", "0");
+    server.kill();
+    server.restart();
+    assert_eq!(digest(&server), old);
+}
+
+#[test]
+fn a_removal_from_every_node_of_a_list_ends_the_backup() {
+    let (_temp, server) = start_with(&NO_ROOM);
+    fill(&server, |_, value| format!("RPUSH k{}", format!(" {} x", &value[..8000]).repeat(6)));
+    assert_backup_ends(&server, &[words("LREM k 0 x")]);
+}
+
+#[test]
+fn an_expiry_for_every_field_of_a_hash_ends_the_backup() {
+    let (_temp, server) = start_with(&NO_ROOM);
+    fill(&server, |part, value| format!("HSET k {part} {value}"));
+    let fields = (0..PARTS).map(|field| field.to_string());
+    let expire = words(&format!("HEXPIRE k 99999 FIELDS {PARTS}")).into_iter().chain(fields);
+    assert_backup_ends(&server, &[expire.collect()]);
+}
+
+#[test]
+fn a_deletion_from_every_node_of_a_stream_ends_the_backup() {
+    let (_temp, server) = start_with(&NO_ROOM);
+    server.run_all(&["CONFIG SET stream-node-max-bytes 0 stream-node-max-entries 2"]);
+    fill(&server, |part, value| format!("XADD k {part}-1 f x\nXADD k {part}-2 f {value}"));
+    let ids = (0..PARTS).map(|part| format!("{part}-1"));
+    assert_backup_ends(&server, &[words("XDEL k").into_iter().chain(ids).collect()]);
+}
