@@ -345,7 +345,11 @@ impl Read for Payload<'_, '_, '_> {
                     self.export.borrow_mut().snapshot_done = self.pipe.done();
                 }
                 PayloadPiece::End => return Ok(0),
-                PayloadPiece::Failed => return Err(io::ErrorKind::UnexpectedEof.into()),
+                PayloadPiece::Failed => {
+                    let why = "The snapshot was given up. The source's log says why.";
+                    self.export.borrow_mut().fail(why).map_err(stopped)?;
+                    return Err(io::ErrorKind::UnexpectedEof.into());
+                }
                 PayloadPiece::Empty => self.export.borrow_mut().iterate(NAP).map_err(stopped)?,
             }
         }
