@@ -191,10 +191,15 @@ impl Values {
 /// Whether the value is read part by part. One that somebody reads so already is not: others read
 /// it at once.
 pub(crate) fn is_large(entry: &Entry) -> bool {
+    value_size(entry) >= LARGE && entry.any_collection().is_none_or(|any| any.is_capturable())
+}
+
+/// The approximate bytes of an entry's value.
+pub(super) fn value_size(entry: &Entry) -> usize {
     match (entry.string(), entry.any_collection()) {
-        (Some(StringRef::Bytes(bytes)), _) => bytes.len() >= LARGE,
-        (None, Some(any)) => any.is_capturable() && any.memory(SAMPLES) >= LARGE,
-        _ => false,
+        (Some(StringRef::Bytes(bytes)), _) => bytes.len(),
+        (None, Some(any)) => any.memory(SAMPLES),
+        _ => 0,
     }
 }
 

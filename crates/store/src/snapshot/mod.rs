@@ -25,8 +25,9 @@ use crate::discard::SAMPLES;
 use crate::entry::{Entry, StringRef};
 use crate::hash::KeyHash;
 use crate::keyspace::{ExclusiveGuard, Keyspace, SharedGuard};
-use large::{Address, Kept, LargeValues, LeftValues};
+use large::{Address, Kept, LargeValues, LeftValues, value_size};
 use parking_lot::{Mutex, RwLock};
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use tessera_collections::capture::{OldParts, Part, Remains};
@@ -49,7 +50,7 @@ const MANY_GIVEN_UP: u32 = 100;
 /// Buckets that one step of the walk looks at under one lock.
 const BUCKETS_PER_STEP: usize = 16;
 
-/// Bytes of a large value that one step of the walk shows under one lock.
+/// Bytes of values after which a step of the walk ends.
 pub(crate) const BYTES_PER_STEP: usize = 64 << 10;
 
 /// The parts that the walk shows.
@@ -357,7 +358,7 @@ impl Snapshot {
 
     /// Shows the next parts of a large value, or the entries of some more buckets; false at the end
     /// of the walk, or if it cannot be completed ([`Snapshot::is_complete`]). Never holds a slot's
-    /// lock for more than a few buckets, or [`BYTES_PER_STEP`] of a large value.
+    /// lock for more than a few buckets, or much more than [`BYTES_PER_STEP`].
     pub fn step(&mut self, global: &mut SharedGuard<'_>, mut see: impl FnMut(Shown<'_>)) -> bool {
         if self.is_abandoned() || self.exceeds_limit() {
             return false;
@@ -384,9 +385,7 @@ impl Snapshot {
             let end = (self.bucket + budget).min(count).max(self.bucket);
             let (db, table) = (self.db, guard.data.table_mut(now, databases));
             table.prefetch_walk(self.bucket..end);
-            for bucket in self.bucket..end {
-                self.show(db, table, bucket, &mut see);
-            }
+            let end = self.show(db, table, self.bucket..end, &mut see);
             budget -= end - self.bucket;
             self.bucket = end;
             if end < count {
@@ -473,9 +472,7 @@ impl Snapshot {
         };
         let FlushedTable { slot, home, ref mut table, .. } = flushed;
         let end = (self.bucket + BUCKETS_PER_STEP).min(table.bucket_count());
-        for bucket in self.bucket..end {
-            self.show(home, table, bucket, see);
-        }
+        let end = self.show(home, table, self.bucket..end, see);
         // Large values are found by their keys in the keyspace, or kept.
         self.keyspace.snapshots().large.rescue(slot, table, self.keyspace.hasher());
         self.bucket = end;
@@ -494,25 +491,36 @@ impl Snapshot {
         present.as_ref().map_or(home, |present| present.now_of(home))
     }
 
+    /// Shows the entries of these buckets, until their values add up to [`BYTES_PER_STEP`]. Returns
+    /// the bucket at which the walk goes on, where it passes over the entries that it has marked.
     fn show(
         &self,
         db: usize,
         table: &mut Table<Entry>,
-        bucket: usize,
+        buckets: Range<usize>,
         see: &mut impl FnMut(Shown<'_>),
-    ) {
-        table.for_bucket_mut(bucket, |entry| {
-            if entry.epoch() == self.epoch {
-                return;
+    ) -> usize {
+        let mut bytes = 0;
+        for bucket in buckets.clone() {
+            table.for_bucket_mut(bucket, |entry| {
+                if entry.epoch() == self.epoch || bytes >= BYTES_PER_STEP {
+                    return;
+                }
+                let size = value_size(entry);
+                if size >= LARGE && is_large(entry) {
+                    let hash = self.keyspace.locate(entry.key());
+                    self.keyspace.snapshots().large.begin(db, hash, entry, self.limit.as_ref());
+                } else {
+                    see(Shown::Entry(db, entry));
+                    bytes += size;
+                }
+                entry.set_epoch(self.epoch);
+            });
+            if bytes >= BYTES_PER_STEP {
+                return bucket;
             }
-            if is_large(entry) {
-                let hash = self.keyspace.locate(entry.key());
-                self.keyspace.snapshots().large.begin(db, hash, entry, self.limit.as_ref());
-            } else {
-                see(Shown::Entry(db, entry));
-            }
-            entry.set_epoch(self.epoch);
-        });
+        }
+        buckets.end
     }
 
     /// Whether the data was replaced since the snapshot has begun, so that it cannot be completed.

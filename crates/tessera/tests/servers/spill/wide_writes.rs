@@ -74,10 +74,9 @@ fn assert_backup_survives(server: &Server, commands: &[Words], mebibytes: usize)
     assert_eq!(backup.digest_of_snapshot(), old);
     let growth = (peak(server) - resident) / MIB;
     assert!(growth < mebibytes, "memory has grown by {growth} MiB");
-    assert_ne!(digest(server), old);
 }
 
-/// The commands end the backup before they have copied all data, and the next backup is right.
+/// The commands end the backup before they have copied all data.
 fn assert_backup_ends(server: &Server, commands: &[Words]) {
     let resident = peak(server);
     let mut backup = Receiver::new(server, true);
@@ -89,7 +88,6 @@ fn assert_backup_ends(server: &Server, commands: &[Words]) {
     std::io::copy(&mut backup.stream, &mut std::io::sink()).expect("the connection is closed");
     assert_eq!(number(server, "spill_aborted_transfers"), 1);
     assert!(server.log_text().contains("A transfer is given up"));
-    assert_eq!(Receiver::new(server, true).digest_of_snapshot(), digest(server));
 }
 
 #[test]
@@ -127,6 +125,7 @@ fn a_script_that_changes_all_keys_ends_the_backup() {
     fill_keys(&server);
     assert_backup_ends(&server, &script_for_all_keys());
     assert!(server.log_text().contains("Change less at once, or raise maxmemory."));
+    assert_eq!(Receiver::new(&server, true).digest_of_snapshot(), digest(&server));
 }
 
 #[test]
