@@ -287,13 +287,20 @@ fn only_nodes_with_files_and_a_promise_spill_by_default() {
 
 #[test]
 fn a_backup_of_many_values_in_one_slot_takes_little_of_maxmemory() {
-    let (_temp, server) = start(&[&SMALL_LIMITS[..], &SPILLS].concat());
+    let (_temp, server) =
+        start(&[&SMALL_LIMITS[..], &SPILLS, &["--cluster-enabled", "yes"]].concat());
+    server.run_all(&["CLUSTER ADDSLOTSRANGE 0 16383"]);
+    eventually("the slots are served", || {
+        let info = server.say("CLUSTER INFO").text();
+        if info.contains("cluster_state:ok") { Ok(()) } else { Err(info) }
+    });
     let (mut wire, value) = (server.wire(), "v".repeat(120_000));
     for key in 0..440 {
         assert_eq!(wire.ask(&["SET", &format!("{{k}}{key}"), &value]).text(), "OK");
     }
     let limit = number(&server, "used_memory") + 4 * MIB;
-    server.run_all(&[&format!("CONFIG SET maxmemory {limit}")]);
+    // The delay keeps the bytes of each step in their buffer for a while.
+    server.run_all(&[&format!("CONFIG SET maxmemory {limit} rdb-key-save-delay 3000")]);
     let _backup = Receiver::new(&server, true);
     while number(&server, "spill_written_bytes") < 30 * MIB {
         assert_eq!(wire.say("SET small 1").text(), "OK");
