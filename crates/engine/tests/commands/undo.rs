@@ -7,6 +7,7 @@ use proptest::sample::select;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use tessera_collections::capture::Part;
+use tessera_collections::module::{Item, Module};
 use tessera_engine::wire::Detour;
 use tessera_store::{Entry, Shown, Snapshot, SnapshotSink};
 
@@ -240,6 +241,16 @@ impl SnapshotSink for Seen {
     }
 }
 
+/// All that a file would hold of a module's value.
+fn saved(module: &Module) -> String {
+    let mut text = String::new();
+    module.value().save(&mut |item| match item {
+        Item::Long(long) => text += &format!("{:?}", long.into_vec()),
+        item => text += &format!("{item:?}"),
+    });
+    text
+}
+
 /// Takes a snapshot, and calls `meanwhile` at its start and after each step within a large value.
 fn snapshot(
     shard: &mut Shard,
@@ -258,7 +269,7 @@ fn snapshot(
         (Shown::Part(Part::Member(_) | Part::Field { .. } | Part::Scored { .. }), Some(last)) => {
             last.1.push(format!("{shown:?}"))
         }
-        (Shown::Part(Part::Module(value, _)), Some(last)) => last.1.push(format!("{value:?}")),
+        (Shown::Part(Part::Module(value, _)), Some(last)) => last.1.push(saved(value)),
         (Shown::End, Some(last)) => last.1.sort(),
         (_, last) => last.expect("a value has begun").1[0] += &format!("{shown:?}"),
     };
