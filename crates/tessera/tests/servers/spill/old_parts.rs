@@ -141,12 +141,11 @@ fn of_a_bloom_filter() {
         if round == 0 {
             ask(wire, &["BF.RESERVE", "k", "0.01", "41000000", "NONSCALING"]);
         }
-        if round < PARTS {
-            // A filter takes its memory as its bits are set, and chunks set them fastest.
-            let chunk = [value, &value[..4000]].concat();
-            let end = 1 + (round + 1) * chunk.len();
-            ask(wire, &["BF.LOADCHUNK", "k", &end.to_string(), &chunk]);
-        } else {
+        // A chunk replaces whole blocks, unlike an item.
+        let chunk = [value, &value[..4000]].concat();
+        let end = 1 + (round % PARTS + 1) * chunk.len();
+        ask(wire, &["BF.LOADCHUNK", "k", &end.to_string(), &chunk]);
+        if round >= PARTS {
             ask(wire, &["BF.ADD", "k", &round.to_string()]);
         }
     });
