@@ -34,6 +34,15 @@ impl Server {
     fn run(&self, load: &Load) -> Result<Outcome, LoadError> {
         run(std::slice::from_ref(&self.node), load)
     }
+
+    /// The connections that were opened so far. One that got no request may still wait to be
+    /// accepted, so this first has a later one served.
+    fn count_connections(&self) -> usize {
+        let mut last = TcpStream::connect(self.node.address).expect("a connection");
+        last.write_all(b"PING\r\n").expect("a request");
+        last.read_exact(&mut [0]).expect("a reply");
+        self.connections.load(Relaxed) - 1
+    }
 }
 
 fn serve(mut stream: TcpStream, lines: &AtomicUsize, reply: fn(usize) -> &'static str) {
@@ -62,7 +71,7 @@ fn all_requests_are_sent_once() {
         let outcome = server.run(&load).expect("an outcome");
         assert_eq!((outcome.commands, outcome.latencies.len()), (1000, 1000));
         assert_eq!(server.lines.load(Relaxed), 1000);
-        let connections = server.connections.load(Relaxed);
+        let connections = server.count_connections();
         assert!(if reconnects { connections > 300 } else { connections == 7 }, "{connections}");
     }
 }
@@ -113,7 +122,10 @@ fn a_load_ends_when_nobody_waits_for_it() {
     let server = Server::new(|_| "+PONG\r\n");
     let mut seen = Vec::new();
     let look = |progress: Progress| {
-        seen.push(progress);
+        // A busy machine may not have started the load by the first look.
+        if progress.commands > 0 {
+            seen.push(progress);
+        }
         seen.len() < 2
     };
     let outcome = run_watched(std::slice::from_ref(&server.node), &pings(), look, None);
