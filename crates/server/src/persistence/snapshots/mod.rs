@@ -1,7 +1,7 @@
 //! Snapshots: one thread walks the keyspace and writes RDB into the sinks of all who were waiting
 //! when it started (`sink.rs`): replicas, BGSAVE, a rewrite of the append-only file. Whoever asks
 //! meanwhile shares the next walk. None makes another fail. Slots that move to another node have a
-//! walk of their own, and so has the cut of a backup.
+//! walk of their own, and so has the cut of a backup. If the node spills, files have one too.
 //!
 //! Not here: how values are written (`dataset`), what a replica's connection does with what it gets
 //! (`sender.rs`), when files are wanted and what becomes of them (`persistence/`).
@@ -178,10 +178,12 @@ impl SnapshotService {
             let files = files.into_iter().filter_map(|(owner, cancelled)| {
                 FileSink::open(owner, cancelled).map(|file| Box::new(file) as Box<dyn Sink>)
             });
-            // A file of a fixed, newer version is no payload for replicas.
-            let (fixed, shared): (Vec<_>, Vec<_>) =
-                files.partition(|file| file.versions().plain != Version::V10);
-            self.walk(engine, thread, Extent::All, fixed);
+            // A file of a fixed, newer version is no payload for replicas. A node that spills
+            // limits the old values kept for replicas, which it cannot do in a walk for a file.
+            let spills = engine.log.spill_limit().is_some();
+            let (apart, shared): (Vec<_>, Vec<_>) =
+                files.partition(|file| spills || file.versions().plain != Version::V10);
+            self.walk(engine, thread, Extent::All, apart);
             let shared = sinks(pipes).into_iter().chain(shared).collect();
             self.walk(engine, thread, Extent::All, shared);
         }

@@ -55,20 +55,34 @@ struct Receiver {
 
 impl Receiver {
     fn new(server: &Server, is_backup: bool) -> Receiver {
+        let mut receiver = Receiver::waiting(server, is_backup);
+        receiver.await_start();
+        receiver
+    }
+
+    /// A connection whose snapshot may have to wait for another.
+    fn waiting(server: &Server, is_backup: bool) -> Receiver {
         let stream = TcpStream::connect(("127.0.0.1", server.port)).expect("it listens");
         stream.set_read_timeout(Some(crate::common::TEST_TIMEOUT)).expect("a socket");
         let mut receiver = Receiver { stream: BufReader::new(stream), offset: 0, mark: Vec::new() };
         let only = if is_backup { "1" } else { "0" };
         assert_eq!(receiver.ask(&["REPLCONF", "capa", "eof", "rdb-only", only]), "+OK");
-        let granted = receiver.ask(&["PSYNC", "?", "-1"]);
-        receiver.offset =
-            granted.rsplit(' ').next().and_then(|it| it.parse().ok()).expect(&granted);
-        receiver.mark = receiver.line().strip_prefix("$EOF:").expect("a mark").into();
+        receiver.send(&["PSYNC", "?", "-1"]);
         receiver
     }
 
-    fn ask(&mut self, words: &[&str]) -> String {
+    fn await_start(&mut self) {
+        let granted = self.line();
+        self.offset = granted.rsplit(' ').next().and_then(|it| it.parse().ok()).expect(&granted);
+        self.mark = self.line().strip_prefix("$EOF:").expect("a mark").into();
+    }
+
+    fn send(&mut self, words: &[&str]) {
         self.stream.get_mut().write_all(&command(words)).expect("it is connected");
+    }
+
+    fn ask(&mut self, words: &[&str]) -> String {
+        self.send(words);
         self.line()
     }
 
@@ -98,8 +112,7 @@ impl Receiver {
 
     /// Reads the stream up to this offset, and returns the number of its SET commands.
     fn sets_until(&mut self, end: usize) -> usize {
-        let ack = command(&["REPLCONF", "ACK", &self.offset.to_string()]);
-        self.stream.get_mut().write_all(&ack).expect("it is connected");
+        self.send(&["REPLCONF", "ACK", &self.offset.to_string()]);
         let mut bytes = vec![0; end - self.offset];
         self.stream.read_exact(&mut bytes).expect("the stream comes");
         String::from_utf8(bytes).expect("the values are text").matches("\r\nSET\r\n").count()

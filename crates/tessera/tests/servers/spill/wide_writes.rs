@@ -144,6 +144,29 @@ fn a_script_that_changes_all_keys_does_not_end_a_save() {
 }
 
 #[test]
+fn a_save_does_not_keep_a_stalled_replica_from_being_given_up() {
+    let more = [&NO_ROOM[..], &SLOW_WALK, &["--repl-diskless-sync-delay", "0"]].concat();
+    let (_temp, server) = start_with(&more);
+    fill_keys(&server);
+    // The replica and the save both wait for the snapshot of this backup.
+    let backup = Receiver::new(&server, true);
+    let mut replica = Receiver::waiting(&server, false);
+    server.await_info("sync_full", "2");
+    server.run_all(&["BGSAVE"]);
+    drop(backup);
+    server.run_all(&["CONFIG SET rdb-key-save-delay 0"]);
+    replica.await_start();
+
+    let resident = peak(&server);
+    pipeline(&mut server.wire(), &script_for_all_keys());
+    let growth = (peak(&server) - resident) / MIB;
+    assert!(growth < 80, "memory has grown by {growth} MiB");
+    server.await_info("rdb_saves", "1");
+    server.await_info("rdb_bgsave_in_progress", "0");
+    server.await_info("rdb_last_bgsave_status", "ok");
+}
+
+#[test]
 fn a_removal_from_every_node_of_a_list_ends_the_backup() {
     let (_temp, server) = start_with(&NO_ROOM);
     fill(&server, |_, value| format!("RPUSH k{}", format!(" {} x", &value[..8000]).repeat(6)));
