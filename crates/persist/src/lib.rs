@@ -18,9 +18,9 @@ mod disk;
 pub mod simulated;
 
 pub use aof::{
-    Action, AofDir, AofFile, AofWriter, BaseKind, Batch, Command, CommandCheck, CommandReader,
-    Event, Fault, FileKind, LogMark, Manifest, ManifestError, ManifestFile, OWN_CHANGES, OpenError,
-    ReadError, Start, Tail, check_commands,
+    Action, AofDir, AofFile, AofWriter, BaseKind, Batch, Checksum, Command, CommandCheck,
+    CommandReader, Event, Fault, FileKind, LogMark, Manifest, ManifestError, ManifestFile,
+    OWN_CHANGES, OpenError, ReadError, Start, Tail, check_commands, correct_checksums,
 };
 pub use data_file::DataFile;
 pub use disk::{Disk, DiskFile};

@@ -3,7 +3,9 @@
 use proptest::prelude::*;
 use std::io::Read;
 use tessera_log::{Identity, ReplId, encode_command};
-use tessera_persist::{CommandReader, Event, ReadError, Start, Tail, check_commands};
+use tessera_persist::{
+    Checksum, CommandReader, Event, ReadError, Start, Tail, check_commands, correct_checksums,
+};
 use tessera_slot::Offset;
 
 fn id() -> String {
@@ -244,7 +246,8 @@ fn the_part_behind_a_preamble_is_read() {
     let mut reader = CommandReader::new(&bytes[19..], start);
     assert!(matches!(reader.next(32), Ok(Some(Event::Commands(_)))));
     assert!(matches!(reader.next(32), Ok(None)));
-    assert_eq!(reader.tail(), Tail { len: 46, position: None, db: 0 });
+    let tail = reader.tail();
+    assert_eq!((tail.len, tail.position, tail.db), (46, None, 0));
 }
 
 #[test]
@@ -324,4 +327,82 @@ proptest! {
         let whole = read(&bytes, 1 << 20, 3);
         prop_assert_eq!((seen, format!("{end:?}"), tail), (whole.0, format!("{:?}", whole.1), whole.2));
     }
+}
+
+/// A file with a checksum after each of these parts.
+fn with_checksums(parts: &[&[&str]]) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    for part in parts {
+        bytes.extend(file(part));
+        let mut checksum = Checksum::default();
+        checksum.update(&bytes);
+        bytes.extend(checksum.to_line().as_bytes());
+    }
+    bytes
+}
+
+/// Reads to the end, in pieces of this size.
+fn outcome(bytes: &[u8], piece: usize) -> Result<Tail, ReadError> {
+    let mut reader = CommandReader::new(Pieces(bytes, piece), Start::of(bytes.len() as u64));
+    while reader.next(2)?.is_some() {}
+    Ok(reader.tail())
+}
+
+const CHECKED: &[&[&str]] =
+    &[&["#TS:1", "SET balance 1000"], &["MULTI", "SET a 1"], &["EXEC", "SET b 22"]];
+
+#[test]
+fn no_flipped_bit_before_the_last_checksum_goes_unnoticed() {
+    let sound = with_checksums(CHECKED);
+    let covered = sound.len() - Checksum::default().to_line().len();
+    for piece in [1, 7, 1000] {
+        assert_eq!(outcome(&sound, piece).expect("it is sound").len, sound.len() as u64);
+    }
+    for (at, bit) in (0..covered - 1).flat_map(|at| (0..8).map(move |bit| (at, bit))) {
+        let mut damaged = sound.clone();
+        damaged[at] ^= 1 << bit;
+        let found = outcome(&damaged, 50);
+        let is_damage =
+            matches!(found, Err(ReadError::Mismatch { .. } | ReadError::Corrupt { .. }));
+        assert!(is_damage, "bit {bit} of byte {at}: {found:?}");
+    }
+}
+
+#[test]
+fn a_torn_end_is_no_damage_and_leaves_the_checksum_of_the_rest() {
+    let sound = with_checksums(CHECKED);
+    for len in 0..sound.len() {
+        let mut reader = CommandReader::new(Pieces(&sound[..len], 9), Start::of(len as u64));
+        let end = loop {
+            match reader.next(2) {
+                Ok(Some(_)) => {}
+                end => break end.map(drop),
+            }
+        };
+        assert!(matches!(end, Ok(()) | Err(ReadError::Truncated { .. })), "{len}: {end:?}");
+        let mut expected = Checksum::default();
+        expected.update(&sound[..reader.tail().len as usize]);
+        assert_eq!(reader.tail().checksum, expected, "{len}");
+    }
+}
+
+#[test]
+fn an_edited_file_is_valid_up_to_the_checksum_before_the_edit_until_it_is_accepted() {
+    let sound = String::from_utf8(with_checksums(CHECKED)).expect("it is text");
+    let mut edited = sound.replace("\r\n22\r\n", "\r\n33\r\n").into_bytes();
+    let start = Start::of(edited.len() as u64);
+    let check = check_commands(&edited[..], start, None, |_| {}).expect("it is in memory");
+    assert!(check.is_mismatch);
+    // The second checksum stands within a transaction.
+    assert_eq!(check.valid_up_to, with_checksums(&CHECKED[..1]).len() as u64);
+
+    edited = sound.replace("1000", "9000").into_bytes();
+    let source = edited.clone();
+    let correct = |at: u64, line: &[u8]| {
+        edited[at as usize..][..line.len()].copy_from_slice(line);
+        Ok(())
+    };
+    correct_checksums(&source[..], start, correct).expect("it is in memory");
+    let parts = [&["#TS:1", "SET balance 9000"][..], CHECKED[1], CHECKED[2]];
+    assert_eq!(edited, with_checksums(&parts));
 }

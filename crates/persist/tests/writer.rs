@@ -231,7 +231,7 @@ fn files_of_other_servers_are_gone_on_with() {
     let theirs = [command("SELECT 2"), command("SET a 1")].concat();
     disk.put("appendonlydir/appendonly.aof.9.incr.aof", &theirs);
     let tail = tail_of_last(&disk);
-    assert_eq!(tail, Tail { len: theirs.len() as u64, position: None, db: 2 });
+    assert_eq!((tail.len, tail.position, tail.db), (theirs.len() as u64, None, 2));
     // The replication log begins anew, in another database.
     let mut writer = AofWriter::resume(open(&disk), &tail, mark(5, 0)).unwrap();
     writer.write(&command("SET b 1")).unwrap();

@@ -4,12 +4,15 @@
 //! scripts look at them.
 
 use std::fs::{File, OpenOptions};
-use std::io::{self, BufRead, Cursor, Read, Seek, SeekFrom, Write};
+use std::io::{self, BufRead, Read, Seek, SeekFrom, Write};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Parser;
-use tessera_persist::{Command, CommandCheck, Manifest, ManifestFile, Start, check_commands};
+use tessera_persist::{
+    Command, CommandCheck, Manifest, ManifestFile, Start, check_commands, correct_checksums,
+};
 use tessera_rdb::{Item, Limits, Reader};
 
 /// The longest string of an RDB file: what a server can hold.
@@ -33,6 +36,9 @@ pub struct CheckAofArgs {
     /// Cut the last file before the first annotation of a later time (Unix seconds)
     #[arg(long, value_name = "TIMESTAMP")]
     pub truncate_to_timestamp: Option<u64>,
+    /// Renew the checksums of a file that you have edited on purpose
+    #[arg(long)]
+    pub accept_edits: bool,
     /// The manifest, or an append-only file of one piece
     #[arg(value_name = "FILE|MANIFEST")]
     pub file: PathBuf,
@@ -202,12 +208,15 @@ impl Check<'_> {
         if size == 0 {
             return Ok(Outcome::Empty);
         }
-        let (from, ahead) = if has_rdb { self.preamble(&mut file)? } else { (0, Vec::new()) };
+        let from = if has_rdb { self.preamble(&mut file)? } else { 0 };
         let position = self.before.as_ref().and_then(|before| before.position);
         let start = Start { from, position, ..Start::of(size) };
-        let source = Cursor::new(ahead).chain(file);
+        if self.args.accept_edits {
+            self.accept_edits(part, start)?;
+        }
+        file.seek(SeekFrom::Start(from))?;
         let mut objection = None;
-        let check = check_commands(source, start, self.args.truncate_to_timestamp, |command| {
+        let check = check_commands(file, start, self.args.truncate_to_timestamp, |command| {
             if objection.is_none() {
                 objection = (self.objection)(command).map(|why| (command.at, why));
             }
@@ -224,13 +233,24 @@ impl Check<'_> {
         }
     }
 
-    /// Reads the RDB part of a file; gives its length, and what was read beyond it.
-    fn preamble(&mut self, file: &mut File) -> Result<(u64, Vec<u8>), Stop> {
-        let read = || -> Result<(u64, Vec<u8>), tessera_rdb::Error> {
+    fn accept_edits(&mut self, part: &Part<'_>, start: Start) -> Result<(), Stop> {
+        let mut file = OpenOptions::new().read(true).write(true).open(part.path)?;
+        file.seek(SeekFrom::Start(start.from))?;
+        let mut count = 0;
+        correct_checksums(&file, start, |at, line| {
+            count += 1;
+            file.write_all_at(line, at)
+        })?;
+        file.sync_all()?;
+        self.say(&format!("Renewed {count} checksums in AOF {}", part.name))
+    }
+
+    /// Reads the RDB part of a file, and gives its length.
+    fn preamble(&mut self, file: &mut File) -> Result<u64, Stop> {
+        let read = || -> Result<u64, tessera_rdb::Error> {
             let mut reader = Reader::new(file, Limits { string: LONGEST_STRING })?;
             while reader.next_item()? != Item::End {}
-            let end = reader.offset();
-            Ok((end, reader.into_parts().1))
+            Ok(reader.offset())
         };
         match read() {
             Ok(found) => {
@@ -294,6 +314,9 @@ impl Check<'_> {
         ))?;
         if diff == 0 {
             return Ok(Outcome::Valid);
+        }
+        if check.is_mismatch {
+            self.say("If you have edited the file on purpose, use the --accept-edits option.")?;
         }
         if !self.args.fix {
             return stop(format!(

@@ -18,6 +18,8 @@ pub struct CommandCheck {
     pub line: u64,
     /// The fault after the valid part: its byte offset and its description.
     pub fault: Option<(u64, String)>,
+    /// The fault is a wrong checksum.
+    pub is_mismatch: bool,
     /// The end of what was written up to the time that was asked for: bytes from the beginning. It
     /// stands before the first time annotation that is later, and not within a transaction.
     pub cut: Option<u64>,
@@ -38,6 +40,7 @@ pub fn check_commands(
 ) -> Result<CommandCheck, Error> {
     let mut reader = CommandReader::new(source, start);
     let (mut line, mut fault, mut cut) = (1, None, None);
+    let mut checked = None;
     loop {
         let valid_up_to = reader.tail().len;
         match reader.next(BATCH) {
@@ -58,6 +61,11 @@ pub fn check_commands(
                 fault = Some((at, what));
                 break;
             }
+            Err(error @ ReadError::Mismatch { at, checked_up_to }) => {
+                fault = Some((at, error.to_string()));
+                checked = Some(checked_up_to);
+                break;
+            }
             Err(ReadError::Truncated { .. }) => {
                 let what = if reader.is_in_transaction() {
                     "Reached EOF before reading EXEC for MULTI"
@@ -73,8 +81,15 @@ pub fn check_commands(
         line += whole_lines(reader.rest());
     }
     let tail = reader.tail();
-    let valid_up_to = cut.unwrap_or(tail.len);
-    Ok(CommandCheck { valid_up_to, line, fault, cut, position: tail.position })
+    let valid_up_to = cut.or(checked).unwrap_or(tail.len);
+    Ok(CommandCheck {
+        valid_up_to,
+        line,
+        fault,
+        is_mismatch: checked.is_some(),
+        cut,
+        position: tail.position,
+    })
 }
 
 /// How many lines of a command are right, if not all of them are.

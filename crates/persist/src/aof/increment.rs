@@ -1,8 +1,10 @@
 //! One increment that is being written.
 
+use super::checksum::Checksum;
 use super::dir::write_some;
 use super::fault::{Action, Fault, fault};
 use super::mark::{Annotation, LogMark};
+use super::reader::Tail;
 use crate::disk::{Disk, DiskFile};
 use std::collections::VecDeque;
 use std::io::Error;
@@ -28,6 +30,11 @@ pub(super) struct Increment<F> {
     len: u64,
     /// The number of bytes that are known to be on disk.
     synced_len: u64,
+    /// The checksums of those two numbers of bytes.
+    checksum: Checksum,
+    synced_checksum: Checksum,
+    /// The number of bytes up to the end of the last checksum that this process has written.
+    checked_len: u64,
     written: Offset,
     synced: Offset,
     /// The marks that are not on disk for certain: where they stand, and the names from there on.
@@ -50,6 +57,7 @@ pub(super) struct Increment<F> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct SyncPoint {
     len: u64,
+    checksum: Checksum,
     written: Offset,
     marks_placed: usize,
 }
@@ -68,7 +76,7 @@ impl<F: DiskFile> Increment<F> {
         D: Disk<File = F>,
     {
         let file = disk.create(&name).map_err(fault(Action::Create, &name))?;
-        let mut increment = Increment::at_end(name, file, 0, start);
+        let mut increment = Increment::at_end(name, file, (0, Checksum::default()), start);
         increment.module_dialect = module_dialect;
         increment.is_start_due = true;
         increment.queue_start();
@@ -78,19 +86,17 @@ impl<F: DiskFile> Increment<F> {
         Ok(increment)
     }
 
-    /// A file that is there, behind its first `len` bytes. `before`: the names of the replication
-    /// log at that point, if marks say them. `now`: what follows there; `select`: whether that
-    /// begins with another database than the file ends with.
+    /// A file that is there, behind the `tail` that was read of it. `now`: what follows there.
     pub(super) fn resume<D>(
         disk: &D,
-        (name, len): (String, u64),
-        before: Option<Identity>,
+        name: String,
+        tail: &Tail,
         now: LogMark,
-        select: bool,
     ) -> Result<Self, Fault>
     where
         D: Disk<File = F>,
     {
+        let len = tail.len;
         let found = disk.len(&name).map_err(fault(Action::Read, &name))?;
         if found < len {
             let error = Error::other("it is shorter than when it was read");
@@ -102,17 +108,17 @@ impl<F: DiskFile> Increment<F> {
         }
         // The data that was read may never have been synced.
         file.sync().map_err(fault(Action::Sync, &name))?;
-        let mut increment = Increment::at_end(name, file, len, now);
-        if len == 0 || select {
+        let mut increment = Increment::at_end(name, file, (len, tail.checksum), now);
+        if len == 0 || tail.db != now.db {
             increment.is_start_due = true;
             increment.queue_start();
-        } else if before != Some(now.identity) {
+        } else if tail.position.map(|(identity, _)| identity) != Some(now.identity) {
             increment.rename_log(now.identity, now.offset);
         }
         Ok(increment)
     }
 
-    fn at_end(name: String, file: F, len: u64, start: LogMark) -> Self {
+    fn at_end(name: String, file: F, (len, checksum): (u64, Checksum), start: LogMark) -> Self {
         Increment {
             name,
             file,
@@ -121,6 +127,9 @@ impl<F: DiskFile> Increment<F> {
             module_dialect: 0,
             len,
             synced_len: len,
+            checksum,
+            synced_checksum: checksum,
+            checked_len: len,
             written: start.offset,
             synced: start.offset,
             marks: VecDeque::new(),
@@ -166,6 +175,17 @@ impl<F: DiskFile> Increment<F> {
         }
     }
 
+    /// Adds a checksum, unless nothing has been written since the last one.
+    pub(super) fn annotate_checksum(&mut self) -> Result<(), Fault> {
+        self.write(&[])?;
+        if self.checked_len < self.len {
+            Annotation::Checksum(self.checksum).write(&mut self.pending);
+            self.checked_len = self.len + self.pending.len() as u64;
+            self.write_pending()?;
+        }
+        Ok(())
+    }
+
     /// Returns when everything is on disk. If that cannot be known, it is as if everything since
     /// the last good call had not been written.
     pub(super) fn sync(&mut self) -> Result<(), Fault> {
@@ -201,7 +221,7 @@ impl<F: DiskFile> Increment<F> {
             return Ok(None);
         }
         let (len, written, marks_placed) = (self.len, self.written, self.marks_placed);
-        Ok(Some(SyncPoint { len, written, marks_placed }))
+        Ok(Some(SyncPoint { len, checksum: self.checksum, written, marks_placed }))
     }
 
     fn settle(&mut self, point: SyncPoint, synced: std::io::Result<()>) -> Result<(), Fault> {
@@ -212,6 +232,7 @@ impl<F: DiskFile> Increment<F> {
             return Err(fault(Action::Sync, &self.name)(error));
         }
         self.synced_len = point.len;
+        self.synced_checksum = point.checksum;
         self.synced = point.written;
         self.marks.drain(..point.marks_placed);
         self.marks_placed -= point.marks_placed;
@@ -262,6 +283,8 @@ impl<F: DiskFile> Increment<F> {
             let cut = self.file.truncate(self.synced_len);
             cut.map_err(fault(Action::Truncate, &self.name))?;
             self.len = self.synced_len;
+            self.checksum = self.synced_checksum;
+            self.checked_len = self.checked_len.min(self.len);
             self.is_damaged = false;
             self.is_cut = true;
         }
@@ -302,6 +325,7 @@ impl<F: DiskFile> Increment<F> {
     fn write_some(&mut self, bytes: &[u8]) -> Result<usize, Fault> {
         let count = write_some(&mut self.file, bytes).map_err(fault(Action::Write, &self.name))?;
         self.len += count as u64;
+        self.checksum.update(&bytes[..count]);
         Ok(count)
     }
 }

@@ -1,11 +1,12 @@
 //! Annotations: lines of the append-only file that are no commands.
 //!
 //! A line that begins with `#` is passed over by the loaders of Redis and Valkey; it has at most
-//! 1,024 bytes. Four kinds are known here:
+//! 1,024 bytes. Five kinds are known here:
 //!
 //! ```text
 //! #TS:<seconds>                                                    a time, Unix
 //! #HISTORY:<id>:<offset>:<db or ->[:<second id>:<until>]           a history mark
+//! #CRC:<checksum>                                                  see `checksum.rs`
 //! #OWN-CHANGES                                                     the base holds changes that the
 //!                                                                  history does not tell
 //! #MODULE-DIALECT:<number>                                         whose JSON and Bloom commands
@@ -17,6 +18,7 @@
 //! file has to begin in a known database, whatever was selected before. With `-` the database is
 //! the one that was selected last.
 
+use super::checksum::Checksum;
 use tessera_log::{Identity, ReplId, SecondId, encode_command};
 use tessera_slot::Offset;
 
@@ -60,6 +62,8 @@ pub(crate) enum Annotation {
     OwnChanges,
     /// The number of the dialect of JSON and Bloom commands.
     ModuleDialect(u64),
+    /// The checksum of all that stands before.
+    Checksum(Checksum),
     /// An annotation of an unknown kind.
     Unknown,
 }
@@ -67,6 +71,9 @@ pub(crate) enum Annotation {
 impl Annotation {
     /// Reads a line, with its line feed. `None`: it wants to be a log mark and is none.
     pub(crate) fn parse(line: &[u8]) -> Option<Annotation> {
+        if let Some(checksum) = Checksum::parse(line) {
+            return Some(Annotation::Checksum(checksum));
+        }
         if line == OWN_CHANGES {
             return Some(Annotation::OwnChanges);
         }
@@ -103,6 +110,7 @@ impl Annotation {
             Annotation::ModuleDialect(dialect) => {
                 to.extend_from_slice(format!("{MODULE_DIALECT}{dialect}\r\n").as_bytes());
             }
+            Annotation::Checksum(checksum) => to.extend_from_slice(checksum.to_line().as_bytes()),
             Annotation::Unknown => {}
         }
     }

@@ -8,6 +8,7 @@
 //! [`AofDir`] finds what is there, [`CommandReader`] reads it, [`AofWriter`] goes on with it.
 
 mod check;
+mod checksum;
 mod dir;
 mod fault;
 mod increment;
@@ -17,9 +18,10 @@ mod reader;
 mod writer;
 
 pub use check::{CommandCheck, check_commands};
+pub use checksum::Checksum;
 pub use dir::{AofDir, AofFile, BaseKind, FileKind};
 pub use fault::{Action, Fault, OpenError};
 pub use manifest::{Manifest, ManifestError, ManifestFile};
 pub use mark::{LogMark, OWN_CHANGES};
-pub use reader::{Batch, Command, CommandReader, Event, ReadError, Start, Tail};
+pub use reader::{Batch, Command, CommandReader, Event, ReadError, Start, Tail, correct_checksums};
 pub use writer::AofWriter;

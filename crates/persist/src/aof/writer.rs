@@ -25,9 +25,9 @@ enum Stage {
 /// from [`AofWriter::written`] on, always: after a failure that offset may be smaller than before,
 /// and never is below [`AofWriter::synced`]. So the log is to be kept from `synced` on.
 ///
-/// Times and rotations come at the end of a whole append to the replication log, never within a
-/// command or a transaction. A sync may come anywhere; a restart finds the whole commands and
-/// transactions of what was durable.
+/// Times, checksums and rotations come at the end of a whole append to the replication log, never
+/// within a command or a transaction. A sync may come anywhere; a restart finds the whole commands
+/// and transactions of what was durable.
 ///
 /// A rewrite is [`AofWriter::rotate`] (or [`AofWriter::start_fresh`], if there is nothing to build
 /// on) at the moment of the snapshot, then [`AofWriter::install_base`] with the finished snapshot.
@@ -92,10 +92,8 @@ impl<D: Disk> AofWriter<D> {
             writer.expects_base = false;
             return Ok(writer);
         }
-        let last = (name, len);
         writer.open_last_end()?;
-        let (before, select) = (tail.position.map(|(identity, _)| identity), tail.db != now.db);
-        let increment = Increment::resume(&writer.dir.disk, last, before, now, select)?;
+        let increment = Increment::resume(&writer.dir.disk, name, tail, now)?;
         writer.durable = Some(increment.synced());
         writer.increment = Some(increment);
         Ok(writer)
@@ -262,6 +260,14 @@ impl<D: Disk> AofWriter<D> {
         }
     }
 
+    /// Adds a checksum of all that the increment has. Between two whole appends only.
+    ///
+    /// # Errors
+    /// As [`AofWriter::write`].
+    pub fn annotate_checksum(&mut self) -> Result<(), Fault> {
+        self.increment.as_mut().map_or(Ok(()), Increment::annotate_checksum)
+    }
+
     /// From `at` on, the end of a whole append, the replication log is known by these names. They
     /// stand at the same place in what is written again after a failure.
     ///
@@ -294,6 +300,7 @@ impl<D: Disk> AofWriter<D> {
         }
         assert_eq!(start.offset, self.written(), "a rotation is where the writer stands");
         if self.increment.is_some() {
+            self.annotate_checksum()?;
             self.sync()?;
         }
         let (seq, name) = self.dir.next_increment();

@@ -141,6 +141,13 @@ impl<'a> Replay<'a> {
                 self.cut_short(file, valid_up_to)?;
                 Ok(reader.tail())
             }
+            Err(Fault::Read(error @ ReadError::Mismatch { .. })) => bail!(
+                "The append only file is damaged: {error}. Use another copy of the data. Or make \
+                 a backup of the directory, and cut the file there with: tessera check-aof --fix \
+                 {path}. If you have edited it on purpose, use: tessera check-aof --accept-edits \
+                 {path}",
+                path = self.disk.path(&file.name).display()
+            ),
             Err(Fault::Read(error)) => bail!(
                 "Bad file format reading the append only file: {error}. Make a backup of the \
                  directory, then use: tessera check-aof --fix {}",

@@ -9,10 +9,13 @@
 //! a transaction.
 
 mod batch;
+mod checksums;
 mod zeros;
 
 pub use batch::{Batch, Command};
+pub use checksums::correct_checksums;
 
+use super::checksum::Checksum;
 use super::mark::{ANNOTATION_MAX, Annotation, LogMark, select_command};
 use batch::Placed;
 use std::io::{ErrorKind, Read};
@@ -47,6 +50,14 @@ pub enum ReadError {
         valid_up_to: u64,
         /// The description of the fault.
         what: String,
+    },
+    /// The file differs from what was written.
+    #[error("the bytes from {checked_up_to} to {at} do not match their checksum")]
+    Mismatch {
+        /// The beginning of the checksum.
+        at: u64,
+        /// The end of the last whole command before the checksum before it.
+        checked_up_to: u64,
     },
     /// The file cannot be read.
     #[error("can't read: {0}")]
@@ -83,12 +94,14 @@ pub struct Tail {
     pub position: Option<(Identity, Offset)>,
     /// The database that is selected there.
     pub db: u32,
+    /// The checksum of the commands and annotations up to there.
+    pub checksum: Checksum,
 }
 
 impl Tail {
     /// The tail of a base that is an RDB file of `len` bytes, and nothing else.
     pub fn of_rdb(len: u64) -> Tail {
-        Tail { len, position: None, db: 0 }
+        Tail { len, position: None, db: 0, checksum: Checksum::default() }
     }
 }
 
@@ -143,6 +156,13 @@ pub struct CommandReader<R> {
     /// Whether the file has a mark, or anything else, before what comes.
     is_begun: bool,
     tail: Tail,
+    /// The checksum of the file up to `summed_to`, which lies in the buffer.
+    checksum: Checksum,
+    summed_to: u64,
+    /// The length of the tail at the last checksum.
+    checked_to: u64,
+    /// The wrong checksums that were passed over, and the right ones; `None`: they are errors.
+    corrections: Option<Vec<(u64, Checksum)>>,
     /// The error that ended reading. It follows the commands that were returned last.
     failed: Option<ReadError>,
     is_over: bool,
@@ -178,7 +198,11 @@ impl<R: Read> CommandReader<R> {
                 .map(|(identity, offset)| (identity, offset.0.wrapping_sub(start.from))),
             db: 0,
             is_begun: false,
-            tail: Tail { len: start.from, position, db: 0 },
+            tail: Tail { position, ..Tail::of_rdb(start.from) },
+            checksum: Checksum::default(),
+            summed_to: start.from,
+            checked_to: start.from,
+            corrections: None,
             failed: None,
             is_over: false,
         }
@@ -198,7 +222,9 @@ impl<R: Read> CommandReader<R> {
         if self.is_over {
             return self.failed.take().map_or(Ok(None), Err);
         }
-        let event = match self.fill(most.max(1)) {
+        let filled = self.fill(most.max(1));
+        self.sum_up();
+        let event = match filled {
             Ok(event) => event,
             Err(error) => {
                 self.is_over = true;
@@ -346,7 +372,7 @@ impl<R: Read> CommandReader<R> {
             let len = self.buffer_at + self.taken as u64;
             let offset =
                 |(identity, delta): (Identity, u64)| (identity, Offset(len.wrapping_add(delta)));
-            self.tail = Tail { len, position: self.position.map(offset), db: self.db };
+            self.tail = Tail { len, position: self.position.map(offset), db: self.db, ..self.tail };
         }
     }
 
@@ -380,6 +406,7 @@ impl<R: Read> CommandReader<R> {
                 self.advance(len);
                 Ok(Found::Passed)
             }
+            Annotation::Checksum(stored) => self.take_checksum(stored, len),
             Annotation::Time(seconds) => {
                 self.leave_out(len);
                 self.advance(len);
@@ -440,6 +467,7 @@ impl<R: Read> CommandReader<R> {
             // The declared length reaches past the end of the file, so reading on is pointless.
             return Ok(false);
         }
+        self.sum_up();
         self.buffer.copy_within(self.taken..self.filled, 0);
         self.buffer_at += self.taken as u64;
         self.filled -= self.taken;
@@ -470,7 +498,17 @@ impl<R: Read> CommandReader<R> {
     /// The file ends here.
     fn end(&mut self) -> Result<(), ReadError> {
         let is_whole = self.taken == self.filled && self.atomic == AtomicState::None;
-        if is_whole { Ok(()) } else { Err(self.truncated()) }
+        if is_whole {
+            return Ok(());
+        }
+        match self.has_checksum_ahead().map_err(ReadError::Io)? {
+            false => Err(self.truncated()),
+            true => Err(ReadError::Corrupt {
+                at: self.position(),
+                valid_up_to: self.tail.len,
+                what: "a length reaches past the end of the file, and past a checksum".to_owned(),
+            }),
+        }
     }
 
     fn truncated(&self) -> ReadError {

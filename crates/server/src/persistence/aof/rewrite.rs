@@ -16,7 +16,7 @@ use std::time::Duration;
 use tessera_config::table::persistence::RdbSaveVersion;
 use tessera_dataset::{LoadOptions, Observer, Progress, Purpose, Versions, split_aging, translate};
 use tessera_engine::{AofStatus, Engine, Fail, Health};
-use tessera_persist::{BaseKind, DataFile, Disk, LogMark, OWN_CHANGES};
+use tessera_persist::{BaseKind, Checksum, DataFile, Disk, LogMark, OWN_CHANGES};
 use tessera_slot::Millis;
 
 /// After so many failures in a row there are pauses between rewrites that begin by themselves.
@@ -327,6 +327,7 @@ impl Base {
         let uncounted = Uncounted::new(&engine.command_buffers);
         let mut wanted = WhileWanted { cancelled: &self.cancelled, uncounted };
         let mut input = self.disk.read(whole, 0)?;
+        let mut head = Vec::new();
         if self.kind == BaseKind::Rdb {
             let mut aging = DataFile::create(self.disk.clone(), hashes, false)?;
             let twice = (input, BufReader::new(self.disk.read(whole, 0)?));
@@ -335,14 +336,23 @@ impl Base {
             input = self.disk.read(hashes, 0)?;
         } else {
             if config.persistence.aof_timestamp_enabled {
-                file.write(format!("#TS:{}\r\n", time::unix().0 / 1000).as_bytes())?;
+                head.extend(format!("#TS:{}\r\n", time::unix().0 / 1000).as_bytes());
             }
             if self.has_own_changes {
-                file.write(OWN_CHANGES)?;
+                head.extend(OWN_CHANGES);
             }
         }
         let options = LoadOptions::of(&config, tessera_engine::modules::loaders(), time::unix());
-        translate(input, &mut |bytes| file.write(bytes), &options, Purpose::File, &mut wanted)?;
+        let mut checksum = Checksum::default();
+        let mut write = |bytes: &[u8]| {
+            checksum.update(bytes);
+            file.write(bytes)
+        };
+        write(&head)?;
+        translate(input, &mut write, &options, Purpose::File, &mut wanted)?;
+        if checksum != Checksum::default() {
+            file.write(checksum.to_line().as_bytes())?;
+        }
         Ok(file.keep()?)
     }
 }

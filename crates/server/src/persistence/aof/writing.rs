@@ -158,8 +158,10 @@ impl Writing {
             && level != Stored::Synced
             && server.snapshots.progress.keys().is_some();
         if is_quit || policy == AppendFsync::Always && !skips_sync {
+            self.annotate_checksum(end)?;
             self.sync()?;
         } else if self.is_sync_due(policy == AppendFsync::Everysec && !skips_sync) {
+            self.annotate_checksum(end)?;
             self.begin_sync()?;
         }
         self.publish(skips_sync);
@@ -182,6 +184,15 @@ impl Writing {
             (_, ..MUCH) => REST,
             _ => REST_AFTER_MUCH,
         }))
+    }
+
+    /// Adds a checksum for the next sync, if the file has come to the `end` of a whole append.
+    fn annotate_checksum(&mut self, end: Offset) -> Result<(), Fault> {
+        if self.is_settled() {
+            return Ok(());
+        }
+        let file = self.file.as_mut().filter(|file| file.writer.written() == end);
+        file.map_or(Ok(()), |file| file.writer.annotate_checksum())
     }
 
     /// Whether a sync is to begin in the background now. Takes a client's wish for one.
@@ -265,7 +276,9 @@ impl Writing {
 
     /// Brings all that the log has to disk.
     fn write_rest(&mut self) -> Result<(), Fault> {
-        self.write_until(self.server.engine.log.offset())?;
+        let end = self.server.engine.log.offset();
+        self.write_until(end)?;
+        self.annotate_checksum(end)?;
         if !self.is_settled() {
             tracing::info!("Calling fsync() on the AOF file.");
             self.sync()?;
