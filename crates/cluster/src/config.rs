@@ -35,6 +35,8 @@ pub struct ClusterConfig {
     pub port: u16,
     /// `tls-port`; 0 where there is none.
     pub tls_port: u16,
+    /// `proxy-port` or `tls-proxy-port` is set.
+    pub has_proxy_port: bool,
     /// `cluster-port`; 0 means base port + 10000.
     pub cluster_port: u16,
     /// `tls-cluster`: the base port is then `tls_port`.
@@ -114,6 +116,7 @@ impl Default for ClusterConfig {
             node_timeout: 15_000,
             port: 6379,
             tls_port: 0,
+            has_proxy_port: false,
             cluster_port: 0,
             tls_cluster: false,
             tls_replication: false,

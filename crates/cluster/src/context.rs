@@ -5,7 +5,7 @@ use crate::outbox::{Outbox, Save};
 use crate::rng::Rng;
 use crate::{Batch, ClusterConfig, Effect, LogLevel, LogTopic, NodesConf, Now, Unreadable};
 use sha2::{Digest, Sha256};
-use tessera_slot::{Millis, NodeId};
+use tessera_slot::{Millis, NodeId, RunToken};
 
 /// How many durable saves unverified nodes may cause in a second.
 const UNVERIFIED_SAVES: u32 = 10;
@@ -45,6 +45,7 @@ pub(crate) struct Context {
     seeds_hash: u64,
     now: Now,
     rng: Rng,
+    run: RunToken,
     out: Outbox,
     /// One for each [`Step`].
     wanted: [bool; 11],
@@ -71,6 +72,7 @@ impl Context {
             seeds_hash: hash_of_seeds(&config),
             config,
             now,
+            run: RunToken(rng.clone().next().rotate_left(17)),
             rng,
             out,
             wanted,
@@ -104,6 +106,11 @@ impl Context {
 
     pub(crate) fn set_now(&mut self, now: Now) {
         self.now = now;
+    }
+
+    /// This process.
+    pub(crate) fn run(&self) -> RunToken {
+        self.run
     }
 
     pub(crate) fn rng(&mut self) -> &mut Rng {

@@ -124,6 +124,8 @@ pub enum Effect {
     /// over from one that did. The deletion goes to the log, so it is never asked for while a
     /// manual failover is under way.
     DropKeys(Box<SlotSet>),
+    /// Write the data to a file that stays, if any of these slots has keys. Answered by `SetAside`.
+    SetAside(Box<SlotSet>),
     /// Delete all keys (CLUSTER RESET of a replica).
     DropAllKeys,
     /// Replicate from this node. Emitted again when the primary's address changes.

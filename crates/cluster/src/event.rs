@@ -9,7 +9,7 @@ use tessera_slot::{Millis, NodeId, Offset, SyncRequest};
 pub struct Now {
     /// A clock that never goes back, from any fixed moment. Every decision is taken by it.
     pub mono: Millis,
-    /// Milliseconds since 1970 (UTC). Only shown and stored, never compared.
+    /// Milliseconds since 1970 (UTC). Shown, stored, and compared with other hosts' clocks.
     pub unix: Millis,
 }
 
@@ -124,6 +124,13 @@ pub enum Event {
     Replayed,
     /// The commit of writes wants something ([`Effect::InSync`](crate::Effect::InSync)).
     InSync(SyncRequest),
+    /// The files cannot be loaded. [`Event::Loaded`] follows once they are set aside
+    /// ([`Cluster::may_replace_files`](crate::Cluster::may_replace_files)).
+    Damaged,
+    /// The reply to [`Effect::SetAside`](crate::Effect::SetAside).
+    SetAside,
+    /// Whether this node is about to shut down.
+    Stopping(bool),
     /// This node ends. It acknowledges nothing beyond this offset, and its files reach it.
     ShuttingDown(Offset),
     /// This node has loaded its data files. Without files, or if they were lost, the offset is 0.

@@ -36,6 +36,9 @@ pub(crate) struct Link {
     /// The pings that were sent over it, MEET included, and the pongs that came.
     pub(crate) pings: u64,
     pongs: u64,
+    /// Its other end uses the name of a node that seems to run elsewhere. That node was pinged
+    /// then: the link, and the number of the ping.
+    challenge: Option<(LinkId, u64)>,
     /// `None` until its other end has shown that it takes compact packets.
     compact: Option<Box<Compact>>,
 }
@@ -81,6 +84,14 @@ pub(crate) fn is_only_local(ip: Option<IpAddr>, other: Option<IpAddr>, context: 
     context.config().autopilot.is_some()
         && ip.is_some_and(|ip| ip.is_loopback())
         && other.is_some_and(|ip| !ip.is_loopback())
+}
+
+/// Whether a node is reached at its present IP address, and the `other` one is no better.
+pub(crate) fn has_working_ip(node: &Node, other: Option<IpAddr>, context: &Context) -> bool {
+    let is_local = |ip: Option<IpAddr>| ip.is_some_and(|ip| ip.is_loopback());
+    // Clients on other hosts cannot use a loopback address.
+    let is_worse = is_local(node.address.ip) && !is_local(other);
+    node.links.is_outbound_up && !node.is_silent(context) && !is_worse
 }
 
 /// All connections.
@@ -158,6 +169,19 @@ impl Links {
         known.pongs
     }
 
+    /// Whether the ping that was noted for a link has been answered; `None`: there is none, or its
+    /// link is gone.
+    pub(crate) fn is_challenge_answered(&self, link: LinkId) -> Option<bool> {
+        let (asked, nth) = self.get(link)?.challenge?;
+        Some(self.get(asked)?.pongs >= nth)
+    }
+
+    /// Notes for a link that the node whose name it uses has just been pinged over `asked`.
+    pub(crate) fn note_challenge(&mut self, link: LinkId, asked: LinkId) {
+        let challenge = self.get(asked).map(|known| (asked, known.pings));
+        self.table.entry(link).and_modify(|known| known.challenge = challenge);
+    }
+
     pub(crate) fn open(&mut self, nodes: &mut Nodes, context: &mut Context, id: NodeId) {
         let now = context.now();
         let Some(node) = nodes.get_mut(id) else { return };
@@ -179,6 +203,7 @@ impl Links {
             trusted: false,
             pings: 0,
             pongs: 0,
+            challenge: None,
             compact: None,
             peer: Some(addr.ip()),
             local: None,
@@ -207,6 +232,7 @@ impl Links {
         if let Some(node) = known.node.and_then(|id| nodes.get_mut(id)) {
             if node.links.outbound == Some(link) {
                 node.links.outbound = None;
+                node.links.is_outbound_up = false;
             }
             if node.links.inbound == Some(link) {
                 node.links.inbound = None;
@@ -284,6 +310,7 @@ impl Links {
             trusted: false,
             pings: 0,
             pongs: 0,
+            challenge: None,
             compact: None,
             peer: Some(peer.ip()),
             local: Some(local.ip()),
@@ -338,6 +365,23 @@ impl Links {
                 End::Plain
             }
         }
+    }
+
+    /// Takes an address at which a node was seen. A host may have several, so one that works is
+    /// kept, unless the node announces or has announced its address itself.
+    pub(crate) fn note_address(
+        &mut self,
+        nodes: &mut Nodes,
+        context: &mut Context,
+        id: NodeId,
+        (mut address, is_announced): (Address, bool),
+    ) {
+        let Some(node) = nodes.get_mut(id) else { return };
+        let was_announced = std::mem::replace(&mut node.links.is_ip_announced, is_announced);
+        if !is_announced && !was_announced && has_working_ip(node, address.ip, context) {
+            address.ip = node.address.ip;
+        }
+        self.set_address(nodes, context, id, address);
     }
 
     /// Takes a node's new address. True if it is another than before.

@@ -13,6 +13,7 @@
 //! may have new addresses, and this node could not serve before that anyway.
 //!
 //! In a shard with durable writes, a primary that is not in sync gives way without a time limit.
+//! So does a primary whose files are damaged.
 
 use crate::LogLevel;
 use crate::context::Context;
@@ -41,6 +42,8 @@ pub(crate) enum LostData {
     No,
     /// The data is being loaded.
     Loading,
+    /// The files cannot be loaded, and stay as they are until another node serves the shard.
+    Damaged { since: Millis, announce_at: Millis },
     /// Replicas are yet to show whether they have more than this.
     Asking { until: Millis, have: Offset, awaited: Option<Awaited> },
     /// A replica has more, and is to take over.
@@ -106,7 +109,9 @@ impl LostData {
     /// Since when this node wants to be replaced.
     pub(crate) fn gives_way_since(self) -> Option<Millis> {
         match self {
-            LostData::GivesWay { since, .. } | LostData::OutOfSync { since, .. } => Some(since),
+            LostData::GivesWay { since, .. }
+            | LostData::OutOfSync { since, .. }
+            | LostData::Damaged { since, .. } => Some(since),
             LostData::No | LostData::Loading | LostData::Asking { .. } => None,
         }
     }
@@ -139,6 +144,21 @@ impl LostData {
         self == LostData::Loading
     }
 
+    /// Since when the files are known to be damaged.
+    pub(crate) fn damaged_since(self) -> Option<Millis> {
+        if let LostData::Damaged { since, .. } = self { Some(since) } else { None }
+    }
+
+    /// Whether the files are not loaded, and may still be.
+    pub(crate) fn awaits_files(self) -> bool {
+        self.is_loading() || self.damaged_since().is_some()
+    }
+
+    /// The files cannot be loaded.
+    pub(crate) fn damaged(&mut self, now: Millis) {
+        *self = LostData::Damaged { since: now, announce_at: now };
+    }
+
     /// This node has just started, and loads its data.
     pub(crate) fn loading(&mut self) {
         *self = LostData::Loading;
@@ -155,7 +175,7 @@ impl LostData {
 
     pub(crate) fn tick(&mut self, nodes: &Nodes, context: &mut Context) -> OwnFailure {
         let now = context.now();
-        if self.is_loading() {
+        if self.is_loading() || self.awaits_files() && !nodes.me().serves_slots() {
             return OwnFailure::Unannounced;
         }
         if !nodes.me().serves_slots() {
@@ -177,7 +197,9 @@ impl LostData {
                 *self = LostData::No;
                 OwnFailure::Unannounced
             }
-            LostData::GivesWay { announce_at, .. } | LostData::OutOfSync { announce_at, .. }
+            LostData::GivesWay { announce_at, .. }
+            | LostData::OutOfSync { announce_at, .. }
+            | LostData::Damaged { announce_at, .. }
                 if now >= *announce_at =>
             {
                 *announce_at = now.plus(ANNOUNCE_EVERY);
@@ -187,6 +209,7 @@ impl LostData {
             | LostData::OutOfSync { .. }
             | LostData::No
             | LostData::Loading
+            | LostData::Damaged { .. }
             | LostData::Asking { .. } => OwnFailure::Unannounced,
         }
     }

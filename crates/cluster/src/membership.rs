@@ -118,7 +118,8 @@ impl Membership<'_> {
             if let Some(known) = sender {
                 // Met again, perhaps at a new address.
                 let address = self.address_in(link, header);
-                self.links.set_address(self.nodes, self.context, known, address);
+                let seen = (address, header.ip.is_some());
+                self.links.note_address(self.nodes, self.context, known, seen);
                 return Responder::KnownAlready { handshake: id };
             }
             if node.is_probe() {
@@ -174,7 +175,7 @@ impl Membership<'_> {
         let own_link = self.nodes.get(id).and_then(|node| node.links.outbound);
         if own_link != Some(link) {
             let address = self.address_in(link, header);
-            self.links.set_address(self.nodes, self.context, id, address);
+            self.links.note_address(self.nodes, self.context, id, (address, header.ip.is_some()));
         }
     }
 

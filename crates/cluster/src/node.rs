@@ -1,13 +1,15 @@
 //! A member of the cluster, this node included, as this node knows it.
 
 use crate::bus::{Header, MessageFlags, NodeFlags};
+use crate::context::Context;
 use crate::progress::OffsetSamples;
 use crate::slot_sets::OwnedSlots;
+use crate::status::Status;
 use crate::voters::Announcement;
 use crate::{ClientAddress, ClientWay, ClusterConfig, LinkId};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use tessera_slot::{Epoch, Millis, NodeId, Offset};
+use tessera_slot::{Epoch, Millis, NodeId, Offset, RunToken};
 
 /// The name of a shard: a primary and its replicas share one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -154,6 +156,8 @@ pub(crate) struct Node {
     pub(crate) failover: Failover,
     pub(crate) slots: OwnedSlots,
     pub(crate) reported: Reported,
+    /// Its process, as that last described itself.
+    pub(crate) status: Status,
     pub(crate) dialect: Dialect,
     pub(crate) links: Links,
     pub(crate) heartbeat: Heartbeat,
@@ -195,6 +199,8 @@ pub(crate) struct Announced {
 pub(crate) struct Reported {
     /// Whether the node was loading its files when it sent its last ping or pong.
     pub(crate) is_loading: bool,
+    /// Whether it served commands when it sent its last packet.
+    pub(crate) is_serving: bool,
     /// Whether its claim was provisional when it sent its last ping or pong.
     pub(crate) is_provisional: bool,
     /// Whether its last ping or pong named no shard. The first one after a restart names none.
@@ -251,6 +257,15 @@ pub(crate) struct Dialect {
     pub(crate) autopilot: Support,
 }
 
+/// Why this process has no part in its cluster, until CLUSTER RESET.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Exclusion {
+    /// Another process runs under its name.
+    Duplicate,
+    /// The cluster has been recovered without it.
+    Retired,
+}
+
 /// The member's part in failovers and in replica migration.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Failover {
@@ -267,6 +282,8 @@ pub(crate) struct Failover {
     pub(crate) is_candidate: bool,
     /// In this node's own record: its cluster has run autopilot, and keeps its named voters.
     pub(crate) has_cluster_id: bool,
+    /// In this node's own record: why it has no part in the cluster.
+    pub(crate) exclusion: Option<Exclusion>,
     pub(crate) no_failover: bool,
     /// It is about to leave the cluster, so another node should vote in its place.
     pub(crate) is_leaving: bool,
@@ -285,6 +302,8 @@ pub(crate) struct Failover {
 #[derive(Clone, Debug)]
 pub(crate) struct Links {
     pub(crate) outbound: Option<LinkId>,
+    /// The outbound link is connected.
+    pub(crate) is_outbound_up: bool,
     pub(crate) inbound: Option<LinkId>,
     /// When to try to connect again, while there is no link.
     pub(crate) retry_at: Millis,
@@ -298,6 +317,8 @@ pub(crate) struct Links {
     /// Whether it has answered a ping since this process began; of this node, whether somebody has
     /// reached it, and so shown its address.
     pub(crate) reached: bool,
+    /// Its IP address is the one that its headers name, and not that of a connection.
+    pub(crate) is_ip_announced: bool,
 }
 
 /// When the member was last pinged and heard.
@@ -333,6 +354,7 @@ impl Node {
             slots: OwnedSlots::none(),
             reported: Reported {
                 is_loading: false,
+                is_serving: false,
                 is_provisional: false,
                 omits_shard: false,
                 is_out_of_sync: false,
@@ -343,15 +365,18 @@ impl Node {
                 offset: Offset(0),
                 samples: OffsetSamples::default(),
             },
+            status: Status::default(),
             dialect: Dialect::default(),
             links: Links {
                 outbound: None,
+                is_outbound_up: false,
                 inbound: None,
                 retry_at: now,
                 refusals: None,
                 hung_up: false,
                 hung_up_at: None,
                 reached: false,
+                is_ip_announced: false,
             },
             heartbeat: Heartbeat::default(),
             reports: BTreeMap::new(),
@@ -379,6 +404,7 @@ impl Node {
         self.dialect.autopilot = flags.contains(MessageFlags::AUTOPILOT).into();
         self.announced.is_arbiter = flags.contains(MessageFlags::ARBITER);
         self.reported.offset = header.offset;
+        self.reported.is_serving = header.cluster_ok;
     }
 
     pub(crate) fn is_primary(&self) -> bool {
@@ -488,6 +514,21 @@ impl Node {
         refused && self.links.hung_up && self.links.inbound.is_none()
     }
 
+    /// Whether a ping has waited for the node timeout, and nothing else has come either.
+    pub(crate) fn is_silent(&self, context: &Context) -> bool {
+        let last_sign = self
+            .heartbeat
+            .ping_sent
+            .map(|at| self.heartbeat.data_received.map_or(at, |heard| heard.max(at)));
+        last_sign.is_some_and(|at| context.now().since(at) > context.config().node_timeout)
+    }
+
+    /// The node's process, unless that has stopped replying or has no link left.
+    pub(crate) fn running_process(&self, context: &Context) -> Option<RunToken> {
+        let has_link = self.links.inbound.is_some() || self.links.is_outbound_up;
+        self.status.run.filter(|_| has_link && !self.is_silent(context))
+    }
+
     /// As [`Node::is_gone`], if a new node has taken its address before any connection was refused.
     pub(crate) fn is_superseded(&self, now: Millis) -> bool {
         let has_ended = self.links.hung_up
@@ -553,6 +594,12 @@ impl Node {
             .for_clients
             .port(way.tls)
             .unwrap_or_else(|| self.address.client_port(way.tls))
+    }
+
+    /// The name of its machine: its `cluster-host-id`, or else its IP address.
+    pub(crate) fn host(&self) -> String {
+        let host_id = self.announced.voting.as_ref().map(|it| it.host.clone());
+        host_id.filter(|host| !host.is_empty()).unwrap_or_else(|| self.ip_text())
     }
 
     pub(crate) fn ip_text(&self) -> String {

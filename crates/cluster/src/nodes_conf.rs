@@ -1,14 +1,17 @@
 //! nodes.conf: one line for each node as in CLUSTER NODES, then one of variables. The format is
 //! that of Redis 7 and Valkey 8, so that a node can be replaced by another kind in place.
+//!
+//! The variables after the two epochs are Tessera's own, and begin with their `checksum`. Servers
+//! that do not know it drop it, and tools may edit everything else.
 
 use crate::ClusterConfig;
 use crate::Now;
 use crate::describe::{Reader, Register};
 use crate::epochs::Epochs;
-use crate::in_sync::{self, InSync, Kept};
+use crate::in_sync::{self, Kept};
 use crate::node::{self, FLAG_NAMES, Health, Node, Role, ShardId};
 use crate::nodes::Nodes;
-use crate::ownership::by_epoch::stale_claimants::StaleClaimants;
+use crate::only_copy::OnlyCopy;
 use crate::ownership::open_slots::OpenSlots;
 use crate::ownership::orphaned_keys::OrphanedKeys;
 use crate::ownership::table::SlotTable;
@@ -17,6 +20,7 @@ use crate::rng::Rng;
 use crate::slot_sets::{common, union};
 use crate::vote::Voting;
 use crate::voters::Voters;
+use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, Ipv6Addr};
 use tessera_slot::{Epoch, Millis, NodeId, Slot, SlotRange, SlotSet};
@@ -38,6 +42,7 @@ pub(crate) struct Loaded {
     pub(crate) open: OpenSlots,
     pub(crate) voting: Voting,
     pub(crate) orphans: OrphanedKeys,
+    pub(crate) only_copy: OnlyCopy,
     pub(crate) in_sync: in_sync::Saved,
     pub(crate) voters: Voters,
     pub(crate) last_backup: u64,
@@ -59,6 +64,7 @@ impl Loaded {
             voting,
             orphans,
             in_sync,
+            only_copy: OnlyCopy::default(),
             voters: Voters::default(),
             last_backup: 0,
             fresh: true,
@@ -66,17 +72,9 @@ impl Loaded {
     }
 }
 
-/// The content of nodes.conf for the present state. Handshakes are left out. `votes` comes from
-/// [`Voting::to_text`].
-pub(crate) fn write(
-    register: Register<'_>,
-    epochs: &Epochs,
-    votes: &str,
-    orphans: &OrphanedKeys,
-    in_sync: &InSync,
-    voters: &Voters,
-    last_backup: u64,
-) -> String {
+/// The content of nodes.conf for the present state. Handshakes are left out. `own_vars` are
+/// Tessera's variables, each after a blank.
+pub(crate) fn write(register: Register<'_>, epochs: &Epochs, own_vars: &str) -> String {
     let mut text = String::new();
     for node in register.nodes.iter().filter(|node| !node.in_handshake()) {
         text.push_str(&register.line(node, Reader::File));
@@ -84,32 +82,36 @@ pub(crate) fn write(
     }
     let (current, last_vote) = (epochs.current(), epochs.last_vote());
     text.push_str(&format!("vars currentEpoch {current} lastVoteEpoch {last_vote}"));
-    if !votes.is_empty() {
-        text.push_str(&format!(" openVotes {votes}"));
+    if !own_vars.is_empty() {
+        let checksum = checksum(own_vars.split_ascii_whitespace());
+        text.push_str(&format!(" checksum {checksum}{own_vars}"));
     }
-    let claimants = register.open.by_epoch.claimants.to_text();
-    if !claimants.is_empty() {
-        text.push_str(&format!(" slotRivals {claimants}"));
+    text + "\n"
+}
+
+/// The start of the SHA-256 of these words in lowercase, each followed by a blank.
+fn checksum<'a>(words: impl Iterator<Item = &'a str>) -> String {
+    let mut digest = Sha256::new();
+    for word in words {
+        digest.update(word.to_ascii_lowercase());
+        digest.update(" ");
     }
-    if register.open.by_epoch.provisional.is_open() {
-        let sources = register.open.by_epoch.provisional.sources.to_text();
-        text.push_str(&format!(" provisionalSlots {sources}"));
+    digest.finalize()[..8].iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// Checks the variables after `checksum`, if there is one.
+fn verify(words: &[&str]) -> Result<(), Problem> {
+    let Some(at) = words.iter().position(|word| word.eq_ignore_ascii_case("checksum")) else {
+        return Ok(());
+    };
+    let mut covered = words[at + 1..].iter().copied();
+    let stored = covered.next().unwrap_or_default();
+    if stored.eq_ignore_ascii_case(&checksum(covered)) {
+        return Ok(());
     }
-    let retained = orphans.to_text(register.open);
-    if !retained.is_empty() {
-        text.push_str(&format!(" sparedSlots {retained}"));
-    }
-    if register.open.by_epoch.has_successor && !register.open.importing().is_empty() {
-        text.push_str(" hasSuccessor 1");
-    }
-    let entries = register.open.versions.table();
-    if !entries.is_empty() {
-        text.push_str(&format!(" slotVersions {}", entries.to_text()));
-    }
-    if last_backup > 0 {
-        text.push_str(&format!(" lastBackup {last_backup}"));
-    }
-    text + &in_sync.to_vars() + &voters.to_vars() + "\n"
+    Err("the variables do not match their checksum, so the file is damaged. If you have edited \
+         them on purpose, remove the word 'checksum' and its value"
+        .to_owned())
 }
 
 type Problem = String;
@@ -130,6 +132,7 @@ struct Parser<'a> {
     voting: Voting,
     open: OpenSlots,
     orphans: OrphanedKeys,
+    only_copy: OnlyCopy,
     in_sync: in_sync::Saved,
 }
 
@@ -155,6 +158,7 @@ pub(crate) fn parse(
         voting: Voting::default(),
         open: OpenSlots::default(),
         orphans: OrphanedKeys::default(),
+        only_copy: OnlyCopy::default(),
         in_sync: in_sync::Saved::default(),
     };
     let mut last = 0;
@@ -192,17 +196,12 @@ impl Parser<'_> {
 
     fn vars(&mut self, pairs: &[&str]) -> Result<(), Problem> {
         self.has_vars = true;
+        verify(pairs)?;
         for pair in pairs.chunks(2) {
             let [name, value] = pair else { return Err("a variable without a value".to_owned()) };
             match name.to_ascii_lowercase().as_str() {
                 "currentepoch" => self.current_epoch = epoch(value, "current epoch")?,
                 "lastvoteepoch" => self.last_vote = epoch(value, "vote's epoch")?,
-                "hassuccessor" => self.open.by_epoch.has_successor = *value == "1",
-                "provisionalslots" => {
-                    self.open.by_epoch.provisional.sources =
-                        StaleClaimants::parse(value).ok_or("provisionalSlots is malformed")?;
-                    self.open.by_epoch.provisional.is_withdrawn = true;
-                }
                 "openvotes" => {
                     self.voting = Voting::parse(value, self.now.mono, self.config.node_timeout)
                         .ok_or("openVotes is malformed")?;
@@ -228,11 +227,13 @@ impl Parser<'_> {
                 "keptcopy" => {
                     self.in_sync.kept = Some(Kept::parse(value).ok_or("keptCopy is malformed")?);
                 }
-                "slotrivals" => {
-                    self.open.by_epoch.claimants =
-                        StaleClaimants::parse(value).ok_or("slotRivals is malformed")?;
+                "commitmarks" => {
+                    self.in_sync.read_marks(value).ok_or("commitMarks is malformed")?;
                 }
-                _ => {}
+                "onlycopy" => {
+                    self.only_copy = OnlyCopy::parse(value).ok_or("onlyCopy is malformed")?;
+                }
+                other => self.open.by_epoch.read_var(other, value)?,
             }
         }
         Ok(())
@@ -445,6 +446,7 @@ impl Parser<'_> {
             open,
             voting,
             orphans,
+            only_copy: self.only_copy,
             in_sync: self.in_sync,
             voters: self.voters,
             last_backup: self.last_backup,

@@ -47,6 +47,7 @@ impl Outbox {
             | Effect::RepeatMigrations(_)
             | Effect::CloseSlots(_)
             | Effect::CheckSlot(_)
+            | Effect::SetAside(_)
             | Effect::ApplySettings { .. }
             | Effect::SettingsChanged { .. }
             | Effect::HoldLogins(_) => &mut self.last,

@@ -108,7 +108,7 @@ mod tests {
 
     /// Where the node goes after it has seen an orphan for so long.
     fn goes_after(millis: u64, nodes: &mut Nodes, context: &mut Context) -> Option<NodeId> {
-        let in_sync = InSync::new(Saved::default(), nodes.me().shard, context.now(), 1);
+        let in_sync = InSync::new(Saved::default(), nodes.me(), context.now(), 1);
         assert_eq!(orphan_to_join(nodes, &in_sync, context, true), None, "not at first sight");
         pass(context, millis);
         orphan_to_join(nodes, &in_sync, context, true)
@@ -147,7 +147,7 @@ mod tests {
             let register = format!("{0}/1/{1}/1/{1}/1/{2}/{1}/", shard.0, id(1), copies.join("+"));
             let mut saved = Saved::default();
             saved.read_registers(&register).expect("it is well formed");
-            let in_sync = InSync::new(saved, shard, Millis(0), 1);
+            let in_sync = InSync::new(saved, nodes.me(), Millis(0), 1);
             let config = ClusterConfig { min_sync_replicas, ..ClusterConfig::default() };
             let spare = spare_of(&[id(4), id(5)], &nodes, &in_sync, &config);
             assert_eq!(spare, expected.map(id), "{members:?}, at least {min_sync_replicas}");

@@ -1,7 +1,7 @@
 //! Tells the driver what has changed for commands: slot states, the routing view, the role.
 
 use crate::context::Context;
-use crate::node::{Role, ShardId};
+use crate::node::{Exclusion, Role, ShardId};
 use crate::nodes::Nodes;
 use crate::ownership::open_slots::OpenSlots;
 use crate::slot_sets::{minus, ranges, union};
@@ -74,8 +74,10 @@ impl Published {
             return;
         };
         let Some(node) = nodes.get(primary) else { return };
-        let host = node.address.ip;
-        if host.is_none() && self.following.is_some_and(|(followed, ..)| followed == primary) {
+        let is_duplicate = nodes.me().failover.exclusion == Some(Exclusion::Duplicate);
+        let host = if is_duplicate { None } else { node.address.ip };
+        let is_followed = self.following.is_some_and(|(followed, ..)| followed == primary);
+        if node.address.ip.is_none() && is_followed && !is_duplicate {
             return;
         }
         let port = node.address.client_port(context.config().tls_replication);

@@ -132,7 +132,10 @@ fn explain(state: ClusterState) -> Option<&'static str> {
 
 fn judge(nodes: &Nodes, links: &Links, context: &Context) -> ClusterState {
     let is_isolated = is_isolated(nodes, links);
-    if nodes.size() == 0 || !nodes.is_quorum(|node| is_with_us(node, nodes, context, is_isolated)) {
+    if nodes.size() == 0
+        || nodes.me().failover.exclusion.is_some()
+        || !nodes.is_quorum(|node| is_with_us(node, nodes, context, is_isolated))
+    {
         return ClusterState::Fail(FailReason::Minority);
     }
     // No slot has two owners, so their numbers add up.

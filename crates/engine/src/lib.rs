@@ -56,8 +56,8 @@ pub use host::{
     AofStatus, BackgroundSave, CertificateStatus, ClusterHost, ConfigChange, CpuTime, DebugRequest,
     DurableStatus, FailoverPhase, FailoverRequest, Health, Host, HostStatus, Level, LoadStatus,
     MigrationHost, PersistenceHost, PersistenceStatus, PrimaryStatus, ProcessHost, Promise, Rates,
-    ReplicaStatus, Replication, ReplicationHost, SaveStatus, SentinelHost, SettingsError,
-    SettingsHost, ShutdownMode, ThreadHost,
+    ReplicaStatus, Replication, ReplicationHost, SaveStatus, SentinelHost, SetAsideStatus,
+    SettingsError, SettingsHost, ShutdownMode, ThreadHost,
 };
 pub use keys::KeyRemoval;
 pub use keys::db::{Db, Key, deletion};

@@ -238,6 +238,7 @@ impl Simulation {
         self.net.blocked.clear();
         self.net.refused.clear();
         self.net.slow.clear();
+        self.net.lossy.clear();
         let numbers: Vec<u64> = self.net.connections.keys().copied().collect();
         numbers.into_iter().for_each(|number| self.go_on(number));
     }

@@ -185,6 +185,7 @@ impl Simulation {
             | Effect::RepeatMigrations(_)
             | Effect::CloseSlots(_)
             | Effect::CheckSlot(_)
+            | Effect::SetAside(_)
             | Effect::PauseWrites { .. }
             | Effect::ResumeWrites => self.data_effect(host, &effect),
             _ => {}

@@ -70,6 +70,7 @@ impl Simulation {
             self.hosts[host].save_fault = None;
             self.hosts[host].lag = 0;
             self.hosts[host].disk_delay = 0;
+            self.hosts[host].sync_delay = 0;
             self.resume(host);
             self.start(host);
         }

@@ -17,6 +17,11 @@ pub(crate) const CLIENT_PORT: u16 = 7000;
 /// Every host's proxy port.
 pub(crate) const PROXY_PORT: u16 = 6379;
 
+/// TCP sends a lost packet again after this many milliseconds, and doubles that each time.
+const RETRANSMIT_AFTER: u64 = 200;
+/// The most times in a row that a lossy link loses a packet.
+const MOST_LOSSES: usize = 5;
+
 /// The generation of ends that belong to clients: they are on a host, but in none of its processes.
 pub(crate) const CLIENTS: u64 = u64::MAX;
 /// The numbers of links to the clients' port begin here; those of the bus stay below.
@@ -101,6 +106,8 @@ pub(crate) struct Network {
     pub(crate) blocked: BTreeSet<HostId>,
     /// Hosts with slow packets.
     pub(crate) slow: BTreeSet<HostId>,
+    /// Hosts whose packets to and from all others are often lost, and then sent again.
+    pub(crate) lossy: BTreeSet<HostId>,
     next: u64,
 }
 
@@ -158,7 +165,10 @@ impl Network {
 
     /// How long a packet takes, in milliseconds.
     pub(crate) fn delay(&self, a: HostId, b: HostId, rng: &mut Rng) -> u64 {
-        if self.slow.contains(&a) || self.slow.contains(&b) {
+        if self.lossy.contains(&a) != self.lossy.contains(&b) {
+            let losses = (0..MOST_LOSSES).take_while(|_| rng.one_in(3)).count();
+            RETRANSMIT_AFTER * ((1 << losses) - 1) + rng.below(3)
+        } else if self.slow.contains(&a) || self.slow.contains(&b) {
             50 + rng.below(300)
         } else {
             rng.below(3)

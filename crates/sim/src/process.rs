@@ -4,7 +4,7 @@ use crate::data::{DataFile, Node};
 use crate::net::HostId;
 use crate::settings::Applied;
 use std::ops::{Deref, DerefMut};
-use tessera_cluster::{Batch, Cluster, ClusterConfig, Event, PrimaryLink};
+use tessera_cluster::{Batch, Cluster, ClusterConfig, Effect, Event, PrimaryLink};
 use tessera_slot::{Millis, Slot, SlotRange, SlotSet, SlotState};
 
 /// The first value of the monotonic clocks.
@@ -23,6 +23,8 @@ pub(crate) struct Disk {
     pub(crate) data: Option<DataFile>,
     /// The file of the shared settings; empty if there is none.
     pub(crate) settings: Vec<u8>,
+    /// The append-only file does not match its checksums.
+    pub(crate) is_damaged: bool,
 }
 
 /// The point at which the next durable save is interrupted.
@@ -49,6 +51,8 @@ pub(crate) struct Host {
     pub(crate) save_fault: Option<SaveFault>,
     /// How long a durable save takes, in milliseconds; the process does nothing else meanwhile.
     pub(crate) disk_delay: u64,
+    /// How much longer a sync of the append-only file takes, in milliseconds.
+    pub(crate) sync_delay: u64,
     /// When a fault last befell the host, its process or its network. A slow disk and a lagging
     /// copy are none here.
     pub(crate) troubled_at: u64,
@@ -158,6 +162,8 @@ pub(crate) struct Process {
     /// The slots whose state lets commands run here without ASKING.
     pub(crate) owned: SlotSet,
     pub(crate) settings: Applied,
+    /// While its files are damaged: the effects on the data, which wait as during any load.
+    pub(crate) deferred: Option<Vec<Effect>>,
     /// The data, if the run has any. Otherwise `offset` stands for it.
     pub(crate) data: Option<Box<Node>>,
 }

@@ -363,19 +363,29 @@ impl Simulation {
             serves: SlotSet::EMPTY,
             owned: SlotSet::EMPTY,
             settings: self.settings.at_start(),
+            deferred: None,
             data,
         });
         self.invariants.process_started(host, &self.hosts[host], self.seed);
         self.trouble(host);
-        self.with_node(host, Node::load_file);
-        self.hosts[host].has_restarted_empty |= generation > 1 && self.offset(host) == 0;
-        // The core knows of the data before anybody can connect, however long its first save takes.
-        self.report_at_once(host, Event::Loaded { offset: Offset(self.offset(host)) });
+        if self.hosts[host].disk.is_damaged {
+            self.start_damaged(host);
+        } else {
+            self.load(host);
+        }
         let first = self.now + self.rng.below(100);
         self.schedule_tick(host, first);
         if self.data.is_some() {
             self.schedule(self.now, host, generation, Happening::DataTick);
         }
+    }
+
+    pub(crate) fn load(&mut self, host: HostId) {
+        self.with_node(host, Node::load_file);
+        let is_restart = self.hosts[host].generation > 1;
+        self.hosts[host].has_restarted_empty |= is_restart && self.offset(host) == 0;
+        // The core knows of the data before anybody can connect, however long its first save takes.
+        self.report_at_once(host, Event::Loaded { offset: Offset(self.offset(host)) });
     }
 
     /// kill -9: the process is gone, its host says so to its peers.
@@ -533,6 +543,7 @@ impl Simulation {
             let next = self.now + 10;
             return self.schedule_tick(host, next);
         }
+        self.replace_damaged_files(host);
         if self.data.is_some() {
             self.report_to_core(host, true);
         } else {

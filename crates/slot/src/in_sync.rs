@@ -6,6 +6,10 @@ use crate::{NodeId, Offset};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Incarnation(pub u64);
 
+/// Names one process. It tells a node from a second process that runs on a copy of its files.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct RunToken(pub u64);
+
 /// A member of an in-sync set: a node, with the data that it had when it joined.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct DataCopy {
@@ -59,6 +63,72 @@ pub struct InSyncSet {
     pub replicas: Vec<DataCopy>,
 }
 
+/// Whether a node of the shard runs, as far as the cluster bus shows it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Presence {
+    /// It runs, or no majority says otherwise.
+    Running,
+    /// It has announced a clean shutdown.
+    Stopping,
+    /// A majority cannot reach it, or it is loading its files.
+    Absent,
+}
+
+/// Another node of a primary's shard.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ShardPeer {
+    /// The node.
+    pub node: NodeId,
+    /// Whether it runs.
+    pub presence: Presence,
+    /// The only process whose acknowledgements count; `None`: no process is known to run.
+    pub run: Option<RunToken>,
+}
+
+/// Why a node is a poor primary.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Impairment {
+    /// Writes are refused because of an error of the disk.
+    DiskError,
+    /// The disk is so slow that replies fail.
+    SlowDisk,
+    /// Fewer than `min-sync-replicas` members keep up, although more are running.
+    FewReplicas,
+    /// The wall clock differs from that of most hosts, so keys would expire at the wrong time.
+    WrongClock,
+}
+
+impl Impairment {
+    /// The word of INFO.
+    pub fn word(self) -> &'static str {
+        match self {
+            Impairment::DiskError => "disk-error",
+            Impairment::SlowDisk => "slow-disk",
+            Impairment::FewReplicas => "few-replicas",
+            Impairment::WrongClock => "wrong-clock",
+        }
+    }
+
+    /// The description for logs and `/readyz`.
+    pub fn description(self) -> &'static str {
+        match self {
+            Impairment::DiskError => "the disk takes no writes",
+            Impairment::SlowDisk => "the disk is too slow to commit writes",
+            Impairment::FewReplicas => "too few in-sync replicas keep up",
+            Impairment::WrongClock => "the clock differs from that of most hosts",
+        }
+    }
+}
+
+/// A node's ability to commit writes.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct CommitHealth {
+    /// `None`: the node is healthy.
+    pub impairment: Option<Impairment>,
+    /// The members to which this primary wants to offer its role.
+    pub successors: Vec<NodeId>,
+}
+
 /// The cluster core's orders for the commit of writes.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SyncDuty {
@@ -70,6 +140,10 @@ pub struct SyncDuty {
     pub stored: Stored,
     /// A replica that is about to leave the shard, and must not be in the set.
     pub dismissed: Option<NodeId>,
+    /// This process.
+    pub run: RunToken,
+    /// The other nodes of a primary's shard. A member that is not listed has left it.
+    pub peers: Vec<ShardPeer>,
 }
 
 /// A request to the cluster core.
@@ -79,4 +153,13 @@ pub enum SyncRequest {
     Replicas(InSyncSet),
     /// Writes after this offset are acknowledged only when they are stored at this level.
     Stores(Stored, Offset),
+    /// The commit offset has moved on.
+    Committed {
+        /// As in [`InSyncSet`].
+        reign: u64,
+        /// Every member has the log up to here.
+        offset: Offset,
+    },
+    /// This node's health has changed.
+    Health(CommitHealth),
 }

@@ -19,7 +19,10 @@ mod transfer;
 pub use crc16::crc16;
 use crc16::hash_tag;
 pub use ids::{Epoch, Millis, NodeId, Offset, ParseNodeIdError};
-pub use in_sync::{DataCopy, InSyncSet, Incarnation, Stored, SyncDuty, SyncRequest, SyncRole};
+pub use in_sync::{
+    CommitHealth, DataCopy, Impairment, InSyncSet, Incarnation, Presence, RunToken, ShardPeer,
+    Stored, SyncDuty, SyncRequest, SyncRole,
+};
 pub use set::{SlotRange, SlotSet};
 pub use state::SlotState;
 pub use transfer::{TransferKind, TransferMeter, TransferReport, TransferSample, TransferState};

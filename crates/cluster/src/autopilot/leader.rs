@@ -1,5 +1,6 @@
 //! The leader's memory: the members' reports, and the pace of its orders.
 
+use super::clocks::Clocks;
 use super::message::{Report, Task};
 use super::{SlowTransfer, Summary, VALID_FOR};
 use std::collections::BTreeMap;
@@ -27,6 +28,7 @@ struct Attempt {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Leader {
     pub(crate) reports: BTreeMap<NodeId, Report>,
+    pub(crate) clocks: Clocks,
     pub(crate) poll_at: Millis,
     /// The time of the last step, or of taking the lead. Earlier polls do not show its effect.
     pub(crate) stepped_at: Millis,
@@ -54,6 +56,9 @@ impl Leader {
     pub(crate) fn take_report(&mut self, sender: NodeId, report: Report, now: Millis) {
         let is_newer = self.reports.get(&sender).is_none_or(|last| last.poll <= report.poll);
         if is_newer && report.poll <= now.0 {
+            if let Some(unix) = report.unix_time {
+                self.clocks.note(sender, unix, now);
+            }
             self.reports.insert(sender, report);
         }
     }

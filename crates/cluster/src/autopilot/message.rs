@@ -8,6 +8,10 @@ use tessera_slot::{NodeId, Slot};
 
 /// The tag of [`Report::slow_transfers`].
 const SLOW_TRANSFERS: u32 = 1;
+/// The tag of [`Report::unix_time`].
+const UNIX_TIME: u32 = 2;
+/// The tag of [`Poll::cluster_time`].
+const CLUSTER_TIME: u32 = 3;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Message {
@@ -23,6 +27,12 @@ impl Message {
         if let Some(report) = self.report.as_ref().filter(|it| !it.slow_transfers.is_empty()) {
             fields.push(SLOW_TRANSFERS, &report.slow_transfers);
         }
+        if let Some(time) = self.report.as_ref().and_then(|report| report.unix_time) {
+            fields.push(UNIX_TIME, &time);
+        }
+        if let Some(time) = self.poll.as_ref().and_then(|poll| poll.cluster_time) {
+            fields.push(CLUSTER_TIME, &time);
+        }
         Extension::Autopilot(versioned::encode_with_fields(self, &fields))
     }
 
@@ -30,6 +40,10 @@ impl Message {
         let (mut message, fields): (Message, Fields) = versioned::decode_with_fields(bytes)?;
         if let Some(report) = &mut message.report {
             report.slow_transfers = fields.get(SLOW_TRANSFERS).unwrap_or_default();
+            report.unix_time = fields.get(UNIX_TIME);
+        }
+        if let Some(poll) = &mut message.poll {
+            poll.cluster_time = fields.get(CLUSTER_TIME);
         }
         Ok(message)
     }
@@ -96,6 +110,9 @@ pub(crate) struct Poll {
     pub(crate) stamp: u64,
     pub(crate) summary: Option<Summary>,
     pub(crate) order: Option<Order>,
+    /// The Unix time of most hosts, in milliseconds. A tagged field.
+    #[serde(skip)]
+    pub(crate) cluster_time: Option<u64>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -175,6 +192,9 @@ pub(crate) struct Report {
     /// A tagged field, which release 0.3.0 neither writes nor reads.
     #[serde(skip)]
     pub(crate) slow_transfers: Vec<SlowTransfer>,
+    /// The sender's wall clock, in milliseconds. A tagged field.
+    #[serde(skip)]
+    pub(crate) unix_time: Option<u64>,
 }
 
 /// A member that is down or not stable. Times are in milliseconds.

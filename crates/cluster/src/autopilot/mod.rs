@@ -7,6 +7,7 @@
 //! docs/internals/protocols.md gives the reasons. Not here: acting on any of this
 //! (`core/autopilot`).
 
+mod clocks;
 mod data;
 mod history;
 mod leader;
@@ -21,7 +22,7 @@ pub(crate) use history::History;
 pub(crate) use leader::Leader;
 use message::{Poll, Standing};
 pub use record::AUTOPILOT_KEY;
-pub(crate) use record::Record;
+pub(crate) use record::{Record, next_name};
 pub(crate) use seeds::Seeds;
 pub(crate) use status::Summary;
 pub use status::{AutopilotState, AutopilotStatus};
@@ -66,6 +67,8 @@ pub(crate) struct Autopilot {
     pub(crate) data: DataStatus,
     /// When this process joined the cluster.
     pub(crate) joined_at: Option<Millis>,
+    /// This process has seen every shard with all of its copies.
+    pub(crate) has_seen_all_copies: bool,
     /// When an operator last changed slots or roles here.
     pub(crate) operated_at: Option<Millis>,
     pub(crate) leader: Option<Leader>,

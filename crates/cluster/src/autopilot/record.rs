@@ -3,6 +3,7 @@
 use crate::Edit;
 use crate::versioned::{self, Fields, Unreadable};
 use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use tessera_slot::{NodeId, SLOT_COUNT};
 
@@ -59,12 +60,26 @@ impl Record {
     }
 
     pub(crate) fn retire(&mut self, node: NodeId) {
-        self.draining.remove(&node);
+        if self.draining.remove(&node) {
+            self.draining.insert(next_name(node));
+        }
         self.retired.push(node);
         if self.retired.len() > MOST_RETIRED {
-            self.retired.remove(0);
+            self.draining.remove(&next_name(self.retired.remove(0)));
         }
     }
+
+    /// Ends the drains of nodes that are no members, and cannot return.
+    pub(crate) fn prune_drains(&mut self, members: &[NodeId]) {
+        let returning: BTreeSet<NodeId> = self.retired.iter().copied().map(next_name).collect();
+        self.draining.retain(|id| members.contains(id) || returning.contains(id));
+    }
+}
+
+/// The name under which a forgotten node joins again. The cluster knows it in advance, so a drained
+/// node is still drained from its first moment.
+pub(crate) fn next_name(old: NodeId) -> NodeId {
+    NodeId(*Sha256::digest(old.0).first_chunk().expect("a digest has 32 bytes"))
 }
 
 #[cfg(test)]

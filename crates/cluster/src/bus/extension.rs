@@ -20,6 +20,7 @@ const HANDOVER: u16 = 0x5401;
 const VOTERS: u16 = 0x5402;
 const SETTINGS: u16 = 0x5403;
 const AUTOPILOT: u16 = 0x5404;
+const STATUS: u16 = 0x5405;
 
 /// Length (4), type (2), padding (2).
 const EXTENSION_HEADER: usize = 8;
@@ -70,6 +71,9 @@ pub enum Extension {
     Settings(Vec<u8>),
     /// Type 0x5404: a message of autopilot, after its length of four bytes.
     Autopilot(Vec<u8>),
+    /// Type 0x5405: the sender's description of its process, as text. Only nodes that have
+    /// announced [`MessageFlags::DURABLE_WRITES`](super::MessageFlags::DURABLE_WRITES) get it.
+    Status(String),
     /// Any other type.
     Other(u16),
 }
@@ -108,6 +112,7 @@ impl Extension {
             IN_SYNC => Extension::InSync(padded_text(data)?),
             HANDOVER => Extension::Handover(padded_text(data)?),
             VOTERS => Extension::Voters(padded_text(data)?),
+            STATUS => Extension::Status(padded_text(data)?),
             SETTINGS => {
                 let length = data_reader.u32()? as usize;
                 Extension::Settings(data_reader.bytes(length)?.to_vec())
@@ -170,6 +175,10 @@ impl Extension {
             Extension::Voters(text) => {
                 data.extend_from_slice(text.as_bytes());
                 VOTERS
+            }
+            Extension::Status(text) => {
+                data.extend_from_slice(text.as_bytes());
+                STATUS
             }
             Extension::Settings(bytes) | Extension::Autopilot(bytes) => {
                 data.extend_from_slice(&(bytes.len() as u32).to_be_bytes());

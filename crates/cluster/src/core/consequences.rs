@@ -1,6 +1,7 @@
 //! Passes the outcome of one handler on to the other handlers, and to the other nodes.
 
 use super::Cluster;
+use super::handover::OVERRIDDEN_SLOTS;
 use crate::autopilot::Autopilot;
 use crate::bus::{Body, Header, MessageFlags, PingKind};
 use crate::context::Step;
@@ -17,7 +18,7 @@ use crate::{
     ClusterState, Effect, FailReason, LinkDownReason, LinkId, LogLevel, LogTopic, PrimaryLink,
 };
 use std::net::SocketAddr;
-use tessera_slot::{Epoch, Millis, NodeId, Offset};
+use tessera_slot::{Epoch, Millis, NodeId, Offset, SlotSet};
 
 impl Cluster {
     // ---- nodes and their links
@@ -41,6 +42,7 @@ impl Cluster {
         let Some(id) = self.links.connected(link, local) else { return };
         let Some(node) = self.nodes.get_mut(id) else { return };
         node.links.refusals = None;
+        node.links.is_outbound_up = true;
         let kind = if node.handshake.send_meet { PingKind::Meet } else { PingKind::Ping };
         if node.handshake.send_meet {
             node.handshake.met_at = Some(self.context.now());
@@ -99,12 +101,13 @@ impl Cluster {
         self.autopilot =
             Autopilot { steps: self.autopilot.steps, ..Autopilot::new(self.context.now()) };
         self.nodes.me_mut().failover.is_leaving = false;
+        self.nodes.me_mut().failover.exclusion = None;
+        self.only_copy.clear(&mut self.context);
     }
 
     /// This node is another from now on, in a shard of its own.
-    pub(super) fn take_new_name(&mut self) {
+    pub(super) fn take_new_name(&mut self, new: NodeId) {
         let old = self.id();
-        let new = self.context.rng().node_id();
         let shard = ShardId(self.context.rng().node_id());
         self.nodes.set_shard(old, shard);
         self.membership().rename(old, new);
@@ -191,6 +194,9 @@ impl Cluster {
             match outcome {
                 Outcome::NowReplica => self.end_former_role(),
                 Outcome::HasOrphans => self.orphans.look(self.context.now()),
+                Outcome::Overridden(slots) => {
+                    self.only_copy.mark(&slots, OVERRIDDEN_SLOTS, &mut self.context);
+                }
                 Outcome::Announce(id) => self.broadcast_pong(|node| node.id == id),
                 Outcome::AnnounceToAll => self.broadcast_pong(|_| true),
                 Outcome::Ask(id) => self.ping(id),
@@ -377,6 +383,7 @@ impl Cluster {
 
     pub(super) fn offset_moved(&mut self, offset: Offset) {
         self.progress.set_offset(offset);
+        self.in_sync.note_progress(offset, self.progress.is_up());
         let next = self.manual.stand_if_caught_up(&self.progress, &mut self.context);
         self.act_on_manual_failover(next);
     }
@@ -396,7 +403,7 @@ impl Cluster {
 
     pub(super) fn loaded(&mut self, offset: Offset) {
         self.lost_data.loaded(offset, &self.nodes, &self.context);
-        self.in_sync.copy.loaded(offset, &mut self.context);
+        self.in_sync.note_loaded(offset, &mut self.context);
         self.context.want(Step::InSync);
         self.progress.set_link(PrimaryLink::Down { since: None }, self.context.now());
         self.orphans.look(self.context.now());
@@ -415,7 +422,16 @@ impl Cluster {
         }
         let found = self.orphans.take_found(&self.nodes, &self.open);
         if !found.is_empty() {
-            self.context.push(Effect::DropKeys(Box::new(found)));
+            self.drop_keys(found);
+        }
+    }
+
+    /// Has the keys of these slots deleted, or first set aside. They are orphaned keys meanwhile.
+    pub(super) fn drop_keys(&mut self, slots: SlotSet) {
+        if self.only_copy.allows_dropping(&slots, &mut self.context) {
+            self.context.push(Effect::DropKeys(Box::new(slots)));
+        } else {
+            self.orphans.look(self.context.now());
         }
     }
 

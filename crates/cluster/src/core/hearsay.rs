@@ -5,6 +5,7 @@ use crate::ClientAddress;
 use crate::bus::{Extension, Gossip, Header, NodeFlags};
 use crate::context::Step;
 use crate::gossip::address_in;
+use crate::links::has_working_ip;
 use crate::node::{Health, Node, Role, ShardId, Source};
 use crate::voters::accepts_named;
 use tessera_slot::NodeId;
@@ -52,7 +53,9 @@ impl Cluster {
         let Some(node) = self.nodes.get(entry.node) else { return };
         let reachable_to_sender = !entry.flags.intersects(NodeFlags::PFAIL | NodeFlags::FAIL);
         let address = address_in(entry, self.context.config());
-        if self.is_lost(node, entry) && reachable_to_sender && address.ip.is_some() {
+        let is_needed =
+            self.is_lost(node, entry) && !has_working_ip(node, address.ip, &self.context);
+        if is_needed && reachable_to_sender && address.ip.is_some() {
             self.links.set_address(&mut self.nodes, &mut self.context, entry.node, address);
         }
     }
@@ -108,6 +111,7 @@ impl Cluster {
                 | Extension::Voters(_)
                 | Extension::Settings(_)
                 | Extension::Autopilot(_)
+                | Extension::Status(_)
                 | Extension::Other(_) => {}
             }
         }

@@ -4,13 +4,15 @@ use super::Cluster;
 use crate::bus::Extension;
 use crate::context::Step;
 use crate::in_sync::{Lead, SyncFlaw, SyncStatus};
+use crate::status::Status;
 use crate::{Effect, LogLevel, Now};
-use tessera_slot::{NodeId, Offset, SyncRequest};
+use tessera_slot::{NodeId, Offset, SlotSet, SyncRequest};
 
 impl Cluster {
     /// The state of durable writes in this node's shard.
     pub fn sync_status(&self) -> SyncStatus {
         let mut status = self.in_sync.status(&self.nodes, &self.context);
+        status.impairment = self.fitness.impairment(&self.context);
         let is_open = !self.open.importing().is_empty() || !self.open.migrating().is_empty();
         if (self.open.by_epoch.has_moved || is_open)
             && let Some(node) = self.nodes.without_slot_versions()
@@ -21,13 +23,16 @@ impl Cluster {
     }
 
     /// Asks whether a full resync may drop this node's data, and takes a new incarnation if so. An
-    /// in-sync replica must be taken out of the set first, since it may have the last copy. Drain
-    /// [`Cluster::poll_batch`], and carry the batches out, before the data is dropped.
+    /// in-sync replica must be taken out of the set first, since it may have the last copy, and
+    /// after an override the data is set aside first. Drain [`Cluster::poll_batch`], and carry the
+    /// batches out, before the data is dropped.
     pub fn gives_up_copy(&mut self, now: Now) -> bool {
         self.context.set_now(now);
-        let may_drop = self.nodes.me().is_replica() && !self.in_sync.is_member(self.id());
+        let may_drop = self.nodes.me().is_replica()
+            && !self.in_sync.is_member(self.id())
+            && self.only_copy.allows_dropping(&SlotSet::FULL, &mut self.context);
         if may_drop {
-            self.in_sync.copy.renew(&mut self.context);
+            self.in_sync.give_up_copy(&mut self.context);
             self.context.want(Step::InSync);
         }
         self.settle();
@@ -45,7 +50,14 @@ impl Cluster {
     }
 
     /// Merges the registers of a known node's ping, before that is answered.
-    pub(super) fn take_registers(&mut self, sender: NodeId, extensions: &[Extension]) {
+    pub(super) fn take_registers(
+        &mut self,
+        sender: NodeId,
+        extensions: &[Extension],
+        status: Option<&Status>,
+    ) {
+        let term = self.in_sync.term();
+        let was_out_of_sync = self.in_sync.is_out_of_sync(self.id());
         let texts = extensions.iter().filter_map(|extension| match extension {
             Extension::InSync(text) => Some(text),
             _ => None,
@@ -53,6 +65,20 @@ impl Cluster {
         let mut leads = false;
         for text in texts.take(2) {
             leads |= self.in_sync.take(sender, text, &self.nodes, &mut self.context);
+        }
+        for &(shard, mark) in status.iter().flat_map(|status| &status.marks) {
+            self.in_sync.take_mark(shard, mark, self.id());
+        }
+        self.in_sync.warn_if_outdated(self.id(), &mut self.context);
+        let loaded = status.and_then(|status| status.loaded);
+        if was_out_of_sync && self.in_sync.is_member(self.id()) {
+            self.only_copy.clear(&mut self.context);
+        } else if term.is_some_and(|term| self.in_sync.is_overridden_since(term)) {
+            let why = "another node has taken its shard over without an election";
+            self.only_copy.mark(&SlotSet::FULL, why, &mut self.context);
+        } else if loaded.is_some_and(|offset| self.in_sync.has_more_than_loaded(sender, offset)) {
+            let why = "its primary has restarted with less data";
+            self.only_copy.mark(&SlotSet::FULL, why, &mut self.context);
         }
         if self.has_entries() {
             self.note_undecided();
@@ -69,6 +95,10 @@ impl Cluster {
             SyncRequest::Stores(stored, offset) => {
                 self.in_sync.copy.store(stored, offset, &mut self.context);
             }
+            SyncRequest::Committed { reign, offset } => {
+                return self.in_sync.note_committed(reign, offset, self.nodes.my_id());
+            }
+            SyncRequest::Health(health) => return self.take_health(health),
         }
         self.context.want(Step::InSync);
     }
@@ -108,6 +138,7 @@ impl Cluster {
             });
         }
         self.note_awaited_copies();
+        self.in_sync.note_peers(&self.nodes, &self.context);
     }
 
     /// Gives the driver its duty. A new reign first repeats the slots that migrate: a former
@@ -174,6 +205,7 @@ impl Cluster {
             );
             self.context.log(LogLevel::Warning, text);
         }
+        self.only_copy.clear(&mut self.context);
         self.lead().take_over();
     }
 

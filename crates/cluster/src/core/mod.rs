@@ -12,7 +12,9 @@ mod compact;
 mod consequences;
 mod figures;
 mod handover;
+mod health;
 mod hearsay;
+mod identity;
 mod in_sync;
 mod inspect;
 mod receive;
@@ -29,6 +31,7 @@ use crate::digest::Digest;
 use crate::election::{Candidacy, Election};
 use crate::epochs::Epochs;
 use crate::failure::{FailureDetection, News};
+use crate::fitness::Fitness;
 use crate::forgotten::Forgotten;
 use crate::in_sync::InSync;
 use crate::links::Links;
@@ -38,6 +41,7 @@ use crate::membership::Membership;
 use crate::node::ShardId;
 use crate::nodes::Nodes;
 use crate::nodes_conf::{self, Loaded, NodesConfError};
+use crate::only_copy::OnlyCopy;
 use crate::outbox::Save;
 use crate::ownership::Ownership;
 use crate::ownership::open_slots::OpenSlots;
@@ -90,6 +94,12 @@ pub struct Cluster {
     /// The nodes that this shard was last logged to wait for.
     awaited_copies: Option<Vec<NodeId>>,
     orphans: OrphanedKeys,
+    only_copy: OnlyCopy,
+    fitness: Fitness,
+    /// Since when this node has not reached all primaries.
+    misses_slots_since: Option<Millis>,
+    /// When a node that does not know this one last said that all slots are served.
+    served_without_me_at: Option<Millis>,
     published: Published,
     search: Search,
     /// Until when a replica of this node may win the election that it has asked for.
@@ -120,7 +130,7 @@ impl Cluster {
         };
         let mut cluster = Cluster {
             context: Context::new(config, now, rng),
-            in_sync: InSync::new(loaded.in_sync, loaded.nodes.me().shard, now.mono, seed),
+            in_sync: InSync::new(loaded.in_sync, loaded.nodes.me(), now.mono, seed),
             awaited_copies: None,
             voters: loaded.voters,
             last_backup: loaded.last_backup,
@@ -143,6 +153,10 @@ impl Cluster {
             voting: loaded.voting,
             lost_data: LostData::default(),
             orphans: loaded.orphans,
+            only_copy: loaded.only_copy,
+            fitness: Fitness::default(),
+            misses_slots_since: None,
+            served_without_me_at: None,
             published: Published::default(),
             search: Search::default(),
             contested_until: Millis(0),
@@ -187,11 +201,15 @@ impl Cluster {
                     self.published.note_in_sync(&self.nodes);
                 }
                 self.progress.set_link(state, now.mono);
+                self.in_sync.note_progress(self.progress.offset(), self.progress.is_up());
             }
             Event::Loading => self.loading(),
             Event::Replayed => self.in_sync.copy.note_replayed(),
             Event::Loaded { offset } => self.loaded(offset),
             Event::InSync(request) => self.take_sync_request(request),
+            Event::Damaged => self.damaged(),
+            Event::SetAside => self.only_copy.note_saved(&mut self.context),
+            Event::Stopping(is_stopping) => self.announce_stop(is_stopping),
             Event::ShuttingDown(offset) => self.shutting_down(offset),
             Event::Synchronised { open_slots, claimants, retained } => {
                 self.take_primary_state(&open_slots, &claimants, retained.as_deref());
@@ -259,6 +277,9 @@ impl Cluster {
 
     /// When [`Event::Tick`] is due at the latest, by the monotonic clock.
     pub fn next_timeout(&self) -> Millis {
+        if self.is_duplicate() {
+            return self.attention.next_tick();
+        }
         let retry = self.links.next_retry(&self.nodes);
         let timers = [
             self.election.due(),
@@ -337,17 +358,28 @@ impl Cluster {
     }
 
     fn nodes_conf(&self, durable: bool) -> NodesConf {
-        let votes = self.voting.to_text(&self.nodes, self.context.now());
-        let text = nodes_conf::write(
-            self.register(),
-            &self.epochs,
-            &votes,
-            &self.orphans,
-            &self.in_sync,
-            &self.voters,
-            self.last_backup,
-        );
+        let text = nodes_conf::write(self.register(), &self.epochs, &self.own_vars());
         NodesConf { text, durable, way: SaveWay::Either }
+    }
+
+    /// Tessera's own variables of nodes.conf, each after a blank.
+    fn own_vars(&self) -> String {
+        let var = |name: &str, value: String| match value.is_empty() {
+            true => value,
+            false => format!(" {name} {value}"),
+        };
+        let last_backup = (self.last_backup > 0).then(|| self.last_backup.to_string());
+        [
+            var("openVotes", self.voting.to_text(&self.nodes, self.context.now())),
+            self.open.by_epoch.to_vars(!self.open.importing().is_empty()),
+            var("sparedSlots", self.orphans.to_text(&self.open)),
+            var("slotVersions", self.open.versions.table().to_text()),
+            var("lastBackup", last_backup.unwrap_or_default()),
+            self.only_copy.to_vars(),
+            self.in_sync.to_vars(),
+            self.voters.to_vars(),
+        ]
+        .concat()
     }
 
     /// Puts what the operator announces into this node's own record.
@@ -373,7 +405,7 @@ impl Cluster {
         me.dialect.named_voters = config.slot_versions.into();
         me.dialect.slot_versions = config.slot_versions.into();
         // Nobody is to wait for a replica of which it is not known yet what it has.
-        me.failover.no_failover = config.replica_no_failover || self.lost_data.is_loading();
+        me.failover.no_failover = config.replica_no_failover || self.lost_data.awaits_files();
         self.update_announcement();
     }
 

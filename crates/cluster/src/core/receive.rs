@@ -9,6 +9,7 @@ use crate::bus::{
 use crate::context::Step;
 use crate::membership::Responder;
 use crate::node::Node;
+use crate::status::Status;
 use crate::{Effect, LinkId, LogLevel, LogTopic};
 use tessera_slot::{Epoch, NodeId};
 
@@ -32,6 +33,9 @@ impl Cluster {
     pub(super) fn receive(&mut self, link: LinkId, bytes: &[u8]) {
         if self.links.get(link).is_none() {
             return;
+        }
+        if self.is_duplicate() {
+            return self.close_link(link);
         }
         if let Err(error) = self.take_packet(link, bytes) {
             return self.hang_up(link, &format!("an invalid packet: {error}"));
@@ -101,6 +105,10 @@ impl Cluster {
         let known =
             sender.and_then(|id| self.nodes.get_mut(id)).filter(|node| !node.in_handshake());
         let Some(node) = known else {
+            if self.links.is_challenge_answered(link).is_some() {
+                // Its sender may be about to show its run token.
+                return;
+            }
             self.hang_up(link, "a light message before its name");
             return;
         };
@@ -162,7 +170,17 @@ impl Cluster {
             return;
         }
         if let Body::Ping { kind, gossip, extensions } = body {
-            self.receive_ping(link, header, kind, &gossip, extensions);
+            let status = Status::find(&extensions);
+            let asks_again = status.as_ref().is_some_and(|it| self.lacked_own_token(it));
+            if self.admits_process(link, header, Some(kind), status.as_ref()) {
+                self.receive_ping(link, header, (kind, status), &gossip, extensions);
+            }
+            if asks_again && self.link_to(header.sender) == Some(link) {
+                self.ping(header.sender);
+            }
+            return;
+        }
+        if !self.admits_process(link, header, None, None) {
             return;
         }
         let sender = self.take_sender(link, header);
@@ -218,7 +236,7 @@ impl Cluster {
         &mut self,
         link: LinkId,
         header: &Header,
-        kind: PingKind,
+        (kind, status): (PingKind, Option<Status>),
         gossip: &[Gossip],
         extensions: Vec<Extension>,
     ) {
@@ -232,14 +250,19 @@ impl Cluster {
         }
         let is_readable = message.is_ok();
         let message = message.unwrap_or_default();
-        if !self.admits_ping(link, header, kind, message.as_ref()) {
+        if !self.admits_across_recovery(link, header, (kind, status.as_ref()), message.as_ref())
+            || !self.admits_ping(link, header, kind, message.as_ref())
+        {
             return;
         }
+        self.note_process(link, header, kind, status.as_ref());
         let sender = self.take_sender(link, header);
-        if let Some(sender) = sender {
+        // Such a reply has none of the extensions for members, which would count as withdrawn.
+        let is_refusal = status.as_ref().is_some_and(|it| self.lacked_own_token(it));
+        if let Some(sender) = sender.filter(|_| !is_refusal) {
             self.take_announcement(sender, &extensions);
             self.take_settings(sender, &extensions);
-            self.take_registers(sender, &extensions);
+            self.take_registers(sender, &extensions, status.as_ref());
             self.take_messages(sender, kind, &extensions);
             if is_readable {
                 self.note_standing(sender, &extensions, message.as_ref());
@@ -259,6 +282,7 @@ impl Cluster {
             self.take_gossip(sender, gossip);
             // Gossip cannot have removed a node, but extensions can.
             self.take_extensions(sender, extensions);
+            self.take_offer(sender);
         } else if sender.is_none() && self.links.node_of(link) == Some(header.sender) {
             // The handshake has just ended. The host name is saved with the node.
             self.take_extensions(header.sender, extensions);

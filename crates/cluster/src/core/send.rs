@@ -11,6 +11,7 @@ use crate::context::Step;
 use crate::forgotten::Forgotten;
 use crate::gossip;
 use crate::node::Node;
+use crate::status::{Refusal, Status};
 use std::sync::Arc;
 use tessera_slot::NodeId;
 
@@ -34,6 +35,7 @@ impl Cluster {
                 let mut extensions = gossip::extensions(me, &self.forgotten, now, knows_clients);
                 if node.has_durable_writes() {
                     extensions.extend(self.in_sync.texts_for(node).map(Extension::InSync));
+                    extensions.push(self.status_for(node).to_extension());
                 }
                 extensions.extend(self.entries_for(node));
                 extensions.extend(self.announcement_for(node));
@@ -49,6 +51,11 @@ impl Cluster {
     /// Replies to the ping of a node that this one does not know. After CLUSTER RESET the others
     /// still know this node, and only this reply tells them its new shard.
     pub(super) fn reply_to_stranger(&mut self, link: LinkId, header: &Header) {
+        self.refuse_ping(link, header, Refusal::Stranger);
+    }
+
+    /// Replies to a ping that is not believed. The reply promises nothing.
+    pub(super) fn refuse_ping(&mut self, link: LinkId, header: &Header, refusal: Refusal) {
         let mut extensions = Vec::new();
         if header.message_flags.contains(MessageFlags::EXT_DATA) {
             let knows_clients = header.flags.contains(NodeFlags::LIGHT_HEADERS);
@@ -57,6 +64,11 @@ impl Cluster {
         }
         if header.message_flags.contains(MessageFlags::AUTOPILOT) {
             extensions.push(self.autopilot_message(header.sender));
+        }
+        if header.message_flags.contains(MessageFlags::DURABLE_WRITES) {
+            let are_slots_served = self.are_slots_served();
+            let status = Status { refusal: Some(refusal), are_slots_served, ..self.status() };
+            extensions.push(status.to_extension());
         }
         self.send_ping_of(link, PingKind::Pong, MessageFlags::default(), extensions);
     }

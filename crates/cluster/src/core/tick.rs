@@ -23,6 +23,9 @@ const PER_NODE: u64 = 25;
 impl Cluster {
     pub(super) fn tick(&mut self) {
         self.notice_sleep();
+        if self.is_duplicate() {
+            return;
+        }
         let now = self.context.now();
         self.forgotten.expire(now);
         self.links.forget_refusals(&self.nodes);
@@ -48,6 +51,8 @@ impl Cluster {
         self.migrate_to_orphan();
         self.in_sync.end_dismissal(&self.nodes, now);
         self.tick_autopilot();
+        self.tick_health();
+        self.in_sync.save_marks(&self.nodes, &mut self.context);
         self.in_sync.sweep(&self.nodes, &mut self.context);
         self.context.want(Step::Voters);
         self.context.want(Step::Settings);

@@ -292,15 +292,17 @@ impl Candidacy<'_> {
     }
 
     /// How many replicas of the primary should stand before this one: those with more data, and of
-    /// those with as much the ones with a smaller name.
+    /// those with as much the ones with a smaller name. In-sync replicas have all that counts, so
+    /// among them the fit ones go first.
     fn rank(&self, primary: NodeId) -> u64 {
         let me = self.nodes.my_id();
-        let mine = (std::cmp::Reverse(self.progress.offset()), me);
+        let is_last = |node: &Node| node.status.is_unfit && self.eligibility != Eligibility::Anyone;
+        let mine = (is_last(self.nodes.me()), std::cmp::Reverse(self.progress.offset()), me);
         let better = |node: &&Node| {
             node.id != me
                 && node.may_stand()
                 && !node.has_failed()
-                && (std::cmp::Reverse(node.reported.offset), node.id) < mine
+                && (is_last(node), std::cmp::Reverse(node.reported.offset), node.id) < mine
         };
         self.nodes.replicas_of(primary).filter(better).count() as u64
     }
@@ -371,8 +373,13 @@ impl Candidacy<'_> {
     fn waits_for_better(&self, primary: NodeId) -> bool {
         let candidate = (self.nodes.my_id(), self.progress.offset());
         let failed = self.nodes.get(primary).and_then(Node::failed_since);
+        let counts = |id| {
+            self.eligibility == Eligibility::Anyone
+                || self.nodes.get(id).is_some_and(|node| !node.status.is_unfit)
+        };
         let better = |since| {
-            better_replica(self.nodes, primary, candidate, since, self.context.now()).is_some()
+            let now = self.context.now();
+            better_replica(self.nodes, primary, candidate, since, now).is_some_and(counts)
         };
         failed.is_some_and(better)
     }

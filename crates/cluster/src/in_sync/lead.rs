@@ -1,7 +1,7 @@
 //! This node's own ballots and records: when it stands, and what it writes as a primary.
 
 use super::register::{Record, Shard};
-use super::{InSync, Stance, witnesses};
+use super::{CommitMark, InSync, Stance, witnesses};
 use crate::LogLevel;
 use crate::context::{Context, Step};
 use crate::node::Node;
@@ -17,7 +17,7 @@ const ASK_EVERY: u64 = 200;
 /// wins the usual election meanwhile, unless it has failed or given up.
 const GRACE: u64 = 1500;
 /// An override skips so many terms. It must beat ballots that this node has not heard of.
-const OVERRIDE_STEP: u64 = 1000;
+pub(super) const OVERRIDE_STEP: u64 = 1000;
 
 /// The work that is left for the caller.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -79,6 +79,7 @@ impl Lead<'_> {
             in_sync.agreed.clear();
             in_sync.hands_over = false;
             in_sync.proposed_in = None;
+            in_sync.restart = None;
             in_sync.end_reign();
             if in_sync.copy.incarnation().is_some() {
                 in_sync.copy.renew(self.context);
@@ -182,6 +183,7 @@ impl Lead<'_> {
         self.in_sync.end_reign();
         self.in_sync.publish_deposition(self.context);
         self.write_override(vec![copy]);
+        self.in_sync.restart = None;
         self.begin_reign(Vec::new());
     }
 
@@ -266,22 +268,30 @@ impl Lead<'_> {
             }
             None => (Vec::new(), first, Vec::new()),
         };
+        let mark = self.in_sync.mark_of(self.in_sync.shard).filter(|_| self.in_sync.is_member(me));
         if self.in_sync.is_out_of_sync(me) {
             self.begin_reign(Vec::new());
         } else if self.in_sync.wanted.is_none()
             && (self.context.config().is_durable || !members.is_empty())
         {
-            let lives = |copy: &DataCopy| nodes.get(copy.node).is_some_and(|it| !it.has_failed());
+            // A member that has shut down stays for a moment, since the whole cluster may follow.
+            let may_stay = |node: &Node| !node.has_failed() || node.status.is_stopping;
+            let lives = |copy: &DataCopy| nodes.get(copy.node).is_some_and(may_stay);
             self.begin_reign(members.into_iter().filter(|it| it.node != me && lives(it)).collect());
         }
         let (members, request) = self.wanted_members();
         self.write_first(ballot, members, witnesses, joining);
+        if let Some(mark) = mark {
+            let mark = CommitMark { term: ballot.term, ..mark };
+            self.in_sync.take_mark(self.in_sync.shard, mark, me);
+        }
         self.in_sync.stance = Stance::Leading { is_committed: false, request };
         self.in_sync.proof = None;
     }
 
     fn begin_reign(&mut self, replicas: Vec<DataCopy>) {
         self.in_sync.reigns += 1;
+        self.in_sync.loaded = self.in_sync.restart.take().map(|restart| restart.offset);
         self.in_sync.wanted = Some(InSyncSet { reign: self.in_sync.reigns, request: 0, replicas });
         self.in_sync.stance = Stance::Leading { is_committed: false, request: 0 };
     }

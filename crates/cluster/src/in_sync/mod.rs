@@ -16,9 +16,11 @@
 //! which replicas should be members (`tessera_replication::Commit`); the pings (`core/in_sync.rs`).
 
 mod lead;
+mod marks;
 mod own_copy;
 mod register;
 mod removal;
+mod restart;
 mod slots;
 mod status;
 mod witnesses;
@@ -29,11 +31,16 @@ use crate::nodes::Nodes;
 use crate::register::Ballot;
 use crate::{Effect, LogLevel, Unreadable};
 pub(crate) use lead::Lead;
+use lead::OVERRIDE_STEP;
+pub(crate) use marks::CommitMark;
 pub(crate) use own_copy::{Kept, OwnCopy};
 use register::{Record, Register};
+use restart::{LastRun, Restart};
 pub use status::{SyncFlaw, SyncState, SyncStatus};
 use std::collections::{BTreeMap, BTreeSet};
-use tessera_slot::{DataCopy, InSyncSet, Millis, NodeId, SyncDuty, SyncRole};
+use tessera_slot::{
+    DataCopy, InSyncSet, Millis, NodeId, Offset, Presence, ShardPeer, SyncDuty, SyncRole,
+};
 
 /// The registers of shards without nodes are dropped this often, in milliseconds.
 const SWEEP_EVERY: u64 = 10_000;
@@ -97,12 +104,38 @@ pub(crate) struct InSync {
     proposed_in: Option<u64>,
     /// The replica that is to leave the shard, and since when.
     dismissal: Option<(NodeId, Millis)>,
+    /// The other nodes of the shard, as a leader's driver is told.
+    peers: Vec<ShardPeer>,
+    marks: BTreeMap<ShardId, CommitMark>,
+    has_unsaved_marks: bool,
+    marks_saved_at: Millis,
+    restart: Option<Restart>,
+    last_run: Option<LastRun>,
+    /// The end of the files with which this primary's reign has begun, if it has begun so.
+    loaded: Option<Offset>,
 }
 
 impl InSync {
-    pub(crate) fn new(saved: Saved, shard: ShardId, now: Millis, seed: u64) -> InSync {
+    pub(crate) fn new(saved: Saved, me: &Node, now: Millis, seed: u64) -> InSync {
+        let shard = me.shard;
+        let record = saved.registers.get(&shard).and_then(Register::active);
+        let is_clean = saved.kept.is_some_and(Kept::is_of_shutdown);
+        let last_run = record.map(|record| LastRun {
+            term: record.ballot.term,
+            committed: match saved.marks.get(&shard) {
+                Some(mark) if is_clean && record.ballot.node == me.id => mark.offset,
+                _ => Offset(u64::MAX),
+            },
+        });
         InSync {
+            last_run,
             registers: saved.registers,
+            peers: Vec::new(),
+            marks: saved.marks,
+            has_unsaved_marks: false,
+            marks_saved_at: now,
+            restart: None,
+            loaded: None,
             shard,
             copy: OwnCopy::starting(saved.kept, seed),
             stance: Stance::None,
@@ -128,7 +161,46 @@ impl InSync {
         let registers = (!registers.is_empty()).then(|| format!(" inSync {}", registers.join(",")));
         let kept = self.copy.kept().map(|kept| format!(" keptCopy {}", kept.to_text()));
         let proposed_in = self.proposed_in.map(|term| format!(" proposalTerm {term}"));
-        registers.into_iter().chain(self.slot_records()).chain(proposed_in).chain(kept).collect()
+        [registers, self.slot_records(), proposed_in, kept, self.marks_var()]
+            .into_iter()
+            .flatten()
+            .collect()
+    }
+
+    /// The term of this shard's newest record, if its writes are durable.
+    pub(crate) fn term(&self) -> Option<u64> {
+        self.active().map(|record| record.ballot.term)
+    }
+
+    /// Whether an override has written a record since one of this term. Its writer may not have
+    /// heard of the last few terms.
+    pub(crate) fn is_overridden_since(&self, term: u64) -> bool {
+        let record = self.register().and_then(|register| register.record.as_ref());
+        record.is_some_and(|record| record.ballot.term >= term + OVERRIDE_STEP / 2)
+    }
+
+    /// The replicas of the set that this primary has committed.
+    pub(crate) fn committed_replicas(&self) -> Vec<NodeId> {
+        self.committed.iter().flat_map(|set| &set.replicas).map(|copy| copy.node).collect()
+    }
+
+    /// Looks which nodes of a leader's shard are running.
+    pub(crate) fn note_peers(&mut self, nodes: &Nodes, context: &Context) {
+        self.peers.clear();
+        if self.wanted.is_none() {
+            return;
+        }
+        for node in nodes.others().filter(|node| node.shard == self.shard) {
+            let presence = if node.status.is_stopping {
+                Presence::Stopping
+            } else if node.has_failed() || node.reported.is_loading {
+                Presence::Absent
+            } else {
+                Presence::Running
+            };
+            let run = node.running_process(context);
+            self.peers.push(ShardPeer { node: node.id, presence, run });
+        }
     }
 
     /// The registers that a ping to this node carries.
@@ -217,6 +289,7 @@ impl InSync {
     fn end_reign(&mut self) {
         (self.wanted, self.committed, self.proof) = (None, None, None);
         self.is_probing = false;
+        self.loaded = None;
     }
 
     fn register(&self) -> Option<&Register> {
@@ -232,8 +305,12 @@ impl InSync {
         Some(DataCopy { node: me, incarnation: self.copy.incarnation()? })
     }
 
-    /// Whether this node's data is in the newest record.
+    /// Whether this node's data is in the newest record, and is not known to be too old.
     pub(crate) fn is_member(&self, me: NodeId) -> bool {
+        self.is_in_record(me) && !self.is_behind_mark()
+    }
+
+    fn is_in_record(&self, me: NodeId) -> bool {
         let found = self.active().zip(self.own_copy(me));
         found.is_some_and(|(record, copy)| record.content.members.contains(&copy))
     }
@@ -319,6 +396,7 @@ impl InSync {
         let (shards, before) =
             (nodes.iter().map(|node| node.shard).collect::<BTreeSet<_>>(), self.registers.len());
         self.registers.retain(|shard, _| shards.contains(shard));
+        self.marks.retain(|shard, _| shards.contains(shard));
         if self.registers.len() < before {
             context.save_lazily();
         }
@@ -369,6 +447,8 @@ impl InSync {
                 incarnation: self.copy.incarnation(),
                 stored: self.copy.stored(),
                 dismissed: self.dismissal.map(|(id, _)| id),
+                run: context.run(),
+                peers: self.peers.clone(),
             },
         };
         if duty != self.published {
@@ -432,6 +512,7 @@ impl InSync {
 #[derive(Debug, Default)]
 pub(crate) struct Saved {
     registers: BTreeMap<ShardId, Register>,
+    marks: BTreeMap<ShardId, CommitMark>,
     pub(crate) kept: Option<Kept>,
     pub(crate) proposed_in: Option<u64>,
 }

@@ -45,6 +45,11 @@ impl Kept {
         })
     }
 
+    /// Whether the node wrote this note when it shut down.
+    pub(crate) fn is_of_shutdown(self) -> bool {
+        self.stored == Stored::Memory
+    }
+
     /// Whether files that were loaded up to `offset` are the ones that the note means.
     fn holds(self, offset: Offset, is_replayed: bool, boot: u64) -> bool {
         let is_stored = match self.stored {
@@ -119,7 +124,16 @@ impl OwnCopy {
     /// Writes after this offset are acknowledged only when they are stored at this level.
     pub(crate) fn store(&mut self, stored: Stored, offset: Offset, context: &mut Context) {
         let kept = self.note_of(stored, offset, context).filter(|_| stored != Stored::Memory);
-        self.note(kept, context);
+        let has_only_grown = self.kept.zip(kept).is_some_and(|(before, now)| {
+            now.offset >= before.offset && Kept { offset: before.offset, ..now } == before
+        });
+        if has_only_grown {
+            // The old note promises the same level, so nothing has to wait for the disk.
+            self.kept = kept;
+            context.save_lazily();
+        } else {
+            self.note(kept, context);
+        }
     }
 
     /// The node acknowledges nothing beyond this offset any more, and its files reach it.

@@ -4,7 +4,7 @@ use super::InSync;
 use crate::context::Context;
 use crate::node::Node;
 use crate::nodes::Nodes;
-use tessera_slot::{NodeId, SyncRole};
+use tessera_slot::{Impairment, NodeId, SyncRole};
 
 /// Witnesses count as missed after this many milliseconds without their reply.
 const MISSED_AFTER: u64 = 1000;
@@ -72,6 +72,8 @@ pub struct SyncStatus {
     pub set: Vec<NodeId>,
     /// The nodes for want of which the shard is down, or cannot change its set.
     pub waiting_for: Vec<NodeId>,
+    /// Why this node is a poor primary.
+    pub impairment: Option<Impairment>,
 }
 
 impl InSync {
@@ -99,6 +101,7 @@ impl InSync {
             term: self.active().map_or(0, |record| record.ballot.term),
             waiting_for: self.awaited_copies(nodes).unwrap_or(missed),
             set,
+            impairment: None,
         }
     }
 

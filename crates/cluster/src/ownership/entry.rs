@@ -108,6 +108,24 @@ impl Entry {
         Entry::after(Some(self), OVERRIDE_STEP, Owner::Shard(shard))
     }
 
+    /// Whether an override lies between an earlier entry and this one. Its writer may not have
+    /// heard of the last few moves.
+    pub(crate) fn overrides(self, earlier: Entry) -> bool {
+        self.version >= earlier.version + OVERRIDE_STEP / 2
+    }
+
+    /// Whether this entry takes a slot from the shard that another one names, at the same version.
+    /// Every release and every override raises the version, so it follows from neither.
+    pub(crate) fn contradicts(self, known: Entry) -> bool {
+        matches!(known.owner, Owner::Shard(shard) if shard != self.owner.listed_at())
+            && self.version == known.version
+    }
+
+    /// The entry by which a shard keeps its slot against one that contradicts it.
+    pub(crate) fn reaffirmed(self) -> Entry {
+        Entry::after(Some(self), 1, self.owner)
+    }
+
     /// The entry that leaves an owned slot to Redis' rule. It keeps the version, so it never beats
     /// a release, and needs no commit.
     pub(crate) fn left_to_epochs(self) -> Option<Entry> {

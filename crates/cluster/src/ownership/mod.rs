@@ -42,6 +42,8 @@ pub(crate) enum Outcome {
     NowReplica,
     /// This node keeps keys of slots that it has lost. They go unless it becomes a replica soon.
     HasOrphans,
+    /// Another shard has claimed these slots of a durable one, without a handover.
+    Overridden(Box<SlotSet>),
     /// A node must hear at once what this one is now.
     Announce(NodeId),
     /// All nodes must hear of the change.

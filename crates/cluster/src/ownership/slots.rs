@@ -58,7 +58,12 @@ impl Ownership<'_> {
         if self.open.follow_target(self.nodes, sender, epoch, claimed) {
             self.context.changed_durably();
         }
-        let mut outcomes = self.after_transfer(sender, claim, &taken);
+        let is_override = !taken.mine.is_empty()
+            && self.nodes.me().failover.is_durable
+            && !self.nodes.is_mixed()
+            && !self.nodes.same_shard(sender, self.nodes.my_id());
+        let mut outcomes = self.after_transfer(sender, claim, &taken, is_override);
+        outcomes.extend(is_override.then(|| Outcome::Overridden(Box::new(taken.mine))));
         outcomes.extend(takes_over.then_some(Outcome::AnnounceToAll));
         outcomes
     }
@@ -111,7 +116,13 @@ impl Ownership<'_> {
     }
 
     /// The consequences of lost slots for this node.
-    fn after_transfer(&mut self, sender: NodeId, claim: Claim<'_>, taken: &Taken) -> Vec<Outcome> {
+    fn after_transfer(
+        &mut self,
+        sender: NodeId,
+        claim: Claim<'_>,
+        taken: &Taken,
+        is_override: bool,
+    ) -> Vec<Outcome> {
         let Claim { epoch, slots: claimed, .. } = claim;
         // The candidate whose turn it was may have won.
         self.context.want(Step::Election);
@@ -142,6 +153,9 @@ impl Ownership<'_> {
         }
         if !taken.mine.is_empty() {
             self.log_if_emptied(sender);
+            if is_override {
+                return vec![Outcome::HasOrphans];
+            }
             if !keeps_keys {
                 self.context.push(Effect::DropKeys(Box::new(taken.mine.clone())));
             }

@@ -90,6 +90,8 @@ fn bodies() -> impl Strategy<Value = Body> {
         names().prop_map(|node| Extension::ForgottenNode { node, ttl: u64::MAX }),
         Just(Extension::Hostname("h".to_owned())),
         handover_messages().prop_map(Extension::Handover),
+        "run=[12]( (stopping|unfit|stranger|served|other=1|duplicate=1|loaded=0)){0,2}"
+            .prop_map(Extension::Status),
     ];
     let gossip = proptest::collection::vec(gossips(), 0..4);
     let extensions = proptest::collection::vec(extension, 0..3);

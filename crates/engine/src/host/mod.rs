@@ -15,6 +15,7 @@ pub use cluster::ClusterHost;
 pub use migration::MigrationHost;
 pub use persistence::{
     AofStatus, BackgroundSave, Health, LoadStatus, PersistenceHost, PersistenceStatus, SaveStatus,
+    SetAsideStatus,
 };
 pub use process::{
     CertificateStatus, CpuTime, DebugRequest, DurableStatus, HostStatus, ProcessHost, Rates,

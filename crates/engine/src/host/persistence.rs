@@ -130,6 +130,17 @@ pub struct PersistenceStatus {
     pub aof: AofStatus,
     /// The status of loading.
     pub load: LoadStatus,
+    /// The data that was set aside.
+    pub set_aside: SetAsideStatus,
+}
+
+/// The copies of its data that a node has set aside before dropping it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct SetAsideStatus {
+    /// The copies that nobody has deleted yet.
+    pub copies: u64,
+    /// A copy cannot be written, and the node waits for that.
+    pub is_failing: bool,
 }
 
 /// Snapshots, the append-only file, and loading.

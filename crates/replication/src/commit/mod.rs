@@ -8,20 +8,27 @@
 //! core for changes of the in-sync set (`reign.rs`). A replica learns the commit offset from
 //! notices, and grants its primary a lease by echoing their stamps (`notice.rs`).
 //!
+//! A node that cannot commit says so. A primary then names the members that could replace it.
+//!
 //! Times are those of a clock that goes on while the machine sleeps. Not here: who is in the set,
 //! and who leads the shard (`tessera_cluster`).
 
+mod disk;
 mod held;
 mod notice;
+mod probation;
 mod reign;
 #[cfg(test)]
 mod tests;
 
+use disk::DiskWatch;
 pub use held::{Gate, Held, HeldReplies, Release};
 pub use notice::{Acknowledgement, Notice};
-use reign::Reign;
+use reign::{Reign, Shard};
 use std::mem::discriminant;
-use tessera_slot::{Millis, NodeId, Offset, Stored, SyncDuty, SyncRequest, SyncRole};
+use tessera_slot::{
+    CommitHealth, Impairment, Millis, NodeId, Offset, Stored, SyncDuty, SyncRequest, SyncRole,
+};
 
 /// How long a replica leaves the shard to a primary whose stamp it has echoed, in milliseconds.
 const LEASE: u64 = 500;
@@ -34,6 +41,8 @@ const HOLD_MARGIN: u64 = 2000;
 /// How often nodes.conf learns how far the file is, in milliseconds. So a start sees through an
 /// older copy of the file.
 const NOTE_EVERY: u64 = 10_000;
+/// How often the cluster core learns the commit offset, in milliseconds.
+const REPORT_EVERY: u64 = 250;
 
 /// The directives of durable writes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -48,6 +57,13 @@ pub struct CommitConfig {
     pub is_eligible: bool,
     /// `appendonly yes` and `appendfsync always`.
     pub syncs_always: bool,
+}
+
+impl CommitConfig {
+    /// A reply that is held for this many milliseconds fails.
+    fn longest_hold(&self) -> u64 {
+        self.timeout + HOLD_MARGIN
+    }
 }
 
 /// How far the append-only file is.
@@ -70,6 +86,8 @@ pub struct Local {
     pub end: Offset,
     /// The append-only file; `None` if there is none, or it has no base yet.
     pub file: Option<FileProgress>,
+    /// Writes are refused because of an error of the disk.
+    pub has_disk_error: bool,
     /// The directives.
     pub config: CommitConfig,
 }
@@ -77,7 +95,7 @@ pub struct Local {
 /// Why a primary refuses writes before they run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Obstacle {
-    /// The set has fewer replicas than `min-sync-replicas`.
+    /// Fewer replicas than `min-sync-replicas` are in the set and keep up.
     FewReplicas,
     /// A replica is silent, and the witnesses do not confirm its removal.
     NoWitnesses,
@@ -123,8 +141,13 @@ pub struct Commit {
     noted: (Millis, Offset),
     /// The node is shutting down, and acknowledges nothing beyond this offset.
     limit: Option<Offset>,
-    /// The node is about to shut down, and asks to be taken out of the set.
-    is_leaving: bool,
+    /// The node is about to shut down.
+    is_stopping: bool,
+    disk: DiskWatch,
+    /// The health that the core was last told.
+    health: CommitHealth,
+    /// When the core was last told the commit offset, and that offset.
+    reported: (Millis, Offset),
     /// When a reply last waited on this replica.
     readers_at: Option<Millis>,
 }
@@ -142,7 +165,10 @@ impl Commit {
             told: Stored::Memory,
             noted: (now, Offset(0)),
             limit: None,
-            is_leaving: false,
+            is_stopping: false,
+            disk: DiskWatch::default(),
+            health: CommitHealth::default(),
+            reported: (now, Offset(0)),
             readers_at: None,
         }
     }
@@ -207,6 +233,8 @@ impl Commit {
     pub fn replace_log(&mut self, end: Offset) {
         self.generation += 1;
         (self.offset, self.base) = (Offset(0), end);
+        self.reported.1 = Offset(0);
+        self.disk.forget_backlog();
         self.reign.iter_mut().for_each(Reign::forget_acknowledgements);
         self.validate();
     }
@@ -216,19 +244,31 @@ impl Commit {
         self.limit = limit;
     }
 
-    /// Whether this replica asks its primary to take it out of the set.
-    pub fn set_leaving(&mut self, is_leaving: bool) {
-        self.is_leaving = is_leaving;
+    /// Whether the node is about to shut down. A primary then removes members only for clients.
+    pub fn set_stopping(&mut self, is_stopping: bool) {
+        self.is_stopping = is_stopping;
+    }
+
+    /// Whether a member stays in the set only until [`Commit::note_waiting`] is called.
+    pub fn keeps_stopped_member(&self) -> bool {
+        self.reign.as_ref().is_some_and(Reign::keeps_stopped_member)
+    }
+
+    /// A client waits for a commit or a lease.
+    pub fn note_waiting(&mut self, now: Millis) {
+        self.reign.iter_mut().for_each(|reign| reign.note_waiting(now));
     }
 
     /// Moves the commit offset on, and appends the requests for the cluster core. To be called
     /// after every other change, when the file has grown, and at least every 100 ms.
     pub fn look(&mut self, local: &Local, requests: &mut Vec<SyncRequest>) {
         let needed = self.offset.max(self.base);
-        let change = self.reign.as_mut().and_then(|reign| reign.look(local, needed));
+        let shard = Shard { peers: &self.duty.peers, is_stopping: self.is_stopping };
+        let change = self.reign.as_mut().and_then(|reign| reign.look(local, shard, needed));
         // It goes first: a primary must have promised its level by the time that it is alone.
         requests.extend(self.request_for_level(local));
         requests.extend(change.map(SyncRequest::Replicas));
+        requests.extend(self.request_for_health(local));
         let own = self.own_offset(local);
         let Some(reign) = &mut self.reign else { return };
         if reign.take_shortfall(local) {
@@ -238,7 +278,37 @@ impl Commit {
         if self.told <= self.duty.stored && reign.serves(local.now) {
             self.offset = self.offset.max(reign.acknowledged().min(own));
         }
+        let (reported_at, reported) = self.reported;
+        let is_news = self.offset >= self.base && self.offset != reported;
+        if is_news && local.now.since(reported_at) >= REPORT_EVERY {
+            self.reported = (local.now, self.offset);
+            requests.push(SyncRequest::Committed { reign: reign.number(), offset: self.offset });
+        }
         self.validate();
+    }
+
+    /// The report of this node's health, if that has changed.
+    fn request_for_health(&mut self, local: &Local) -> Option<SyncRequest> {
+        let mut health = CommitHealth::default();
+        if self.is_on() {
+            self.disk.look(local, local.file.map(|_| self.stored_offset(local)));
+            health.impairment = self.disk.impairment(local.now);
+        }
+        match &self.reign {
+            Some(reign) if self.disk.blocks_writes(local.now) => {
+                health.successors = reign.prompt_members(local);
+            }
+            Some(reign) if health.impairment.is_none() && reign.is_stuck(local) => {
+                health.impairment = Some(Impairment::FewReplicas);
+                health.successors = reign.members();
+            }
+            _ => {}
+        }
+        if health == self.health {
+            return None;
+        }
+        self.health.clone_from(&health);
+        Some(SyncRequest::Health(health))
     }
 
     /// The level at which this node must store writes before it acknowledges them.
@@ -274,13 +344,18 @@ impl Commit {
     }
 
     /// The offset up to which this node has the log as it has promised.
-    fn own_offset(&self, local: &Local) -> Offset {
-        let stored = match (self.level(), local.file) {
+    fn stored_offset(&self, local: &Local) -> Offset {
+        match (self.level(), local.file) {
             (Stored::Memory, _) => local.end,
             (Stored::Written, Some(file)) => file.written,
             (Stored::Synced, Some(file)) => file.synced,
             (_, None) => Offset(0),
-        };
+        }
+    }
+
+    /// The offset that this node acknowledges.
+    fn own_offset(&self, local: &Local) -> Offset {
+        let stored = self.stored_offset(local);
         self.limit.map_or(stored, |limit| limit.min(stored))
     }
 
@@ -288,7 +363,7 @@ impl Commit {
     pub fn gate(&self, local: &Local) -> Gate {
         let open = Gate { generation: self.generation, ..Gate::OPEN };
         let committed = (self.offset >= self.base).then_some(self.offset);
-        let longest_hold = local.config.timeout + HOLD_MARGIN;
+        let longest_hold = local.config.longest_hold();
         match (&self.duty.role, &self.reign) {
             // nodes.conf may still promise a level. That no longer concerns any client.
             (SyncRole::Off, _) => match local.file.filter(|_| local.config.syncs_always) {
@@ -318,6 +393,11 @@ impl Commit {
 
     /// A replica has acknowledged over a link. Later links have higher numbers.
     pub fn acknowledged(&mut self, link: u64, node: NodeId, ack: Acknowledgement, local: &Local) {
+        // A copy of a replica's files has its incarnation, but cannot be elected in its place.
+        let known = self.duty.peers.iter().find(|peer| peer.node == node).and_then(|it| it.run);
+        if known.is_some() && known != ack.run {
+            return;
+        }
         if let Some(reign) = &mut self.reign {
             let is_eligible = ack.is_eligible && self.duty.dismissed != Some(node);
             reign.acknowledged_by(link, node, Acknowledgement { is_eligible, ..ack }, local);
@@ -332,8 +412,8 @@ impl Commit {
     }
 
     /// A replica needs a full resync. It refuses that as long as it is in the set.
-    pub fn needs_resync(&mut self, node: NodeId) {
-        self.reign.iter_mut().for_each(|reign| reign.dismiss(node));
+    pub fn needs_resync(&mut self, node: NodeId, now: Millis) {
+        self.reign.iter_mut().for_each(|reign| reign.dismiss(node, now));
         self.validate();
     }
 
@@ -373,9 +453,8 @@ impl Commit {
             incarnation: self.duty.incarnation.filter(|_| is_leader)?,
             offset: self.own_offset(local),
             stamp: None,
-            is_eligible: config.is_eligible
-                && !self.is_leaving
-                && !(config.syncs_always && local.file.is_none()),
+            run: Some(self.duty.run),
+            is_eligible: config.is_eligible && !(config.syncs_always && local.file.is_none()),
             has_readers: self.readers_at.is_some_and(|at| local.now.since(at) <= READERS_STAY),
         })
     }

@@ -1,15 +1,16 @@
 //! The two messages of durable writes on a replica's link.
 //!
 //! ```text
-//! replica ─► REPLCONF ACK offset [FACK offset] SYNC incarnation,offset,stamp,flags
+//! replica ─► REPLCONF ACK offset [FACK offset] SYNC incarnation,offset,stamp,flags[,run]
 //! primary ─► REPLCONF COMMIT offset STAMP stamp
 //! ```
 //!
 //! A notice stands between two commands of the stream, and does not count for the offset. Only a
 //! replica that has sent `SYNC` gets one.
 
+use std::fmt::Write;
 use tessera_log::encode_command;
-use tessera_slot::{Incarnation, Millis, Offset};
+use tessera_slot::{Incarnation, Millis, Offset, RunToken};
 
 /// A replica's acknowledgement in a shard with durable writes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -24,15 +25,22 @@ pub struct Acknowledgement {
     pub is_eligible: bool,
     /// Reads wait there, so it wants a notice of each commit. The flag is `r`.
     pub has_readers: bool,
+    /// The replica's process; `None` before release 0.4.0.
+    pub run: Option<RunToken>,
 }
 
 impl Acknowledgement {
     /// The value of the option `SYNC`. Stamp 0 stands for none.
     pub(crate) fn to_text(self) -> String {
-        let Acknowledgement { incarnation, offset, stamp, is_eligible, has_readers } = self;
+        let Acknowledgement { incarnation, offset, stamp, is_eligible, has_readers, run } = self;
         let eligible = if is_eligible { "e" } else { "" };
         let readers = if has_readers { "r" } else { "" };
-        format!("{},{offset},{},{eligible}{readers}", incarnation.0, stamp.unwrap_or_default().0)
+        let stamp = stamp.unwrap_or_default().0;
+        let mut text = format!("{},{offset},{stamp},{eligible}{readers}", incarnation.0);
+        if let Some(RunToken(run)) = run {
+            write!(text, ",{run}").expect("a string has room");
+        }
+        text
     }
 
     /// Reads [`Acknowledgement::to_text`]; `None` if it is malformed.
@@ -43,7 +51,8 @@ impl Acknowledgement {
         let stamp = Some(Millis(number(fields.next()?)?)).filter(|stamp| stamp.0 != 0);
         let flags = fields.next()?;
         let (is_eligible, has_readers) = (flags.contains(&b'e'), flags.contains(&b'r'));
-        Some(Acknowledgement { incarnation, offset, stamp, is_eligible, has_readers })
+        let run = fields.next().and_then(number).map(RunToken);
+        Some(Acknowledgement { incarnation, offset, stamp, is_eligible, has_readers, run })
     }
 }
 

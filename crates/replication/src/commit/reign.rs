@@ -7,10 +7,13 @@
 //! A replica joins in two steps. First it catches up, while the commit offset moves at half its
 //! speed. That slows clients down, so the replica arrives under any load. Then it is counted, and
 //! the core is asked to add it.
+//!
+//! The set is who can replace this primary, so it shrinks no further than it must ([`Verdict`]).
 
+use super::probation::Probation;
 use super::{Acknowledgement, Granted, Local, Notice, Obstacle, USED_LEASE};
 use std::collections::BTreeMap;
-use tessera_slot::{DataCopy, InSyncSet, Millis, NodeId, Offset};
+use tessera_slot::{DataCopy, InSyncSet, Millis, NodeId, Offset, Presence, ShardPeer};
 
 /// A replica without a link leaves the set after this long, in milliseconds. A new connection takes
 /// 100 ms and a few round trips.
@@ -23,6 +26,42 @@ const NOTICE_EVERY: u64 = 100;
 const LONGEST_GAP: u64 = 400;
 /// Writes are refused when a removal has waited for the witnesses this long, in milliseconds.
 const WITNESS_TIMEOUT: u64 = 1000;
+/// A member that has shut down stays in an idle shard's set this long, in milliseconds. If the
+/// whole cluster is being stopped, any of its copies can then start it again.
+const STOPPED_STAYS: u64 = 8000;
+/// Time without enough replicas is forgotten so many times more slowly than it adds up. On a lossy
+/// link replicas catch up now and then.
+const RECOVERY_FACTOR: u64 = 4;
+/// After so many stalls in that time, replicas that have caught up will fall behind again.
+const MANY_STALLS: u32 = 3;
+
+/// The shard's nodes, as the cluster core sees them.
+#[derive(Clone, Copy)]
+pub(super) struct Shard<'a> {
+    pub(super) peers: &'a [ShardPeer],
+    /// This primary is about to shut down.
+    pub(super) is_stopping: bool,
+}
+
+impl Shard<'_> {
+    fn presence(self, node: NodeId) -> Presence {
+        let peer = self.peers.iter().find(|peer| peer.node == node);
+        peer.map_or(Presence::Absent, |peer| peer.presence)
+    }
+}
+
+/// Whether a member stays in the set.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Verdict {
+    /// It keeps up.
+    Prompt,
+    /// It does not, but this primary may be the sick one. It stays unless enough others keep up.
+    Late,
+    /// It or this primary is shutting down. It stays until a client waits.
+    Stopped,
+    /// It leaves, by its own word or that of a majority.
+    Out,
+}
 
 /// A replica that has acknowledged in this reign.
 #[derive(Debug)]
@@ -56,6 +95,17 @@ pub(super) struct Reign {
     granted: Granted,
     /// Since when this process has watched its replicas without a break, and its last look.
     watched: (Millis, Millis),
+    probation: Probation,
+    /// Fewer members than `min-sync-replicas` keep up.
+    is_short: bool,
+    /// Late members stay for that reason.
+    keeps_late: bool,
+    /// The recent time in which they have, in milliseconds.
+    stuck_for: u64,
+    /// The separate stalls in that time.
+    stalls: u32,
+    /// Until when stopped members stay; `None`: there are none.
+    stopped_until: Option<Millis>,
 }
 
 impl Reign {
@@ -70,7 +120,42 @@ impl Reign {
             peers: BTreeMap::new(),
             granted,
             watched: (local.now, local.now),
+            probation: Probation::default(),
+            is_short: false,
+            keeps_late: false,
+            stuck_for: 0,
+            stalls: 0,
+            stopped_until: None,
         }
+    }
+
+    pub(super) fn number(&self) -> u64 {
+        self.requested.reign
+    }
+
+    pub(super) fn members(&self) -> Vec<NodeId> {
+        self.requested.replicas.iter().map(|copy| copy.node).collect()
+    }
+
+    /// The members that keep up.
+    pub(super) fn prompt_members(&self, local: &Local) -> Vec<NodeId> {
+        let prompt = self.requested.replicas.iter().filter(|copy| self.keeps_up(copy, local));
+        prompt.map(|copy| copy.node).collect()
+    }
+
+    /// Whether late members have kept this primary from committing for some seconds.
+    pub(super) fn is_stuck(&self, local: &Local) -> bool {
+        let longest = local.config.longest_hold();
+        self.keeps_late && self.stuck_for >= longest
+            || self.stalls >= MANY_STALLS && self.stuck_for >= longest / 2
+    }
+
+    pub(super) fn keeps_stopped_member(&self) -> bool {
+        self.stopped_until.is_some_and(|until| self.watched.1 < until)
+    }
+
+    pub(super) fn note_waiting(&mut self, now: Millis) {
+        self.stopped_until = self.stopped_until.map(|until| until.min(now));
     }
 
     /// Asserts the invariants. `confirmed` is the set that the witnesses have stored last.
@@ -156,7 +241,8 @@ impl Reign {
     pub(super) fn obstacle(&self, local: &Local) -> Option<Obstacle> {
         let is_late = self.pending_since.is_some_and(|at| local.now.since(at) >= WITNESS_TIMEOUT);
         let is_removing = self.counted.len() > self.requested.replicas.len();
-        if self.confirmed.0.min(self.requested.replicas.len()) < local.config.least_replicas {
+        let members = self.confirmed.0.min(self.requested.replicas.len());
+        if members < local.config.least_replicas || self.is_short {
             return Some(Obstacle::FewReplicas);
         }
         (is_late && is_removing).then_some(Obstacle::NoWitnesses)
@@ -197,7 +283,14 @@ impl Reign {
         }
     }
 
-    pub(super) fn dismiss(&mut self, node: NodeId) {
+    pub(super) fn dismiss(&mut self, node: NodeId, now: Millis) {
+        // The request may come from a second process with that name, whose data does not count.
+        let is_linked = |peer: &Peer| {
+            peer.lost_at.is_none() && peer.ack.stamp.is_some_and(|at| now.since(at) < USED_LEASE)
+        };
+        if self.peers.get(&node).is_some_and(is_linked) {
+            return;
+        }
         if self.requested.replicas.iter().any(|copy| copy.node == node)
             && !self.dismissed.contains(&node)
         {
@@ -231,55 +324,129 @@ impl Reign {
 
     /// Decides who should be in the set. Gives the request, if that has changed. `needed`: the
     /// offset that a new member must have.
-    pub(super) fn look(&mut self, local: &Local, needed: Offset) -> Option<InSyncSet> {
-        if local.now.since(self.watched.1) > LONGEST_GAP || !self.serves(local.now) {
-            self.watched.0 = local.now;
-        }
-        self.watched.1 = local.now;
+    pub(super) fn look(
+        &mut self,
+        local: &Local,
+        shard: Shard<'_>,
+        needed: Offset,
+    ) -> Option<InSyncSet> {
+        self.note_time(local);
         let most = local.config.most_replicas.min(DataCopy::MOST - 1);
-        let stays = |copy: &&DataCopy| self.stays(copy, local);
-        let staying = self.requested.replicas.iter().filter(stays).count();
-        let mut changed: Option<Vec<DataCopy>> = (staying.min(most)
-            < self.requested.replicas.len())
-        .then(|| self.requested.replicas.iter().filter(stays).take(most).copied().collect());
-        if let Some(copy) = self.admit(local, needed, most.saturating_sub(staying)) {
-            let replicas = changed.get_or_insert_with(|| self.requested.replicas.clone());
-            replicas.push(copy);
-            replicas.sort_unstable();
-            if !self.counted.contains(&copy) {
-                self.counted.push(copy);
+        let (mut prompt, mut late, mut stopped) = (0, 0, 0);
+        for copy in &self.requested.replicas {
+            match self.judge(copy, local, shard) {
+                Verdict::Prompt => prompt += 1,
+                Verdict::Late => late += 1,
+                Verdict::Stopped => stopped += 1,
+                Verdict::Out => {}
             }
+        }
+        self.is_short = prompt < local.config.least_replicas;
+        let admitted = self.admit(local, shard, needed, most.saturating_sub(prompt));
+        let joining = usize::from(admitted.is_some());
+        let keeps_late = late > 0 && prompt + joining < local.config.least_replicas;
+        self.stalls += u32::from(keeps_late && !self.keeps_late);
+        self.keeps_late = keeps_late;
+        let until = self.stopped_until.unwrap_or(local.now.plus(STOPPED_STAYS));
+        self.stopped_until = (stopped > 0).then_some(until);
+        let staying = prompt
+            + if self.keeps_late { late } else { 0 }
+            + if self.keeps_stopped_member() { stopped } else { 0 };
+        let has_changed = admitted.is_some() || staying.min(most) < self.requested.replicas.len();
+        if has_changed {
+            self.change_members(local, shard, most - joining, admitted);
         }
         let counted = &self.counted;
         self.peers.retain(|node, peer| {
             peer.lost_at.is_none() || counted.iter().any(|it| it.node == *node)
         });
-        self.requested.replicas = changed?;
+        has_changed.then(|| self.requested.clone())
+    }
+
+    fn note_time(&mut self, local: &Local) {
+        let passed = local.now.since(self.watched.1);
+        if passed > LONGEST_GAP || !self.serves(local.now) {
+            self.watched.0 = local.now;
+        } else if self.keeps_late {
+            self.stuck_for = (self.stuck_for + passed).min(local.config.longest_hold());
+        } else {
+            let forgotten = local.now.0 / RECOVERY_FACTOR - self.watched.1.0 / RECOVERY_FACTOR;
+            self.stuck_for = self.stuck_for.saturating_sub(forgotten);
+            if self.stuck_for == 0 {
+                self.stalls = 0;
+            }
+        }
+        self.watched.1 = local.now;
+    }
+
+    /// Keeps at most `room` members, the prompt ones first, and adds the `admitted` one.
+    fn change_members(
+        &mut self,
+        local: &Local,
+        shard: Shard<'_>,
+        room: usize,
+        admitted: Option<DataCopy>,
+    ) {
+        let (mut members, mut others) = (Vec::new(), Vec::new());
+        for &copy in &self.requested.replicas {
+            match self.judge(&copy, local, shard) {
+                Verdict::Prompt => members.push(copy),
+                Verdict::Late if self.keeps_late => others.push(copy),
+                Verdict::Stopped if self.keeps_stopped_member() => others.push(copy),
+                Verdict::Late if self.peer(&copy).is_some_and(|peer| peer.lost_at.is_none()) => {
+                    self.probation.note_removal(copy.node, local.now);
+                }
+                Verdict::Late | Verdict::Stopped | Verdict::Out => {}
+            }
+        }
+        members.append(&mut others);
+        members.truncate(room);
+        members.extend(admitted);
+        members.sort_unstable();
+        self.counted.extend(admitted.filter(|copy| !self.counted.contains(copy)));
+        self.requested.replicas = members;
         self.requested.request += 1;
         self.pending_since.get_or_insert(local.now);
         self.dismissed.clear();
-        Some(self.requested.clone())
     }
 
-    /// Whether a member keeps up.
-    fn stays(&self, copy: &DataCopy, local: &Local) -> bool {
+    fn judge(&self, copy: &DataCopy, local: &Local, shard: Shard<'_>) -> Verdict {
+        let disowns =
+            |peer: &Peer| peer.ack.incarnation != copy.incarnation || !peer.ack.is_eligible;
+        if self.dismissed.contains(&copy.node) || self.peers.get(&copy.node).is_some_and(disowns) {
+            return Verdict::Out;
+        }
+        match shard.presence(copy.node) {
+            Presence::Stopping => Verdict::Stopped,
+            _ if self.keeps_up(copy, local) => Verdict::Prompt,
+            Presence::Running if local.config.least_replicas > 0 => Verdict::Late,
+            _ if shard.is_stopping => Verdict::Stopped,
+            Presence::Running => Verdict::Late,
+            Presence::Absent => Verdict::Out,
+        }
+    }
+
+    fn keeps_up(&self, copy: &DataCopy, local: &Local) -> bool {
         let since =
             |at: Option<Millis>| local.now.since(at.unwrap_or_default().max(self.watched.0));
         let timeout = local.config.timeout;
         match self.peers.get(&copy.node) {
-            _ if self.dismissed.contains(&copy.node) => false,
             None => since(None) < UNLINKED_TIMEOUT.min(timeout),
             Some(peer) => {
-                peer.ack.incarnation == copy.incarnation
-                    && peer.ack.is_eligible
-                    && since(peer.advanced_at).max(since(peer.ack.stamp)) < timeout
+                since(peer.advanced_at).max(since(peer.ack.stamp)) < timeout
                     && peer.lost_at.is_none_or(|at| since(Some(at)) < UNLINKED_TIMEOUT)
             }
         }
     }
 
     /// Lets at most `room` replicas catch up. Gives one that has.
-    fn admit(&mut self, local: &Local, needed: Offset, mut room: usize) -> Option<DataCopy> {
+    fn admit(
+        &mut self,
+        local: &Local,
+        shard: Shard<'_>,
+        needed: Offset,
+        mut room: usize,
+    ) -> Option<DataCopy> {
         let is_recent =
             |at: Option<Millis>, limit| at.is_some_and(|at| local.now.since(at) < limit);
         let timeout = local.config.timeout;
@@ -287,6 +454,8 @@ impl Reign {
         for (&node, peer) in &mut self.peers {
             let is_fit = peer.ack.is_eligible
                 && peer.lost_at.is_none()
+                && shard.presence(node) != Presence::Stopping
+                && (self.is_short || !self.probation.bars(node, local.now))
                 && is_recent(peer.advanced_at, JOIN_TIMEOUT.min(timeout))
                 && members.iter().all(|copy| copy.node != node);
             if !is_fit || room == 0 {

@@ -1,5 +1,5 @@
 use super::*;
-use tessera_slot::{DataCopy, InSyncSet, Incarnation};
+use tessera_slot::{DataCopy, InSyncSet, Incarnation, Presence, RunToken, ShardPeer};
 
 const CONFIG: CommitConfig = CommitConfig {
     most_replicas: usize::MAX,
@@ -17,12 +17,27 @@ fn copy(byte: u8) -> DataCopy {
 struct Primary {
     commit: Commit,
     local: Local,
+    /// The nodes of its shard, as the core sees them. The others are absent.
+    peers: Vec<ShardPeer>,
+    /// The health that it has reported last.
+    health: CommitHealth,
 }
 
 impl Primary {
     fn leading(replicas: &[u8]) -> Primary {
-        let local = Local { now: Millis(10_000), end: Offset(100), file: None, config: CONFIG };
-        let mut primary = Primary { commit: Commit::new(Millis(0)), local };
+        let local = Local {
+            now: Millis(10_000),
+            end: Offset(100),
+            file: None,
+            has_disk_error: false,
+            config: CONFIG,
+        };
+        let mut primary = Primary {
+            commit: Commit::new(Millis(0)),
+            local,
+            peers: Vec::new(),
+            health: CommitHealth::default(),
+        };
         primary.confirm(0, replicas);
         primary
     }
@@ -39,23 +54,67 @@ impl Primary {
             incarnation: Some(Incarnation(9)),
             stored: self.commit.told,
             dismissed: None,
+            run: RunToken(9),
+            peers: self.peers.clone(),
         };
         self.commit.set_duty(duty, &self.local);
+    }
+
+    /// A primary with `min-sync-replicas`, whose replicas all run and have acknowledged.
+    fn with_minimum(least_replicas: usize, replicas: &[u8]) -> Primary {
+        let mut primary = Primary::leading(replicas);
+        primary.local.config.least_replicas = least_replicas;
+        for &replica in replicas {
+            primary.see(replica, Presence::Running);
+            primary.ack(replica, 100);
+        }
+        primary
+    }
+
+    fn see(&mut self, replica: u8, presence: Presence) {
+        let node = copy(replica).node;
+        self.peers.retain(|peer| peer.node != node);
+        self.peers.push(ShardPeer { node, presence, run: Some(RunToken(replica.into())) });
+        self.set_role(self.commit.duty.role.clone());
+    }
+
+    /// Lets time pass while these replicas acknowledge the whole log.
+    fn pass_with(&mut self, millis: u64, replicas: &[u8]) -> Vec<SyncRequest> {
+        let mut requests = Vec::new();
+        for _ in 0..millis / 100 {
+            requests.extend(self.pass(100));
+            requests.extend(replicas.iter().flat_map(|it| self.ack(*it, self.local.end.0)));
+        }
+        requests
     }
 
     /// A replica acknowledges, and echoes the present time.
     fn ack(&mut self, replica: u8, offset: u64) -> Vec<SyncRequest> {
         let DataCopy { node, incarnation } = copy(replica);
         let (offset, stamp) = (Offset(offset), Some(self.local.now));
-        let ack =
-            Acknowledgement { incarnation, offset, stamp, is_eligible: true, has_readers: false };
+        let run = Some(RunToken(replica.into()));
+        let ack = Acknowledgement {
+            incarnation,
+            offset,
+            stamp,
+            is_eligible: true,
+            has_readers: false,
+            run,
+        };
         self.commit.acknowledged(replica.into(), node, ack, &self.local);
         self.look()
     }
 
+    /// The requests, without the reports of health and of the commit offset.
     fn look(&mut self) -> Vec<SyncRequest> {
         let mut requests = Vec::new();
         self.commit.look(&self.local, &mut requests);
+        requests.retain(|request| {
+            if let SyncRequest::Health(health) = request {
+                self.health.clone_from(health);
+            }
+            matches!(request, SyncRequest::Replicas(_) | SyncRequest::Stores(..))
+        });
         requests
     }
 
@@ -129,6 +188,7 @@ fn another_incarnation_acknowledges_nothing_for_a_member() {
         stamp: None,
         is_eligible: true,
         has_readers: false,
+        run: None,
     };
     primary.commit.acknowledged(1, copy(1).node, ack, &primary.local);
     assert_eq!((primary.look(), primary.committed()), (vec![request(1, &[])], None));
@@ -235,12 +295,128 @@ fn a_primary_that_has_stood_still_does_not_blame_its_replicas() {
 fn both_messages_are_read_as_they_were_written() {
     let (incarnation, offset) = (Incarnation(3), Offset(4));
     for (stamp, flag) in [(None, false), (Some(Millis(5)), true)] {
-        let ack =
-            Acknowledgement { incarnation, offset, stamp, is_eligible: flag, has_readers: !flag };
+        let ack = Acknowledgement {
+            incarnation,
+            offset,
+            stamp,
+            is_eligible: flag,
+            has_readers: !flag,
+            run: flag.then_some(RunToken(6)),
+        };
         assert_eq!(Acknowledgement::parse(ack.to_text().as_bytes()), Some(ack));
     }
     assert_eq!(Acknowledgement::parse(b"1,2,x,e"), None);
     let notice = Notice::parse(&[b"COMMIT", b"4", b"STAMP", b"5"]);
     assert_eq!(notice, Some(Notice { committed: offset, stamp: Millis(5) }));
     assert_eq!(Notice::parse(&[b"GETACK", b"*"]), None);
+}
+
+#[test]
+fn the_set_does_not_shrink_below_its_minimum_on_the_primarys_word() {
+    let mut primary = Primary::with_minimum(1, &[1, 2]);
+    assert_eq!(primary.pass_with(2000, &[2]), [request(1, &[2])]);
+    primary.confirm(1, &[2]);
+    assert_eq!(primary.pass(2000), []);
+    assert_eq!(primary.commit.obstacle(&primary.local), Some(Obstacle::FewReplicas));
+    assert_eq!(primary.health, CommitHealth::default());
+
+    assert_eq!(primary.pass(4000), []);
+    let impairment = Some(Impairment::FewReplicas);
+    assert_eq!(primary.health, CommitHealth { impairment, successors: vec![copy(2).node] });
+
+    primary.see(2, Presence::Absent);
+    assert_eq!(primary.look(), [request(2, &[])]);
+    assert_eq!(primary.health, CommitHealth::default());
+}
+
+#[test]
+fn a_late_member_is_swapped_for_a_replica_that_has_caught_up() {
+    let mut primary = Primary::with_minimum(1, &[1]);
+    primary.local.config.most_replicas = 1;
+    primary.see(2, Presence::Running);
+    assert_eq!(primary.pass_with(1900, &[2]), []);
+    assert_eq!(primary.pass_with(100, &[2]), [request(1, &[2])]);
+}
+
+#[test]
+fn a_replica_that_falls_behind_again_and_again_waits_longer_each_time() {
+    let mut primary = Primary::with_minimum(0, &[1]);
+    for (round, delay) in [(0, 0), (1, 1000), (2, 2000)] {
+        let number = 2 * round + 1;
+        assert_eq!(primary.pass(2000), [request(number, &[])]);
+        primary.confirm(number, &[]);
+        assert_eq!(primary.pass_with(delay.max(100) - 100, &[1]), []);
+        assert_eq!(primary.pass_with(100, &[1]), [request(number + 1, &[1])]);
+        primary.confirm(number + 1, &[1]);
+    }
+}
+
+#[test]
+fn a_member_that_has_shut_down_stays_until_a_client_waits_or_some_seconds_pass() {
+    for has_client in [false, true] {
+        let mut primary = Primary::with_minimum(0, &[1]);
+        primary.see(1, Presence::Stopping);
+        primary.commit.lost(1, primary.local.now);
+        assert_eq!(primary.pass(8000), []);
+        assert!(primary.commit.keeps_stopped_member());
+        if has_client {
+            primary.commit.note_waiting(primary.local.now);
+        }
+        let requests = if has_client { primary.look() } else { primary.pass(100) };
+        assert_eq!(requests, [request(1, &[])]);
+    }
+}
+
+#[test]
+fn a_second_process_with_a_members_name_neither_acknowledges_nor_dismisses_it() {
+    let mut primary = Primary::with_minimum(0, &[1]);
+    primary.local.end = Offset(200);
+    let DataCopy { node, incarnation } = copy(1);
+    let ack = Acknowledgement {
+        incarnation,
+        offset: Offset(200),
+        stamp: Some(primary.local.now),
+        is_eligible: true,
+        has_readers: false,
+        run: Some(RunToken(77)),
+    };
+    primary.commit.acknowledged(50, node, ack, &primary.local);
+    primary.commit.needs_resync(node, primary.local.now);
+    assert_eq!((primary.look(), primary.committed()), (Vec::new(), Some(100)));
+}
+
+#[test]
+fn a_primary_with_a_slow_disk_names_only_members_that_keep_up() {
+    let mut primary = Primary::with_minimum(2, &[1, 2]);
+    let file = |at| Some(FileProgress { written: at, synced: at, durable: at });
+    primary.local.file = file(Offset(100));
+    primary.look();
+    primary.confirm(0, &[1, 2]);
+    primary.local.end = Offset(200);
+    primary.pass_with(4000, &[2]);
+    assert_eq!(primary.health, CommitHealth::default());
+    primary.pass_with(100, &[2]);
+    let impairment = Some(Impairment::SlowDisk);
+    assert_eq!(primary.health, CommitHealth { impairment, successors: vec![copy(2).node] });
+
+    primary.local.file = file(Offset(200));
+    primary.pass_with(100, &[1, 2]);
+    assert_eq!(primary.health, CommitHealth { impairment, successors: Vec::new() });
+    primary.pass_with(15_000, &[1, 2]);
+    assert_eq!(primary.health.impairment, impairment, "no write has been stored in time");
+    primary.local.end = Offset(300);
+    primary.local.file = file(Offset(300));
+    primary.pass_with(100, &[1, 2]);
+    assert_eq!(primary.health, CommitHealth::default());
+}
+
+#[test]
+fn a_disk_error_must_last_before_the_role_is_offered() {
+    let mut primary = Primary::with_minimum(0, &[1]);
+    primary.local.has_disk_error = true;
+    primary.pass_with(1500, &[1]);
+    assert_eq!(primary.health.impairment, Some(Impairment::DiskError));
+    assert_eq!(primary.health.successors, []);
+    primary.pass_with(100, &[1]);
+    assert_eq!(primary.health.successors, [copy(1).node]);
 }

@@ -303,8 +303,14 @@ fn each_batch_is_acknowledged_for_a_while_after_a_request() {
 fn with_durable_writes_each_change_is_acknowledged_and_silence_soon_ends_the_link() {
     let mut trace = Trace::streaming();
     let (incarnation, offset) = (tessera_slot::Incarnation(7), Offset(114));
-    let ack =
-        Acknowledgement { incarnation, offset, stamp: None, is_eligible: true, has_readers: false };
+    let ack = Acknowledgement {
+        incarnation,
+        offset,
+        stamp: None,
+        is_eligible: true,
+        has_readers: false,
+        run: None,
+    };
     let stored = LinkEvent::Stored { fsynced: None, sync: Some(ack) };
     trace.on(LinkEvent::Applied { offset, stamp: Some(Millis(55)) });
     assert_eq!(trace.on(stored), [sent(&["REPLCONF ACK 114 SYNC 7,114,55,e"])]);

@@ -68,6 +68,7 @@ pub(super) fn is_for_applier(effect: &Effect) -> bool {
             | Effect::RepeatMigrations(_)
             | Effect::CloseSlots(_)
             | Effect::CheckSlot(_)
+            | Effect::SetAside(_)
     ) || needs_exclusive(effect)
 }
 
@@ -302,6 +303,7 @@ impl Applier {
                 self.server.wake_senders(usize::MAX);
             }
             Effect::CloseSlots(slots) => self.close_slots(thread, &slots),
+            Effect::SetAside(slots) => crate::persistence::keep_slots(&self.server, &slots),
             Effect::CheckSlot(check) => {
                 self.cluster.event(Event::SlotChecked(check_slot(engine, thread, check)));
             }

@@ -13,6 +13,7 @@ pub(crate) fn cluster_config(config: &Config) -> ClusterConfig {
         node_timeout: cluster.node_timeout,
         port: config.network.port,
         tls_port: config.tls.port,
+        has_proxy_port: config.proxy.port != 0 || config.proxy.tls_port != 0,
         cluster_port: cluster.port,
         tls_cluster: config.tls.cluster,
         tls_replication: config.tls.replication,

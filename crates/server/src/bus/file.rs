@@ -2,7 +2,6 @@
 //!
 //! For a moment a newer content may be in the journal only (`journal.rs`).
 
-use super::SettingsFile;
 use super::journal::Journal;
 use anyhow::{Context, Result, bail};
 use rustix::fs::{FlockOperation, flock};
@@ -14,7 +13,7 @@ use std::path::{Path, PathBuf};
 const JOURNAL: &str = "journal";
 
 /// The file of this node. The lock lies on a file beside it, since the file itself is replaced at
-/// every save.
+/// every save. It covers the file of the shared settings too.
 pub(crate) struct NodesFile {
     path: PathBuf,
     _lock: File,
@@ -22,8 +21,6 @@ pub(crate) struct NodesFile {
     journal: Option<Journal>,
     /// The file's content, as it was read or written last; `None`: there is no file.
     content: Option<String>,
-    /// The shared settings, which the same lock covers.
-    pub(crate) settings: SettingsFile,
 }
 
 impl NodesFile {
@@ -73,14 +70,8 @@ impl NodesFile {
             .unzip();
         // The node's first save is durable, and syncs the directory for the journal too.
         let journal = journal.or_else(|| Journal::create(&journal_path).ok());
-        let settings = SettingsFile::beside(path)?;
-        let file = NodesFile {
-            path: path.to_owned(),
-            _lock: lock,
-            journal,
-            content: content.clone(),
-            settings,
-        };
+        let file =
+            NodesFile { path: path.to_owned(), _lock: lock, journal, content: content.clone() };
         let content = content.map(|content| match newer.flatten() {
             Some(newer) if supersedes(&newer, &content) => {
                 warnings.push(format!(

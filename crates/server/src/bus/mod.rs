@@ -206,6 +206,21 @@ impl ClusterHandle {
         self.core.lock().autopilot_status()
     }
 
+    /// As [`Cluster::unhealthiness`].
+    pub(crate) fn unhealthiness(&self) -> Option<&'static str> {
+        self.core.lock().unhealthiness()
+    }
+
+    /// As [`Cluster::may_have_other_copy`].
+    pub(crate) fn may_have_other_copy(&self) -> bool {
+        self.core.lock().may_have_other_copy()
+    }
+
+    /// As [`Cluster::may_replace_files`].
+    pub(crate) fn may_replace_files(&self) -> bool {
+        self.core.lock().may_replace_files()
+    }
+
     /// This node's name.
     pub(crate) fn id(&self) -> NodeId {
         self.core.lock().id()

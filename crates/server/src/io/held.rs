@@ -137,6 +137,9 @@ impl IoThread {
         add(&figures.failed, take(&mut holding.failed));
         add(&figures.waits, waits);
         add(&figures.waited, waited);
+        if held > 0 {
+            server.note_waiting();
+        }
         if held > 0
             && server.engine.mode().contains(Mode::REPLICA.union(Mode::IN_SYNC))
             && server.commits.with(|commit| commit.note_readers(time::boot()))

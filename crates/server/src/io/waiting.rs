@@ -363,7 +363,10 @@ impl IoThread {
         let kept = self.waiting.gates.kept(|level, count| {
             let reached = || replicas.reached_by(level, count);
             match level {
-                Level::Committed => self.server.commits.gate.get().offset,
+                Level::Committed => {
+                    self.server.note_waiting();
+                    self.server.commits.gate.get().offset
+                }
                 Level::Received | Level::OnDisk => reached(),
                 // Where the file was turned off they wait in vain.
                 Level::OnDiskHereToo => {

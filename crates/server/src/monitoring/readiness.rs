@@ -1,7 +1,8 @@
 //! Whether clients are to be sent here, and if not, why.
 //!
 //! A node is ready when it answers reads of its data, and this is not old: the data is loaded, the
-//! cluster serves commands, and a replica is up to date with its primary.
+//! cluster serves commands, and a replica is up to date with its primary. A node with a
+//! very slow disk is not ready, nor is one whose proxy port reaches fewer shards than another's.
 
 use crate::replication::receiver::{Primary, ReceiverStatus};
 use crate::server::Server;
@@ -36,6 +37,7 @@ pub(super) fn obstacles(server: &Server) -> Vec<String> {
         // Before the first view there is nothing that could be served.
         let state = cluster.routing().map_or(ClusterState::Fail(FailReason::Settling), |v| v.state);
         all.extend(cluster_down(state, cluster.figures().size));
+        all.extend(cluster.unhealthiness().map(str::to_owned));
         all.extend(cluster.autopilot_status().not_ready.map(|why| format!("autopilot: {why}")));
     }
     all

@@ -4,6 +4,7 @@
 //! it is alive. It serves no data, follows nobody and is followed by nobody until all is here.
 
 use super::aof::directory;
+use super::damage;
 use super::fill::{Into, Watch, fill};
 use super::replay::{Replayed, replay};
 use super::temporary::{note_removed, remove_leftovers};
@@ -38,22 +39,16 @@ pub(crate) fn load(server: &Arc<Server>, thread: usize) -> Result<()> {
     let wants_aof = config.persistence.appendonly;
     let disk = OsDisk::at(&config.general.dir);
     remove_leftovers(&disk, &config.persistence.dbfilename);
-    let replayed = match wants_aof {
-        true => replay(server, thread)
-            .context("Fatal error loading the DB from the append only file")?,
-        false => None,
-    };
-    let is_replayed = replayed.is_some();
-    let writer = match replayed {
-        Some(replayed) => Some(go_on(server, replayed)?),
-        None => {
-            let name = &config.persistence.dbfilename;
-            load_snapshot(server, &disk, name, thread).with_context(|| {
-                format!("Fatal error loading the DB from {}", disk.path(name).display())
-            })?;
+    let writer = match load_files(server, &disk, thread) {
+        Ok(replayed) if !server.persistence.set_aside.has_damaged_identity() => {
+            replayed.map(|replayed| go_on(server, replayed)).transpose()?
+        }
+        outcome => {
+            damage::start_empty(server, outcome.err())?;
             None
         }
     };
+    let is_replayed = writer.is_some();
     if !is_replica(server) {
         *engine.module_dialect.lock() = ModuleDialect::Tessera;
     }
@@ -92,6 +87,27 @@ pub(crate) fn load(server: &Arc<Server>, thread: usize) -> Result<()> {
     }
     end_loading(server);
     Ok(())
+}
+
+/// Loads the append-only file, or else the snapshot. The files of a node without a name are not
+/// loaded.
+fn load_files(server: &Arc<Server>, disk: &OsDisk, thread: usize) -> Result<Option<Replayed>> {
+    let config = server.engine.config();
+    if server.persistence.set_aside.has_damaged_identity() {
+        return Ok(None);
+    }
+    if config.persistence.appendonly {
+        let replayed = replay(server, thread)
+            .context("Fatal error loading the DB from the append only file")?;
+        if replayed.is_some() {
+            return Ok(replayed);
+        }
+    }
+    let name = &config.persistence.dbfilename;
+    load_snapshot(server, disk, name, thread).with_context(|| {
+        format!("Fatal error loading the DB from {}", disk.path(name).display())
+    })?;
+    Ok(None)
 }
 
 /// Waits for the first base of the append-only file if there is no data, since that takes no time.

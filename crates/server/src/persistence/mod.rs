@@ -1,5 +1,6 @@
 //! The data on disk: snapshots in files (`saves.rs`), the append-only file (`aof/`), and loading
-//! when the server starts (`load.rs`). Data in transit may use the disk too (`spill.rs`).
+//! when the server starts (`load.rs`). Data in transit may use the disk too (`spill.rs`), and
+//! so may data that must not be lost (`set_aside.rs`).
 //!
 //! All of it is written by threads of its own. The walk through the keyspace is the snapshot
 //! thread's (`snapshots/`), the files' names and their safe replacement are `tessera-persist`'s.
@@ -7,6 +8,7 @@
 //! Deliberately not here: formats, and what a replica receives.
 
 mod aof;
+mod damage;
 pub(crate) mod delay;
 pub(crate) mod disk;
 mod file_client;
@@ -15,6 +17,7 @@ mod load;
 mod loading;
 mod replay;
 mod saves;
+mod set_aside;
 mod sharing;
 pub(crate) mod snapshots;
 mod spill;
@@ -26,6 +29,7 @@ pub(crate) use fill::{Into, Watch, fill};
 pub(crate) use load::{count_keys, end_loading, load, reload, reload_snapshot};
 pub(crate) use loading::Loading;
 pub(crate) use saves::{NOT_WHOLE, Saved, Saves};
+pub(crate) use set_aside::keep_slots;
 pub(crate) use spill::run as run_spill;
 pub(crate) use temporary::temporary_name;
 
@@ -39,6 +43,7 @@ pub(crate) struct Persistence {
     pub(crate) saves: Saves,
     pub(crate) aof: Aof,
     pub(crate) loading: Loading,
+    pub(crate) set_aside: set_aside::SetAside,
     /// Held while the disk's state is read and published, so that no old state is published last.
     judging_disk: Mutex<()>,
     claims: Mutex<sharing::Claims>,
@@ -51,6 +56,7 @@ impl Persistence {
             saves: Saves::new(),
             aof: Aof::new(),
             loading: Loading::default(),
+            set_aside: Default::default(),
             judging_disk: Mutex::new(()),
             claims: Mutex::default(),
         }
@@ -62,6 +68,7 @@ impl Persistence {
             saves: self.saves.status(server),
             aof: self.aof.status(server),
             load: self.loading.status(),
+            set_aside: self.set_aside.status(),
         }
     }
 
@@ -71,6 +78,7 @@ impl Persistence {
         self.claims.lock().check(&server.engine.config(), has_saved);
         self.saves.tick(server);
         self.aof.tick(server);
+        self.set_aside.tick(server);
     }
 
     /// Has writes know whether the disk takes what is to be kept.

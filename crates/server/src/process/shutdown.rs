@@ -204,6 +204,7 @@ fn prepare(server: &Arc<Server>) -> Option<Ending> {
             linger(server, engine.has_maintenance_listeners());
         }
     }
+    announce_stop(server, true);
     leave_in_sync_set(server);
     engine.set_mode(Mode::WRITES_PAUSED, true);
     if let Some(ending) = await_commands(server)
@@ -239,10 +240,8 @@ fn resume(server: &Server) {
             "Errors trying to shut down the server. Check the logs for more information."
         );
     }
-    server.change_commit(usize::MAX, |commit, _| {
-        commit.set_limit(None);
-        commit.set_leaving(false);
-    });
+    server.change_commit(usize::MAX, |commit, _| commit.set_limit(None));
+    announce_stop(server, false);
     server.engine.set_mode(Mode::WRITES_PAUSED | Mode::STOPPING, false);
     server.wake_waiting();
     for client in clients {
@@ -302,15 +301,19 @@ fn finish_transactions(server: &Server) {
     }
 }
 
-/// An in-sync replica has its primary remove it. Writes would otherwise wait for a timeout.
+/// Tells the shard whether this node is about to end.
+fn announce_stop(server: &Server, is_stopping: bool) {
+    if let Some(cluster) = &server.cluster {
+        server.change_commit(usize::MAX, |commit, _| commit.set_stopping(is_stopping));
+        cluster.event(Event::Stopping(is_stopping));
+    }
+}
+
+/// An in-sync replica goes on acknowledging while its primary removes it, so that no write waits.
+/// The primary of an idle shard keeps it.
 fn leave_in_sync_set(server: &Server) {
     let Some(cluster) = &server.cluster else { return };
-    let is_member = || cluster.sync_status().state == SyncState::InSync;
-    if is_member() {
-        server.change_commit(usize::MAX, |commit, _| commit.set_leaving(true));
-        server.receiver.wake();
-        wait_until(server, REMOVAL_TIMEOUT, || !is_member());
-    }
+    wait_until(server, REMOVAL_TIMEOUT, || cluster.sync_status().state != SyncState::InSync);
 }
 
 /// Makes the log's present end the last offset that this node acknowledges, and gives it.

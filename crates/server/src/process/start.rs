@@ -127,7 +127,7 @@ fn start(name: CalledAs, args: &[Vec<u8>], defaults: Config) -> Result<()> {
     let opened = open(&config, &own, &mut warnings);
     let Opened { users, encryption, listeners, administration, monitoring, cluster } =
         log_failure(&config, opened)?;
-    let (nodes_file, bus_listeners, core) = cluster;
+    let ClusterParts { bus_files, bus_listeners, core, has_damaged_identity } = cluster;
     let supervisor = Supervisor::of(&config);
     leave_the_terminal(&config, supervisor)?;
     announce(&config, &warnings, file.as_deref());
@@ -141,6 +141,9 @@ fn start(name: CalledAs, args: &[Vec<u8>], defaults: Config) -> Result<()> {
     };
     crate::system::title::set(&config, paths.config_file.as_deref());
     let server = make_server(&config, core, paths)?;
+    if has_damaged_identity {
+        server.persistence.set_aside.note_damaged_identity();
+    }
     server.adjust_oom_score();
     encryption.into_iter().for_each(|contexts| server.tls.set(contexts));
     crate::process::users::announce(&users);
@@ -154,16 +157,13 @@ fn start(name: CalledAs, args: &[Vec<u8>], defaults: Config) -> Result<()> {
     let quit = Arc::new(Flag::default());
     let mut threads = Threads::default();
     server.listeners.note_administrators(&administration);
-    let mut listeners = Some(listeners);
-    let io_thread =
-        |index| IoThread::new(index, Arc::clone(&server), listeners.take().unwrap_or_default());
-    let io = (0..io_threads).map(io_thread).collect::<std::io::Result<Vec<_>>>()?;
+    let io = make_io_threads(&server, io_threads, listeners)?;
     let admin = IoThread::new(io_threads, Arc::clone(&server), administration)?;
     let runtime = Control::runtime()?;
     // All have their descriptors now, of which clients may take the rest.
     spawn_io(io, &mut threads)?;
     threads.spawn("admin".to_owned(), move || admin.run(|| ()))?;
-    spawn_others(&server, &quit, &mut threads, runtime, (nodes_file, bus_listeners))?;
+    spawn_others(&server, &quit, &mut threads, runtime, (bus_files, bus_listeners))?;
     server.listeners.note(ListenerKind::Monitoring, &monitoring);
     server.monitoring.replace(Service::start(&server, monitoring)?);
     tracing::info!("Server initialized");
@@ -181,6 +181,16 @@ fn start(name: CalledAs, args: &[Vec<u8>], defaults: Config) -> Result<()> {
     drop(pid_file);
     tracing::info!("{} is now ready to exit, bye bye...", name.server());
     Ok(())
+}
+
+/// The first thread gets the listeners.
+fn make_io_threads(
+    server: &Arc<Server>,
+    count: usize,
+    mut listeners: Vec<Listener>,
+) -> std::io::Result<Vec<IoThread>> {
+    let make = |index| IoThread::new(index, Arc::clone(server), std::mem::take(&mut listeners));
+    (0..count).map(make).collect()
 }
 
 /// Sets the process' page size, directory and limits.
@@ -388,11 +398,19 @@ fn open_monitoring(config: &Config) -> Result<Vec<Listener>> {
     }
 }
 
-type ClusterParts = (Option<NodesFile>, Vec<Listener>, Option<Cluster>);
+/// The parts that only a node of a cluster has.
+#[derive(Default)]
+struct ClusterParts {
+    bus_files: Option<(NodesFile, SettingsFile)>,
+    bus_listeners: Vec<Listener>,
+    core: Option<Cluster>,
+    /// nodes.conf cannot be read, and the core is that of a new node.
+    has_damaged_identity: bool,
+}
 
 fn open_cluster(config: &Config, warnings: &mut Vec<String>) -> Result<ClusterParts> {
     if !config.cluster.enabled {
-        return Ok((None, Vec::new(), None));
+        return Ok(ClusterParts::default());
     }
     let settings = cluster_config(config);
     let port = settings.bus_port();
@@ -417,22 +435,36 @@ fn open_cluster(config: &Config, warnings: &mut Vec<String>) -> Result<ClusterPa
         ));
     }
     let seed = u64::from_le_bytes(random_bytes());
-    let mut core =
-        Cluster::new(settings, text.as_deref(), time::now(), seed).with_context(|| {
+    let loaded = Cluster::new(settings.clone(), text.as_deref(), time::now(), seed);
+    let has_damaged_identity = loaded.is_err();
+    let mut core = match loaded {
+        // A node that has lost its promises must not use its name again.
+        Err(error) if config.cluster.autopilot && !settings.seeds.is_empty() => {
+            warnings.push(format!("Corrupted cluster config file {}: {error}", path.display()));
+            Cluster::new(settings, None, time::now(), seed)?
+        }
+        loaded => loaded.with_context(|| {
             format!("Unrecoverable error: corrupted cluster config file {}", path.display())
-        })?;
+        })?,
+    };
     anyhow::ensure!(
         !core.is_arbiter_with_data(),
         "cluster-arbiter is set, but by {} this node has slots or is a replica. Start it without \
          cluster-arbiter, and move its slots away or send CLUSTER REPLICATE NO ONE.",
         path.display()
     );
-    file.settings.load(|content| core.load_settings(content))?;
+    let settings_file = SettingsFile::beside(path)?;
+    settings_file.load(|content| core.load_settings(content))?;
     // Before anything else: what this node has is known when its files are loaded.
     core.handle(time::now(), Event::Loading);
     let listeners = bind_at_start(config, port)?;
     anyhow::ensure!(!listeners.is_empty(), "The cluster bus needs an address in 'bind'.");
-    Ok((Some(file), listeners, Some(core)))
+    Ok(ClusterParts {
+        bus_files: Some((file, settings_file)),
+        bus_listeners: listeners,
+        core: Some(core),
+        has_damaged_identity,
+    })
 }
 
 fn announce(config: &Config, warnings: &[String], file: Option<&Path>) {
@@ -495,7 +527,7 @@ fn spawn_others(
     quit: &Arc<Flag>,
     threads: &mut Threads,
     runtime: tokio::runtime::Runtime,
-    (nodes_file, bus_listeners): (Option<NodesFile>, Vec<Listener>),
+    (bus_files, bus_listeners): (Option<(NodesFile, SettingsFile)>, Vec<Listener>),
 ) -> Result<()> {
     let first = server.mailboxes.len();
     let shared = || Arc::clone(server);
@@ -515,7 +547,7 @@ fn spawn_others(
     let (control, flag) = (shared(), Arc::clone(quit));
     // The control thread starts the applier's, which has the number after its own.
     threads.spawn("control".to_owned(), move || {
-        let (thread, bus) = (first + 1, (nodes_file, bus_listeners));
+        let (thread, bus) = (first + 1, (bus_files, bus_listeners));
         let run = Control::run(runtime, control, thread, bus, flag);
         if let Err(error) = run {
             tracing::error!("Fatal: the control thread failed: {error}");

@@ -287,7 +287,7 @@ fn carry_out(
                 }
             },
             SenderEffect::NeedsResync(node) => {
-                server.change_commit(thread, |commit, _| commit.needs_resync(node));
+                server.change_commit(thread, |commit, local| commit.needs_resync(node, local.now));
             }
             SenderEffect::StartSnapshot { eof_capable, contents } => {
                 stats.bump(|stats| &stats.full_syncs, 1);

@@ -20,7 +20,7 @@ use tessera_config::table::cluster::ClusterConfigSave;
 use tessera_config::table::persistence::AppendFsync;
 use tessera_engine::{DurableStatus, Mode};
 use tessera_replication::{Commit, CommitConfig, Gate, Local, Obstacle};
-use tessera_slot::{Stored, SyncRequest};
+use tessera_slot::{Impairment, Stored, SyncRequest};
 
 /// The gate, as all threads read it.
 pub(crate) struct SharedGate(CachePadded<AtomicCell<Gate>>);
@@ -73,6 +73,8 @@ pub(crate) struct Commits {
     /// [`Commit::level`] and [`Commit::awaits_nobody`].
     level: AtomicCell<Stored>,
     awaits_nobody: AtomicBool,
+    /// [`Commit::keeps_stopped_member`].
+    keeps_stopped_member: AtomicBool,
     /// By I/O thread.
     pub(crate) figures: Box<[CachePadded<HeldFigures>]>,
 }
@@ -86,6 +88,7 @@ impl Commits {
             gate: Arc::default(),
             level: AtomicCell::default(),
             awaits_nobody: AtomicBool::new(false),
+            keeps_stopped_member: AtomicBool::new(false),
             figures: (0..threads).map(|_| CachePadded::default()).collect(),
         }
     }
@@ -116,6 +119,11 @@ impl Commits {
         self.state.lock().sync = sync;
     }
 
+    /// Whether this node's disk is known to be slow.
+    pub(crate) fn has_slow_disk(&self) -> bool {
+        self.state.lock().sync.impairment == Some(Impairment::SlowDisk)
+    }
+
     /// Once a second or so: takes the mean of the waits since the last call.
     pub(crate) fn sample(&self) {
         let now = (self.sum(|it| &it.waits), self.sum(|it| &it.waited));
@@ -133,6 +141,14 @@ impl Server {
     /// Moves the commit on: the log, the file, the time or a directive has changed.
     pub(crate) fn look_at_commit(&self) {
         self.change_commit(usize::MAX, |_, _| {});
+    }
+
+    /// A client waits for a commit, so a member that has shut down must leave the set.
+    #[inline]
+    pub(crate) fn note_waiting(&self) {
+        if self.commits.keeps_stopped_member.load(Relaxed) {
+            self.change_commit(usize::MAX, |commit, local| commit.note_waiting(local.now));
+        }
     }
 
     /// Tells the commit something, and publishes what follows. The I/O thread `own` looks at the
@@ -165,6 +181,9 @@ impl Server {
         set_mode(Mode::IN_SYNC, commit.is_on());
         if commits.awaits_nobody() != commit.awaits_nobody() {
             commits.awaits_nobody.store(commit.awaits_nobody(), Release);
+        }
+        if commits.keeps_stopped_member.load(Relaxed) != commit.keeps_stopped_member() {
+            commits.keeps_stopped_member.store(commit.keeps_stopped_member(), Relaxed);
         }
         let has_new_level = commits.level() != commit.level();
         if has_new_level {
@@ -202,7 +221,8 @@ impl Server {
             syncs_always: files.appendonly && files.appendfsync == AppendFsync::Always,
         };
         let file = self.persistence.aof.progress();
-        Local { now: time::boot(), end: self.engine.log.offset(), file, config }
+        let has_disk_error = self.engine.mode().intersects(Mode::DISK_ERROR);
+        Local { now: time::boot(), end: self.engine.log.offset(), file, has_disk_error, config }
     }
 
     /// The data and the replication log were replaced, under the exclusive global lock.

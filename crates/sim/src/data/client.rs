@@ -446,7 +446,9 @@ impl Simulation {
         let Some(Data { clients, oracle, .. }) = &mut self.data else { return Vec::new() };
         (clients.unread, clients.last_reads) =
             ((0..clients.keys.len()).collect(), oracle.operations.len());
-        clients.stop();
+        if std::mem::replace(&mut clients.are_stopped, true) {
+            (0..clients.clients.len()).for_each(|number| self.rest(number));
+        }
         let unread = |sim: &Simulation| -> Vec<String> {
             let clients = sim.data.iter().map(|data| &data.clients);
             let keys = clients.flat_map(|all| all.unread.iter().map(|&key| &all.keys[key]));

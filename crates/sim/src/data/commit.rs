@@ -28,7 +28,7 @@ impl Node {
             syncs_always: self.options.append_fsync == Some(AppendFsync::Always),
         };
         let (now, end) = (ctx.now.mono, self.engine.log.offset());
-        Local { now, end, file: self.file_progress(ctx), config }
+        Local { now, end, file: self.file_progress(ctx), has_disk_error: false, config }
     }
 
     /// Tells the commit something, and publishes what follows.
@@ -91,6 +91,10 @@ impl Node {
             self.acknowledge(ctx);
         }
         self.release_replies(ctx);
+        let has_held = self.conns.values().any(|conn| !conn.held.is_empty());
+        if has_held && self.commit.keeps_stopped_member() {
+            self.change_commit(ctx, |commit, local| commit.note_waiting(local.now));
+        }
         for request in std::mem::take(&mut self.requests) {
             self.host.with_core(|core, now| core.handle(now, Event::InSync(request)));
         }

@@ -156,11 +156,11 @@ impl Node {
         file.written != file.synced && self.appender.as_ref().is_some_and(is_due)
     }
 
-    /// How long the file's next step takes, if it has one. `disk_delay` is the host's.
-    pub(crate) fn next_file_step(&self, disk_delay: u64, ctx: &mut Ctx<'_>) -> Option<u64> {
+    /// How long the file's next step takes, if it has one.
+    pub(crate) fn next_file_step(&self, sync_time: u64, ctx: &mut Ctx<'_>) -> Option<u64> {
         let (appender, file) = (self.appender.as_ref()?, ctx.file.as_ref()?);
         if appender.syncing.is_some() {
-            return Some(1 + disk_delay / 4);
+            return Some(sync_time);
         }
         (file.written != self.mark() || self.wants_sync(file, ctx.now.mono))
             .then(|| ctx.rng.below(3))
@@ -205,6 +205,15 @@ impl Simulation {
             node.has_file_step = false;
             node.file_step(ctx);
         });
+    }
+
+    /// SIGTERM: the node tells its shard that it is about to shut down.
+    pub fn announce_stop(&mut self, host: HostId) {
+        self.note(host, "The operator sends SIGTERM");
+        self.with_node(host, |node, ctx| {
+            node.change_commit(ctx, |commit, _| commit.set_stopping(true));
+        });
+        self.deliver(host, Event::Stopping(true));
     }
 
     /// SHUTDOWN: the process ends with all of its data on disk, if it has a file.

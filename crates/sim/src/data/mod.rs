@@ -257,8 +257,8 @@ impl Simulation {
         node.close_killed(&mut ctx);
         node.refresh_digest();
         let is_idle = !node.has_file_step;
-        let file_step =
-            is_idle.then(|| node.next_file_step(machine.disk_delay, &mut ctx)).flatten();
+        let sync_time = 1 + machine.disk_delay / 4 + machine.sync_delay;
+        let file_step = is_idle.then(|| node.next_file_step(sync_time, &mut ctx)).flatten();
         node.has_file_step |= file_step.is_some();
         let outputs = ctx.out;
         let (core, has_acted, claimed) = node.host.take_back();
@@ -380,7 +380,10 @@ impl Simulation {
 
     /// The core wants something of the data.
     pub(crate) fn data_effect(&mut self, host: HostId, effect: &Effect) {
-        self.with_node(host, |node, ctx| node.effect(effect, ctx));
+        match self.hosts[host].process.as_mut().and_then(|it| it.deferred.as_mut()) {
+            Some(deferred) => deferred.push(effect.clone()),
+            None => self.with_node(host, |node, ctx| node.effect(effect, ctx)),
+        }
     }
 
     pub(crate) fn judge_promotion(&mut self, host: HostId) {

@@ -374,6 +374,11 @@ impl Node {
                     core.handle(now, tessera_cluster::Event::SlotChecked(check))
                 });
             }
+            Effect::SetAside(slots) => {
+                let has_keys = slots.iter().any(|slot| self.engine.keyspace.peek_len(slot) > 0);
+                ctx.oracle.counts.set_aside += u64::from(has_keys);
+                self.host.with_core(|core, now| core.handle(now, tessera_cluster::Event::SetAside));
+            }
             Effect::ResumeWrites => self.resume_writes(ctx),
             _ => {}
         }
@@ -392,7 +397,7 @@ impl Node {
     }
 
     fn follow(&mut self, primary: Option<HostId>, id: NodeId, ctx: &mut Ctx<'_>) {
-        let Some(primary) = primary else { return };
+        let Some(primary) = primary else { return self.stop_following(ctx) };
         drop(self.engine.enter_exclusive());
         self.engine.set_mode(Mode::REPLICA, true);
         self.engine.set_mode(Mode::READ_ONLY, true);

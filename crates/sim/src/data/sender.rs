@@ -91,7 +91,7 @@ impl Node {
                 SenderEffect::AckRequested => self.request_ack(ctx),
                 SenderEffect::Resumed(..) => ctx.oracle.counts.partial_syncs += 1,
                 SenderEffect::NeedsResync(node) => {
-                    self.change_commit(ctx, |commit, _| commit.needs_resync(node));
+                    self.change_commit(ctx, |commit, local| commit.needs_resync(node, local.now));
                 }
                 SenderEffect::StartSnapshot { contents, .. } => {
                     ctx.oracle.counts.full_syncs += 1;

@@ -4,7 +4,7 @@ use super::DEFAULT_SHARDS;
 use super::observe::Observation;
 use crate::autopilot::{Summary, VALID_FOR};
 use crate::core::Cluster;
-use crate::node::Support;
+use crate::node::{Node, Support};
 use crate::{AutopilotState, AutopilotStatus, LogLevel, SlowTransfer, VoterRule, voters};
 use tessera_plan::shape::{Action, Decision, Obstacle};
 use tessera_slot::NodeId;
@@ -45,13 +45,40 @@ impl Cluster {
         if self.nodes.size() == 0 {
             return Some("this node has not joined a cluster with slots yet");
         }
-        let may_be_needed = self.is_empty_primary()
-            && summary.state != AutopilotState::Paused
+        let is_unplaced = me.is_primary()
+            && me.slots.is_empty()
             && !me.announced.is_arbiter
-            && !summary.spares.contains(&me.id)
             && !self.autopilot.record.draining.contains(&me.id)
             && self.nodes.replicas_of(me.id).next().is_none();
-        self.unreadiness().or(may_be_needed.then_some("this node is waiting for its role"))
+        let may_be_needed = self.is_empty_primary()
+            && summary.state != AutopilotState::Paused
+            && !summary.spares.contains(&me.id);
+        // This node may have lost its disk. A roll must not go on to the shard's last copy.
+        let may_lack_copy = !self.autopilot.has_seen_all_copies && self.pause().is_none();
+        if let Some(why) = self.unreadiness() {
+            Some(why)
+        } else if is_unplaced && may_be_needed {
+            Some("this node is waiting for its role")
+        } else {
+            (is_unplaced && may_lack_copy).then_some("this node is new, and a shard lacks a copy")
+        }
+    }
+
+    /// Notes it once the leader has nothing to do, or every shard has its replicas in sync.
+    pub(super) fn note_copies(&mut self) {
+        if self.autopilot.has_seen_all_copies || self.nodes.size() == 0 {
+            return;
+        }
+        let summary = self.summary();
+        let is_in_sync = |node: &&Node| self.reaches(node.id) && !node.reported.is_out_of_sync;
+        let has_copies = |primary: &Node| {
+            is_in_sync(&primary)
+                && self.nodes.replicas_of(primary.id).filter(is_in_sync).count() >= summary.replicas
+        };
+        let knows_me = summary.spares.contains(&self.id());
+        self.autopilot.has_seen_all_copies = knows_me && summary.state == AutopilotState::Idle
+            || self.are_slots_served()
+                && self.nodes.iter().filter(|node| node.serves_slots()).all(has_copies);
     }
 
     /// A node's address for clients, or its id if it has none.

@@ -1,13 +1,14 @@
 //! Which nodes become members: empty ones join through the seeds, and other clusters stay apart.
 
 use crate::autopilot::message::{Message, Regard};
+use crate::autopilot::next_name;
 use crate::bus::{Extension, Header, MessageFlags, PingKind};
 use crate::context::Step;
 use crate::core::Cluster;
 use crate::node::{Address, Node, Source};
 use crate::{LinkId, LogLevel, LogTopic};
 use std::net::SocketAddr;
-use tessera_slot::NodeId;
+use tessera_slot::{NodeId, SlotSet};
 
 /// A node that knows no slots tries the seeds this often, in milliseconds...
 const JOIN_EVERY: u64 = 400;
@@ -16,7 +17,8 @@ const VISIT_EVERY: u64 = 5000;
 
 impl Cluster {
     pub(super) fn look_for_seeds(&mut self) {
-        if self.nodes.size() == 0 && self.may_join() {
+        // A node with damaged files asks the seeds whether the cluster does without them.
+        if self.nodes.size() == 0 && (self.may_join() || self.lost_data.damaged_since().is_some()) {
             self.autopilot.seeds.resolve(JOIN_EVERY, &mut self.context);
         } else if self.autopilot.leader.is_some() {
             self.autopilot.seeds.resolve(VISIT_EVERY, &mut self.context);
@@ -202,17 +204,20 @@ impl Cluster {
     }
 
     /// The cluster has replaced this node. It keeps its data while any slot is not served.
-    fn hear_retirement(&mut self, member: Address, is_dispensable: bool) {
-        if !is_dispensable || !self.is_autopilot_on() || self.lost_data.is_loading() {
+    pub(in crate::core) fn hear_retirement(&mut self, member: Address, is_dispensable: bool) {
+        if !is_dispensable || !self.is_autopilot_on() || self.lost_data.awaits_files() {
             let text = "The cluster has replaced this node. It keeps its old data until all slots \
                         are served and cluster-autopilot is on.";
             self.context.log_limited(LogTopic::Handshake, LogLevel::Warning, text);
             return;
         }
+        if !self.only_copy.allows_dropping(&SlotSet::FULL, &mut self.context) {
+            return;
+        }
         let text = "The cluster has replaced this node. It drops its old data, and joins again.";
         self.context.log(LogLevel::Warning, text);
         self.leave_cluster();
-        self.take_new_name();
+        self.take_new_name(next_name(self.id()));
         self.autopilot.joined_at = Some(self.context.now());
         self.membership().meet(member);
     }

@@ -4,10 +4,11 @@ use super::observe::Observation;
 use crate::autopilot::message::{Order, Poll, Task};
 use crate::autopilot::{Leader, Record, Summary, VALID_FOR};
 use crate::core::Cluster;
+use crate::node::Node;
 use crate::{AutopilotState, LogLevel, VoterRule};
 use std::collections::BTreeMap;
 use tessera_plan::shape::{Action, Decision, Obstacle, Purpose, next_steps};
-use tessera_slot::NodeId;
+use tessera_slot::{Millis, NodeId};
 
 /// The members are polled this often while steps are taken, in milliseconds...
 const BUSY_POLL: u64 = 90;
@@ -77,6 +78,7 @@ impl Cluster {
     }
 
     fn poll(&mut self, summary: Option<Summary>, mut orders: BTreeMap<NodeId, Order>) {
+        let cluster_time = self.agree_on_time();
         if let Some(order) = orders.remove(&self.id()) {
             self.take_order(self.id(), order);
         }
@@ -86,11 +88,23 @@ impl Cluster {
             if self.reaches(id) {
                 let order = orders.remove(&id);
                 self.autopilot.poll =
-                    Some(Poll { register, stamp, summary: summary.clone(), order });
+                    Some(Poll { register, stamp, summary: summary.clone(), order, cluster_time });
                 self.ping(id);
             }
         }
         self.autopilot.poll = None;
+    }
+
+    /// The Unix time of most hosts, by which this node judges its own clock too.
+    fn agree_on_time(&mut self) -> Option<u64> {
+        let now = self.context.clocks();
+        let (nodes, context) = (&self.nodes, &self.context);
+        let clocks = &mut self.autopilot.leader.as_mut()?.clocks;
+        clocks.note(nodes.my_id(), now.unix.0, now.mono);
+        let host_of = |id| nodes.get(id).filter(|_| nodes.reaches(id, context)).map(Node::host);
+        let time = clocks.agreed(now.mono, host_of)?;
+        self.fitness.note_cluster_time(Millis(time), now.mono);
+        Some(time)
     }
 
     /// Takes the next steps, and adds those of other nodes to `orders`. `None`: nothing is new.

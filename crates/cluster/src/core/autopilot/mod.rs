@@ -19,7 +19,7 @@ use crate::bus::{Extension, PingKind};
 use crate::node::{Node, ShardId, Support};
 use crate::settings::OWN_TICKET;
 use crate::{LogLevel, Unreadable, VoterRule};
-use tessera_slot::NodeId;
+use tessera_slot::{Millis, NodeId};
 
 /// The shape of a new cluster whose directives give none.
 const DEFAULT_SHARDS: u16 = 3;
@@ -36,7 +36,7 @@ impl Cluster {
 
     fn standing(&self) -> Standing {
         let knows_slots = self.nodes.iter().any(Node::serves_slots);
-        let has_data = self.autopilot.data.has_keys == Some(true) || self.lost_data.is_loading();
+        let has_data = self.autopilot.data.has_keys == Some(true) || self.lost_data.awaits_files();
         let invites = self.is_autopilot_on() && self.nodes.members().nth(1).is_some();
         Standing {
             cluster: self.voters.cluster_id,
@@ -89,12 +89,17 @@ impl Cluster {
         if let Some((leader, report)) = self.autopilot.leader.as_mut().zip(message.report) {
             leader.take_report(sender, report, now);
         }
-        let Some(Poll { register, stamp, summary, order }) = message.poll else { return };
+        let Some(Poll { register, stamp, summary, order, cluster_time }) = message.poll else {
+            return;
+        };
         if kind != PingKind::Ping || register != self.voters.register.name() {
             return;
         }
         if let Some(summary) = summary {
             self.autopilot.heard = Some((summary, now));
+        }
+        if let Some(unix) = cluster_time {
+            self.fitness.note_cluster_time(Millis(unix), now);
         }
         if let Some(order) = order {
             self.take_order(sender, order);
@@ -112,7 +117,10 @@ impl Cluster {
             self.autopilot.export = None;
         }
         if self.is_autopilot_on() {
-            let is_failing = self.autopilot.data.is_failing || self.lost_data.is_loading();
+            let is_failing = self.autopilot.data.is_failing
+                || self.lost_data.awaits_files()
+                || self.fitness.is_unfit(&self.context);
+            self.note_copies();
             self.autopilot.history.tick(&self.nodes, &self.context, is_failing);
             if self.nodes.size() > 0 && self.electorate().rule == VoterRule::Named {
                 self.adopt_cluster_id(self.voters.register.name());
@@ -199,7 +207,7 @@ impl Cluster {
         self.read_record().map_err(CommandError::UnreadableAutopilotRecord)?;
         let members: Vec<NodeId> = self.nodes.members().map(|node| node.id).collect();
         self.change_record(|record| {
-            record.draining.retain(|id| members.contains(id));
+            record.prune_drains(&members);
             if is_wanted {
                 record.draining.insert(id);
             } else {

@@ -73,12 +73,11 @@ impl Cluster {
     fn planned_member(&self, id: NodeId, ids: &[NodeId], reports: &Reports) -> Member {
         let absent = Member { place: self.place_of(id), is_down: true, ..Member::default() };
         let Some(node) = self.nodes.get(id) else { return absent };
-        let host_id = node.announced.voting.as_ref().map(|it| it.host.clone());
         let index = |id: NodeId| ids.binary_search(&id).ok();
         // A replica of an unknown primary is given as its own.
         let primary = node.primary().and_then(index).or(index(id));
         Member {
-            host: host_id.filter(|host| !host.is_empty()).unwrap_or_else(|| node.ip_text()),
+            host: node.host(),
             zone: node.announced.zone.clone(),
             is_arbiter: node.announced.is_arbiter,
             replica_of: if node.is_replica() { primary } else { None },

@@ -78,7 +78,8 @@ impl Cluster {
     fn take_over_on_order(&mut self, from: NodeId) -> Outcome {
         self.live_primary(from)?;
         require(self.nodes.me().is_replica_of(from), "the node has another primary")?;
-        require(self.is_eligible() && !self.autopilot.data.is_failing, "the node is unfit")?;
+        let is_failing = self.autopilot.data.is_failing || self.fitness.is_unfit(&self.context);
+        require(self.is_eligible() && !is_failing, "the node is unfit")?;
         let is_in_sync = self.unreadiness().is_none() && !self.in_sync.is_out_of_sync(self.id());
         require(is_in_sync, "the node is not in sync")?;
         self.context.log(LogLevel::Notice, "Manual failover request of autopilot accepted.");
@@ -101,11 +102,17 @@ impl Cluster {
         Ok(())
     }
 
+    fn require_other_copy(&mut self) -> Outcome {
+        let may_drop = self.only_copy.allows_dropping(&SlotSet::FULL, &mut self.context);
+        require(may_drop, "it is setting its data aside")
+    }
+
     fn leave_primary(&mut self, id: NodeId) -> Outcome {
         let primary = self.live_primary(id)?;
         let has_data = primary.is_healthy() && !primary.reported.is_out_of_sync;
         require(self.nodes.me().is_replica_of(id), "the node has another primary")?;
         require(has_data && !self.in_sync.is_member(self.id()), "its copy may be needed")?;
+        self.require_other_copy()?;
         self.leave_shard();
         Ok(())
     }
@@ -119,6 +126,7 @@ impl Cluster {
         require(is_new || self.are_slots_served(), "some slots are not served")?;
         require(self.retained_slots().is_empty(), "it has keys of an unfinished move")?;
         if me.is_replica() {
+            self.require_other_copy()?;
             self.leave_shard();
             return Ok(());
         }

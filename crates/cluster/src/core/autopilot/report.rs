@@ -50,7 +50,7 @@ impl Cluster {
     }
 
     /// Whether this node has a majority, and sees a live primary for each slot.
-    pub(super) fn are_slots_served(&self) -> bool {
+    pub(in crate::core) fn are_slots_served(&self) -> bool {
         let serves = |node: &&Node| {
             let has_data = !node.reported.is_out_of_sync && !node.reported.is_loading;
             has_data && node.is_healthy() && self.reaches(node.id)
@@ -61,10 +61,12 @@ impl Cluster {
         served == SLOT_COUNT && is_decided && !self.is_behind()
     }
 
-    /// Whether this node's configuration lets it become a primary.
+    /// Whether this node's configuration and its clock let it become a primary.
     pub(super) fn is_eligible(&self) -> bool {
         let config = self.context.config();
-        !config.replica_no_failover && config.autopilot.is_some_and(|it| it.is_sync_eligible)
+        !config.replica_no_failover
+            && config.autopilot.is_some_and(|it| it.is_sync_eligible)
+            && !self.fitness.has_wrong_clock(&self.context)
     }
 
     /// Why this node does not fill its role: a primary must lead, and a replica must keep up.
@@ -152,6 +154,7 @@ impl Cluster {
             counted: self.in_sync.is_committed().then(|| self.in_sync.counted()),
             refusal: autopilot.refusal.clone(),
             troubles: autopilot.history.troubles(&self.nodes, now),
+            unix_time: Some(self.context.clocks().unix.0),
             slow_transfers: autopilot.data.slow_transfers.clone(),
         })
     }

@@ -70,6 +70,11 @@ pub enum CommandError {
          TAKEOVER accepts their loss."
     )]
     OutOfSync,
+    #[error(
+        "ERR A full resync has emptied this replica, so it would replace every other copy by \
+         nothing. Use another node of the shard, or restart this one to load its files."
+    )]
+    Emptied,
     #[error("ERR A replica can't own slots")]
     SlotsOnReplica,
     #[error("ERR An arbiter holds no data: it takes no slots, has no replicas and is no replica")]

@@ -162,7 +162,8 @@ pub(super) fn reset(
 
 /// A new name, and epochs from the beginning.
 fn reset_identity(cluster: &mut Cluster) {
-    cluster.take_new_name();
+    let name = cluster.context.rng().node_id();
+    cluster.take_new_name(name);
     cluster.ownership().reset_epochs();
     let id = cluster.id();
     cluster.context.log(LogLevel::Notice, "configEpoch set to 0 via CLUSTER RESET HARD");

@@ -7,7 +7,7 @@ use crate::bus::Body;
 use crate::core::Cluster;
 use crate::describe::Reader;
 use tessera_resp::Value;
-use tessera_slot::NodeId;
+use tessera_slot::{NodeId, Offset};
 
 pub(super) fn replicate(
     cluster: &mut Cluster,
@@ -92,7 +92,8 @@ pub(super) fn failover(
         Some(b"takeover") => FailoverMode::Takeover,
         Some(_) => return Err(CommandError::Syntax),
     };
-    // A primary that is about to end, or whose disk fails, sends this to all of its replicas.
+    // A primary that is about to end sends this to all of its replicas. Up to release 0.3.0, so
+    // does one whose disk fails.
     let by = match argv.get(1..).unwrap_or_default() {
         [] => "user",
         [word, id] if word.eq_ignore_ascii_case(b"replicaid") || *word == b"IFWRITABLE" => {
@@ -127,6 +128,10 @@ pub(super) fn failover(
     }
     if mode == FailoverMode::Force && failed && cluster.in_sync.is_out_of_sync(cluster.id()) {
         return Err(CommandError::OutOfSync);
+    }
+    let is_emptied = cluster.progress.is_incomplete() && cluster.progress.offset() == Offset(0);
+    if mode == FailoverMode::Takeover && is_emptied {
+        return Err(CommandError::Emptied);
     }
     begin_failover(cluster, mode, id, (by, context.client));
     ok()

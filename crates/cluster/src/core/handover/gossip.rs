@@ -99,7 +99,7 @@ impl Cluster {
             match message {
                 Message::Entries(digest, table) => {
                     theirs = digest;
-                    self.learn(&table);
+                    self.learn_from_peer(&table);
                 }
                 Message::Request(slot, version) => self.take_request(sender, slot, version),
                 Message::Refusal(slot) => self.take_refusal(slot),

@@ -15,13 +15,13 @@ mod overrides;
 mod whole;
 
 use super::Cluster;
+use crate::LogLevel;
 use crate::context::Step;
 use crate::node::{Node, ShardId};
 use crate::ownership::entry::{Entry, Owner, Transfer};
 use crate::ownership::table::SlotTable;
 use crate::ownership::versions::Undecided;
 use crate::slot_sets::{common, minus, to_text, union};
-use crate::{Effect, LogLevel};
 pub use by_epoch::CannotTake;
 pub use by_key::{SlotCheck, SlotContent};
 use std::collections::BTreeMap;
@@ -32,6 +32,9 @@ pub use whole::{Release, ReleaseProgress};
 const DECLINE_AFTER: u64 = 1000;
 /// How often the voters are asked for the outcome of a release, in milliseconds.
 const ASK_EVERY: u64 = 500;
+
+/// Why the keys of lost slots are set aside.
+pub(super) const OVERRIDDEN_SLOTS: &str = "another shard has taken slots without a handover";
 
 /// The state of this node's handovers that a restart may forget.
 #[derive(Clone, Debug, Default)]
@@ -45,6 +48,8 @@ pub(super) struct Handovers {
     requests: BTreeMap<Slot, by_key::Request>,
     checks: BTreeMap<Slot, by_key::Check>,
     checks_begun: u64,
+    /// This shard's entries that another node's entries contradict.
+    contradicted: SlotTable,
 }
 
 impl Cluster {
@@ -170,15 +175,57 @@ impl Cluster {
         self.note_undecided();
         let held = self.held_slots();
         let incoming = self.open.undecided.incoming.clone();
+        let overrides = news.zip(self.entries(), |new, old| {
+            new.filter(|new| old.is_some_and(|old| new.overrides(old)))
+        });
         self.ownership().take_entries(&news);
         self.note_undecided();
         let gone = minus(&held, &self.held_slots());
+        if self.in_sync.is_on() {
+            let overridden = common(&gone, &overrides.slots(|_| true));
+            self.only_copy.mark(&overridden, OVERRIDDEN_SLOTS, &mut self.context);
+        }
         if !gone.is_empty() {
             self.give_up(&gone, &minus(&gone, &incoming));
         }
         let left = news.slots(|owner| !owner.is_binding());
         if self.nodes.me().slots.meets(&left) && self.nodes.is_mixed() {
             self.raise_epoch_for_tools();
+        }
+    }
+
+    /// Takes the entries of another node, except those that contradict this shard's own. Only
+    /// damage or two overrides at once produce such entries.
+    fn learn_from_peer(&mut self, entries: &SlotTable) {
+        let news = entries.newer_than(self.entries());
+        if news.is_empty() {
+            return;
+        }
+        let mine = Owner::Shard(self.nodes.me().shard);
+        let contradicted = self.entries().zip(&news, |known, new| {
+            known
+                .filter(|known| known.owner == mine && new.is_some_and(|it| it.contradicts(*known)))
+        });
+        self.learn(&news.zip(&contradicted, |new, own| if own.is_some() { None } else { new }));
+        self.handovers.contradicted = self.handovers.contradicted.merged(&contradicted);
+    }
+
+    /// Commits a higher version of the contradicted entries, which all other nodes then take.
+    fn reaffirm_slots(&mut self) {
+        if self.handovers.contradicted.is_empty() {
+            return;
+        }
+        let is_current = |own: Option<Entry>, known| if own == known { own } else { None };
+        self.handovers.contradicted = self.handovers.contradicted.zip(self.entries(), is_current);
+        let slots = self.handovers.contradicted.slots(|_| true);
+        if slots.is_empty() || !self.serves(&slots) {
+            return;
+        }
+        self.in_sync.prepare_proposals(&mut self.context);
+        if self.may_propose() {
+            let why = "because another node names another owner. Its nodes.conf may be damaged.";
+            self.log_slots(LogLevel::Warning, "Defending", &slots, why);
+            self.propose("Reaffirming", &slots, |entry| Some(entry?.reaffirmed()));
         }
     }
 
@@ -203,7 +250,12 @@ impl Cluster {
         } else if !is_sure || self.is_contested() {
             self.orphans.look(self.context.now());
         } else if self.nodes.me().is_primary() {
-            self.context.push(Effect::DropKeys(Box::new(minus(gone, &self.open.imported()))));
+            // A shard without a known primary may not exist. Its slots wait until one has spoken.
+            let unlisted = minus(gone, &self.nodes.assigned());
+            if !unlisted.is_empty() {
+                self.orphans.look(self.context.now());
+            }
+            self.drop_keys(minus(&minus(gone, &unlisted), &self.open.imported()));
         }
     }
 
@@ -236,6 +288,7 @@ impl Cluster {
         self.note_releases();
         if self.nodes.me().is_primary() {
             self.decide_releases();
+            self.reaffirm_slots();
             self.close_moved_slots();
         }
     }

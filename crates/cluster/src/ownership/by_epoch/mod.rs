@@ -38,6 +38,39 @@ pub(crate) struct EpochMoves {
 }
 
 impl EpochMoves {
+    /// The variables for nodes.conf, each after a blank.
+    pub(crate) fn to_vars(&self, has_imports: bool) -> String {
+        let mut text = String::new();
+        let claimants = self.claimants.to_text();
+        if !claimants.is_empty() {
+            text.push_str(&format!(" slotRivals {claimants}"));
+        }
+        if self.provisional.is_open() {
+            text.push_str(&format!(" provisionalSlots {}", self.provisional.sources.to_text()));
+        }
+        if self.has_successor && has_imports {
+            text.push_str(" hasSuccessor 1");
+        }
+        text
+    }
+
+    /// Reads a variable of nodes.conf, whose name is in lowercase. Unknown ones are skipped.
+    pub(crate) fn read_var(&mut self, name: &str, value: &str) -> Result<(), &'static str> {
+        match name {
+            "hassuccessor" => self.has_successor = value == "1",
+            "provisionalslots" => {
+                self.provisional.sources =
+                    StaleClaimants::parse(value).ok_or("provisionalSlots is malformed")?;
+                self.provisional.is_withdrawn = true;
+            }
+            "slotrivals" => {
+                self.claimants = StaleClaimants::parse(value).ok_or("slotRivals is malformed")?;
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
     /// Slots move from or to this shard without a handover.
     pub(crate) fn note_move(&mut self, nodes: &Nodes) {
         self.has_moved |= nodes.is_mixed();

@@ -362,8 +362,8 @@ fn to_the_core(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     Ok(())
 }
 
-/// A primary whose disk fails says IFWRITABLE in place of REPLICAID. A replica with the same fault
-/// would only hand the shard back.
+/// A primary of release 0.3.0 whose disk fails says IFWRITABLE in place of REPLICAID. A replica
+/// with the same fault would only hand the shard back.
 fn failover(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     if cx.session.is_primary
         && args.is(3, "ifwritable")

@@ -16,6 +16,15 @@ pub(crate) const DURABLE: Metrics = &[
     Metric::flag("sync_enabled", "Whether target-sync-replicas asks for durability.", |source| {
         of(source, |_| (source.config.replication.target_sync_replicas != 0).into())
     }),
+    Metric::flag("sync_impaired", "Whether this node is a poor primary.", |source| {
+        of(source, |it| it.sync.impairment.is_some().into())
+    }),
+    Metric::gauge("set_aside_copies", "Copies of data in the folder set-aside.", |source| {
+        of(source, |_| source.status.persistence.set_aside.copies)
+    }),
+    Metric::flag("set_aside_failing", "Whether such a copy cannot be written.", |source| {
+        of(source, |_| source.status.persistence.set_aside.is_failing.into())
+    }),
     Metric::gauge("sync_term", "The in-sync set's term.", |source| of(source, |it| it.sync.term)),
     Metric::gauge("sync_replicas", "In-sync replicas.", |source| {
         of(source, |it| it.sync.set.len().saturating_sub(1) as u64)

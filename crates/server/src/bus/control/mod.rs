@@ -1,7 +1,7 @@
 //! The control thread: a small async runtime with the bus' sockets and the timers of replication.
 
 mod autopilot;
-mod disk_failover;
+mod saving;
 mod settings;
 
 use super::apply::{Applier, Task, is_for_applier};
@@ -9,20 +9,19 @@ use super::filter::Verdict;
 use super::link::{self, Arrived, EVENTS, Inbox, Link};
 use super::secret::Greeting;
 use super::strangers::Strangers;
-use super::{ClusterHandle, NodesFile, Work};
+use super::{ClusterHandle, NodesFile, SettingsFile, Work};
 use crate::net::accept::Listener;
 use crate::net::outgoing::Route;
 use crate::server::Server;
-use crate::system::logging::{Limit, limited};
+use crate::system::logging::limited;
 use crate::system::time;
-use disk_failover::DiskFailover;
-use std::collections::{HashMap, VecDeque};
+use saving::{Saving, last_save};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Acquire;
 use std::time::Duration;
-use tessera_cluster::{Effect, Event, LinkDownReason, LinkId, NodesConf, PrimaryLink, SaveWay};
+use tessera_cluster::{Effect, Event, LinkDownReason, LinkId, PrimaryLink};
 use tessera_config::Config;
-use tessera_config::table::cluster::ClusterConfigSave;
 use tessera_engine::{Mode, PlannedMoves};
 use tessera_replication::PingSchedule;
 use tessera_slot::{Millis, Offset};
@@ -36,21 +35,8 @@ const TICK: u64 = 100;
 /// The same where there is neither a cluster nor a primary to look after: each look costs an idle
 /// server some of its rest.
 const QUIET_TICK: u64 = 250;
-/// nodes.conf is written at leisure at most this often, milliseconds.
-const LEISURE: u64 = 1000;
-/// nodes.conf follows its journal after so many milliseconds. A cutover has mostly ended by then
-/// (`tessera-bench moving --hand-overs 200`).
-const BEHIND_JOURNAL: u64 = 20;
-/// nodes.conf is replaced for so many durable saves in a row. More go to the journal first: a
-/// reshard causes several for each slot.
-const REPLACED_IN_A_ROW: u64 = 100;
-/// After those, nodes.conf is replaced once in so many milliseconds. It also follows the last save
-/// in the journal after that time, so it is behind by twice this at most.
-const REPLACED_EVERY: u64 = 250;
 /// The most events that are taken in before this node does what else is due.
 const EVENTS_PER_ITERATION: usize = 64;
-/// How long after a failure nodes.conf is written again, where nothing can be done before.
-const SAVE_RETRY: Duration = Duration::from_millis(100);
 
 /// The control thread.
 pub(crate) struct Control {
@@ -64,23 +50,14 @@ pub(crate) struct Control {
     inbox: Inbox,
     handshakes: link::Turnstile,
     next_accepted: u64,
-    file: Option<NodesFile>,
-    /// A nodes.conf that is to be written at leisure.
-    unsaved: Option<NodesConf>,
-    /// The file could not be written when that was tried last.
-    save_failed: bool,
-    /// `unsaved` is not written before this time.
-    save_at: Millis,
-    /// Whether this node suspected its primary when a write at leisure was last due.
-    suspected_primary: bool,
-    /// Limits how often durable saves replace nodes.conf.
-    replacements: Limit,
+    saving: Saving,
+    /// `None` outside cluster mode.
+    settings: Option<SettingsFile>,
     /// The state of replication that was last reported.
     reported: (Option<Offset>, Option<PrimaryLink>),
     /// Applies changes to this node's data and role; `None` outside cluster mode.
     applier: Option<Arc<Applier>>,
     ping: PingSchedule,
-    disk_failover: DiskFailover,
     planned: PlannedMoves,
     second_at: Millis,
     /// When to check next which retained slots are empty.
@@ -102,12 +79,12 @@ impl Control {
         tokio::runtime::Builder::new_current_thread().enable_all().build()
     }
 
-    /// Runs until `quit` is set. `file` and `listeners` are of the cluster, if there is one.
+    /// Runs until `quit` is set. `files` and `listeners` are of the cluster, if there is one.
     pub(crate) fn run(
         runtime: Runtime,
         server: Arc<Server>,
         thread: usize,
-        (file, listeners): (Option<NodesFile>, Vec<Listener>),
+        (files, listeners): (Option<(NodesFile, SettingsFile)>, Vec<Listener>),
         quit: Arc<crate::server::Flag>,
     ) -> std::io::Result<()> {
         let applier =
@@ -122,6 +99,7 @@ impl Control {
         let (events, arriving) = mpsc::channel(EVENTS);
         let period = u64::from(server.engine.config().replication.repl_ping_replica_period) * 1000;
         let now = time::monotonic();
+        let (file, settings) = files.unzip();
         let control = Control {
             checked_by: server.engine.config(),
             server,
@@ -131,16 +109,11 @@ impl Control {
             inbox: Inbox::new(events),
             handshakes: link::Turnstile::default(),
             next_accepted: 0,
-            file,
-            unsaved: None,
-            save_failed: false,
-            save_at: Millis(0),
-            suspected_primary: false,
-            replacements: Limit::new(REPLACED_IN_A_ROW, REPLACED_EVERY),
+            settings,
+            saving: Saving::new(file),
             reported: (None, None),
             applier: applier.clone(),
             ping: PingSchedule::new(now, period),
-            disk_failover: DiskFailover::default(),
             planned: PlannedMoves::default(),
             second_at: now,
             empty_slots_at: now,
@@ -205,13 +178,13 @@ impl Control {
             self.tick(cluster.as_deref());
         }
         // Work that waits for a disk which takes nothing is never done.
-        if !self.save_failed {
+        if !self.saving.has_failed {
             self.work();
         }
         if let Some(save) = cluster.and_then(|cluster| cluster.core.lock().last_save()) {
-            self.unsaved = Some(save);
+            self.saving.unsaved = Some(save);
         }
-        self.save_unsaved(true);
+        self.save_at_end();
         Ok(())
     }
 
@@ -266,7 +239,7 @@ impl Control {
         let next = cluster.core.lock().next_timeout();
         let at = self.tick_at.map_or(next, |at| at.min(next));
         self.tick_at = Some(at);
-        let at = if self.unsaved.is_some() { at.min(self.save_at) } else { at };
+        let at = self.saving.due().map_or(at, |due| at.min(due));
         at.since(time::monotonic()).min(TICK)
     }
 
@@ -363,8 +336,7 @@ impl Control {
         if self.server.engine.mode().intersects(Mode::IN_SYNC) {
             self.server.look_at_commit();
         }
-        self.disk_failover.tick(&self.server, cluster, self.thread, now);
-        self.save_unsaved(false);
+        self.save_at_leisure();
     }
 
     /// Lets the core stop sparing empty slots, unless their keys are being loaded. DEBUG RELOAD
@@ -433,97 +405,6 @@ impl Control {
                 }
             }
         }
-    }
-
-    /// Writes nodes.conf, now if that must be, else soon. False: it must be, cannot be, and the
-    /// server is to end.
-    ///
-    /// A vote or claim that is not on disk could be given twice. So while the disk takes nothing
-    /// this node does nothing either: the others see it as failed, and its clients are refused,
-    /// until there is room again. With `cluster-config-save-behavior best-effort` it goes on.
-    fn save(&mut self, conf: NodesConf) -> bool {
-        if !conf.durable {
-            self.unsaved = Some(conf);
-            return true;
-        }
-        let delay = match conf.way {
-            SaveWay::Journal => Some(BEHIND_JOURNAL),
-            SaveWay::Either if self.replacements.admit(time::monotonic()).is_none() => {
-                Some(REPLACED_EVERY)
-            }
-            SaveWay::Either | SaveWay::File => None,
-        };
-        if let Some(delay) = delay
-            && self.save_in_journal(&conf, delay)
-        {
-            return true;
-        }
-        self.unsaved = None;
-        while !self.write(&conf.text, true) {
-            // The journal needs no new blocks. So a primary with a full disk can still hand its
-            // shard over, and redirect its clients.
-            if self.server.engine.mode().contains(Mode::IN_SYNC | Mode::DISK_ERROR)
-                && conf.way != SaveWay::File
-                && self.save_in_journal(&conf, LEISURE)
-            {
-                return true;
-            }
-            if self.quit.is_set() {
-                return false;
-            }
-            let behavior = self.server.engine.config().cluster.config_save_behavior;
-            if behavior == ClusterConfigSave::BestEffort {
-                self.unsaved = Some(conf);
-                return true;
-            }
-            std::thread::sleep(SAVE_RETRY);
-        }
-        true
-    }
-
-    /// Writes the journal, which nodes.conf follows after `delay` milliseconds. True on success.
-    fn save_in_journal(&mut self, conf: &NodesConf, delay: u64) -> bool {
-        let is_saved = self.file.as_mut().is_some_and(|it| it.save_in_journal(&conf.text).is_ok());
-        if is_saved {
-            self.unsaved = Some(conf.clone());
-            self.save_at = time::monotonic().plus(delay);
-        }
-        is_saved
-    }
-
-    /// Writes the nodes.conf that may be written at leisure, if it is time or `now`. A failed write
-    /// is tried again.
-    fn save_unsaved(&mut self, now: bool) {
-        let time = time::monotonic();
-        if self.unsaved.is_none() || (!now && time < self.save_at) {
-            return;
-        }
-        self.save_at = time.plus(LEISURE);
-        // A replica that waits for a slow disk just now could lose the election to a stale one.
-        let suspects = self.server.cluster.as_ref().is_some_and(|it| it.suspects_primary());
-        let suspected = std::mem::replace(&mut self.suspected_primary, suspects);
-        if suspects && !suspected && !now {
-            return;
-        }
-        let Some(conf) = self.unsaved.take() else { return };
-        if !self.write(&conf.text, false) {
-            self.unsaved = Some(conf);
-        }
-    }
-
-    /// Writes nodes.conf. The first failure is logged, and the first success after it.
-    fn write(&mut self, text: &str, durable: bool) -> bool {
-        let Some(file) = &mut self.file else { return true };
-        let written = file.save(text, durable);
-        match &written {
-            Err(error) if !self.save_failed => {
-                tracing::warn!("Can't update cluster config file, trying again: {error:#}");
-            }
-            Ok(()) if self.save_failed => tracing::info!("Cluster config file updated again."),
-            _ => {}
-        }
-        self.save_failed = written.is_err();
-        !self.save_failed
     }
 
     /// Has something done about this node's data, role or answers.
@@ -607,6 +488,7 @@ impl Control {
             | Effect::RepeatMigrations(_)
             | Effect::CloseSlots(_)
             | Effect::CheckSlot(_)
+            | Effect::SetAside(_)
             | Effect::PauseWrites { .. } => unreachable!("the applier has it"),
         }
     }
@@ -618,26 +500,6 @@ fn is_news(reported: Option<PrimaryLink>, link: PrimaryLink) -> bool {
         (Some(PrimaryLink::Up { .. }), PrimaryLink::Up { .. }) => false,
         (reported, link) => reported != Some(link),
     }
-}
-
-/// The nodes.conf that is to be on disk before any of the work is done. A file holds all the
-/// promises of those before it: the commands of a transaction, and clients that come at the same
-/// time, share one.
-fn last_save(all: &mut VecDeque<Work>) -> Option<NodesConf> {
-    let mut last: Option<NodesConf> = None;
-    for work in all {
-        if let Work::Batch(batch) = work
-            && let Some(mut save) = batch.save.take()
-        {
-            // The way of a lazy save is ignored.
-            if let Some(before) = last.filter(|before| before.durable) {
-                save.way = if save.durable { save.way.max(before.way) } else { before.way };
-                save.durable = true;
-            }
-            last = Some(save);
-        }
-    }
-    last
 }
 
 async fn woken(cluster: Option<&ClusterHandle>) {

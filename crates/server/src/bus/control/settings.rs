@@ -1,6 +1,7 @@
 //! The control thread's part in the shared settings: it saves them, and passes the rest on.
 
-use super::{Control, SAVE_RETRY, Work};
+use super::saving::SAVE_RETRY;
+use super::{Control, Work};
 use crate::background::deferred::SettingsTask;
 use crate::system::logging::Limit;
 use crate::system::time;
@@ -15,11 +16,11 @@ impl Control {
     /// Saves the settings of all this work with one sync, before any of it is done. A failure is
     /// treated as in [`Control::save`], and so is the result.
     pub(super) fn save_settings(&mut self, all: &VecDeque<Work>) -> bool {
-        let Some(file) = &mut self.file else { return true };
+        let Some(file) = &mut self.settings else { return true };
         let mut has_changed = false;
         for effect in all.iter().flat_map(Work::effects) {
             if let Effect::SaveSettings(save) = effect {
-                file.settings.add(save);
+                file.add(save);
                 has_changed = true;
             }
         }
@@ -28,7 +29,7 @@ impl Control {
         }
         while !self.flush_settings() {
             if self.quit.is_set() {
-                self.save_failed = true;
+                self.saving.has_failed = true;
                 return false;
             }
             let behavior = self.server.engine.config().cluster.config_save_behavior;
@@ -43,10 +44,10 @@ impl Control {
     /// Writes the settings that are not on disk yet. True on success.
     pub(super) fn flush_settings(&mut self) -> bool {
         static COMPLAINTS: Limit = Limit::new(1, RELOG);
-        let Some(file) = &mut self.file else { return true };
-        let Err(error) = file.settings.flush() else { return true };
+        let Some(file) = &mut self.settings else { return true };
+        let Err(error) = file.flush() else { return true };
         if COMPLAINTS.admit(time::monotonic()).is_some() {
-            tracing::warn!("Can't update {}, trying again: {error}", file.settings.path.display());
+            tracing::warn!("Can't update {}, trying again: {error}", file.path.display());
         }
         false
     }

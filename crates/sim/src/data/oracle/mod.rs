@@ -128,6 +128,8 @@ pub struct Counts {
     pub aborted_transfers: u64,
     /// Full resynchronisations that have ended well.
     pub loads: u64,
+    /// Copies of a node's data that were set aside.
+    pub set_aside: u64,
     /// Replicas that were promoted.
     pub promotions: u64,
     /// Moments of a replication log that a second node was compared at.

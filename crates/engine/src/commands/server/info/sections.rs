@@ -227,6 +227,9 @@ fn durable_lines(sync: &tessera_cluster::SyncStatus, lines: &mut Lines) {
         lines.add("durable_writes_reason", flaw);
     }
     lines.add("sync_state", sync.state.word());
+    if let Some(impairment) = sync.impairment {
+        lines.add("sync_impairment", impairment.word());
+    }
     for (name, nodes) in [("sync_set", &sync.set), ("sync_waiting_for", &sync.waiting_for)] {
         if !nodes.is_empty() {
             lines.add(name, nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(","));

@@ -1,0 +1,155 @@
+//! This node's health: its status in pings, the offer of its role, and damaged files.
+
+use super::Cluster;
+use crate::LogLevel;
+use crate::context::Step;
+use crate::lost_data::gives_way;
+use crate::node::{Exclusion, Node};
+use crate::status::Status;
+use tessera_slot::{CommitHealth, Impairment, NodeId};
+
+/// Every node knows within this many milliseconds that a silent one does not reply, once it has
+/// pinged it.
+const NOTICED_WITHIN: u64 = 2000;
+
+impl Cluster {
+    /// This node's status, apart from what depends on the receiver.
+    pub(super) fn status(&self) -> Status {
+        let register = &self.voters.register;
+        Status {
+            run: Some(self.context.run()),
+            recoveries: register.record().map(|_| (register.name(), register.recoveries())),
+            ..self.nodes.me().status.clone()
+        }
+    }
+
+    pub(super) fn status_for(&self, receiver: &Node) -> Status {
+        let is_of_shard = receiver.shard == self.nodes.me().shard;
+        Status {
+            offer: self.fitness.offer().filter(|replica| *replica == receiver.id),
+            loaded: if is_of_shard { self.in_sync.loaded() } else { None },
+            marks: self.in_sync.marks_for(receiver),
+            ..self.status()
+        }
+    }
+
+    fn announce_to_shard(&mut self) {
+        let shard = self.nodes.me().shard;
+        self.broadcast_pong(|node| node.shard == shard && node.has_durable_writes());
+    }
+
+    pub(super) fn announce_stop(&mut self, is_stopping: bool) {
+        self.nodes.me_mut().status.is_stopping = is_stopping;
+        self.announce_to_shard();
+    }
+
+    pub(super) fn take_health(&mut self, health: CommitHealth) {
+        self.fitness.health = health;
+        self.tick_fitness();
+    }
+
+    pub(super) fn tick_health(&mut self) {
+        self.tick_fitness();
+        let missed = self.context.config().has_proxy_port.then(|| self.missed_slots());
+        self.nodes.me_mut().status.missed_slots = missed;
+        let since = self.misses_slots_since.unwrap_or(self.context.now());
+        self.misses_slots_since = (missed > Some(0)).then_some(since);
+    }
+
+    fn tick_fitness(&mut self) {
+        let members = self.in_sync.committed_replicas();
+        let asked = self.fitness.tick(&members, &self.nodes, &mut self.context);
+        let is_unfit = self.fitness.is_unfit(&self.context);
+        if std::mem::replace(&mut self.nodes.me_mut().status.is_unfit, is_unfit) != is_unfit {
+            self.announce_to_shard();
+        } else if let Some(replica) = asked {
+            self.ping(replica);
+        }
+    }
+
+    /// Stands for election if this node's primary asks for that.
+    pub(super) fn take_offer(&mut self, sender: NodeId) {
+        let me = self.nodes.me();
+        let is_asked = self.nodes.get(sender).is_some_and(|it| it.status.offer == Some(me.id));
+        if !is_asked || !me.is_replica_of(sender) || self.manual.is_under_way() {
+            return;
+        }
+        let is_fit = !self.fitness.is_unfit(&self.context) && !me.status.is_stopping;
+        if is_fit && me.may_stand() && self.in_sync.is_member(me.id) {
+            let text = "Forced failover primary request accepted: my primary is impaired.";
+            self.context.log(LogLevel::Notice, text);
+            let next = self.manual.begin_forced(&mut self.context);
+            self.act_on_manual_failover(next);
+        }
+    }
+
+    /// The slots whose primaries do not reply.
+    fn missed_slots(&self) -> usize {
+        let is_missed = |node: &&Node| !self.nodes.reaches(node.id, &self.context);
+        self.nodes.others().filter(is_missed).map(|node| node.slots.len()).sum()
+    }
+
+    /// Whether another node's proxy port reaches more slots than this one's. If a primary is down
+    /// for everybody, all have said so by then.
+    fn has_better_proxy(&self) -> bool {
+        let patience = self.context.config().node_timeout / 2 + NOTICED_WITHIN;
+        let is_lasting = |since| self.context.now().since(since) >= patience;
+        let own = self.nodes.me().status.missed_slots;
+        let is_better = |node: &Node| {
+            node.status.missed_slots.is_some_and(|missed| Some(missed) < own)
+                && node.reported.is_serving
+                && self.nodes.reaches(node.id, &self.context)
+        };
+        self.misses_slots_since.is_some_and(is_lasting) && self.nodes.others().any(is_better)
+    }
+
+    /// Why clients should use other nodes, although this one may be up to date.
+    pub fn unhealthiness(&self) -> Option<&'static str> {
+        match self.nodes.me().failover.exclusion {
+            Some(Exclusion::Duplicate) => Some("another process runs under this node's name"),
+            Some(Exclusion::Retired) => Some("the cluster has been recovered without this node"),
+            None if self.lost_data.damaged_since().is_some() => {
+                Some("this node's files are damaged, and no other copy serves its shard")
+            }
+            None if self.fitness.health.impairment == Some(Impairment::SlowDisk) => {
+                Some(Impairment::SlowDisk.description())
+            }
+            None => self
+                .has_better_proxy()
+                .then_some("this node cannot reach some primaries that other nodes reach"),
+        }
+    }
+
+    pub(super) fn damaged(&mut self) {
+        self.lost_data.damaged(self.context.now());
+        self.context.want(Step::State);
+        self.context.want(Step::Announce);
+    }
+
+    /// Whether another node may have this one's data. A node without nodes.conf asks its seeds.
+    pub fn may_have_other_copy(&self) -> bool {
+        let me = self.nodes.me();
+        !me.serves_slots() || self.nodes.others().any(|node| node.shard == me.shard)
+    }
+
+    /// Whether this node's damaged files may be set aside, since a healthy copy serves its slots.
+    pub fn may_replace_files(&self) -> bool {
+        let Some(since) = self.lost_data.damaged_since() else { return false };
+        // Until then the others may take this node's former process for a live primary.
+        let noticed_at = since.plus(self.context.config().node_timeout / 2 + NOTICED_WITHIN);
+        if self.served_without_me_at.is_some_and(|at| at >= noticed_at) {
+            return true;
+        }
+        let me = self.nodes.me();
+        let primary = me.primary().and_then(|id| self.nodes.get(id)).unwrap_or(me);
+        if primary.slots.is_empty() {
+            return self.are_slots_served();
+        }
+        primary.id != me.id
+            && primary.is_healthy()
+            && primary.reported.is_serving
+            && !primary.reported.is_out_of_sync
+            && !gives_way(primary, self.context.now())
+            && self.nodes.reaches(primary.id, &self.context)
+    }
+}

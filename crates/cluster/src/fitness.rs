@@ -1,0 +1,225 @@
+//! Whether this node should be a primary, and to whom it offers its role if it should not.
+//!
+//! One rule covers disk errors, slow disks, bad links and wrong clocks. An impaired primary names
+//! an in-sync replica in its pings, and that replica stands for election unless it is unfit itself.
+//! A node that has given its role away stays unfit for a time that doubles. So a fault that moves
+//! with the role, or that all nodes have, causes no series of failovers.
+
+use crate::LogLevel;
+use crate::context::Context;
+use crate::nodes::Nodes;
+use tessera_slot::{CommitHealth, Impairment, Millis, NodeId};
+
+/// How long a node is unfit after it has first given its role away, in milliseconds...
+const FIRST_REST: u64 = 30_000;
+/// ...and the longest such time.
+const LONGEST_REST: u64 = 3_600_000;
+/// A replica whose link was bad must reply on the bus this long before it gets the offer, in
+/// milliseconds. If it has just returned, its link will recover too.
+const STEADY_FOR: u64 = 1000;
+/// A clock that differs from the cluster's by more than this is wrong, in milliseconds.
+pub(crate) const CLOCK_TOLERANCE: u64 = 60_000;
+/// The cluster's time counts this long after it was heard, in milliseconds.
+const CLOCK_VALID_FOR: u64 = 60_000;
+
+/// The replica that is to take over.
+#[derive(Clone, Copy, Debug)]
+struct Offer {
+    to: NodeId,
+    since: Millis,
+    is_announced: bool,
+}
+
+/// This node's fitness to be a primary.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Fitness {
+    pub(crate) health: CommitHealth,
+    /// The Unix time of most hosts, and when it was that.
+    cluster_time: Option<(Millis, Millis)>,
+    offer: Option<Offer>,
+    /// When an offer was last announced.
+    offered_at: Option<Millis>,
+    /// The length of the last rest, and its end.
+    rest: (u64, Millis),
+    /// The impairment that was logged last.
+    logged: Option<Impairment>,
+}
+
+impl Fitness {
+    pub(crate) fn note_cluster_time(&mut self, unix: Millis, now: Millis) {
+        self.cluster_time = Some((unix, now));
+    }
+
+    pub(crate) fn has_wrong_clock(&self, context: &Context) -> bool {
+        let now = context.clocks();
+        self.cluster_time.is_some_and(|(unix, at)| {
+            let age = now.mono.since(at);
+            age < CLOCK_VALID_FOR
+                && unix.0.saturating_add(age).abs_diff(now.unix.0) > CLOCK_TOLERANCE
+        })
+    }
+
+    pub(crate) fn impairment(&self, context: &Context) -> Option<Impairment> {
+        self.health.impairment.or(self.has_wrong_clock(context).then_some(Impairment::WrongClock))
+    }
+
+    /// Whether another node should become the primary, if one can.
+    pub(crate) fn is_unfit(&self, context: &Context) -> bool {
+        self.impairment(context).is_some() || context.now() < self.rest.1
+    }
+
+    pub(crate) fn offer(&self) -> Option<NodeId> {
+        self.offer.filter(|offer| offer.is_announced).map(|offer| offer.to)
+    }
+
+    /// Looks at the offer. `members` are the replicas of the in-sync set that this node leads.
+    /// Returns the replica that must be pinged, since the offer to it has just begun.
+    pub(crate) fn tick(
+        &mut self,
+        members: &[NodeId],
+        nodes: &Nodes,
+        context: &mut Context,
+    ) -> Option<NodeId> {
+        let now = context.now();
+        let impairment = self.impairment(context);
+        self.log_change(impairment, context);
+        if nodes.me().is_replica() {
+            self.offer = None;
+            self.rest_after_offer(context);
+            return None;
+        }
+        let wanted = match impairment {
+            _ if !nodes.me().serves_slots() => &[],
+            Some(Impairment::WrongClock) => members,
+            _ => self.health.successors.as_slice(),
+        };
+        let can_take_over = |id: &NodeId| {
+            let is_fit = nodes.get(*id).is_some_and(|node| {
+                node.is_replica_of(nodes.my_id())
+                    && node.may_stand()
+                    && node.status.run.is_some()
+                    && !node.status.is_unfit
+                    && !node.status.is_stopping
+            });
+            is_fit && members.contains(id) && nodes.reaches(*id, context)
+        };
+        let candidates: Vec<NodeId> = wanted.iter().copied().filter(can_take_over).collect();
+        let timeout = context.config().manual_failover_timeout + STEADY_FOR;
+        let before = self.offer.map(|offer| offer.to);
+        self.offer.take_if(|it| !candidates.contains(&it.to) || now.since(it.since) >= timeout);
+        // The replicas are asked in turn.
+        let next = candidates.iter().find(|id| Some(**id) > before).or(candidates.first())?;
+        let offer = self.offer.get_or_insert(Offer { to: *next, since: now, is_announced: false });
+        if impairment == Some(Impairment::FewReplicas) && now.since(offer.since) < STEADY_FOR {
+            return None;
+        }
+        self.offered_at = Some(now);
+        if std::mem::replace(&mut offer.is_announced, true) {
+            return None;
+        }
+        let why = impairment?.description();
+        let text = format!("Asking in-sync replica {} to take over, because {why}.", offer.to);
+        context.log(LogLevel::Warning, text);
+        Some(offer.to)
+    }
+
+    /// Begins a rest if this replica has lost its role by an offer. The slow disk that has caused
+    /// the offer may have delayed the news.
+    fn rest_after_offer(&mut self, context: &Context) {
+        let now = context.now();
+        if self.offered_at.take().is_none_or(|at| now.since(at) >= FIRST_REST) {
+            return;
+        }
+        let (last, ended) = self.rest;
+        let is_forgiven = now.since(ended) >= LONGEST_REST;
+        let length = if is_forgiven { 0 } else { 2 * last }.clamp(FIRST_REST, LONGEST_REST);
+        self.rest = (length, now.plus(length));
+    }
+
+    fn log_change(&mut self, impairment: Option<Impairment>, context: &mut Context) {
+        if std::mem::replace(&mut self.logged, impairment) == impairment {
+            return;
+        }
+        match impairment.map(Impairment::description) {
+            Some(why) => context.log(LogLevel::Warning, format!("This node is impaired: {why}.")),
+            None => context.log(LogLevel::Notice, "This node is no longer impaired."),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::Role;
+    use crate::testing::{context, id, node, pass, three_shards};
+    use crate::{LinkId, status::Status};
+    use tessera_slot::RunToken;
+
+    const MEMBERS: [NodeId; 2] = [NodeId([4; 20]), NodeId([5; 20])];
+
+    /// Primary 1 with this impairment, which reaches both of its replicas.
+    fn impaired(impairment: Impairment) -> (Fitness, Nodes, Context) {
+        let mut nodes = three_shards(1);
+        for byte in [4, 5] {
+            let replica = node(&mut nodes, byte);
+            replica.links.reached = true;
+            replica.links.outbound = Some(LinkId::Outgoing(byte.into()));
+            replica.status = Status { run: Some(RunToken(1)), ..Status::default() };
+        }
+        let health = CommitHealth { impairment: Some(impairment), successors: MEMBERS.to_vec() };
+        (Fitness { health, ..Fitness::default() }, nodes, context())
+    }
+
+    #[test]
+    fn the_fit_replicas_are_asked_in_turn() {
+        let (mut fitness, mut nodes, mut context) = impaired(Impairment::SlowDisk);
+        assert_eq!(fitness.tick(&MEMBERS, &nodes, &mut context), Some(id(4)));
+        assert_eq!(fitness.tick(&MEMBERS, &nodes, &mut context), None);
+        assert_eq!(fitness.offer(), Some(id(4)));
+        pass(&mut context, 6000);
+        assert_eq!(fitness.tick(&MEMBERS, &nodes, &mut context), Some(id(5)));
+
+        [4, 5].into_iter().for_each(|byte| node(&mut nodes, byte).status.is_unfit = true);
+        assert_eq!(fitness.tick(&MEMBERS, &nodes, &mut context), None);
+        assert_eq!(fitness.offer(), None);
+    }
+
+    #[test]
+    fn a_replica_that_has_just_returned_gets_time_to_catch_up() {
+        let (mut fitness, nodes, mut context) = impaired(Impairment::FewReplicas);
+        assert_eq!(fitness.tick(&MEMBERS, &nodes, &mut context), None);
+        assert_eq!(fitness.offer(), None);
+        pass(&mut context, STEADY_FOR);
+        assert_eq!(fitness.tick(&MEMBERS, &nodes, &mut context), Some(id(4)));
+    }
+
+    #[test]
+    fn each_handover_doubles_the_time_in_which_the_role_does_not_return() {
+        let (mut fitness, mut nodes, mut context) = impaired(Impairment::SlowDisk);
+        let sick = fitness.health.clone();
+        for rest in [FIRST_REST, 2 * FIRST_REST, 4 * FIRST_REST] {
+            nodes.me_mut().role = Role::Primary;
+            fitness.health = sick.clone();
+            assert!(fitness.tick(&MEMBERS, &nodes, &mut context).is_some());
+            nodes.me_mut().role = Role::Replica { of: Some(id(4)) };
+            fitness.health = CommitHealth::default();
+            fitness.tick(&[], &nodes, &mut context);
+            pass(&mut context, rest - 1);
+            assert!(fitness.is_unfit(&context));
+            pass(&mut context, 1);
+            assert!(!fitness.is_unfit(&context));
+        }
+    }
+
+    #[test]
+    fn a_clock_is_wrong_while_the_clusters_time_is_known_to_differ() {
+        let (mut fitness, mut context) = (Fitness::default(), context());
+        let now = context.clocks();
+        fitness.note_cluster_time(now.unix.plus(CLOCK_TOLERANCE), now.mono);
+        assert_eq!(fitness.impairment(&context), None);
+        fitness.note_cluster_time(now.unix.plus(CLOCK_TOLERANCE + 1), now.mono);
+        assert_eq!(fitness.impairment(&context), Some(Impairment::WrongClock));
+        pass(&mut context, CLOCK_VALID_FOR);
+        assert_eq!(fitness.impairment(&context), None);
+    }
+}

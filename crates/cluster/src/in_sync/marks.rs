@@ -1,0 +1,106 @@
+//! Commit marks, which expose a member that has started from an old copy of its whole disk.
+//!
+//! Such a disk agrees with itself, and its incarnation is still in the record. So a primary tells
+//! its shard and its witnesses how far it has committed, and they save that at leisure. A restarted
+//! node whose log ends before the mark is no member, until it has caught up (`restart.rs`).
+//!
+//! ```text
+//! shard/term/offset
+//! ```
+
+use super::{InSync, Record, Saved};
+use crate::context::Context;
+use crate::node::{Node, ShardId};
+use crate::nodes::Nodes;
+use tessera_slot::{NodeId, Offset};
+
+/// Two saves of marks are this many milliseconds apart for each node of the cluster.
+const PER_NODE: u64 = 10;
+
+/// A commit offset of a shard. It counts while the record is of its term: an override may go on
+/// with less.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct CommitMark {
+    pub(crate) term: u64,
+    pub(crate) offset: Offset,
+}
+
+impl CommitMark {
+    pub(crate) fn to_text(self, shard: ShardId) -> String {
+        format!("{}/{}/{}", shard.0, self.term, self.offset)
+    }
+
+    /// Reads [`CommitMark::to_text`]; `None` if it is malformed.
+    pub(crate) fn parse(text: &str) -> Option<(ShardId, CommitMark)> {
+        let mut fields = text.splitn(3, '/');
+        let shard = ShardId(fields.next()?.parse().ok()?);
+        let term = fields.next()?.parse().ok()?;
+        Some((shard, CommitMark { term, offset: Offset(fields.next()?.parse().ok()?) }))
+    }
+}
+
+impl InSync {
+    fn record_of(&self, shard: ShardId) -> Option<&Record> {
+        self.registers.get(&shard)?.active()
+    }
+
+    /// The mark of a shard, if it is of the newest record's term.
+    pub(super) fn mark_of(&self, shard: ShardId) -> Option<CommitMark> {
+        let term = self.record_of(shard)?.ballot.term;
+        self.marks.get(&shard).copied().filter(|mark| mark.term == term)
+    }
+
+    fn is_witness(&self, node: NodeId, shard: ShardId) -> bool {
+        self.record_of(shard).is_some_and(|record| record.all_witnesses().any(|id| id == node))
+    }
+
+    /// The marks that a ping to this node carries.
+    pub(crate) fn marks_for(&self, receiver: &Node) -> Vec<(ShardId, CommitMark)> {
+        let is_elsewhere = receiver.shard != self.shard;
+        let own = (is_elsewhere && self.is_witness(receiver.id, self.shard)).then_some(self.shard);
+        let shards = own.into_iter().chain([receiver.shard]);
+        shards.filter_map(|shard| Some((shard, self.mark_of(shard)?))).collect()
+    }
+
+    /// Takes a mark that has come with the register of its shard.
+    pub(crate) fn take_mark(&mut self, shard: ShardId, mark: CommitMark, me: NodeId) {
+        let is_current = self.record_of(shard).is_some_and(|it| it.ballot.term == mark.term);
+        let is_kept = shard == self.shard || self.is_witness(me, shard);
+        if is_current && is_kept && self.mark_of(shard) < Some(mark) {
+            self.marks.insert(shard, mark);
+            self.has_unsaved_marks = true;
+        }
+    }
+
+    /// This primary has committed the log up to here.
+    pub(crate) fn note_committed(&mut self, reign: u64, offset: Offset, me: NodeId) {
+        let is_current = self.committed.as_ref().is_some_and(|set| set.reign == reign);
+        if let Some(record) = self.active().filter(|_| is_current) {
+            self.take_mark(self.shard, CommitMark { term: record.ballot.term, offset }, me);
+        }
+    }
+
+    /// Has the marks saved, less often in a large cluster, whose nodes.conf is long.
+    pub(crate) fn save_marks(&mut self, nodes: &Nodes, context: &mut Context) {
+        let is_due = context.now().since(self.marks_saved_at) >= PER_NODE * nodes.len() as u64;
+        if is_due && std::mem::take(&mut self.has_unsaved_marks) {
+            self.marks_saved_at = context.now();
+            context.save_lazily();
+        }
+    }
+
+    /// The variable `commitMarks` for nodes.conf, after a blank.
+    pub(super) fn marks_var(&self) -> Option<String> {
+        let text = |shard: &ShardId| Some(self.mark_of(*shard)?.to_text(*shard));
+        let texts: Vec<String> = self.marks.keys().filter_map(text).collect();
+        (!texts.is_empty()).then(|| format!(" commitMarks {}", texts.join(",")))
+    }
+}
+
+impl Saved {
+    /// Reads the value of `commitMarks`; `None` if it is malformed.
+    pub(crate) fn read_marks(&mut self, text: &str) -> Option<()> {
+        self.marks = text.split(',').map(CommitMark::parse).collect::<Option<_>>()?;
+        Some(())
+    }
+}

@@ -1,0 +1,166 @@
+//! The ping extension in which a node describes its process: words such as `name=value`, separated
+//! by single spaces. A reader skips the words that it does not know.
+//!
+//! The text changes rarely, so that compact packets can leave it out.
+
+use crate::bus::Extension;
+use crate::in_sync::CommitMark;
+use crate::node::ShardId;
+use std::fmt::{self, Write};
+use tessera_slot::{NodeId, Offset, RunToken};
+
+/// The most commit marks in a ping: those of the sender's and the receiver's shard.
+const MOST_MARKS: usize = 2;
+
+/// The sender's reason not to believe a ping.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Refusal {
+    /// It does not know the receiver's name.
+    Stranger,
+    /// It knows that name as this process, and the ping did not show that it came from there.
+    OtherRun(RunToken),
+    /// The same, and that process has replied since the receiver's first ping.
+    Duplicate(RunToken),
+}
+
+/// A node's description of its process.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Status {
+    pub(crate) run: Option<RunToken>,
+    /// It is shutting down.
+    pub(crate) is_stopping: bool,
+    /// Another node should become the primary, if one can.
+    pub(crate) is_unfit: bool,
+    /// The replica that is to replace this primary.
+    pub(crate) offer: Option<NodeId>,
+    /// This primary leads with the data of its files, which ended here.
+    pub(crate) loaded: Option<Offset>,
+    /// The slots whose primaries its proxy port cannot reach; `None`: it has no such port.
+    pub(crate) missed_slots: Option<usize>,
+    /// The name of its voters' register, and the recoveries that this has seen.
+    pub(crate) recoveries: Option<(NodeId, u64)>,
+    pub(crate) marks: Vec<(ShardId, CommitMark)>,
+    pub(crate) refusal: Option<Refusal>,
+    /// With a refusal: the sender sees a live primary for every slot.
+    pub(crate) are_slots_served: bool,
+}
+
+impl Status {
+    /// The status in a ping; `None` if it has none.
+    pub(crate) fn find(extensions: &[Extension]) -> Option<Status> {
+        extensions.iter().find_map(|extension| match extension {
+            Extension::Status(text) => Some(Status::parse(text)),
+            _ => None,
+        })
+    }
+
+    pub(crate) fn to_extension(&self) -> Extension {
+        let mut text = String::new();
+        self.write(&mut text).expect("a string has room");
+        text.pop();
+        Extension::Status(text)
+    }
+
+    /// Writes each word, and a space after it.
+    fn write(&self, out: &mut String) -> fmt::Result {
+        if let Some(RunToken(run)) = self.run {
+            write!(out, "run={run} ")?;
+        }
+        let flags = [
+            (self.is_stopping, "stopping "),
+            (self.is_unfit, "unfit "),
+            (self.are_slots_served, "served "),
+        ];
+        out.extend(flags.into_iter().filter_map(|(is_set, word)| is_set.then_some(word)));
+        if let Some(replica) = self.offer {
+            write!(out, "offer={replica} ")?;
+        }
+        if let Some(offset) = self.loaded {
+            write!(out, "loaded={offset} ")?;
+        }
+        if let Some(count) = self.missed_slots {
+            write!(out, "missed={count} ")?;
+        }
+        if let Some((register, count)) = self.recoveries {
+            write!(out, "recoveries={register}/{count} ")?;
+        }
+        for (shard, mark) in &self.marks {
+            write!(out, "commit={} ", mark.to_text(*shard))?;
+        }
+        match self.refusal {
+            None => Ok(()),
+            Some(Refusal::Stranger) => write!(out, "stranger "),
+            Some(Refusal::OtherRun(RunToken(run))) => write!(out, "other={run} "),
+            Some(Refusal::Duplicate(RunToken(run))) => write!(out, "duplicate={run} "),
+        }
+    }
+
+    /// A malformed word counts as unknown.
+    fn parse(text: &str) -> Status {
+        let mut status = Status::default();
+        for word in text.split(' ') {
+            let (name, value) = word.split_once('=').unwrap_or((word, ""));
+            let token = || value.parse().ok().map(RunToken);
+            match name {
+                "run" => status.run = token(),
+                "stopping" => status.is_stopping = true,
+                "unfit" => status.is_unfit = true,
+                "served" => status.are_slots_served = true,
+                "offer" => status.offer = value.parse().ok(),
+                "loaded" => status.loaded = value.parse().ok().map(Offset),
+                "missed" => status.missed_slots = value.parse().ok(),
+                "recoveries" => status.recoveries = recoveries(value),
+                "commit" if status.marks.len() < MOST_MARKS => {
+                    status.marks.extend(CommitMark::parse(value));
+                }
+                "stranger" => status.refusal = Some(Refusal::Stranger),
+                "other" => status.refusal = token().map(Refusal::OtherRun),
+                "duplicate" => status.refusal = token().map(Refusal::Duplicate),
+                _ => {}
+            }
+        }
+        status
+    }
+
+    /// Whether the cluster of this status has been recovered since that of another was current.
+    pub(crate) fn is_recovered_since(&self, other: &Status) -> bool {
+        let both = self.recoveries.zip(other.recoveries);
+        both.is_some_and(|(ours, theirs)| ours.0 == theirs.0 && ours.1 > theirs.1)
+    }
+}
+
+fn recoveries(text: &str) -> Option<(NodeId, u64)> {
+    let (register, count) = text.split_once('/')?;
+    Some((register.parse().ok()?, count.parse().ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::id;
+
+    #[test]
+    fn a_status_is_read_as_it_was_written() {
+        let full = Status {
+            run: Some(RunToken(7)),
+            is_stopping: true,
+            is_unfit: true,
+            offer: Some(id(1)),
+            loaded: Some(Offset(9)),
+            missed_slots: Some(0),
+            recoveries: Some((id(2), 1)),
+            marks: vec![(ShardId(id(3)), CommitMark { term: 4, offset: Offset(5) })],
+            refusal: Some(Refusal::Duplicate(RunToken(8))),
+            are_slots_served: true,
+        };
+        for status in [Status::default(), full] {
+            assert_eq!(Status::find(&[status.to_extension()]), Some(status));
+        }
+    }
+
+    #[test]
+    fn unknown_and_malformed_words_are_skipped() {
+        let expected = Status { run: Some(RunToken(1)), ..Status::default() };
+        assert_eq!(Status::parse("later=2 run=1 offer=x commit=1/2  recoveries="), expected);
+    }
+}
