@@ -63,6 +63,21 @@ groups:
           summary: "{{ $labels.instance }} cannot write its append-only file."
           runbook: docs/guides/troubleshooting.md#writes-are-not-durable
 
+      - alert: TesseraNodeImpaired
+        expr: redis_sync_impaired == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has a bad disk, link or clock."
+          runbook: docs/guides/troubleshooting.md#a-node-is-impaired
+
+      - alert: TesseraDataSetAside
+        expr: redis_set_aside_copies > 0 or redis_set_aside_failing == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps data in its folder set-aside."
+          runbook: docs/guides/troubleshooting.md#data-was-set-aside
+
       - alert: TesseraHostCritical
         expr: redis_cluster_host_critical == 1
         for: 15m

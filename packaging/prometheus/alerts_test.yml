@@ -98,6 +98,30 @@ tests:
           - labels: '{alertname="TesseraDiskFailing", job="a", instance="full"}'
             value: 1
 
+  - name: a node stays impaired, or sets data aside
+    interval: 1m
+    input_series:
+      - series: redis_sync_impaired{job="a", instance="sick"}
+        values: 1+0x60
+      - series: redis_sync_impaired{job="a", instance="hiccup"}
+        values: 0+0x8 1 1
+      - series: redis_set_aside_copies{job="a", instance="kept"}
+        values: 0+0x8 1 1
+      - series: redis_set_aside_copies{job="a", instance="full"}
+        values: 0+0x60
+      - series: redis_set_aside_failing{job="a", instance="full"}
+        values: 1+0x60
+    promql_expr_test:
+      - expr: count by (alertname, job, instance) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - labels: '{alertname="TesseraNodeImpaired", job="a", instance="sick"}'
+            value: 1
+          - labels: '{alertname="TesseraDataSetAside", job="a", instance="kept"}'
+            value: 1
+          - labels: '{alertname="TesseraDataSetAside", job="a", instance="full"}'
+            value: 1
+
   - name: a host is critical for longer than a restart
     interval: 1m
     input_series:

@@ -26,6 +26,12 @@ pub struct Durability {
     pub uncommitted_replies: i64,
     /// The recent mean time from a write to its commit, in microseconds.
     pub commit_latency: i64,
+    /// Why it is a poor primary, such as `slow-disk`; empty if it is not.
+    pub impairment: String,
+    /// The copies of its data in the folder `set-aside`.
+    pub set_aside_copies: i64,
+    /// It cannot write such a copy, and waits.
+    pub is_set_aside_failing: bool,
 }
 
 impl Durability {
@@ -45,6 +51,9 @@ impl Durability {
             held_replies: number("sync_held_replies"),
             uncommitted_replies: number("sync_uncommitted_replies"),
             commit_latency: number("sync_commit_latency_usec"),
+            impairment: text("sync_impairment").to_owned(),
+            set_aside_copies: number("set_aside_copies"),
+            is_set_aside_failing: number("set_aside_failing") == 1,
         })
     }
 
@@ -66,6 +75,8 @@ impl Durability {
             "held_replies": self.held_replies,
             "uncommitted_replies": self.uncommitted_replies,
             "commit_latency_usec": self.commit_latency,
+            "impairment": (!self.impairment.is_empty()).then_some(&self.impairment),
+            "set_aside_copies": self.set_aside_copies,
         })
     }
 }
@@ -90,7 +101,8 @@ mod tests {
         let info = "durable_writes:no\r\ndurable_writes_reason:replica b is old: 7.0\r\n\
                     sync_state:leading\r\nsync_term:3\r\nsync_set:a,b\r\nsync_waiting_for:\r\n\
                     sync_commit_offset:70\r\nsync_held_replies:2\r\n\
-                    sync_uncommitted_replies:1\r\nsync_commit_latency_usec:85\r\n";
+                    sync_uncommitted_replies:1\r\nsync_commit_latency_usec:85\r\n\
+                    sync_impairment:slow-disk\r\nset_aside_copies:4\r\n";
         let expected = json!({
             "holds": false,
             "reason": "replica b is old: 7.0",
@@ -102,6 +114,8 @@ mod tests {
             "held_replies": 2,
             "uncommitted_replies": 1,
             "commit_latency_usec": 85,
+            "impairment": "slow-disk",
+            "set_aside_copies": 4,
         });
         assert_eq!(Durability::read(info).map(|report| report.json()), Some(expected));
         let off = Durability::read("durable_writes:no\r\nsync_state:off\r\n");

@@ -9,6 +9,10 @@ use serde_json::{Value, json};
 use crate::survey::{NodeStatus, Survey};
 use crate::voting::Electorate;
 
+/// The risk of durable writes without `min-sync-replicas`.
+pub const LONE_PRIMARY_RISK: &str = "A primary that is cut off from its replicas goes on alone. If \
+                                     its host then fails, its shard is down until it returns.";
+
 /// A kind of failure domain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Domain {
@@ -73,6 +77,14 @@ pub fn forecasts(survey: &Survey) -> Vec<Forecast> {
         }
     }
     all
+}
+
+/// Whether the forecasts hold only for a sudden failure, since a primary may go on alone before it.
+pub fn allows_lone_primary(survey: &Survey) -> bool {
+    let is_durable = |node: &&NodeStatus| node.sync_settings.is_some_and(|it| it.target != 0);
+    let mut primaries =
+        survey.nodes.iter().filter(|node| !node.slots.is_empty()).filter(is_durable);
+    primaries.any(|node| required_replicas(node) == 0)
 }
 
 /// Why the nodes that are left could not serve all slots.
@@ -165,6 +177,17 @@ mod tests {
         for change in changes {
             assert_eq!(fatal(Rule::Named, change), "b: no eligible replica of 10.0.0.2:7000");
         }
+    }
+
+    #[test]
+    fn only_a_durable_primary_without_a_minimum_goes_on_alone() {
+        let with = |target, minimum| {
+            let mut survey = healthy();
+            let settings = SyncSettings { target, minimum, is_eligible: true };
+            survey.nodes[2].sync_settings = Some(settings);
+            allows_lone_primary(&survey)
+        };
+        assert_eq!([with(-1, 0), with(-1, 1), with(0, 0)], [true, false, false]);
     }
 
     #[test]

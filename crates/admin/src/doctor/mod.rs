@@ -5,6 +5,7 @@ mod backup;
 mod checkup;
 mod durable;
 mod handover;
+mod health;
 mod memory;
 mod outage;
 mod placement;
@@ -69,6 +70,7 @@ pub fn examine(survey: &Survey) -> Vec<Finding> {
     transfers::examine(survey, &mut find);
     placement::examine(survey, &mut find);
     durable::examine(survey, &mut find);
+    health::examine(survey, &mut find);
     checkup::examine(survey, &mut find);
     memory::examine(survey, &mut find);
     backup::examine(survey, &mut find);

@@ -110,8 +110,8 @@ fn show(cx: &Context<'_>, survey: &Survey, losses: &[String]) {
     losses.push("Shared settings and users, if any, may lose their latest changes.".to_owned());
     cx.report(Event::Losses(&losses));
     cx.warn(
-        "If those nodes still run, or start again with their files, there will be two clusters \
-         that both accept writes.",
+        "If those nodes still run, or start again with their files, there may be two clusters \
+         that both accept writes. With named voters, they stop once they reach a survivor.",
     );
 }
 

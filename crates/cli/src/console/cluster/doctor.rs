@@ -3,7 +3,7 @@
 use tessera_admin::doctor::{Finding, examine, json};
 use tessera_admin::ops::check;
 use tessera_admin::survey::Survey;
-use tessera_admin::survival::{Forecast, forecasts};
+use tessera_admin::survival::{Forecast, LONE_PRIMARY_RISK, allows_lone_primary, forecasts};
 
 use super::{Manager, Tone};
 use crate::console::screen;
@@ -36,7 +36,12 @@ fn survival_table(survey: &Survey) -> String {
         };
         rows.push([format!("{} {name}", domain.word()), outcome]);
     }
-    columns(&rows)
+    let mut table = columns(&rows);
+    if allows_lone_primary(survey) {
+        table += &format!("\n  {LONE_PRIMARY_RISK}\n");
+        table += "  Three copies with min-sync-replicas 1 prevent that.\n";
+    }
+    table
 }
 
 /// Asks every node for all that the findings need.
