@@ -12,6 +12,9 @@ image:
 # There are shards * (1 + replicas) + spares pods, and at least three, so that a majority survives.
 shards: 3
 replicas: 1
+# Writes are refused if fewer replicas would have them. For production, set this to 1 and replicas
+# to 2: any one machine may then fail in any way. At 0, a primary can go on as the only copy.
+minSyncReplicas: 0
 # A spare replaces a pod whose machine is down, and lets autopilot separate copies that share one.
 spares: 1
 

@@ -15,6 +15,10 @@ fn installed(layout: &Layout, file: &str) -> String {
 /// The lines that all nodes have.
 pub(super) fn common(layout: &Layout, password: &str, bus_secret: &str) -> String {
     let Layout { shards, replicas, .. } = layout;
+    let minimum = match layout.min_sync_replicas {
+        0 => String::new(),
+        count => format!("min-sync-replicas {count}\n"),
+    };
     let endpoint = if layout.has_names() { "hostname" } else { "ip" };
     let certificate = installed(layout, "node.crt");
     let key = installed(layout, "node.key");
@@ -32,7 +36,7 @@ cluster-preferred-endpoint-type {endpoint}
 
 # An acknowledged write is on the disks of all in-sync copies.
 target-sync-replicas -1
-appendonly yes
+{minimum}appendonly yes
 appendfsync always
 save \"\"
 

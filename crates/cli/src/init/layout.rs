@@ -7,6 +7,7 @@ use std::str::FromStr;
 use rustls::pki_types::DnsName;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use tessera_admin::survival::LONE_PRIMARY_RISK;
 
 use super::InitError;
 
@@ -74,6 +75,10 @@ pub(super) struct Choices {
     #[arg(long, alias = "cluster-replicas", value_name = "N")]
     #[arg(value_parser = clap::value_parser!(u8).range(1..=16))]
     replicas: Option<u8>,
+    /// Refuse writes that fewer replicas would have. With --replicas 2, a value of 1 lets any one
+    /// host fail in any way [default: 0]
+    #[arg(long, value_name = "N")]
+    min_sync_replicas: Option<u8>,
     /// The port of each host's first node. Its proxy port is 1000 above [default: 6379]
     #[arg(long)]
     port: Option<u16>,
@@ -94,6 +99,8 @@ pub(super) struct Layout {
     pub(super) first_hosts: Vec<String>,
     pub(super) shards: u16,
     pub(super) replicas: u8,
+    #[serde(default)]
+    pub(super) min_sync_replicas: u8,
     pub(super) port: u16,
     pub(super) names: Vec<String>,
     pub(super) config_dir: String,
@@ -114,6 +121,7 @@ impl Layout {
             first_hosts: hosts.iter().map(|host| host.name.clone()).collect(),
             shards: choices.shards.unwrap_or(u16::try_from(hosts.len()).unwrap_or(u16::MAX)),
             replicas: choices.replicas.unwrap_or(1),
+            min_sync_replicas: choices.min_sync_replicas.unwrap_or(0),
             port: choices.port.unwrap_or(6379),
             names: choices.names.clone(),
             config_dir: choices.config_dir.as_deref().unwrap_or("/etc/tessera").to_owned(),
@@ -151,6 +159,9 @@ impl Layout {
         if self.copies() > self.first_hosts.len() {
             return Err(InitError::TooManyCopies { copies: self.copies() });
         }
+        if self.min_sync_replicas > self.replicas {
+            return Err(InitError::TooFewReplicas(self.min_sync_replicas));
+        }
         let mut taken = BTreeSet::new();
         for port in self.nodes().flat_map(|it| [it.client, it.proxy, it.bus, it.metrics]) {
             if !(1..=u16::MAX.into()).contains(&port) || !taken.insert(port) {
@@ -180,7 +191,9 @@ impl Layout {
         const NAMES: &str = "Add the name to cluster.json, and run init with --renew";
         const FILES: &str = "Leave it out, and edit the new host's files instead";
         let differs = |new: &Option<String>, old: &str| new.as_ref().is_some_and(|it| it != old);
+        let minimum = choices.min_sync_replicas;
         let changes = [
+            ("--min-sync-replicas", minimum.is_some_and(|it| it != self.min_sync_replicas), SHAPE),
             ("--shards", choices.shards.is_some_and(|it| it != self.shards), SHAPE),
             ("--replicas", choices.replicas.is_some_and(|it| it != self.replicas), SHAPE),
             ("--name", choices.names.iter().any(|it| !self.names.contains(it)), NAMES),
@@ -196,6 +209,15 @@ impl Layout {
 
     pub(super) fn has_names(&self) -> bool {
         !is_address(&self.first_hosts[0])
+    }
+
+    /// The harm that the failure of one host can do; `None`: there is none.
+    pub(super) fn risk(&self) -> Option<&'static str> {
+        if self.min_sync_replicas == 0 {
+            return Some(LONE_PRIMARY_RISK);
+        }
+        let risk = "A shard refuses writes while one of its copies is down.";
+        (self.min_sync_replicas == self.replicas).then_some(risk)
     }
 
     fn copies(&self) -> usize {

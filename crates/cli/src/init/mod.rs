@@ -65,6 +65,10 @@ enum InitError {
     #[error("{copies} copies of each shard need at least {copies} hosts")]
     TooManyCopies { copies: usize },
     #[error(
+        "--min-sync-replicas {0} needs --replicas {0} or more, or every write would be refused"
+    )]
+    TooFewReplicas(u8),
+    #[error(
         "the client, proxy, bus and metrics ports of {nodes} nodes on a host do not fit with \
          --port {port}. Choose another port, or fewer shards"
     )]
@@ -157,4 +161,8 @@ fn explain(dir: &Path, layout: &Layout, outcome: &Outcome) {
     println!("\nClients need TLS with {}, and the password in {tools}.", path("ca.crt"));
     let first = layout.node(0);
     println!("They connect to port {}, or as cluster clients to {}.", first.proxy, first.client);
+    if let Some(risk) = layout.risk() {
+        println!("\n{risk}");
+        println!("With --replicas 2 --min-sync-replicas 1, any one host may fail in any way.");
+    }
 }

@@ -105,6 +105,19 @@ fn a_later_host_changes_no_file_and_gets_the_edits_and_all_seeds() {
 }
 
 #[test]
+fn the_minimum_is_written_only_if_it_is_asked_for() {
+    let temp = tempfile::tempdir().unwrap();
+    let dir = temp.path();
+    init(&dir.join("two"), "a b c").unwrap();
+    init(&dir.join("three"), "a b c --replicas 2 --min-sync-replicas 1").unwrap();
+    init(&dir.join("three"), "d").unwrap();
+    let all = files(dir);
+    assert!(!all[&dir.join("two/a/common.conf")].contains("min-sync-replicas"));
+    assert!(all[&dir.join("three/d/common.conf")].contains("\nmin-sync-replicas 1\n"));
+    assert!(all.contains_key(&dir.join("three/d/6381.conf")));
+}
+
+#[test]
 fn old_and_renewed_certificates_work_together() {
     let temp = tempfile::tempdir().unwrap();
     let dir = temp.path();
@@ -141,6 +154,7 @@ fn a_mistake_is_named_and_writes_nothing() {
     refuses("a b c:7000", "--port");
     refuses("a b 10.0.0.3", "all be names");
     refuses("a b c --replicas 3", "4 hosts");
+    refuses("a b c --min-sync-replicas 2", "needs --replicas 2");
     refuses("a b c --port 9120", "do not fit");
     refuses("a b c --port 60000", "do not fit");
     refuses("a b c --data-dir data", "absolute");
@@ -149,6 +163,7 @@ fn a_mistake_is_named_and_writes_nothing() {
     init(dir, "a b c").unwrap();
     refuses("d notes", "overwrites nothing");
     refuses("d --shards 4", "cluster config");
+    refuses("d --min-sync-replicas 1", "cluster config");
     refuses("--renew a d", "no folder");
     fs::write(dir.join("c/node.key"), "").unwrap();
     refuses("--renew", "c/node.key");

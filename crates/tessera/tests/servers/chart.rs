@@ -89,6 +89,7 @@ fn a_new_shape_restarts_no_pod_but_a_new_directive_does() {
 fn values_reach_their_objects() {
     let objects = render(
         "resources.limits.memory=1.5Gi,config.activedefrag=false,serviceMonitor.enabled=true,\
+         replicas=2,minSyncReplicas=1,\
          auth.existingSecret=mine,tls.existingSecret=mine,\
          backup.enabled=true,backup.s3.url=s3://bucket/prefix,backup.s3.existingSecret=aws",
     );
@@ -97,6 +98,7 @@ fn values_reach_their_objects() {
     assert!(backup.contains(r#""envFrom":[{"secretRef":{"name":"aws"}}]"#), "{backup}");
     let config = find(&objects, "ConfigMap")["data"]["tessera.conf"].as_str().unwrap();
     assert!(config.contains("\nmaxmemory 1104mb\nactivedefrag no\n"), "{config}");
+    assert!(config.contains(" -1\nmin-sync-replicas 1\nappendonly yes\n"), "{config}");
     assert!(objects.iter().all(|object| object["kind"] != "Secret"));
     let label = find(&objects, "ServiceMonitor")["spec"]["jobLabel"].as_str().unwrap();
     let nodes = objects.iter().find(|object| object["spec"]["clusterIP"] == "None").unwrap();
@@ -108,6 +110,7 @@ fn wrong_values_are_refused() {
     for (values, why) in [
         ("shard=4", "shard"),
         ("shards=0", "shards"),
+        ("minSyncReplicas=2", "exceeds replicas"),
         ("resources.limits.memory=512m", "memory"),
         ("resources.limits.memory=64Mi", "at least 128Mi"),
         ("config.requirepass=x", "set by the chart"),

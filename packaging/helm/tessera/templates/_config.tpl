@@ -42,6 +42,12 @@ tls-auto-reload-interval 10
 cluster-preferred-endpoint-type hostname
 cluster-databases 16
 target-sync-replicas -1
+{{- with .Values.minSyncReplicas }}
+{{- if gt (int .) (int $.Values.replicas) }}
+{{- fail "minSyncReplicas exceeds replicas, so every write would be refused" }}
+{{- end }}
+min-sync-replicas {{ . }}
+{{- end }}
 appendonly yes
 appendfsync always
 save ""

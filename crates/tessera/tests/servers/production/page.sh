@@ -32,8 +32,8 @@ await() {
 # Whether the cluster of a directory has so many shards, on as many hosts of which any may fail.
 has_shape() {
     tessera cluster call "$3:6379" cluster info --options "$1/tools.conf" | tee info &&
-        test "$(grep -c "^cluster_size:$2" info)" = $((2 * $2)) &&
-        test "$(grep -c "^cluster_known_nodes:$((2 * $2))" info)" = $((2 * $2)) &&
+        test "$(grep -c "^cluster_size:$2" info)" = $((3 * $2)) &&
+        test "$(grep -c "^cluster_known_nodes:$((3 * $2))" info)" = $((3 * $2)) &&
         tessera cluster doctor --options "$1/tools.conf" | tee doctor &&
         test "$(grep -c survives doctor)" = "$2"
 }
@@ -77,7 +77,7 @@ ip link set host3 down
 kill -KILL $(cat /run/hosts/host3/*.pid)
 await has_metric host1 "redis_cluster_host_critical 1"
 sed 's/^-h .*/-h host3/' prod/tools.conf > prod/lost.conf
-tessera cluster config get maxmemory --options prod/lost.conf | grep $((5 << 30))
+tessera cluster config get maxmemory --options prod/lost.conf | grep $((3 << 30))
 page "init prod host4"
 copy_and_start prod host4
 sed -i /host3/d /etc/hosts
@@ -107,5 +107,5 @@ await has_shape rescue 3 host6
 page "cluster restore"
 has_keys
 test "$(REDISCLI_AUTH=change-me tessera cli --user app -p 7379 mget greeting b)" = $'hello\n2'
-has_metric host7 "redis_memory_max_bytes $((5 << 30))"
+has_metric host7 "redis_memory_max_bytes $((3 << 30))"
 test ! -e "block$((block + 1))"
