@@ -10,6 +10,8 @@ from pathlib import Path
 from deadline import Deadline, StepFailed
 from resp import SLOTS, Address, Connections, Login
 
+REPLICAS = 2
+
 
 def pid_of(node: Address) -> int:
     return int(Path(f"/run/hosts/{node.host}/tessera@{node.port}.pid").read_text())
@@ -25,7 +27,8 @@ class Deployment:
         self.logs = logs
         # The nodes that should be running. Other threads read the list, so it is never modified.
         self.nodes: list[Address] = []
-        shell(f"tessera cluster init {name} {' '.join(hosts)} --shards {shards} > /dev/null")
+        shape = f"--shards {shards} --replicas {REPLICAS} --min-sync-replicas 1"
+        shell(f"tessera cluster init {name} {' '.join(hosts)} {shape} > /dev/null")
         words = Path(name, "tools.conf").read_text().split()
         self.login = Login(f"{name}/ca.crt", password=words[words.index("--pass") + 1])
         self.connections = Connections(self.login, timeout=30)
@@ -82,7 +85,7 @@ class Deployment:
         return self.connections.owners(self.nodes[0])
 
     def await_shape(self, shards: int, deadline: Deadline) -> None:
-        """Waits until autopilot is idle, and each of so many shards has a replica in sync."""
+        """Waits until autopilot is idle, and each of so many shards has its replicas in sync."""
         deadline.wait(lambda: self._unfinished(shards))
 
     def _unfinished(self, shards: int) -> str | None:
@@ -97,9 +100,18 @@ class Deployment:
         for primary in slots:
             if primary not in self.nodes:
                 return f"{primary} has not been replaced"
-            if self.connections.info(primary, "replication").get("sync_replicas") != "1":
-                return f"{primary} has no replica in sync"
+            if self.connections.info(primary, "replication").get("sync_replicas") != str(REPLICAS):
+                return f"{primary} has a replica that is not in sync"
         return None
+
+    def await_no_primary_on(self, host: str, deadline: Deadline) -> None:
+        witness = next(node for node in self.nodes if node.host != host)
+
+        def obstacle() -> str | None:
+            hosts = {owner.host for owner in self.connections.owners(witness)}
+            return f"{host} still has a primary" if host in hosts else None
+
+        deadline.wait(obstacle)
 
     def await_failed(self, count: int, deadline: Deadline) -> None:
         """Waits until every running node has marked so many others as failed."""

@@ -21,7 +21,7 @@ from deployment import Deployment
 from report import Report
 from resp import Address
 
-# Each of the six nodes has a producer and a worker at first.
+# The number of producers, and of workers. Each begins at another node.
 CLIENTS = 6
 # The keys are on different shards, so most commands are forwarded.
 QUEUES = ["jobs:a", "jobs:b", "jobs:c"]

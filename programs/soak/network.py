@@ -1,4 +1,4 @@
-"""Connects the hosts through `wire.c`, which delays packets and throttles transfers."""
+"""Connects the hosts through `wire.c`, which delays and drops packets, and throttles transfers."""
 
 import socket
 import statistics
@@ -74,10 +74,19 @@ class Network:
         yield
         self.unthrottle()
 
+    @contextmanager
+    def losing_packets(self, host: str, percent: int) -> Iterator[None]:
+        self._set(f"loss {number_of(host)} {percent}")
+        yield
+        self._set("loss 0 0")
+
     def unthrottle(self) -> None:
         self._throttle(0, 0, False, 0)
 
     def _throttle(self, senders: int, receivers: int, from_node: bool, rate: float) -> None:
+        self._set(f"throttle {senders} {receivers} {from_node:d} {rate}")
+
+    def _set(self, line: str) -> None:
         assert self.wire.stdin
-        self.wire.stdin.write(f"{senders} {receivers} {from_node:d} {rate}\n".encode())
+        self.wire.stdin.write(f"{line}\n".encode())
         self.wire.stdin.flush()

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 MB = 1_000_000
-STEPS = ["backup", "restart", "replace", "grow", "shrink", "restore"]
+STEPS = ["backup", "restart", "sicken", "replace", "grow", "shrink", "restore"]
 PREREQUISITES = {"shrink": "grow", "restore": "backup"}
 
 
@@ -21,6 +21,7 @@ class Options:
     write_mb: int = 5
     transfer_seconds: int = 120
     down_seconds: int = 10
+    sick_seconds: int = 60
     step_limit: int = 600
     directives: dict[str, str] = field(default_factory=dict)
     steps: list[str] = field(default_factory=lambda: STEPS)
@@ -38,6 +39,7 @@ SMALL = Options(
     write_mb=1,
     transfer_seconds=5,
     down_seconds=1,
+    sick_seconds=8,
     step_limit=180,
     directives={
         "repl-backlog-size": "128kb",
@@ -54,6 +56,7 @@ NUMBERS = {
     "write_mb": "MB written per second",
     "transfer_seconds": "how long a throttled transfer should take",
     "down_seconds": "how long a restarted node stays down",
+    "sick_seconds": "how long a host stays sick after its primaries have moved",
     "step_limit": "seconds after which a step has failed to end",
 }
 

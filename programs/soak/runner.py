@@ -46,7 +46,7 @@ def run(steps: Steps, options: Options) -> None:
         deadline = Deadline(options.step_limit)
         queue = JobQueue(steps.cluster, report)
         getattr(steps, name)(deadline)
-        queue.finish(deadline, is_planned=name != "replace")
+        queue.finish(deadline, is_planned=name not in ("sicken", "replace"))
         if not report.step.written_bytes:
             report.fail("no load", "no write was acknowledged")
         end_step(steps)

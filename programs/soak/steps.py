@@ -17,6 +17,9 @@ from network import CLIENTS, Network
 from options import MB, Options
 from report import Report
 from services import DESTINATION, await_minio
+from writers import TIMEOUT_SECONDS
+
+LOSS_PERCENT = 40
 
 
 class Steps:
@@ -77,6 +80,22 @@ class Steps:
         script.chmod(0o755)
         self.cluster.tool(deadline, "restart", "--exec", "./restart-node")
         self.cluster.await_shape(self.options.shards, deadline)
+
+    def sicken(self, deadline: Deadline) -> None:
+        """The host with the sorted set's primary loses packets, and the others must go on."""
+        cluster = self.cluster
+        sick = cluster.owners()[SET_SLOT].host
+        seconds = self.options.sick_seconds
+        with self.network.losing_packets(sick, LOSS_PERCENT):
+            cluster.await_no_primary_on(sick, deadline)
+            # A writer that waits for the old primary needs this long to give up.
+            time.sleep(TIMEOUT_SECONDS)
+            before = self.report.step.written_bytes
+            time.sleep(seconds)
+            rate = (self.report.step.written_bytes - before) / seconds / MB
+        if rate < self.options.write_mb / 2:
+            self.report.fail("no progress", f"{rate:.1f} MB/s were written while {sick} was sick")
+        cluster.await_shape(self.options.shards, deadline)
 
     def replace(self, deadline: Deadline) -> None:
         """The host with the sorted set's primary fails silently, and an empty one takes over."""

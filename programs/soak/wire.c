@@ -1,16 +1,17 @@
 // A router between the TUN devices wire1 to wire9, which have the addresses 10.0.0.1 to 10.0.0.9.
-// It delays every packet, and can limit the rate of single TCP connections. Unlike netem, it needs
-// no optional part of the kernel's traffic control.
+// It delays every packet, and can drop some or limit the rate of single TCP connections. Unlike
+// netem, it needs no optional part of the kernel's traffic control.
 //
 // Usage: wire DELAY_MICROSECONDS
 //
-// It prints a line once the devices exist. Each line of its input replaces the throttle:
+// It prints a line once the devices exist. Each line of its input replaces a setting:
 //
-//     SENDERS RECEIVERS FROM_NODE BYTES_PER_SECOND
+//     throttle SENDERS RECEIVERS FROM_NODE BYTES_PER_SECOND
+//     loss HOST PERCENT
 //
 // SENDERS and RECEIVERS have a bit for each host. With FROM_NODE 1, the limit applies to what a
-// node's port sends, and with 0 to what it receives. Nothing is dropped, so TCP's windows bound the
-// queue.
+// node's port sends, and with 0 to what it receives. The throttle drops nothing, so TCP's windows
+// bound the queue. The loss applies to the packets from and to one host.
 #define _GNU_SOURCE
 #include <err.h>
 #include <fcntl.h>
@@ -50,6 +51,10 @@ static struct {
     double rate;
 } throttle;
 
+static struct {
+    int host, percent;
+} loss;
+
 // One direction of a connection, by sender, receiver and the XOR of the ports.
 static struct flow {
     double paid_until; // When the bytes so far would have passed at the throttled rate.
@@ -81,7 +86,7 @@ static double departure(int sender, int receiver, const struct tcphdr *tcp, size
     int port = ntohs(throttle.from_node ? tcp->source : tcp->dest);
     double time = now();
     if ((throttle.senders >> sender & throttle.receivers >> receiver & 1) &&
-        (port == 6379 || port == 6380)) {
+        port >= 6379 && port <= 6381) {
         double earliest = time - BURST_BYTES / throttle.rate;
         flow->paid_until = later(flow->paid_until, earliest) + size / throttle.rate;
         time = later(time, flow->paid_until);
@@ -108,6 +113,7 @@ static void receive(int sender, double delay) {
         int receiver = ntohl(ip.daddr) & 0xff;
         if (ip.version != 4 || ip.protocol != IPPROTO_TCP || receiver < 1 || receiver > HOSTS)
             continue;
+        if ((sender == loss.host || receiver == loss.host) && rand() % 100 < loss.percent) continue;
         struct packet *packet = malloc(sizeof *packet + size);
         if (!packet) err(1, "malloc");
         packet->due = departure(sender, receiver, &tcp, size) + delay;
@@ -133,12 +139,13 @@ static double deliver(void) {
     return 60;
 }
 
-static void read_throttle(void) {
+static void read_setting(void) {
     char line[128];
     if (!fgets(line, sizeof line, stdin)) exit(0);
-    if (sscanf(line, "%u %u %u %lf", &throttle.senders, &throttle.receivers, &throttle.from_node,
-               &throttle.rate) != 4)
-        errx(1, "invalid throttle: %s", line);
+    if (sscanf(line, "loss %d %d", &loss.host, &loss.percent) == 2) return;
+    if (sscanf(line, "throttle %u %u %u %lf", &throttle.senders, &throttle.receivers,
+               &throttle.from_node, &throttle.rate) != 4)
+        errx(1, "invalid setting: %s", line);
 }
 
 int main(int count, char **arguments) {
@@ -156,7 +163,7 @@ int main(int count, char **arguments) {
         double left = deliver();
         struct timespec timeout = {left, (left - (long)left) * 1e9};
         if (ppoll(files, HOSTS + 1, &timeout, NULL) < 0) err(1, "ppoll");
-        if (files[0].revents) read_throttle();
+        if (files[0].revents) read_setting();
         for (int host = 1; host <= HOSTS; host++)
             if (files[host].revents & POLLIN) receive(host, delay);
     }
