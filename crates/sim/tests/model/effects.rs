@@ -13,6 +13,8 @@ pub(crate) enum Violation {
     Conflict,
     /// A replaced primary can reply to a read although it lacks an acknowledged write.
     StaleRead,
+    /// A record has no member but the sick node, so the shard depends on it.
+    DependsOnSickNode,
 }
 
 impl Model {
@@ -56,6 +58,10 @@ impl Model {
                 let stored = &mut state.witnesses[witness as usize];
                 (stored.promised, stored.record) = (0, 0);
             }
+        }
+        let newest = state.record(state.record_count - 1);
+        if self.sick_copies().includes(newest.members) {
+            return Err(Violation::DependsOnSickNode);
         }
         (0..self.nodes).try_for_each(|node| self.check(state, node))
     }

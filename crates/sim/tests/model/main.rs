@@ -5,7 +5,9 @@
 //! does, and whatever is safe here is safe with these restrictions too:
 //!
 //! - Any node may stand, step down, follow any primary or drop its data at any time. Timeouts and
-//!   the cluster's own election only choose among these steps.
+//!   the cluster's own election only choose among these steps. So does an impaired primary's offer
+//!   of its role.
+//! - A primary may keep or remove any member at any time, which covers a stopped member that stays.
 //! - There is no network. A record that was once written can arrive anywhere, at any later time or
 //!   never. That covers lost, repeated, delayed and reordered messages.
 //! - Witnesses hold no data. A node that is both shares one promise and one record between the two
@@ -24,7 +26,7 @@ mod search;
 mod state;
 mod voters;
 
-use effects::Violation::{LostWrite, StaleRead};
+use effects::Violation::{DependsOnSickNode, LostWrite, StaleRead};
 use rules::{Model, Rule};
 use search::search;
 use state::{Log, Record, Set, State, copy};
@@ -42,6 +44,7 @@ const BASE: Model = Model {
     writes: 1,
     losses: 0,
     leases: false,
+    sick: None,
     without: None,
 };
 const MAJORITY: Model = Model { witnesses: &[Set(0b111)], member_changes: 1, ..BASE };
@@ -58,6 +61,8 @@ const BOTH_CHANGES: Model =
 const JOINT: Model = Model { joining: Set(0b10), elections: 2, member_changes: 0, ..BOTH_CHANGES };
 const LEASES: Model = Model { nodes: 3, members: 3, leases: true, ..BASE };
 const SPARE_WITH_LEASES: Model = Model { leases: true, ..SPARE };
+const SICK_PRIMARY: Model =
+    Model { nodes: 3, members: 3, elections: 1, member_changes: 2, sick: Some(0), ..BASE };
 
 /// Checks the invariants in all states. One of those must be a `goal`, which shows that the model
 /// does not get stuck before it.
@@ -178,6 +183,14 @@ fn an_added_replica_does_not_outrun_a_lease() {
     });
 }
 
+#[test]
+fn a_sick_primary_leaves_a_member_that_can_replace_it() {
+    assert_safe_and_reaches(SICK_PRIMARY, |state| {
+        state.record_of(0).version == 2
+            && has_committed_all(state, SICK_PRIMARY, 1, |record| !record.members.has(0))
+    });
+}
+
 /// Each of these models is safe with all rules, as the tests above show.
 #[test]
 #[ignore = "full tier: long"]
@@ -209,6 +222,7 @@ fn every_rule_is_needed() {
         (Rule::WaitBeforeAdding, SPARE_WITH_LEASES, StaleRead),
         (Rule::WaitAfterRestart, LEASES, StaleRead),
         (Rule::WaitForEveryPrimary, LEASES, StaleRead),
+        (Rule::KeepMinimum, SICK_PRIMARY, DependsOnSickNode),
     ] {
         let Err(found) = search(&Model { without: Some(rule), ..model }, |_| ()) else {
             panic!("the model is safe without {rule:?}");

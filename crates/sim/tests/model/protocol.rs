@@ -100,6 +100,7 @@ impl Model {
                 let least = if self.winners_remove { Set::EMPTY.with(me) } else { all };
                 let choices = (least.0..=all.0).map(Set);
                 let choices = choices.filter(|set| all.includes(*set) && set.includes(least));
+                let choices = choices.filter(|set| self.may_shrink(all, *set));
                 steps.extend(choices.map(|members| Step::Win { basis, members }));
             }
         }
@@ -192,7 +193,9 @@ impl Model {
     fn member_steps(&self, state: &State, node: u8, primary: &Primary, steps: &mut Vec<Step>) {
         let members = state.record_of(node).members;
         for copy in members.without(state.copy_of(node)).iter() {
-            steps.push(Step::ChangeMembers { members: members.without(copy) });
+            if self.may_shrink(members, members.without(copy)) {
+                steps.push(Step::ChangeMembers { members: members.without(copy) });
+            }
         }
         if primary.admitted != Set::EMPTY {
             return steps.push(Step::ChangeMembers { members: members.union(primary.admitted) });

@@ -1,6 +1,6 @@
 //! The safety rules of the protocol, and the bounds of a search.
 
-use crate::state::Set;
+use crate::state::{Set, copy};
 
 /// A rule that a search can leave out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +57,8 @@ pub(crate) enum Rule {
     WaitAfterRestart,
     /// A primary that returns as a replica ends its own lease, and no other primary's.
     WaitForEveryPrimary,
+    /// A primary goes below `min-sync-replicas` only by removing a node that a quorum has lost.
+    KeepMinimum,
 }
 
 /// The bounds of a search. Node 0 is the first primary.
@@ -84,6 +86,8 @@ pub(crate) struct Model {
     pub(crate) losses: u8,
     /// Whether there are leases and reads under them.
     pub(crate) leases: bool,
+    /// The one node that is sick and may never return, if `min-sync-replicas` is 1.
+    pub(crate) sick: Option<u8>,
     /// The rule that is left out.
     pub(crate) without: Option<Rule>,
 }
@@ -92,5 +96,19 @@ impl Model {
     /// Whether the nodes keep this rule.
     pub(crate) fn keeps(&self, rule: Rule) -> bool {
         self.without != Some(rule)
+    }
+
+    /// The copies of the sick node.
+    pub(crate) fn sick_copies(&self) -> Set {
+        self.sick.map_or(Set::EMPTY, |node| Set::EMPTY.with(copy(node, 0)).with(copy(node, 1)))
+    }
+
+    /// Whether a primary may reduce its set to these members. Any replica may seem late to it, but
+    /// a quorum loses only the sick node.
+    pub(crate) fn may_shrink(&self, before: Set, after: Set) -> bool {
+        self.sick.is_none()
+            || !self.keeps(Rule::KeepMinimum)
+            || after.iter().count() > 1
+            || after.union(self.sick_copies()).includes(before)
     }
 }

@@ -6,6 +6,7 @@
 //! `transactions.rs` has the transactions that span shards.
 //! `nemesis.rs` chooses the random faults, and `tally.rs` counts what the runs have reached.
 //! `handover.rs` scripts faults at the steps of a slot's handover.
+//! `sick_hosts.rs` has machines that stay sick, and `disks.rs` copied, old and damaged disks.
 //! `controls.rs` shows that the checks can fail.
 //! `sweep.rs` runs many seeds on all cores.
 
@@ -13,12 +14,14 @@ mod anomalies;
 mod autopilot;
 mod coincidences;
 mod controls;
+mod disks;
 mod handover;
 mod hold_time;
 mod nemesis;
 mod operator;
 mod random;
 mod relay;
+mod sick_hosts;
 mod sweep;
 mod tally;
 mod transactions;

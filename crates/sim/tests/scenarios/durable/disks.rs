@@ -1,0 +1,119 @@
+//! Disks that are copied, restored from old snapshots or damaged, under autopilot.
+
+use super::sick_hosts::{THREE_COPIES, TWO_COPIES, any_primary, must_go_on_without, production};
+use super::{await_that, fail, hosts, must_be_safe, must_end_well};
+use crate::autopilot::{MACHINES, must_settle};
+use crate::night::test_seeds;
+use tessera_sim::{HostId, Simulation};
+
+fn has_logged(sim: &Simulation, host: HostId, text: &str) -> bool {
+    sim.log.iter().any(|(_, at, line)| *at == host && line.contains(text))
+}
+
+test_seeds!(copies_of_disks_do_not_disturb_the_originals, 8);
+fn copies_of_disks_do_not_disturb_the_originals(seed: u64) {
+    let mut sim = production(seed, TWO_COPIES);
+    let originals: Vec<HostId> = match seed % 3 {
+        0 => hosts(&sim).collect(),
+        1 => vec![any_primary(&mut sim)],
+        _ => sim.domain_of(0),
+    };
+    let copies: Vec<HostId> = originals.into_iter().map(|host| sim.clone_host(host)).collect();
+    let millis = sim.rng.below(2000);
+    sim.run_for(millis);
+    copies.iter().for_each(|&host| sim.start(host));
+    must_go_on_without(&mut sim, &copies, 10);
+    if let Some(host) = copies.iter().find(|&&it| !has_logged(&sim, it, "my files are a copy")) {
+        fail(&sim, &format!("host {host} does not know that it is a copy"));
+    }
+    copies.iter().for_each(|&host| sim.replace_node(host));
+    must_settle(&mut sim, TWO_COPIES);
+    assert_eq!(sim.read_all_keys(10_000), [""; 0]);
+    must_be_safe(&mut sim);
+}
+
+test_seeds!(a_machine_that_has_moved_is_found, 6);
+fn a_machine_that_has_moved_is_found(seed: u64) {
+    let mut sim = production(seed, TWO_COPIES);
+    let old = sim.domain_of(0);
+    if seed.is_multiple_of(2) {
+        sim.partition(&old);
+    }
+    old.iter().for_each(|&host| sim.cut_power(host));
+    for &host in &old {
+        let new = sim.clone_host(host);
+        sim.start(new);
+    }
+    await_that(&mut sim, "all nodes are ready", |sim| {
+        let mut nodes = hosts(sim).filter_map(|host| sim.cluster(host));
+        nodes.all(|node| node.autopilot_status().not_ready.is_none())
+    });
+    must_go_on_without(&mut sim, &old, 3);
+}
+
+test_seeds!(an_old_snapshot_does_not_replace_a_copy_that_boots_later, 9);
+fn an_old_snapshot_does_not_replace_a_copy_that_boots_later(seed: u64) {
+    let mut sim = production(seed, TWO_COPIES);
+    let [old, late] = [0, 1].map(|step| sim.domain_of((seed as usize + step) % MACHINES));
+    let images: Vec<_> = old.iter().map(|&host| (host, sim.disk_image(host))).collect();
+    sim.run_for(4000);
+    sim.write_back();
+    sim.run_for(1000);
+    images.into_iter().for_each(|(host, image)| sim.restore_disk(host, image));
+    hosts(&sim).for_each(|host| sim.cut_power(host));
+    hosts(&sim).filter(|host| !late.contains(host)).for_each(|host| sim.start(host));
+    sim.idle_for(20_000);
+    must_end_well(&mut sim);
+}
+
+test_seeds!(a_node_with_damaged_files_rejoins, 8);
+fn a_node_with_damaged_files_rejoins(seed: u64) {
+    let mut sim = production(seed, [TWO_COPIES, THREE_COPIES][seed as usize % 2]);
+    let host = sim.rng.below(sim.host_count() as u64) as HostId;
+    sim.damage_data(host);
+    sim.start(host);
+    must_end_well(&mut sim);
+    assert!(!sim.has_damaged_data(host));
+}
+
+test_seeds!(damaged_files_stay_while_no_other_copy_serves, 6);
+fn damaged_files_stay_while_no_other_copy_serves(seed: u64) {
+    let mut sim = production(seed, TWO_COPIES);
+    let primary = any_primary(&mut sim);
+    let shard = sim.shard_members(primary);
+    shard.iter().for_each(|&host| sim.kill(host));
+    let damaged = shard[seed as usize % 2];
+    sim.damage_data(damaged);
+    sim.start(damaged);
+    sim.idle_for(20_000);
+    if !sim.has_damaged_data(damaged) {
+        fail(&sim, "the files are gone");
+    }
+    must_end_well(&mut sim);
+}
+
+// A file of release 0.3.0 has no checksum, and neither has one that Redis has written since.
+test_seeds!(a_wrong_shard_id_without_a_checksum_deletes_no_keys, 8);
+fn a_wrong_shard_id_without_a_checksum_deletes_no_keys(seed: u64) {
+    let mut sim = production(seed, TWO_COPIES);
+    let victim = any_primary(&mut sim);
+    let shard = sim.shard_id(victim).unwrap().to_owned();
+    let is_unrelated = |it: &HostId| !sim.takes_writes(*it) && sim.shard_id(*it) != Some(&shard);
+    let host = hosts(&sim).find(is_unrelated).unwrap();
+    let mut file = sim.copy_of_disk(host).unwrap();
+    let checksum = file.find(" checksum ").unwrap();
+    file.replace_range(checksum..checksum + " checksum ".len() + 16, "");
+    let table = file.find(" slotVersions ").unwrap();
+    let digit = table + file[table..].find(&shard).unwrap() + 20;
+    // Entries of one version are ordered by their owners, so both directions matter.
+    let wrong = match (&file[digit..=digit], seed % 2) {
+        ("0", _) => "1",
+        ("f", _) => "e",
+        (_, 0) => "f",
+        _ => "0",
+    };
+    file.replace_range(digit..=digit, wrong);
+    sim.restore_old_disk(host, file);
+    sim.run_for(5000);
+    must_end_well(&mut sim);
+}
