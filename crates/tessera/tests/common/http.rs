@@ -1,15 +1,20 @@
 //! A client of HTTP that asks for one path.
 
 use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 
 use super::TEST_TIMEOUT;
 
 /// The status and the body of the reply to a GET; an error if nobody replies.
 pub(crate) fn get(port: u16, path: &str) -> std::io::Result<(u16, String)> {
-    let mut socket = TcpStream::connect(("127.0.0.1", port))?;
+    get_at(([127, 0, 0, 1], port).into(), path)
+}
+
+/// As [`get`], for a server on another host.
+pub(crate) fn get_at(address: SocketAddr, path: &str) -> std::io::Result<(u16, String)> {
+    let mut socket = TcpStream::connect(address)?;
     socket.set_read_timeout(Some(TEST_TIMEOUT))?;
-    write!(socket, "GET {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\nConnection: close\r\n\r\n")?;
+    write!(socket, "GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n")?;
     let mut reply = String::new();
     socket.read_to_string(&mut reply)?;
     let invalid = std::io::ErrorKind::InvalidData;

@@ -2,14 +2,13 @@
 //! come back at once.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use tessera_admin::view::{SeenNode, Shard};
 
 use crate::common::cluster::{Cluster, seen_by, tag_in};
 use crate::common::wire::{Reply, Wire};
-use crate::common::{TESSERA, eventually, installed};
+use crate::common::{TESSERA, eventually};
 
 /// Gone for less than the time in which the others are certain of it.
 const QUICK: Duration = Duration::from_millis(200);
@@ -199,34 +198,10 @@ fn restarts_of_others_do_not_stop_a_primary() {
     assert!(one_by_one <= LIMIT && together <= LIMIT, "{one_by_one:?}, {together:?}");
 }
 
-/// A library that makes fsync take as many milliseconds as a file in the working directory says.
-const SLOW_FSYNC: &str = r#"
-#define _GNU_SOURCE
-#include <dlfcn.h>
-#include <stdio.h>
-#include <unistd.h>
-int fsync(int fd) {
-    int (*next)(int) = (int (*)(int))dlsym(RTLD_NEXT, "fsync");
-    FILE *file = fopen("fsync-delay", "r");
-    long millis = 0;
-    if (file) {
-        if (fscanf(file, "%ld", &millis) != 1) millis = 0;
-        fclose(file);
-    }
-    if (millis > 0) usleep(millis * 1000);
-    return next(fd);
-}
-"#;
-
 /// The server with a disk that a test makes slow.
 fn server_with_slow_disk(dir: &Path) -> PathBuf {
     use std::os::unix::fs::PermissionsExt;
-    let compiler = installed("cc");
-    let (source, library) = (dir.join("slow.c"), dir.join("slow.so"));
-    std::fs::write(&source, SLOW_FSYNC).expect("writable");
-    let mut command = Command::new(compiler);
-    command.args(["-shared", "-fPIC", "-o"]).args([&library, &source]).arg("-ldl");
-    assert!(command.status().expect("it runs").success(), "the library does not compile");
+    let library = crate::sick::build_library(dir);
     let program = dir.join("server");
     let library = library.display();
     let script = format!("#!/bin/sh\nLD_PRELOAD={library} exec {TESSERA} \"$@\"\n");

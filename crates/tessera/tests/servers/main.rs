@@ -49,6 +49,7 @@ mod scripts;
 mod secrets;
 mod sentinel;
 mod server;
+mod sick;
 mod slot_clients;
 mod slot_faults;
 mod slot_imports;

@@ -302,6 +302,20 @@ impl Network {
         self.iptables(node, &format!("-A INPUT -p tcp --dport {port} {}", block.action()));
     }
 
+    /// The firewall of a node drops all packets to its client port from these nodes.
+    pub(crate) fn close_client_port(&self, node: u8, peers: &[u8]) {
+        for peer in peers.iter().map(|peer| self.ip(*peer)) {
+            self.iptables(node, &format!("-A INPUT -s {peer} -p tcp --dport {PORT} -j DROP"));
+        }
+    }
+
+    /// Gives a node a second address, and returns it.
+    pub(crate) fn add_address(&self, node: u8) -> Ipv4Addr {
+        let ip = self.ip(node + 100);
+        assert!(run(&format!("ip -n {}n{node} addr add {ip}/24 dev eth0", self.name)));
+        ip
+    }
+
     /// Triggers a node's earlier rules once it has sent or received a command with this word.
     pub(crate) fn trigger_at(&self, node: u8, word: &str) {
         let has_word = format!("-m string --algo bm --hex-string |0a|{word}|0d|");

@@ -1,0 +1,104 @@
+//! Hosts with bad links, disks or clocks, and hosts that do not return.
+
+use std::time::{Duration, Instant};
+
+use super::{FIRST_HOSTS, Hosts, THREE_COPIES, TWO_COPIES};
+use crate::common::eventually;
+use crate::network::{Block, Direction};
+use crate::voters::await_text;
+
+#[test]
+fn three_copies_survive_a_host_that_is_cut_from_a_replica_and_then_dies() {
+    let mut hosts = Hosts::start(3, THREE_COPIES);
+    let [primary, replica, third] = hosts.roles();
+    hosts.network.block(primary, &[replica], Direction::Both, Block::Drop);
+    hosts.write(&FIRST_HOSTS);
+    hosts.kill(primary);
+    hosts.write(&[replica, third]);
+    hosts.assert_serves_all(&[replica, third]);
+}
+
+#[test]
+fn three_copies_go_on_while_the_client_port_of_the_primary_stays_closed() {
+    let mut hosts = Hosts::start(3, THREE_COPIES);
+    let [primary, replica, third] = hosts.roles();
+    hosts.network.close_client_port(primary, &[replica, third]);
+    hosts.write(&[replica, third]);
+    hosts.assert_serves_all(&[replica, third]);
+    assert!(hosts.log(primary).contains("because too few in-sync replicas keep up"));
+}
+
+#[test]
+fn two_copies_return_from_a_clean_stop_without_their_primary() {
+    let mut hosts = Hosts::start(3, TWO_COPIES);
+    let [primary, replica, spare] = hosts.roles();
+    // The primary has every chance to remove its replica.
+    hosts.stop(&[replica]);
+    hosts.stop(&[primary, spare]);
+    hosts.boot(replica);
+    hosts.boot(spare);
+    hosts.write(&[replica, spare]);
+    hosts.assert_serves_all(&[replica, spare]);
+}
+
+#[test]
+fn a_primary_with_a_slow_disk_hands_over_and_is_reported() {
+    let mut hosts = Hosts::start(3, TWO_COPIES);
+    let [primary, replica, _] = hosts.roles();
+    hosts.set_fault(primary, "fsync-delay", 4000);
+    hosts.set_fault(primary, "fdatasync-delay", 4000);
+    let begun = Instant::now();
+    _ = hosts.network.ask(primary, "SET probe 1");
+    hosts.write(&[replica]);
+    println!("The replica has taken over after {:?}.", begun.elapsed());
+    hosts.assert_serves_all(&[replica]);
+    hosts.await_unready(primary, "the disk is too slow");
+    await_text(&hosts.line("doctor", replica), "is impaired: the disk is too slow");
+}
+
+#[test]
+fn a_proxy_port_is_unready_while_others_reach_a_primary_that_it_does_not() {
+    let hosts = Hosts::start(3, TWO_COPIES);
+    let [primary, replica, spare] = hosts.roles();
+    hosts.network.block(spare, &[primary], Direction::Both, Block::Drop);
+    hosts.await_unready(spare, "cannot reach some primaries");
+    eventually("the others are ready", || hosts.readiness(primary).and(hosts.readiness(replica)));
+    hosts.network.lift(spare);
+    hosts.await_settled();
+}
+
+#[test]
+fn a_host_whose_clock_is_ahead_does_not_become_the_primary() {
+    let mut hosts = Hosts::start(3, THREE_COPIES);
+    let [primary, sick, healthy] = hosts.roles();
+    hosts.ask_any(&FIRST_HOSTS, "SET session 1 EX 3600");
+    hosts.stop(&[sick]);
+    hosts.set_fault(sick, "clock-error", 2 * 3_600_000);
+    hosts.boot(sick);
+    await_text(&hosts.line("doctor", primary), "is impaired: the clock differs");
+    hosts.await_settled();
+    hosts.stop(&[primary]);
+    assert_eq!(hosts.ask_any(&[sick, healthy], "EXISTS session").integer(), 1);
+    assert_eq!(hosts.find("leading"), healthy);
+}
+
+#[test]
+fn a_node_with_an_empty_disk_is_not_ready_while_its_shard_has_one_copy() {
+    let mut hosts = Hosts::start(3, TWO_COPIES);
+    let [primary, replica, spare] = hosts.roles();
+    // No node can copy the data for now.
+    hosts.network.close_client_port(primary, &[replica, spare]);
+    hosts.kill(replica);
+    std::fs::remove_dir_all(hosts.dir(replica)).unwrap();
+    hosts.boot(replica);
+    eventually("it has joined", || {
+        hosts.network.has(replica, "CLUSTER INFO", &[("cluster_state", "ok")])
+    });
+    let until = Instant::now() + Duration::from_secs(6);
+    while Instant::now() < until {
+        assert!(hosts.readiness(replica).is_err());
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    hosts.network.lift(primary);
+    hosts.await_settled();
+}
