@@ -89,11 +89,15 @@ pub(crate) fn write(register: Register<'_>, epochs: &Epochs, own_vars: &str) -> 
     text + "\n"
 }
 
-/// The start of the SHA-256 of these words in lowercase, each followed by a blank.
+/// The start of the SHA-256 of these words in lowercase, each followed by a blank. The boot id at
+/// the end of `keptCopy` is left out: a wrong one only makes the node distrust unsynced writes.
 fn checksum<'a>(words: impl Iterator<Item = &'a str>) -> String {
     let mut digest = Sha256::new();
+    let mut previous = "";
     for word in words {
-        digest.update(word.to_ascii_lowercase());
+        let is_note = std::mem::replace(&mut previous, word).eq_ignore_ascii_case("keptCopy");
+        let covered = word.rsplit_once(':').filter(|_| is_note).map_or(word, |(rest, _)| rest);
+        digest.update(covered.to_ascii_lowercase());
         digest.update(" ");
     }
     digest.finalize()[..8].iter().map(|byte| format!("{byte:02x}")).collect()
