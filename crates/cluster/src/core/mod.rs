@@ -20,6 +20,8 @@ mod inspect;
 mod receive;
 mod send;
 mod settings;
+#[cfg(test)]
+mod testing;
 mod tick;
 mod voters;
 
@@ -241,7 +243,7 @@ impl Cluster {
             return;
         }
         self.open.take_field(open_slots);
-        if let Err(why) = self.open.by_epoch.claimants.adopt(claimants) {
+        if let Err(why) = self.open.by_epoch.take_field(claimants) {
             let text = format!("Cannot read cluster-slot-rivals in the primary's snapshot: {why}.");
             self.context.log(LogLevel::Warning, text);
         }
@@ -444,7 +446,7 @@ impl Cluster {
         }
         Ownership {
             is_behind: self.may_be_replaced()
-                || self.open.by_epoch.provisional.is_open()
+                || self.open.by_epoch.is_provisional()
                 || self.attention.is_waking(self.context.now()),
             is_contested: self.is_contested(),
             nodes: &mut self.nodes,

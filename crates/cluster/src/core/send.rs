@@ -247,7 +247,7 @@ impl Cluster {
         if self.lost_data.is_loading() {
             message_flags |= MessageFlags::LOADING;
         }
-        if self.open.by_epoch.provisional.is_open() {
+        if self.open.by_epoch.is_provisional() {
             message_flags |= MessageFlags::PROVISIONAL;
         }
         Header {

@@ -88,7 +88,7 @@ impl Ownership<'_> {
             || *node.slots.set() != header.slots
             || self.open.awaits_claim(&header.slots);
         if header.config_epoch >= node.config_epoch {
-            self.open.by_epoch.grants.note_claim(sender, header, self.context.now());
+            self.open.by_epoch.note_claim(sender, header, self.context.now());
         }
         let mut outcomes = self.outdo(sender, header.config_epoch);
         // A packet that still claims the slots by a lower epoch may be an old one.
@@ -334,11 +334,7 @@ impl Ownership<'_> {
         let me = self.nodes.my_id();
         assert!(self.nodes.me().slots.is_empty(), "a replica owns no slots");
         assert_ne!(primary, me, "a node does not replicate itself");
-        self.open.by_epoch.has_successor = false;
-        self.open.by_epoch.claimants.forget_claims();
-        if !self.nodes.same_shard(primary, me) {
-            self.open.by_epoch.kept = SlotSet::EMPTY;
-        }
+        self.open.by_epoch.follow(self.nodes.same_shard(primary, me));
         if close_open_slots {
             self.open.end_all();
         }
@@ -382,7 +378,7 @@ impl Ownership<'_> {
         }
         let me = self.nodes.me();
         let may_be_replaced = self.is_behind && me.serves_slots() && me.failover.had_replicas;
-        if sender <= me.id || may_be_replaced || self.open.by_epoch.provisional.is_open() {
+        if sender <= me.id || may_be_replaced || self.open.by_epoch.is_provisional() {
             return;
         }
         let epoch = self.raise_own_epoch();

@@ -5,8 +5,6 @@ use crate::LogLevel;
 use crate::context::Context;
 use crate::nodes::Nodes;
 use crate::ownership::by_epoch::EpochMoves;
-
-use crate::ownership::by_epoch::stale_claimants::StaleClaimants;
 use crate::slot_sets::{common, minus, union};
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -81,7 +79,7 @@ impl OpenSlots {
     /// heard, or was beaten. Otherwise their keys would be deleted as orphaned keys.
     pub(crate) fn resume_unclaimed(&mut self, nodes: &Nodes) {
         for node in nodes.others() {
-            let Some(slots) = self.by_epoch.claimants.slots_of(node.id) else { continue };
+            let Some(slots) = self.by_epoch.defended_against(node.id) else { continue };
             let unclaimed = common(slots, node.slots.set());
             self.importing.extend(unclaimed.iter().map(|slot| (slot, node.id)));
         }
@@ -124,30 +122,24 @@ impl OpenSlots {
         self.importing.retain(|slot, _| !slots.contains(*slot));
     }
 
-    /// Only slots that this node owns are provisional. Slots that its shard owns or imports are
-    /// not kept for another.
+    /// Ends the provisional claims and the keeping of slots whose owner has changed.
     pub(crate) fn match_owned(&mut self, nodes: &Nodes) {
-        let me = nodes.me();
-        self.by_epoch.provisional.sources.give_up(&minus(&SlotSet::FULL, me.slots.set()));
-        let primary = me.primary().and_then(|id| nodes.get(id)).unwrap_or(me);
-        self.by_epoch.kept =
-            minus(&minus(&self.by_epoch.kept, primary.slots.set()), &self.imported());
+        let imported = self.imported();
+        self.by_epoch.match_owned(nodes, &imported);
     }
 
     /// Ends every move.
     pub(crate) fn end_all(&mut self) {
         self.migrating.clear();
         self.importing.clear();
-        self.by_epoch.claimants = StaleClaimants::default();
+        self.by_epoch.stop_defending(&SlotSet::FULL);
     }
 
     /// Ends the moves from and to a node that is no longer in the table.
     pub(crate) fn forget(&mut self, id: NodeId) {
         self.migrating.retain(|_, to| *to != id);
         self.importing.retain(|_, from| *from != id);
-        self.by_epoch.has_outdone(id);
-        self.by_epoch.claimants.release(id, &SlotSet::FULL);
-        self.by_epoch.provisional.sources.release(id, &SlotSet::FULL);
+        self.by_epoch.forget(id);
         self.hearsay.remove(&id);
     }
 
@@ -196,15 +188,13 @@ impl OpenSlots {
         self.disowned = minus(&self.disowned, slots);
         self.unconfirmed = minus(&self.unconfirmed, slots);
         self.promised = minus(&self.promised, slots);
-        self.by_epoch.grants.end(slots);
+        self.by_epoch.end_grants(slots);
     }
 
     /// Entries decide the owner of these slots from now on.
     pub(crate) fn end_claims(&mut self, slots: &SlotSet) {
         self.changed_hands(slots);
-        self.by_epoch.claimants.give_up(slots);
-        self.by_epoch.provisional.sources.give_up(slots);
-        self.by_epoch.kept = minus(&self.by_epoch.kept, slots);
+        self.by_epoch.end_claims(slots);
     }
 
     /// Slots have a new owner, by the word of the former one. It may have given some away.
@@ -233,10 +223,8 @@ impl OpenSlots {
         taken: &SlotSet,
     ) {
         if !nodes.same_shard(taker, nodes.my_id()) {
-            self.by_epoch.claimants.give_up(&minus(
-                taken,
-                self.by_epoch.claimants.slots_of(taker).unwrap_or(&SlotSet::EMPTY),
-            ));
+            let defended = self.by_epoch.defended_against(taker).unwrap_or(&SlotSet::EMPTY);
+            self.by_epoch.stop_defending(&minus(taken, defended));
             self.migrating.retain(|slot, to| {
                 // A slot with an entry has only changed its primary.
                 let ended = taken.contains(*slot) && !self.versions.binding().contains(*slot);
@@ -260,7 +248,7 @@ impl OpenSlots {
             }
             if nodes.me().is_replica_of(taker) {
                 // The primary's claim has overtaken its SETSLOT NODE.
-                self.by_epoch.claimants.add(nodes, *from, &SlotSet::from_iter([*slot]));
+                self.by_epoch.defend(nodes, *from, &SlotSet::from_iter([*slot]));
             }
             let text = format!("Slot {slot} is no longer being imported from node {from}");
             context.log(LogLevel::Notice, text);

@@ -129,7 +129,7 @@ impl Ownership<'_> {
         let same_shard = self.nodes.same_shard(sender, self.nodes.my_id());
         let keeps_keys = claim.may_be_provisional && !same_shard;
         if keeps_keys {
-            self.open.by_epoch.kept = union(&self.open.by_epoch.kept, &taken.of_my_shard);
+            self.open.by_epoch.keep(&taken.of_my_shard);
         }
         let me = self.nodes.me();
         let takes_empty_shard = me.primary() != Some(sender)
@@ -190,7 +190,7 @@ impl Ownership<'_> {
         let may_follow =
             self.context.config().migrates() || self.nodes.get(winner).is_some_and(is_failover);
         let may_leave = may_follow
-            && self.open.by_epoch.kept.is_empty()
+            && self.open.by_epoch.kept().is_empty()
             && self.open.undecided.all().is_empty();
         let next = match self.nodes.same_shard(winner, me.id) {
             true => winner,

@@ -11,6 +11,8 @@
 //! ```
 
 mod cluster_wide;
+#[cfg(test)]
+mod tests;
 
 pub(crate) use cluster_wide::ClusterRegister;
 use std::collections::BTreeSet;

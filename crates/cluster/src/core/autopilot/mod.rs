@@ -11,6 +11,8 @@ mod lead;
 mod observe;
 mod perform;
 mod report;
+#[cfg(test)]
+mod tests;
 
 use super::{Cluster, CommandError};
 use crate::autopilot::Record;

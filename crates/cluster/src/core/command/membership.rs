@@ -71,7 +71,7 @@ pub(super) fn bump_epoch(
     _: &CommandContext<'_>,
     _: &[&[u8]],
 ) -> CommandResult {
-    if cluster.open.by_epoch.provisional.is_open() {
+    if cluster.open.by_epoch.is_provisional() {
         // The claim could beat an election that this node has not heard of.
         return Err(CommandError::ProvisionalSlots);
     }

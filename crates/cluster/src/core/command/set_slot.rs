@@ -73,7 +73,7 @@ pub(super) fn set(
 ) -> CommandResult {
     let SetSlot { slot, order, .. } = parse(cluster, context, argv)?;
     if ends_defence(cluster, slot, &order) {
-        cluster.open.by_epoch.claimants.give_up(&SlotSet::from_iter([slot]));
+        cluster.open.by_epoch.stop_defending(&SlotSet::from_iter([slot]));
     }
     match order {
         Order::Migrate(to) => {
@@ -108,7 +108,7 @@ pub(super) fn set(
 fn ends_defence(cluster: &Cluster, slot: Slot, order: &Order) -> bool {
     let mine = cluster.nodes.me().primary().unwrap_or(cluster.id());
     match *order {
-        Order::Migrate(to) => cluster.open.by_epoch.claimants.slots_of(to).is_some(),
+        Order::Migrate(to) => cluster.open.by_epoch.defended_against(to).is_some(),
         Order::Import(_) => true,
         Order::Ignore => false,
         Order::Close => !cluster.nodes.get(mine).is_some_and(|node| node.slots.contains(slot)),
@@ -215,7 +215,7 @@ fn source(
         return Err(CommandError::HandedOver(slot));
     }
     let has_left = cluster.open.versions.binding().contains(slot) && cluster.orphans.is_due(slot);
-    let is_kept = has_left || cluster.open.by_epoch.kept.contains(slot);
+    let is_kept = has_left || cluster.open.by_epoch.kept().contains(slot);
     if is_kept && context.keyspace.keys_in_slot(slot) > 0 {
         // The keys that this node still has would count as imported.
         return Err(CommandError::HandedOver(slot));
@@ -250,7 +250,7 @@ fn owner(
         found => found?,
     };
     let me = cluster.nodes.me();
-    let may_not_claim = cluster.may_be_replaced() || cluster.open.by_epoch.provisional.is_open();
+    let may_not_claim = cluster.may_be_replaced() || cluster.open.by_epoch.is_provisional();
     if id == me.id && may_not_claim && cluster.open.importing().contains_key(&slot) {
         // It would claim the slot by an epoch that may be older than the present owner's.
         return Err(CommandError::NotCaughtUp);
@@ -315,7 +315,7 @@ fn give(cluster: &mut Cluster, context: &CommandContext<'_>, slot: Slot, to: Nod
     }
     let former = if to == mine { cluster.open.end_import(slot) } else { None };
     if let Some(former) = former {
-        cluster.open.by_epoch.claimants.add(&cluster.nodes, former, &SlotSet::from_iter([slot]));
+        cluster.open.by_epoch.defend(&cluster.nodes, former, &SlotSet::from_iter([slot]));
     }
     if !is_primary {
         return;

@@ -38,19 +38,19 @@ impl Cluster {
     /// Gives a reserved epoch that beats the claim of `from`. `None`: there are no more epochs.
     pub(super) fn reserve_epoch(&mut self, from: NodeId) -> Option<Epoch> {
         let to_beat = self.nodes.epoch_of(from).max(self.nodes.me().config_epoch);
-        if self.open.by_epoch.provisional.reserved.is_none_or(|epoch| epoch <= to_beat) {
+        if self.open.by_epoch.claim().reserved.is_none_or(|epoch| epoch <= to_beat) {
             let epoch = epoch_to_reserve(&self.nodes, self.epochs.current());
             let current = Some(Epoch(epoch.0 + HEADROOM)).filter(|next| *next < Epoch::HIGHEST)?;
             self.epochs.see(current, &mut self.context);
-            self.open.by_epoch.provisional.reserved = Some(epoch);
+            self.open.by_epoch.claim_mut().reserved = Some(epoch);
             self.ping_all(Node::serves_slots);
         }
-        self.open.by_epoch.provisional.reserved
+        self.open.by_epoch.claim().reserved
     }
 
     /// The epoch by which slots of `from` can be claimed now, if there is one.
     fn epoch_for_claim(&mut self, from: NodeId) -> Option<Epoch> {
-        if self.open.by_epoch.provisional.is_open() {
+        if self.open.by_epoch.is_provisional() {
             // A new epoch could beat an election that the open claim has lost.
             let mine = self.nodes.me().config_epoch;
             return (mine > self.nodes.epoch_of(from)).then_some(mine);
@@ -79,7 +79,7 @@ impl Cluster {
         if let Some(epoch) = epoch {
             self.move_by_epoch(slots);
             self.ownership().take_over(slots, from, epoch);
-            self.open.by_epoch.provisional.add(&self.nodes, &self.links, from, slots);
+            self.open.by_epoch.claim_mut().add(&self.nodes, &self.links, from, slots);
             self.broadcast_pong(|node| !node.serves_slots() && node.id != from);
             self.ping_all(|node| node.serves_slots() || node.id == from);
             self.ask_former_owners();
@@ -93,10 +93,10 @@ impl Cluster {
     pub(crate) fn exchange_verdicts(&mut self, link: LinkId, header: &Header, kind: PingKind) {
         if kind == PingKind::Pong {
             let nth = self.links.count_pong(link);
-            if matches!(link, LinkId::Outgoing(_)) && self.open.by_epoch.provisional.is_open() {
+            if matches!(link, LinkId::Outgoing(_)) && self.open.by_epoch.is_provisional() {
                 let (epoch, now) = (self.nodes.me().config_epoch, self.context.now());
-                self.open.by_epoch.provisional.take_pong((link, nth), header, epoch, now);
-                let deleted = self.open.by_epoch.provisional.deleted_by(header, self.id());
+                self.open.by_epoch.claim_mut().take_pong((link, nth), header, epoch, now);
+                let deleted = self.open.by_epoch.claim().deleted_by(header, self.id());
                 self.confirm(&deleted, "Their former owner");
             }
         } else if header.message_flags.contains(MessageFlags::PROVISIONAL) {
@@ -116,14 +116,14 @@ impl Cluster {
 
     /// Asks the voters again while this node's claim is provisional, or gives its slots back.
     pub(crate) fn tick_claim(&mut self) {
-        if !self.open.by_epoch.provisional.is_open() {
+        if !self.open.by_epoch.is_provisional() {
             return;
         }
-        let sources = self.open.by_epoch.provisional.sources.ids();
+        let sources = self.open.by_epoch.claim().sources.ids();
         let is_asked = |node: &Node| node.serves_slots() || sources.contains(&node.id);
         self.ping_all(|node| is_asked(node) && node.heartbeat.ping_sent.is_none());
-        self.open.by_epoch.provisional.is_withdrawn |= self.ownership().is_beaten_by_claimant();
-        let (claim, mine) = (&self.open.by_epoch.provisional, self.nodes.me().config_epoch);
+        self.open.by_epoch.claim_mut().is_withdrawn |= self.ownership().is_beaten_by_claimant();
+        let (claim, mine) = (self.open.by_epoch.claim(), self.nodes.me().config_epoch);
         // An UPDATE about a node itself makes it claim the slots, by this epoch.
         let update = |source: &Node| {
             let slots = Box::new(claim.sources.slots_of(source.id)?.clone());
@@ -155,12 +155,11 @@ impl Cluster {
 
     /// Serves the slots of the provisional claim if a majority has accepted it.
     pub(crate) fn confirm_claim(&mut self) {
-        if !self.open.by_epoch.provisional.is_open() || self.is_behind() || self.open.has_hearsay()
-        {
+        if !self.open.by_epoch.is_provisional() || self.is_behind() || self.open.has_hearsay() {
             return;
         }
         self.open.match_owned(&self.nodes);
-        let claim = &self.open.by_epoch.provisional;
+        let claim = self.open.by_epoch.claim();
         let others = self.nodes.others().filter(|node| node.serves_slots());
         let accepting = others.filter(|node| claim.is_accepted_by(node.id)).count()
             + usize::from(self.accepts(&self.header()));
@@ -178,8 +177,8 @@ impl Cluster {
         }
         let text = format!("{by} has confirmed my claim to {} slot(s)", slots.len());
         self.context.log(LogLevel::Notice, text);
-        let sources = self.open.by_epoch.provisional.sources.ids();
-        self.open.by_epoch.claimants.take_from(&mut self.open.by_epoch.provisional.sources, slots);
+        let sources = self.open.by_epoch.claim().sources.ids();
+        self.open.by_epoch.confirm(slots);
         self.ping_all(|node| sources.contains(&node.id));
         // After a restart this node must not give back slots whose keys the source has deleted.
         self.context.changed_durably();
@@ -191,15 +190,10 @@ impl Cluster {
     pub fn grant_slots(&mut self, now: Now, slots: &SlotSet, to: NodeId) {
         self.context.set_now(now);
         self.move_by_epoch(slots);
-        let mut stale_up_to = self.nodes.me().config_epoch;
-        if self.open.by_epoch.claimants.release(to, slots) {
+        if self.open.by_epoch.grant(&self.nodes, to, slots) {
             self.context.save_durably();
             self.context.want(Step::Hurry);
-        } else {
-            // The target may not have heard this node's epoch, and choose a lower one.
-            stale_up_to = stale_up_to.min(self.nodes.epoch_of(to));
         }
-        self.open.by_epoch.grants.add(to, slots, stale_up_to);
         self.settle();
     }
 
@@ -213,11 +207,11 @@ impl Cluster {
         self.context.set_now(now);
         self.check_up_to_date()?;
         let is_recent = |at| self.context.now().since(at) <= self.context.config().node_timeout;
-        let is_claimed = self.open.by_epoch.grants.claimed_at(granted).is_some_and(is_recent);
-        if is_claimed || self.open.by_epoch.provisional.is_open() || self.open.has_hearsay() {
+        let is_claimed = self.open.by_epoch.claimed_at(granted).is_some_and(is_recent);
+        if is_claimed || self.open.by_epoch.is_provisional() || self.open.has_hearsay() {
             return Err(CannotTake::NotYet);
         }
-        self.open.by_epoch.grants.end(granted);
+        self.open.by_epoch.end_grants(granted);
         self.ownership().reclaim();
         self.broadcast_pong(|_| true);
         self.settle();

@@ -12,6 +12,8 @@ mod by_epoch;
 mod by_key;
 mod gossip;
 mod overrides;
+#[cfg(test)]
+mod tests;
 mod whole;
 
 use super::Cluster;
@@ -160,7 +162,7 @@ impl Cluster {
     fn raise_epoch_for_tools(&mut self) {
         if self.nodes.me().is_primary()
             && !self.may_be_replaced()
-            && !self.open.by_epoch.provisional.is_open()
+            && !self.open.by_epoch.is_provisional()
         {
             self.ownership().bump_epoch();
         }
@@ -175,15 +177,12 @@ impl Cluster {
         self.note_undecided();
         let held = self.held_slots();
         let incoming = self.open.undecided.incoming.clone();
-        let overrides = news.zip(self.entries(), |new, old| {
-            new.filter(|new| old.is_some_and(|old| new.overrides(old)))
-        });
+        let unreleased = self.unreleased_among(&news);
         self.ownership().take_entries(&news);
         self.note_undecided();
         let gone = minus(&held, &self.held_slots());
         if self.in_sync.is_on() {
-            let overridden = common(&gone, &overrides.slots(|_| true));
-            self.only_copy.mark(&overridden, OVERRIDDEN_SLOTS, &mut self.context);
+            self.only_copy.mark(&common(&gone, &unreleased), OVERRIDDEN_SLOTS, &mut self.context);
         }
         if !gone.is_empty() {
             self.give_up(&gone, &minus(&gone, &incoming));
@@ -192,6 +191,20 @@ impl Cluster {
         if self.nodes.me().slots.meets(&left) && self.nodes.is_mixed() {
             self.raise_epoch_for_tools();
         }
+    }
+
+    /// The slots whose new entries do not follow from a release of this shard. A leader's record
+    /// has every release, but other nodes recognize only an override.
+    fn unreleased_among(&self, news: &SlotTable) -> SlotSet {
+        let overrides = news.zip(self.entries(), |new, old| {
+            new.filter(|new| old.is_some_and(|old| new.overrides(old)))
+        });
+        let overridden = overrides.slots(|_| true);
+        if !self.may_propose() {
+            return overridden;
+        }
+        let mine = Owner::Shard(self.nodes.me().shard);
+        union(&overridden, &self.entries().slots(|owner| owner == mine))
     }
 
     /// Takes the entries of another node, except those that contradict this shard's own. Only

@@ -62,12 +62,12 @@ impl Cluster {
 
     /// A node without slot versions may claim any slot, and all nodes must judge that alike.
     pub(super) fn leave_to_epochs_if_mixed(&mut self) {
-        if self.open.versions.by_shard().is_empty() && !self.open.by_epoch.has_moved {
+        if self.open.versions.by_shard().is_empty() && !self.open.by_epoch.has_moved() {
             return;
         }
         match self.nodes.is_mixed() {
             true => self.leave_to_epochs(&SlotSet::FULL),
-            false => self.open.by_epoch.has_moved = false,
+            false => self.open.by_epoch.forget_moves(),
         }
     }
 }
