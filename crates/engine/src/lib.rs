@@ -45,7 +45,9 @@ pub use commands::human_bytes;
 pub use commands::{WITHOUT_AOF, reply_to_wait};
 pub use engine::{Engine, EngineOptions};
 pub use exec::apply::{Applied, Applier, ApplyHooks, Halt, StreamCommand};
+pub use exec::cluster_effects::{EffectHost, apply_effect, end_inherited_imports};
 pub use exec::context::{Cx, Outcome, Park};
+pub use exec::deletion::Deletion;
 pub use exec::execute::Prepared;
 pub use exec::follow::{give_up_copy, primary_link};
 pub use exec::iteration::{Hooks, Iteration, Stopwatch};
@@ -75,7 +77,6 @@ pub use migration::atomic::{
 pub use migration::by_key::{
     Doubts, LargeParcel, Login, Migration, Packed, Parcel, Piece, Undelivered,
 };
-pub use migration::handover::{check_slot, close_slots};
 pub use migration::planned::{PlannedMoves, functions_for_target};
 pub use migration::transfers::{Transfer, TransferId, Transfers};
 pub use mode::Mode;

@@ -2,7 +2,9 @@
 
 pub(crate) mod admission;
 pub(crate) mod apply;
+pub(crate) mod cluster_effects;
 pub(crate) mod context;
+pub(crate) mod deletion;
 mod effects;
 pub(crate) mod execute;
 pub(crate) mod follow;

@@ -11,24 +11,24 @@
 //! all clients ask for the new map of the slots. So the thread does it between its tasks, and only
 //! a task that depends on it waits for its end.
 //!
-//! Not here: links, packets and nodes.conf, which are the control thread's.
+//! Not here: what an effect does to the engine (`tessera_engine::apply_effect`), and links, packets
+//! and nodes.conf, which are the control thread's.
 
 use super::ClusterHandle;
-use super::deletion::Deletion;
 use crate::replication::receiver::Primary;
 use crate::server::{Flag, Server, random_id};
 use crate::system::time;
 use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Release};
-use tessera_cluster::{Effect, Event};
-use tessera_engine::{
-    ClientInfo, DelayedReply, Departure, Mode, Operation, SlotMigration, check_slot, close_slots,
-};
+use tessera_cluster::{Effect, Event, Now, RoutingView};
+use tessera_engine::{ClientInfo, DelayedReply, Deletion, EffectHost, Mode, SlotMigration};
+use tessera_log::ReplId;
 use tessera_replication::Commit;
 use tessera_resp::Value;
-use tessera_slot::{Millis, Offset, Slot, SlotSet, SlotState, SyncDuty, SyncRole};
+use tessera_slot::{Millis, NodeId, Offset, SlotSet, SlotState, SyncDuty, SyncRole};
 
 /// A deletion of at most this many keys is finished before the next task.
 const FEW_KEYS: usize = 10_000;
@@ -170,14 +170,15 @@ impl Applier {
         let task = self.tasks.lock().pop_front();
         let Some(task) = task else {
             return match deletion {
-                Some(deletion) if !deletion.is_done() => deletion.step(),
+                Some(deletion) if !deletion.is_done() => self.step_deletion(deletion),
                 _ => self.end_deletion(thread, deletion),
             };
         };
         let engine = &self.server.engine;
         match task {
-            Task::Effect(Effect::DropKeys(slots)) => {
-                self.delete(thread, deletion, &engine.migration.slots.without_coming(&slots), None);
+            Task::Effect(effect @ Effect::DropKeys(_)) => {
+                let mut driver = Driver { applier: self, thread, deletion: Some(deletion) };
+                tessera_engine::apply_effect(engine, &mut driver, effect);
             }
             // The new primary has inherited the import, and ends it.
             Task::CleanUp(_) if engine.mode().intersects(Mode::REPLICA) => {}
@@ -218,8 +219,10 @@ impl Applier {
         slots: &SlotSet,
         import: Option<Arc<SlotMigration>>,
     ) {
-        let begun = deletion.get_or_insert_with(|| Deletion::new(&self.server, thread));
-        begun.add(slots);
+        let begun = deletion.get_or_insert_with(|| Deletion::new(&self.server.engine, thread));
+        if let Some((first, more)) = begun.add(slots) {
+            tracing::info!("Deleting keys in dirty slot {first} and {more} more: not served here");
+        }
         begun.imports.extend(import);
         self.server.engine.note_dropping(&begun.slots);
         if begun.keys() <= FEW_KEYS {
@@ -227,11 +230,24 @@ impl Applier {
         }
     }
 
+    fn step_deletion(&self, deletion: &mut Deletion<'_>) {
+        if deletion.step() {
+            self.server.wake_senders(usize::MAX);
+        }
+    }
+
     /// Does all that is left of the deletion, if there is one.
     fn end_deletion(&self, thread: usize, deletion: &mut Option<Deletion<'_>>) {
         let Some(mut deletion) = deletion.take() else { return };
+        while !deletion.is_done() {
+            self.step_deletion(&mut deletion);
+        }
         deletion.finish();
-        self.end_inherited_imports(thread, &deletion.slots);
+        self.server.wake_senders(usize::MAX);
+        if let Some(view) = self.cluster.routing() {
+            let engine = &self.server.engine;
+            tessera_engine::end_inherited_imports(engine, thread, &view, &deletion.slots);
+        }
         self.server.engine.note_dropping(&SlotSet::EMPTY);
     }
 
@@ -245,7 +261,8 @@ impl Applier {
     /// Writes that a manual failover has paused go on when their time is over.
     pub(super) fn tick(&self, now: Millis) {
         if self.pause.lock().as_ref().is_some_and(|pause| now >= pause.until) {
-            self.resume_writes();
+            // It takes no shard of the global lock.
+            self.apply(usize::MAX, Effect::ResumeWrites);
         }
         self.report_pause();
     }
@@ -266,99 +283,13 @@ impl Applier {
     }
 
     fn apply(&self, thread: usize, effect: Effect) {
-        let engine = &self.server.engine;
-        match effect {
-            Effect::SetSlots(changes) => {
-                engine.announce_states(&changes);
-                let slots = changes.into_iter();
-                engine.set_states(slots.flat_map(|(range, state)| {
-                    range.slots().map(move |slot| (slot, state)).collect::<Vec<_>>()
-                }));
-                engine.redirect_blocked(thread);
-            }
-            Effect::DropKeys(_) => unreachable!("it is done in steps"),
-            Effect::DropAllKeys => self.drop_all_keys(),
-            Effect::Follow { primary, host, port, from_elsewhere } => {
-                let host = host.map_or_else(String::new, |ip| ip.to_string());
-                let primary = Primary { host, port, id: Some(primary) };
-                crate::replication::role::set_primary(&self.server, Some(primary));
-                self.server.receiver.set_other_data(from_elsewhere);
-            }
-            Effect::Promote => crate::replication::role::set_primary(&self.server, None),
-            Effect::Routing(view) => {
-                // First, so that the push precedes the MOVED of the writes that have waited.
-                engine.announce_view(&view, time::unix());
-                self.cluster.set_routing(engine, Arc::clone(&view));
-                engine.settle_claims(&view);
-                engine.redirect_blocked(thread);
-                engine.close_shard_channels();
-                self.end_inherited_imports(thread, &SlotSet::EMPTY);
-                self.server.wake_waiting();
-            }
-            Effect::PauseWrites { until } => self.pause_writes(until),
-            Effect::ResumeWrites => self.resume_writes(),
-            Effect::InSync(duty) => self.take_duty(duty),
-            Effect::RepeatMigrations(slots) => {
-                engine.repeat_migrations(thread, &slots);
-                self.server.wake_senders(usize::MAX);
-            }
-            Effect::CloseSlots(slots) => self.close_slots(thread, &slots),
-            Effect::SetAside(slots) => crate::persistence::keep_slots(&self.server, &slots),
-            Effect::CheckSlot(check) => {
-                self.cluster.event(Event::SlotChecked(check_slot(engine, thread, check)));
-            }
-            Effect::OpenLink { .. }
-            | Effect::CloseLink { .. }
-            | Effect::LinkKnown { .. }
-            | Effect::Send { .. }
-            | Effect::Resolve { .. }
-            | Effect::SaveSettings(_)
-            | Effect::ApplySettings { .. }
-            | Effect::SettingsChanged { .. }
-            | Effect::HoldLogins(_)
-            | Effect::Published { .. }
-            | Effect::Log { .. } => unreachable!("the control thread keeps it"),
+        let is_duty = matches!(effect, Effect::InSync(_));
+        let mut driver = Driver { applier: self, thread, deletion: None };
+        tessera_engine::apply_effect(&self.server.engine, &mut driver, effect);
+        if is_duty {
+            self.server.commits.note_status(self.cluster.sync_status());
+            self.server.receiver.wake();
         }
-    }
-
-    fn pause_writes(&self, until: Millis) {
-        let engine = &self.server.engine;
-        engine.announce_departure(Departure::Failover, &SlotSet::FULL);
-        engine.waits.pause.note_failover_end(time::unix().plus(until.since(time::monotonic())));
-        engine.set_mode(Mode::WRITES_PAUSED, true);
-        self.server.log_closed.store(true, Release);
-        // Taking the global lock exclusively waits for every write that is under way.
-        drop(engine.enter_exclusive());
-        let unreported = Some((engine.log.offset(), time::monotonic().plus(LAST_COMMIT)));
-        let mut pause = self.pause.lock();
-        let failed = pause.take().unwrap_or_default().failed;
-        *pause = Some(Pause { until, unreported, failed });
-        drop(pause);
-        // Mostly it takes one round trip. Later tasks must not wait for more.
-        for _ in (0..PROMPT_COMMIT).take_while(|_| !self.report_pause()) {
-            std::thread::sleep(std::time::Duration::from_millis(1));
-        }
-    }
-
-    fn close_slots(&self, thread: usize, slots: &[Slot]) {
-        close_slots(&self.server.engine, thread, slots);
-        self.server.wake_senders(usize::MAX);
-    }
-
-    /// Gives the commit its duty.
-    fn take_duty(&self, duty: SyncDuty) {
-        let (server, engine) = (&self.server, &self.server.engine);
-        // Commands that have not noted their dependence end before the log's end is taken.
-        let begins = matches!(duty.role, SyncRole::Starting | SyncRole::Following(_))
-            && !(engine.mode().intersects(Mode::IN_SYNC) && engine.log.is_active());
-        let global = begins.then(|| engine.enter_exclusive());
-        if begins && duty.role == SyncRole::Starting {
-            engine.log.activate(random_id());
-        }
-        server.change_commit(usize::MAX, |commit, local| commit.set_duty(duty, local));
-        drop(global);
-        server.commits.note_status(self.cluster.sync_status());
-        server.receiver.wake();
     }
 
     /// Tells the core that writes are paused, once the last durable ones are committed. Their
@@ -377,40 +308,93 @@ impl Applier {
         }
         true
     }
+}
 
-    /// Empties a replica that has just become a primary without a shard. Its files follow, or a
-    /// restart would bring the keys back.
-    fn drop_all_keys(&self) {
-        let (server, engine) = (&self.server, &self.server.engine);
-        let mut global = engine.enter_exclusive();
-        let flushed = global.flush(None);
-        engine.invalidate_all(&mut global);
-        engine.replace_transactions(None);
-        engine.log.append_control(&["FLUSHALL"]);
-        engine.end_inherited_imports(|_| false, &SlotSet::FULL);
+/// The server, as an effect needs it.
+struct Driver<'a, 'd> {
+    applier: &'a Applier,
+    thread: usize,
+    /// The deletion of the applier's thread; `None` for an effect that drops no slots.
+    deletion: Option<&'d mut Option<Deletion<'a>>>,
+}
+
+impl EffectHost for Driver<'_, '_> {
+    fn thread(&self) -> usize {
+        self.thread
+    }
+
+    fn now(&self) -> Now {
+        time::now()
+    }
+
+    fn random_id(&mut self) -> ReplId {
+        random_id()
+    }
+
+    fn report(&mut self, event: Event) {
+        self.applier.cluster.event(event);
+    }
+
+    fn set_routing(&mut self, view: Arc<RoutingView>) {
+        self.applier.cluster.set_routing(&self.applier.server.engine, view);
+    }
+
+    fn follow(&mut self, primary: NodeId, ip: Option<IpAddr>, port: u16, from_elsewhere: bool) {
+        let host = ip.map_or_else(String::new, |ip| ip.to_string());
+        let primary = Primary { host, port, id: Some(primary) };
+        crate::replication::role::set_primary(&self.applier.server, Some(primary));
+        self.applier.server.receiver.set_other_data(from_elsewhere);
+    }
+
+    fn promote(&mut self) {
+        crate::replication::role::set_primary(&self.applier.server, None);
+    }
+
+    fn drop_keys(&mut self, slots: &SlotSet) {
+        let deletion = self.deletion.as_mut().expect("only the applier's thread drops keys");
+        self.applier.delete(self.thread, deletion, slots, None);
+    }
+
+    fn note_flushed(&mut self) {
+        let server = &self.applier.server;
         server.persistence.saves.note_flushed(server, None);
-        drop(global);
-        engine.keyspace.discards().flushed(flushed);
     }
 
-    /// Looks whether it is known by now what became of imports that this primary has inherited.
-    fn end_inherited_imports(&self, thread: usize, dropped: &SlotSet) {
-        let engine = &self.server.engine;
-        if engine.migration.slots.active(Operation::Import).is_empty() {
-            return;
+    fn set_aside(&mut self, slots: &SlotSet) {
+        crate::persistence::keep_slots(&self.applier.server, slots);
+    }
+
+    fn set_duty(&mut self, duty: SyncDuty) {
+        self.applier.server.change_commit(usize::MAX, |commit, local| commit.set_duty(duty, local));
+    }
+
+    fn set_log_closed(&mut self, is_closed: bool) {
+        self.applier.server.log_closed.store(is_closed, Release);
+    }
+
+    fn begin_pause(&mut self, end: Offset, until: Millis) {
+        let unreported = Some((end, time::monotonic().plus(LAST_COMMIT)));
+        let mut pause = self.applier.pause.lock();
+        let failed = pause.take().unwrap_or_default().failed;
+        *pause = Some(Pause { until, unreported, failed });
+        drop(pause);
+        // Mostly it takes one round trip. Later tasks must not wait for more.
+        for _ in (0..PROMPT_COMMIT).take_while(|_| !self.applier.report_pause()) {
+            std::thread::sleep(std::time::Duration::from_millis(1));
         }
-        let Some(view) = self.cluster.routing() else { return };
-        let _global = engine.keyspace.enter(thread);
-        engine.end_inherited_imports(|slot| view.is_surely_mine(slot), dropped);
     }
 
-    fn resume_writes(&self) {
-        let pause = self.pause.lock().take().unwrap_or_default();
+    fn end_pause(&mut self) {
+        let pause = self.applier.pause.lock().take().unwrap_or_default();
         // The deletions are queued before writes go on, so a new import waits for them.
-        pause.failed.iter().for_each(|job| self.cluster.clean_up(job));
-        self.server.engine.announce_end(Departure::Failover);
-        self.server.log_closed.store(false, Release);
-        self.server.engine.set_mode(Mode::WRITES_PAUSED, false);
-        self.server.wake_waiting();
+        pause.failed.iter().for_each(|job| self.applier.cluster.clean_up(job));
+    }
+
+    fn wake_clients(&mut self) {
+        self.applier.server.wake_waiting();
+    }
+
+    fn wake_senders(&mut self) {
+        self.applier.server.wake_senders(usize::MAX);
     }
 }

@@ -8,7 +8,6 @@
 mod apply;
 mod control;
 mod core_lock;
-mod deletion;
 mod directives;
 mod file;
 mod filter;

@@ -11,7 +11,7 @@ use tessera_cluster::{ClusterConfig, Event};
 use tessera_config::table::persistence::AppendFsync;
 use tessera_engine::Mode;
 use tessera_replication::{Commit, CommitConfig, Gate, Local, Obstacle};
-use tessera_slot::{SlotSet, SyncDuty, SyncRole};
+use tessera_slot::SlotSet;
 
 /// `sync-replica-timeout`, in milliseconds.
 const REPLICA_TIMEOUT: u64 = 1000;
@@ -63,14 +63,6 @@ impl Node {
         let mut noted = self.host.noted();
         (noted.committed, noted.is_durable) = (self.gate.offset, self.commit.is_on());
         result
-    }
-
-    /// The core gives the commit its duty.
-    pub(crate) fn take_duty(&mut self, duty: &SyncDuty, ctx: &mut Ctx<'_>) {
-        if duty.role == SyncRole::Starting {
-            self.engine.log.activate(ctx.random_id());
-        }
-        self.change_commit(ctx, |commit, local| commit.set_duty(duty.clone(), local));
     }
 
     /// The log was replaced.

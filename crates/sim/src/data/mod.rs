@@ -7,7 +7,8 @@
 //!
 //! | file | what |
 //! | --- | --- |
-//! | `node.rs` | the data of a process, and what the cluster core wants of it |
+//! | `node.rs` | the data of a process |
+//! | `effects.rs` | what the cluster core wants of it |
 //! | `conn.rs`, `host.rs` | clients' connections: commands are run by the real engine |
 //! | `sender.rs`, `sync.rs` | the primary's side of replication; snapshots |
 //! | `spill.rs` | data in transit that waits on disk |
@@ -31,6 +32,7 @@ mod client;
 mod commit;
 mod conn;
 mod digest;
+mod effects;
 mod file;
 mod host;
 mod keys;

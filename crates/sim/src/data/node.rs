@@ -10,7 +10,6 @@
 //!
 //! Deliberately not here: eviction.
 
-use super::commit::LAST_COMMIT;
 use super::conn::{Conn, number_of};
 use super::digest::Digest;
 use super::file::Appender;
@@ -31,8 +30,8 @@ use tessera_config::Config;
 use tessera_engine::{Engine, EngineOptions, ExpireCursor, Hooks, Iteration, Mode, expire_cycle};
 use tessera_log::ReplId;
 use tessera_replication::{Commit, Gate, PayloadQueue, PingSchedule};
-use tessera_slot::{Millis, NodeId, Offset, Slot, SlotSet, SlotState, SyncRequest};
-use tessera_store::{Flushed, WaitBudget};
+use tessera_slot::{Millis, NodeId, Offset, Slot, SlotState, SyncRequest};
+use tessera_store::WaitBudget;
 
 /// How often a primary's stream has a PING, in milliseconds (`repl-ping-replica-period`).
 const PING_PERIOD: u64 = 1000;
@@ -78,9 +77,9 @@ pub(crate) struct Node {
     /// process was stopped, and may have been replaced.
     beat_at: Millis,
     /// When writes go on that a manual failover has paused.
-    resume_at: Option<Millis>,
+    pub(super) resume_at: Option<Millis>,
     /// The core's last view.
-    said: Option<Arc<RoutingView>>,
+    pub(super) said: Option<Arc<RoutingView>>,
     next_link: u64,
 }
 
@@ -230,7 +229,7 @@ impl Node {
     /// Time has passed.
     pub(crate) fn tick(&mut self, ctx: &mut Ctx<'_>) {
         if self.resume_at.is_some_and(|at| ctx.now.mono >= at) {
-            self.resume_writes(ctx);
+            self.effect(&Effect::ResumeWrites, ctx);
         }
         let is_stale = self.receiver.as_ref().is_some_and(|receiver| !receiver.is_up(ctx.now.mono));
         self.engine.set_mode(Mode::STALE, is_stale);
@@ -286,7 +285,7 @@ impl Node {
     }
 
     /// Commands are routed by this view from now on.
-    fn show(&mut self, view: Arc<RoutingView>, ctx: &Ctx<'_>) {
+    pub(super) fn show(&mut self, view: Arc<RoutingView>, ctx: &Ctx<'_>) {
         let is_down = view.state != ClusterState::Ok && ctx.bug != Some(Bug::ServesWhenDown);
         self.engine.set_mode(Mode::CLUSTER_DOWN, is_down);
         self.engine
@@ -314,89 +313,11 @@ impl Node {
         }
     }
 
-    /// Carries out what the cluster core wants of the data.
-    pub(crate) fn effect(&mut self, effect: &Effect, ctx: &mut Ctx<'_>) {
-        match effect {
-            Effect::SetSlots(changes) => {
-                let served = changes.iter().filter(|(_, state)| *state == SlotState::Served);
-                served.for_each(|(range, _)| ctx.oracle.got_back(ctx.me, *range));
-                let slots = changes.iter();
-                self.engine.set_states(
-                    slots.flat_map(|(range, state)| range.slots().map(move |slot| (slot, *state))),
-                );
-                self.engine.redirect_blocked(0);
-            }
-            Effect::Routing(view) => {
-                self.said = Some(Arc::clone(view));
-                self.show(Arc::clone(view), ctx);
-                self.engine.settle_claims(view);
-                self.engine.redirect_blocked(0);
-                self.end_inherited_imports(&SlotSet::EMPTY, ctx);
-            }
-            Effect::Follow { primary, host, from_elsewhere, .. } => {
-                self.follow(host.and_then(crate::net::host_at), *primary, ctx);
-                self.replica.is_of_other_shard = *from_elsewhere;
-            }
-            Effect::Promote => self.promote(ctx),
-            Effect::DropKeys(slots) => {
-                let slots = self.engine.migration.slots.without_coming(slots);
-                self.drop_keys(&slots, ctx);
-                self.end_inherited_imports(&slots, ctx);
-            }
-            Effect::DropAllKeys => {
-                self.flush();
-                let before = self.engine.log.offset();
-                self.engine.log.append_control(&["FLUSHALL"]);
-                self.engine.end_inherited_imports(|_| false, &SlotSet::FULL);
-                self.note_append(before, ctx);
-                self.replace_file(None, ctx);
-            }
-            Effect::PauseWrites { until } => {
-                self.engine.set_mode(Mode::WRITES_PAUSED, true);
-                self.host.noted().log_closed = true;
-                self.resume_at = Some(*until);
-                self.pausing = Some((self.engine.log.offset(), ctx.now.mono.plus(LAST_COMMIT)));
-            }
-            Effect::InSync(duty) => self.take_duty(duty, ctx),
-            Effect::RepeatMigrations(slots) => {
-                let before = self.engine.log.offset();
-                self.engine.repeat_migrations(0, slots);
-                self.note_append(before, ctx);
-            }
-            Effect::CloseSlots(slots) => {
-                let before = self.engine.log.offset();
-                tessera_engine::close_slots(&self.engine, 0, slots);
-                self.note_append(before, ctx);
-            }
-            Effect::CheckSlot(check) => {
-                let check = tessera_engine::check_slot(&self.engine, 0, *check);
-                self.host.with_core(|core, now| {
-                    core.handle(now, tessera_cluster::Event::SlotChecked(check))
-                });
-            }
-            Effect::SetAside(slots) => {
-                let has_keys = slots.iter().any(|slot| self.engine.keyspace.peek_len(slot) > 0);
-                ctx.oracle.counts.set_aside += u64::from(has_keys);
-                self.host.with_core(|core, now| core.handle(now, tessera_cluster::Event::SetAside));
-            }
-            Effect::ResumeWrites => self.resume_writes(ctx),
-            _ => {}
-        }
-    }
-
     pub(crate) fn has_paused_writes(&self) -> bool {
         self.resume_at.is_some()
     }
 
-    fn resume_writes(&mut self, ctx: &mut Ctx<'_>) {
-        self.resume_at = None;
-        self.host.noted().log_closed = false;
-        self.engine.set_mode(Mode::WRITES_PAUSED, false);
-        self.look_at_parked(ctx);
-        self.send_to_all(ctx);
-    }
-
-    fn follow(&mut self, primary: Option<HostId>, id: NodeId, ctx: &mut Ctx<'_>) {
+    pub(super) fn follow(&mut self, primary: Option<HostId>, id: NodeId, ctx: &mut Ctx<'_>) {
         let Some(primary) = primary else { return self.stop_following(ctx) };
         drop(self.engine.enter_exclusive());
         self.engine.set_mode(Mode::REPLICA, true);
@@ -414,7 +335,7 @@ impl Node {
     }
 
     /// Becomes a primary, whose replication log goes on under a new name.
-    fn promote(&mut self, ctx: &mut Ctx<'_>) {
+    pub(super) fn promote(&mut self, ctx: &mut Ctx<'_>) {
         self.stop_following(ctx);
         self.replica = Default::default();
         if self.engine.log.is_active() && ctx.bug != Some(Bug::KeepsReplicationId) {
@@ -433,27 +354,6 @@ impl Node {
         self.disconnect_replicas(ctx);
     }
 
-    /// Deletes the keys of slots that now belong to another node, here and on this node's replicas.
-    fn drop_keys(&mut self, slots: &SlotSet, ctx: &mut Ctx<'_>) {
-        assert!(!self.is_replica(), "a replica changes its data only as its primary says");
-        let (engine, before) = (Arc::clone(&self.engine), self.engine.log.offset());
-        let mut global = engine.enter_exclusive();
-        let mut flushed = Flushed::default();
-        for slot in slots.iter() {
-            if engine.log.is_active() {
-                global.lock(slot).keys(0, usize::MAX, |key| {
-                    engine.log.append_command(0, &[b"DEL", key]);
-                });
-            }
-            global.flush_slot(slot, None, &mut flushed);
-        }
-        drop(global);
-        drop(flushed);
-        self.digest.compute(&engine);
-        ctx.oracle.dropped(ctx.me, slots);
-        self.note_append(before, ctx);
-    }
-
     /// Deletes the keys of slots whose import has failed, unless a failover has closed the log.
     fn clean_up(&mut self, ctx: &mut Ctx<'_>) {
         if self.has_paused_writes() {
@@ -465,18 +365,8 @@ impl Node {
             return;
         }
         for job in failed {
-            self.drop_keys(&job.slots, ctx);
-            let before = self.engine.log.offset();
-            self.engine.end_import(&job);
-            self.note_append(before, ctx);
+            self.drop_keys(&job.slots, Some(Arc::clone(&job)), ctx);
         }
-    }
-
-    fn end_inherited_imports(&mut self, dropped: &SlotSet, ctx: &mut Ctx<'_>) {
-        let Some(view) = self.said.clone() else { return };
-        let before = self.engine.log.offset();
-        self.engine.end_inherited_imports(|slot| view.is_surely_mine(slot), dropped);
-        self.note_append(before, ctx);
     }
 
     /// Drops all keys.

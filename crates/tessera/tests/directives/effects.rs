@@ -307,7 +307,7 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     (
         "cluster-config-save-behavior",
         By(
-            "crates/server/src/bus/control/tests.rs",
+            "crates/server/src/bus/control/saving/tests.rs",
             "a_node_that_does_its_best_goes_on_without_its_file",
         ),
     ),

@@ -37,7 +37,7 @@ impl SlotMigration {
 impl SlotMigrations {
     /// The slots, of some that this node does not serve, whose keys are to be deleted: not those
     /// whose data is coming.
-    pub fn without_coming(&self, slots: &SlotSet) -> SlotSet {
+    pub(crate) fn without_coming(&self, slots: &SlotSet) -> SlotSet {
         let mut coming = self.all();
         coming.retain(|job| job.brings_keys());
         let is_coming = |slot: &Slot| coming.iter().any(|job| job.slots.contains(*slot));
@@ -258,7 +258,7 @@ impl Engine {
     }
 
     /// Ends the imports whose claims a new view decides. The host must already route by that view.
-    pub fn settle_claims(&self, view: &RoutingView) {
+    pub(crate) fn settle_claims(&self, view: &RoutingView) {
         let now = self.host().now();
         self.migration.slots.all().iter().for_each(|job| job.settle(view, now));
         self.hide_moving();

@@ -83,7 +83,7 @@ impl Doubts {
 impl Engine {
     /// Tells replicas again that these slots migrate. `thread` is the number of the calling
     /// thread, which is not under the global lock.
-    pub fn repeat_migrations(&self, thread: usize, slots: &[(Slot, NodeId)]) {
+    pub(crate) fn repeat_migrations(&self, thread: usize, slots: &[(Slot, NodeId)]) {
         let _global = self.keyspace.enter(thread);
         for (slot, to) in slots {
             self.repeat_setslot(*slot, b"MIGRATING", to.to_string().as_bytes());

@@ -75,12 +75,12 @@ impl Engine {
     }
 
     /// Slots have new states.
-    pub fn announce_states(&self, changes: &[(SlotRange, SlotState)]) {
+    pub(crate) fn announce_states(&self, changes: &[(SlotRange, SlotState)]) {
         self.announce(|notices| notices.note_states(changes));
     }
 
     /// Commands are about to be routed by this view. `now` is Unix ms.
-    pub fn announce_view(&self, view: &RoutingView, now: Millis) {
+    pub(crate) fn announce_view(&self, view: &RoutingView, now: Millis) {
         let (me, owners) = (view.myself().id, notices::owners_of(view));
         let is_empty = !owners.contains_key(&me);
         self.announce(|notices| {

@@ -81,7 +81,7 @@ impl Engine {
     /// These slots are served elsewhere now: clients forget the keys that they have read in them.
     /// Nobody knows what BCAST clients have read, so they forget everything if `had_keys`.
     /// `thread` is the number of the calling thread, which is not under the global lock.
-    pub fn invalidate_moved(&self, thread: usize, slots: &SlotSet, had_keys: bool) {
+    pub(crate) fn invalidate_moved(&self, thread: usize, slots: &SlotSet, had_keys: bool) {
         for slot in slots.iter().take_while(|_| self.push.tracking.keys() > 0) {
             let mut read = Vec::new();
             self.keyspace.enter(thread).lock(slot).untrack(usize::MAX, &mut read);

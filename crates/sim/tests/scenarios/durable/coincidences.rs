@@ -139,6 +139,8 @@ fn a_primary_reserves_an_epoch_while_nodes_conf_is_written_and_dies() {
 fn slots_are_given_back_to_a_primary_whose_replica_is_being_elected() {
     tell_by_epoch(Some(Always), |sim| {
         // Given: the target restarts with its claim, and the source restarts without its data.
+        // The voters save the claim first, so it is still provisional when the target dies.
+        [PRIMARY, TARGET + 1].into_iter().for_each(|voter| sim.set_disk_delay(voter, 3));
         begin_move(sim);
         stop_when(sim, "the target claims the slot", |sim| claims_slot(sim, TARGET));
         sim.kill(TARGET);

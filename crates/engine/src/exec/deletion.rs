@@ -4,13 +4,12 @@
 //! never held for long. A step notifies replicas of one slot. The tables of many slots then go
 //! together.
 //!
-//! Not here: when a deletion begins, and what must wait for it (`apply.rs`).
+//! Not here: when a deletion begins, and what must wait for it (the driver of the cluster core).
 
-use crate::server::Server;
+use crate::{Engine, Mode, SlotMigration};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use tessera_engine::{Mode, SlotMigration};
 use tessera_slot::{Slot, SlotSet};
 use tessera_store::Flushed;
 
@@ -20,14 +19,14 @@ const SLOTS_AT_ONCE: usize = 256;
 const BUCKETS_AT_ONCE: usize = 128;
 
 /// A deletion under way.
-pub(super) struct Deletion<'s> {
-    server: &'s Server,
+pub struct Deletion<'e> {
+    engine: &'e Engine,
     /// The shard of the global lock of the thread that deletes.
     thread: usize,
     /// All its slots, also those that are empty by now.
-    pub(super) slots: SlotSet,
+    pub slots: SlotSet,
     /// The failed imports that end with it.
-    pub(super) imports: Vec<Arc<SlotMigration>>,
+    pub imports: Vec<Arc<SlotMigration>>,
     /// The slots that replicas have not been notified of.
     pending: VecDeque<Slot>,
     /// The slots that replicas have been notified of, and that still have their keys here.
@@ -36,12 +35,18 @@ pub(super) struct Deletion<'s> {
     snapshots: u32,
 }
 
-impl<'s> Deletion<'s> {
+impl std::fmt::Debug for Deletion<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Deletion").field("slots", &self.slots).finish_non_exhaustive()
+    }
+}
+
+impl<'e> Deletion<'e> {
     /// A deletion without slots, for the calling thread.
-    pub(super) fn new(server: &'s Server, thread: usize) -> Deletion<'s> {
+    pub fn new(engine: &'e Engine, thread: usize) -> Deletion<'e> {
         let (imports, pending, propagated) = Default::default();
         Deletion {
-            server,
+            engine,
             thread,
             slots: SlotSet::EMPTY,
             imports,
@@ -51,8 +56,9 @@ impl<'s> Deletion<'s> {
         }
     }
 
-    pub(super) fn add(&mut self, slots: &SlotSet) {
-        let keyspace = &self.server.engine.keyspace;
+    /// Adds slots. Returns the first new one that has keys, and the number of further ones.
+    pub fn add(&mut self, slots: &SlotSet) -> Option<(Slot, usize)> {
+        let keyspace = &self.engine.keyspace;
         let waiting: SlotSet = self.pending.iter().copied().collect();
         let before = self.pending.len();
         for slot in slots.iter() {
@@ -62,26 +68,24 @@ impl<'s> Deletion<'s> {
             }
         }
         // Caches cannot wait for the deletion: the new owner already takes writes.
-        self.server.engine.invalidate_moved(self.thread, slots, self.pending.len() > before);
-        if let Some(first) = self.pending.get(before) {
-            let more = self.pending.len() - before - 1;
-            tracing::info!("Deleting keys in dirty slot {first} and {more} more: not served here");
-        }
+        self.engine.invalidate_moved(self.thread, slots, self.pending.len() > before);
+        self.pending.get(before).map(|first| (*first, self.pending.len() - before - 1))
     }
 
     /// About how many keys are left.
-    pub(super) fn keys(&self) -> usize {
-        self.pending.iter().map(|slot| self.server.engine.keyspace.peek_len(*slot)).sum()
+    pub fn keys(&self) -> usize {
+        self.pending.iter().map(|slot| self.engine.keyspace.peek_len(*slot)).sum()
     }
 
-    pub(super) fn is_done(&self) -> bool {
+    /// Whether only [`Deletion::finish`] is left.
+    pub fn is_done(&self) -> bool {
         self.pending.is_empty()
     }
 
-    /// Deletes a little.
-    pub(super) fn step(&mut self) {
-        let Some(slot) = self.pending.pop_front() else { return };
-        let engine = &self.server.engine;
+    /// Deletes a little. True if the readers of the log are to be woken.
+    pub fn step(&mut self) -> bool {
+        let Some(slot) = self.pending.pop_front() else { return false };
+        let engine = self.engine;
         if self.propagated.is_empty() {
             self.snapshots = engine.keyspace.snapshots_begun();
         }
@@ -89,26 +93,27 @@ impl<'s> Deletion<'s> {
         let databases = engine.keyspace.enter(self.thread).lock(slot).databases();
         (0..databases).for_each(|db| self.propagate_deletion(slot, db));
         self.propagated.push(slot);
-        if self.propagated.len() == SLOTS_AT_ONCE || self.pending.is_empty() {
+        let is_batch_full = self.propagated.len() == SLOTS_AT_ONCE || self.pending.is_empty();
+        if is_batch_full {
             self.flush();
         }
+        is_batch_full
     }
 
     /// Deletes all that is left. Ends the failed imports.
-    pub(super) fn finish(&mut self) {
+    pub fn finish(&mut self) {
         while !self.is_done() {
             self.step();
         }
-        let engine = &self.server.engine;
+        let engine = self.engine;
         engine.stats.thread(self.thread).dirty.fetch_add(1, Relaxed);
         let global = engine.keyspace.enter(self.thread);
         self.imports.drain(..).for_each(|job| engine.end_import(&job));
         drop(global);
-        self.server.wake_senders(usize::MAX);
     }
 
     fn flush(&mut self) {
-        let engine = &self.server.engine;
+        let engine = self.engine;
         let (mut global, mut flushed) = (engine.enter_exclusive(), Flushed::default());
         if engine.keyspace.snapshots_begun() != self.snapshots {
             // A new snapshot has the keys, and its reader has missed their deletion.
@@ -118,12 +123,11 @@ impl<'s> Deletion<'s> {
         self.propagated.drain(..).for_each(|slot| global.flush_slot(slot, None, &mut flushed));
         drop(global);
         engine.keyspace.discards().flushed(flushed);
-        self.server.wake_senders(usize::MAX);
     }
 
     fn propagate_deletion(&self, slot: Slot, db: usize) {
-        let engine = &self.server.engine;
-        let verb = tessera_engine::deletion(engine.config().memory.lazyfree_lazy_server_del);
+        let engine = self.engine;
+        let verb = crate::deletion(engine.config().memory.lazyfree_lazy_server_del);
         let mut cursor = 0;
         loop {
             let mut global = engine.keyspace.enter(self.thread);
