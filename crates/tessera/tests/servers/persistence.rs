@@ -322,7 +322,9 @@ fn a_file_that_is_cut_short_or_damaged() {
     let whole = std::fs::read(&path).expect("it is there");
 
     // Cut within the last command: the rest is there, and what follows goes behind it.
-    std::fs::write(&path, &whole[..whole.len() - 3]).expect("writable");
+    let last_checksum = whole.iter().rposition(|byte| *byte == b'#').expect("there is one");
+    let cut = &whole[..last_checksum - 3];
+    std::fs::write(&path, cut).expect("writable");
     server.restart();
     assert_eq!(server.say("DBSIZE").integer(), 9);
     assert!(server.log_text().contains("AOF loaded anyway because aof-load-truncated is enabled"));
@@ -338,11 +340,12 @@ fn a_file_that_is_cut_short_or_damaged() {
         let args = [&["--port", "0", "--appendonly", "yes", "--dir", &dir], more].concat();
         run_to_end(&args, &server.dir)
     };
-    std::fs::write(&path, &whole[..whole.len() - 3]).expect("writable");
+    std::fs::write(&path, cut).expect("writable");
     let (status, text) = run(&["--unixsocket", "s", "--aof-load-truncated", "no"]);
     assert!(!status.success() && text.contains("Unexpected end of file reading"), "{text}");
     let mut wrong = whole.clone();
-    let middle = wrong.len() / 2;
+    let middle =
+        wrong[..wrong.len() / 2].iter().rposition(|byte| *byte == b'*').expect("a command");
     wrong[middle..middle + 4].copy_from_slice(b"????");
     std::fs::write(&path, &wrong).expect("writable");
     let (status, text) = run(&["--unixsocket", "s"]);

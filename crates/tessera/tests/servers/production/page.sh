@@ -3,10 +3,19 @@
 # Usage: unshare --mount --net --pid --fork --mount-proc page.sh PROGRAM
 set -Eeuo pipefail
 source "$(dirname "$0")/hosts.sh" "$1"
-trap 'echo "line $LINENO failed: $BASH_COMMAND"; tail -n 15 /run/hosts/*/*.log' ERR
+trap 'echo "line $LINENO failed: $BASH_COMMAND"; show_hosts' ERR
 awk '/^```/ { file = /^```sh$/ ? "block" ++count : ""; next } file { print > file }' \
     "$tree/docs/guides/production.md"
 block=0
+
+# The hosts' files are in memory, and would end with the namespaces.
+show_hosts() {
+    tail -n 15 /run/hosts/*/*.log
+    local kept
+    kept=$(mktemp -d)
+    cp -r /run/hosts "$kept" || true
+    echo "The nodes' logs and files are kept in $kept"
+}
 
 # Runs the next block, which must contain this text.
 page() {
