@@ -8,6 +8,6 @@ source "$soak/../../crates/tessera/tests/servers/production/hosts.sh" "$1"
 for host in host{1..8}; do
     mkdir -p "$2/scratch/data/$host" "$2/logs/$host"
     mount --bind "$2/scratch/data/$host" "/run/hosts/$host/lib"
-    ln -s -t "/run/hosts/$host" "$2/logs/$host"/tessera@{6379,6380}.log
+    ln -s -t "/run/hosts/$host" "$2/logs/$host"/tessera@{6379..6381}.log
 done
 "$2/scratch/venv/bin/python" -Bu "$soak/runner.py" "${@:2}"

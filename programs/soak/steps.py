@@ -10,7 +10,7 @@ from pathlib import Path
 
 from dataset import SET_SLOT, Dataset, used_memory
 from deadline import Deadline
-from deployment import Deployment
+from deployment import REPLICAS, Deployment
 from history import History
 from monitor import MIB, Monitor, chart_limit
 from network import CLIENTS, Network
@@ -32,6 +32,8 @@ class Steps:
         self.cluster = Deployment("prod", ["host1", "host2", "host3"], options.shards, logs)
         self.monitor = Monitor(self.cluster, report)
         self.backup_start = math.inf
+        # Each host has a node for each shard, and a new shard needs one for each copy.
+        self.added_hosts = ["host5", "host6", "host7"][: math.ceil((1 + REPLICAS) / options.shards)]
 
     def fill(self, deadline: Deadline) -> str:
         """Writes the data, sets `maxmemory` to match, and returns a summary."""
@@ -127,13 +129,15 @@ class Steps:
             self.cluster.await_shape(shards, deadline)
 
     def grow(self, deadline: Deadline) -> None:
-        self.cluster.add_host("host5")
+        for host in self.added_hosts:
+            self.cluster.add_host(host)
         self._resize(self.options.shards + 1, deadline)
 
     def shrink(self, deadline: Deadline) -> None:
         self._resize(self.options.shards, deadline)
-        self.cluster.tool(deadline, "drain", "host5")
-        self.cluster.stop(["host5"], deadline)
+        for host in self.added_hosts:
+            self.cluster.tool(deadline, "drain", host)
+        self.cluster.stop(self.added_hosts, deadline)
         self.cluster.await_shape(self.options.shards, deadline)
 
     def check_data(self, deadline: Deadline, moment: float) -> None:
