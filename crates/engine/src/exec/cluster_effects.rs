@@ -126,6 +126,10 @@ fn drop_all_keys(engine: &Engine, host: &mut impl EffectHost) {
     let mut global = engine.enter_exclusive();
     let flushed = global.flush(None);
     engine.invalidate_all(&mut global);
+    // Otherwise the append-only file would bring back parts that the former shard has run since.
+    if let Some(note) = engine.transactions.closing_note() {
+        engine.log.append_control(&[&b"PING"[..], &note]);
+    }
     engine.replace_transactions(None);
     engine.log.append_control(&["FLUSHALL"]);
     engine.end_inherited_imports(|_| false, &SlotSet::FULL);

@@ -28,6 +28,8 @@ const MOST_ENDS: usize = 16_384;
 const MOST_END_BYTES: usize = 4 << 20;
 /// The most relay requests that wait for the coordinator.
 const MOST_RELAYS: usize = 1024;
+/// An anchor that no part has. Parts are numbered from 0, and each is at another node.
+const NO_PART: Anchor = Anchor { slot: Slot::MAX, part: u16::MAX };
 
 /// A part that waits for its decision.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -171,6 +173,16 @@ impl Transactions {
         let prepared = table.prepared.values().map(|(it, _)| Record::Prepare(Arc::clone(it)));
         let decided = table.decisions.values().map(|(it, _)| Record::Decide(it.clone()));
         let records: Vec<Record> = prepared.chain(decided).collect();
+        (!records.is_empty()).then(|| Record::note(&records))
+    }
+
+    /// The records that close all that is open, when the node leaves its shard. It does not know
+    /// how the parts end, so each end names an anchor that nobody asks about.
+    pub(crate) fn closing_note(&self) -> Option<Vec<u8>> {
+        let table = self.lock();
+        let ends = table.prepared.keys().map(|&id| Record::End(id, NO_PART, Ended::Aborted));
+        let forgotten = table.decisions.keys().map(|&id| Record::Forget(id));
+        let records: Vec<Record> = ends.chain(forgotten).collect();
         (!records.is_empty()).then(|| Record::note(&records))
     }
 
@@ -593,6 +605,15 @@ mod tests {
         let overdue = successor.lock().overdue(Millis(0), 1000);
         assert_eq!(overdue[0], Unsettled::Part { id: ID, anchor: OWN, decider: OTHER });
         assert!(matches!(overdue[1..], [Unsettled::Decision { .. }]));
+    }
+
+    #[test]
+    fn a_closing_note_ends_everything_and_tells_no_outcome() {
+        let transactions = Transactions::of_note(&Record::note(&records()));
+        let closing = Record::of_note(&transactions.closing_note().unwrap()).unwrap();
+        closing.into_iter().for_each(|record| transactions.lock().apply(record, None));
+        assert!(transactions.is_idle() && transactions.note().is_none());
+        assert_eq!(transactions.lock().end_of(ID, OWN), None);
     }
 
     #[test]

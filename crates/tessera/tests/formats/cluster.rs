@@ -216,3 +216,28 @@ fn a_decided_transaction_in_append_only_files_commits() {
         assert_transaction_commits(&fixture, args);
     }
 }
+
+/// The former shard runs the part. This node could run it again once it has the part's slot.
+#[test]
+fn a_part_stays_behind_when_a_replica_leaves_its_shard() {
+    let fixture = copies("transaction", 4).next().unwrap();
+    let port = fixture.port + fixture.recorded("node-in-doubt");
+    let name = format!("{port}/nodes.conf");
+    let text = fixture.text(&name);
+    let own = text.lines().find(|line| line.contains("myself")).unwrap();
+    let other = text.lines().find(|line| *line != own).unwrap();
+    let [own_words, other_words] = [own, other].map(|it| it.split(' ').collect::<Vec<_>>());
+    let (id, address, primary) = (own_words[0], own_words[1], other_words[0]);
+    let replica = format!("{id} {address} myself,slave {primary} 0 0 0 connected");
+    fs::write(fixture.dir().join(name), text.replace(own, &replica)).unwrap();
+
+    let args = "server --cluster-enabled yes --appendonly yes --dbfilename absent.rdb";
+    let mut node = fixture.start_node(port, args);
+    assert_eq!(node.say("CLUSTER TRANSACTIONS").array().len(), 1);
+    node.run_all(&["CLUSTER RESET"]);
+    node.signal(Signal::TERM);
+    assert!(node.await_end().success());
+    let node = fixture.start_node(port, args);
+    assert_eq!(node.say("DBSIZE").integer(), 0);
+    assert_eq!(node.say("CLUSTER TRANSACTIONS").array().len(), 0);
+}
