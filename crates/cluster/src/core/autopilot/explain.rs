@@ -70,7 +70,10 @@ impl Cluster {
             return;
         }
         let summary = self.summary();
-        let is_in_sync = |node: &&Node| self.reaches(node.id) && !node.reported.is_out_of_sync;
+        // A new replica reports no flaw until it has its shard's record, so the record counts too.
+        let is_in_sync = |node: &&Node| {
+            self.reaches(node.id) && !node.reported.is_out_of_sync && !self.in_sync.bars(node)
+        };
         let has_copies = |primary: &Node| {
             is_in_sync(&primary)
                 && self.nodes.replicas_of(primary.id).filter(is_in_sync).count() >= summary.replicas
