@@ -82,9 +82,11 @@ fn an_old_snapshot_waits_for_the_sound_copy() {
     copy_files(&hosts.dir(primary), &snapshot);
     hosts.write(&FIRST_HOSTS);
     let committed: u64 = hosts.info(primary, "sync_commit_offset").parse().unwrap();
+    let shard = hosts.network.say(primary, "CLUSTER MYSHARDID").text();
     eventually("the witness has saved the commit offset", || {
         let file = std::fs::read_to_string(hosts.dir(spare).join("nodes.conf")).unwrap();
-        let mark = file.split_whitespace().skip_while(|word| *word != "commitMarks").nth(1);
+        let marks = file.split_whitespace().skip_while(|word| *word != "commitMarks").nth(1);
+        let mark = marks.and_then(|marks| marks.split(',').find(|mark| mark.starts_with(&shard)));
         let offset = mark.and_then(|mark| mark.rsplit('/').next()?.parse::<u64>().ok());
         (offset >= Some(committed)).then_some(()).ok_or(file)
     });

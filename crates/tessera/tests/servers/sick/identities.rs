@@ -43,13 +43,23 @@ fn hosts_with_two_addresses_keep_the_one_that_works() {
     }
     hosts.form();
     let [primary, replica, third] = hosts.roles();
+    let changes = |hosts: &Hosts, observer: u8, subject: u8| {
+        let name = hosts.network.say(subject, "CLUSTER MYID").text();
+        hosts.log(observer).matches(&format!("Address updated for node {name}")).count()
+    };
+    let between_survivors =
+        |hosts: &Hosts| changes(hosts, replica, third) + changes(hosts, third, replica);
+    let before = between_survivors(&hosts);
+    let of_primary = [replica, third].map(|host| (host, changes(&hosts, host, primary)));
     hosts.kill(primary);
     hosts.write(&[replica, third]);
     hosts.boot(primary);
     hosts.await_settled();
-    for host in FIRST_HOSTS {
-        let changes = hosts.log(host).matches("Address updated").count();
-        assert!(changes <= 2, "host {host} has logged {changes} changes");
+    assert_eq!(between_survivors(&hosts), before);
+    // Until a link to the new process is up, neither of its addresses is known to work.
+    for (host, before) in of_primary {
+        let count = changes(&hosts, host, primary) - before;
+        assert!(count <= 4, "host {host} has logged {count} changes");
     }
 }
 
@@ -63,9 +73,15 @@ fn hosts_that_boot_after_a_recovery_set_their_data_aside_and_rejoin() {
     hosts.boot(primary);
     hosts.boot(replica);
     for host in [primary, replica] {
-        hosts.await_set_aside(host, "dump.rdb");
-        assert!(hosts.log(host).contains("has been recovered without this node"));
+        hosts.await_log(host, "has been recovered without this node");
+        hosts.await_log(host, "It drops its old data, and joins again");
     }
+    // The replica may be emptied by its primary, which has set the same data aside by then.
+    let keeper =
+        [primary, replica].into_iter().find(|&it| hosts.dir(it).join("set-aside").exists());
+    let folder = hosts.await_set_aside(keeper.expect("a copy is kept"), "dump.rdb");
+    let snapshot = std::fs::read(folder.join("dump.rdb")).unwrap();
+    assert_eq!(String::from_utf8_lossy(&snapshot).matches("value-").count(), hosts.written);
     hosts.await_settled();
     for host in FIRST_HOSTS {
         assert_eq!(hosts.network.say(host, "DBSIZE").integer(), 0);
