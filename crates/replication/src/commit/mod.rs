@@ -294,15 +294,15 @@ impl Commit {
             self.disk.look(local, local.file.map(|_| self.stored_offset(local)));
             health.impairment = self.disk.impairment(local.now);
         }
-        match &self.reign {
-            Some(reign) if self.disk.blocks_writes(local.now) => {
+        if let Some(reign) = &self.reign {
+            if self.disk.blocks_writes(local.now) {
                 health.successors = reign.prompt_members(local);
             }
-            Some(reign) if health.impairment.is_none() && reign.is_stuck(local) => {
-                health.impairment = Some(Impairment::FewReplicas);
+            // This node's links may be bad, whether or not its disk is.
+            if health.successors.is_empty() && reign.is_stuck(local) {
+                health.impairment.get_or_insert(Impairment::FewReplicas);
                 health.successors = reign.members();
             }
-            _ => {}
         }
         if health == self.health {
             return None;

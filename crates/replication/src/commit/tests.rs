@@ -386,6 +386,19 @@ fn a_second_process_with_a_members_name_neither_acknowledges_nor_dismisses_it() 
 }
 
 #[test]
+fn a_primary_with_a_slow_disk_and_bad_links_names_all_members() {
+    let mut primary = Primary::with_minimum(1, &[1, 2]);
+    let at = Offset(100);
+    primary.local.file = Some(FileProgress { written: at, synced: at, durable: at });
+    primary.look();
+    primary.confirm(0, &[1, 2]);
+    primary.local.end = Offset(200);
+    primary.pass(8000);
+    let successors = vec![copy(1).node, copy(2).node];
+    assert_eq!(primary.health, CommitHealth { impairment: Some(Impairment::SlowDisk), successors });
+}
+
+#[test]
 fn a_primary_with_a_slow_disk_names_only_members_that_keep_up() {
     let mut primary = Primary::with_minimum(2, &[1, 2]);
     let file = |at| Some(FileProgress { written: at, synced: at, durable: at });
