@@ -55,6 +55,8 @@ pub struct Condition {
     pub joined_ago: Option<u64>,
     /// It has been up for a while.
     pub is_stable: bool,
+    /// A node of its host was a poor primary not long ago.
+    pub is_on_sick_host: bool,
     /// An operator wants it empty.
     pub is_draining: bool,
     /// As a primary it leads its shard, and as a replica it has caught up.

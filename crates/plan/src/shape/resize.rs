@@ -119,31 +119,39 @@ impl Planner<'_> {
         let mut planned = vacancies.staying;
         for &(spare, primary) in &pairs {
             let nodes = planned.entry(primary).or_default();
-            if let Some(node) = self.better_placed(spare, nodes) {
+            let better = self.better_placed(spare, nodes);
+            let is_free = |&&(shard, node): &&(&Shard, usize)| self.can_replace(shard, node, spare);
+            if let Some(&(_, node)) = better.iter().find(is_free) {
                 return vec![Action::Relocate(Some((node, spare)))];
+            }
+            // Once every node has a place, no spare is left to separate the copies.
+            if better.iter().any(|(shard, _)| !self.is_whole(shard)) {
+                return Vec::new();
             }
             nodes.push(spare);
         }
         pairs.into_iter().map(|(node, primary)| Action::Replicate { node, primary }).collect()
     }
 
-    /// A node of a serving shard that would suit `siblings` better than `spare`, which can take its
-    /// place. Each such exchange spreads the unused nodes more evenly, so their number is limited.
-    fn better_placed(&self, spare: usize, siblings: &[usize]) -> Option<usize> {
+    /// The nodes of serving shards that would suit `siblings` better than `spare`, and whose place
+    /// suits `spare`. Each exchange spreads the unused nodes more evenly, so their number is
+    /// limited.
+    fn better_placed(&self, spare: usize, siblings: &[usize]) -> Vec<(&Shard, usize)> {
         let overlap = self.neighbours(spare, siblings);
-        if overlap == (0, 0) {
-            return None;
-        }
         let mut unused: Vec<usize> = self.live().filter(|&node| self.is_spare(node)).collect();
-        unused.extend(self.slotless.iter().flat_map(|shard| &shard.nodes));
+        let incomplete = self.slotless.iter().filter(|shard| shard.nodes.len() < self.copies());
+        unused.extend(incomplete.flat_map(|shard| &shard.nodes));
         let unused = without(&unused, spare);
-        self.serving.iter().find_map(|shard| {
-            shard.nodes.iter().rev().copied().find(|&node| {
+        let mut found = Vec::new();
+        for shard in &self.serving {
+            let better = shard.nodes.iter().rev().copied().filter(|&node| {
                 self.neighbours(node, siblings) < overlap
                     && self.neighbours(node, &unused) < self.neighbours(spare, &unused)
-                    && self.can_replace(shard, node, spare)
-            })
-        })
+                    && self.suits_place(shard, node, spare)
+            });
+            found.extend(better.map(|node| (shard, node)));
+        }
+        found
     }
 
     /// Each primary's part of the slots. A shard that has begun to give its slots away goes on.

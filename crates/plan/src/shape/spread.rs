@@ -25,12 +25,17 @@ impl Planner<'_> {
     }
 
     /// Whether a shard would be no worse off with `spare` in the place of `node`.
-    pub(super) fn can_replace(&self, shard: &Shard, node: usize, spare: usize) -> bool {
+    pub(super) fn suits_place(&self, shard: &Shard, node: usize, spare: usize) -> bool {
         let others = without(&shard.nodes, node);
-        self.wanted.relocation.is_none()
-            && self.conditions[spare].is_eligible
+        self.conditions[spare].is_eligible
             && self.neighbours(spare, &others) <= self.neighbours(node, &others)
             && self.can_copy(spare, shard.primary)
+    }
+
+    /// Whether `spare` suits that place, and can take it now.
+    pub(super) fn can_replace(&self, shard: &Shard, node: usize, spare: usize) -> bool {
+        self.wanted.relocation.is_none()
+            && self.suits_place(shard, node, spare)
             && self.is_whole(shard)
             && (self.wanted.keeps_surplus || shard.nodes.len() == self.copies())
     }
@@ -114,6 +119,7 @@ impl Planner<'_> {
         for shard in &self.serving {
             let better = decision.spares.iter().filter(|&&spare| {
                 counts.compare(self, shard.primary, spare).is_lt()
+                    && !self.conditions[spare].is_on_sick_host
                     && self.can_replace(shard, shard.primary, spare)
             });
             pairs.extend(better.map(|&spare| (shard.primary, spare)));
@@ -133,7 +139,9 @@ impl Planner<'_> {
         let mut failovers_to: BTreeMap<_, Vec<(usize, usize)>> = BTreeMap::new();
         for shard in &self.serving {
             for &node in shard.replicas() {
-                if self.conditions[node].is_eligible && !self.is_leaving(node) && is_fit(node) {
+                let condition = &self.conditions[node];
+                let may_lead = condition.is_eligible && !condition.is_on_sick_host;
+                if may_lead && !self.is_leaving(node) && is_fit(node) {
                     failovers_to.entry(host(node)).or_default().push((node, shard.primary));
                 }
             }

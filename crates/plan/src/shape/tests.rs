@@ -84,6 +84,12 @@ impl Model {
         next_steps(&self.wanted, &self.members, &self.conditions)
     }
 
+    /// Takes the next steps, if there are any.
+    fn step(&mut self) {
+        let actions = self.decide().steps.into_iter().flat_map(|(_, actions)| actions);
+        actions.for_each(|action| self.perform(action));
+    }
+
     fn settle(&mut self) -> Vec<Obstacle> {
         for _ in 0..300 {
             let decision = self.decide();
@@ -179,6 +185,20 @@ fn a_new_host_does_not_get_a_whole_shard() {
 }
 
 #[test]
+fn a_new_shard_waits_for_a_replica_that_can_free_a_node_on_another_host() {
+    let mut model = Model::formed(&THREE_HOSTS, 3, 1);
+    let replicas: Vec<usize> = model.shards().iter().map(|shard| shard.nodes[1]).collect();
+    replicas.iter().for_each(|&node| model.conditions[node].is_ready = false);
+    model.add(3);
+    model.add(3);
+    model.wanted.shards = Some(4);
+    assert!(matches!(model.settle()[0], Obstacle::Syncing { .. }));
+    replicas.iter().for_each(|&node| model.conditions[node].is_ready = true);
+    assert_eq!(model.settle(), []);
+    assert!(model.are_copies_apart());
+}
+
+#[test]
 fn a_shrink_that_would_not_fit_is_not_begun_but_a_full_cluster_heals_and_grows() {
     let mut model = Model::formed(&THREE_HOSTS, 3, 1);
     let full = Memory { used: 100 << 20, data: 99 << 20, limit: 100 << 20 };
@@ -212,6 +232,19 @@ fn a_chain_of_failovers_brings_a_primary_to_an_empty_host() {
     assert_eq!(model.primary_hosts(), ["a", "b", "c"]);
 }
 
+#[test]
+fn a_sick_host_gets_no_primary_for_the_sake_of_the_spread() {
+    let mut model = Model::formed(&THREE_HOSTS, 3, 1);
+    let shards = model.shards();
+    let shard = shards.iter().find(|shard| model.members[shard.primary].host == "0").unwrap();
+    model.perform(Action::TakeOver { node: shard.nodes[1], from: shard.primary });
+    for is_sick in [true, false] {
+        model.conditions[..2].iter_mut().for_each(|it| it.is_on_sick_host = is_sick);
+        assert_eq!(model.settle(), []);
+        assert_eq!(model.primary_hosts().contains(&"0"), !is_sick);
+    }
+}
+
 proptest! {
     #[test]
     fn one_spare_separates_copies_wherever_their_nodes_have_moved(
@@ -220,6 +253,21 @@ proptest! {
         let mut model = Model::formed(&[0, 1, 2, 3, 4, 5, 6], 3, 1);
         for (member, host) in model.members.iter_mut().zip(hosts) {
             member.host = host.to_string();
+        }
+        prop_assert_eq!(model.settle(), []);
+        prop_assert!(model.are_copies_apart());
+    }
+
+    #[test]
+    fn copies_stay_apart_in_whatever_order_new_nodes_join(
+        hosts in Just(vec![0, 0, 1, 2]).prop_shuffle(),
+        pauses in proptest::collection::vec(0..6usize, 4),
+    ) {
+        let mut model = Model::formed(&THREE_HOSTS, 3, 1);
+        model.wanted.shards = Some(5);
+        for (host, pause) in hosts.into_iter().zip(pauses) {
+            model.add(host);
+            (0..pause).for_each(|_| model.step());
         }
         prop_assert_eq!(model.settle(), []);
         prop_assert!(model.are_copies_apart());

@@ -44,6 +44,7 @@ impl Cluster {
         let ids = Vec::from_iter(ids);
         let serving: Vec<&Report> = reports.values().filter(|report| report.slots > 0).collect();
         let is_durable = serving.iter().any(|report| report.is_durable);
+        let now = self.context.now();
         let mut conditions = Vec::new();
         for &id in &ids {
             let troubles = troubles.get(&id).map_or(&[][..], Vec::as_slice);
@@ -56,6 +57,9 @@ impl Cluster {
                 || self.settings.has_witness(id)
                 || serving.iter().any(counts);
             condition.is_stable &= troubles.len() < (reports.len() / 2).max(1);
+            let history = &self.autopilot.history;
+            condition.is_on_sick_host =
+                self.nodes.get(id).is_some_and(|node| history.is_on_sick_host(node, now));
             condition.is_busy |= reports.values().any(|report| report.exports_to == Some(id));
             condition.is_draining = self.is_draining(id);
             conditions.push(condition);
