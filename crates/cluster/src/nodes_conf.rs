@@ -8,7 +8,7 @@ use crate::ClusterConfig;
 use crate::Now;
 use crate::describe::{Reader, Register};
 use crate::epochs::Epochs;
-use crate::in_sync::{self, Kept};
+use crate::in_sync::{self, Kept, Loads};
 use crate::node::{self, FLAG_NAMES, Health, Node, Role, ShardId};
 use crate::nodes::Nodes;
 use crate::only_copy::OnlyCopy;
@@ -234,6 +234,7 @@ impl Parser<'_> {
                 "commitmarks" => {
                     self.in_sync.read_marks(value).ok_or("commitMarks is malformed")?;
                 }
+                "loads" => self.in_sync.loads = Loads::parse(value).ok_or("loads is malformed")?,
                 "onlycopy" => {
                     self.only_copy = OnlyCopy::parse(value).ok_or("onlyCopy is malformed")?;
                 }

@@ -4,10 +4,10 @@
 //! The text changes rarely, so that compact packets can leave it out.
 
 use crate::bus::Extension;
-use crate::in_sync::CommitMark;
+use crate::in_sync::{CommitMark, Loads};
 use crate::node::ShardId;
 use std::fmt::{self, Write};
-use tessera_slot::{NodeId, Offset, RunToken};
+use tessera_slot::{NodeId, RunToken};
 
 /// The most commit marks in a ping: those of the sender's and the receiver's shard.
 const MOST_MARKS: usize = 2;
@@ -33,8 +33,8 @@ pub(crate) struct Status {
     pub(crate) is_unfit: bool,
     /// The replica that is to replace this primary.
     pub(crate) offer: Option<NodeId>,
-    /// This primary leads with the data of its files, which ended here.
-    pub(crate) loaded: Option<Offset>,
+    /// The terms of its shard that began with a node's files.
+    pub(crate) loads: Loads,
     /// The slots whose primaries its proxy port cannot reach; `None`: it has no such port.
     pub(crate) missed_slots: Option<usize>,
     /// The name of its voters' register, and the recoveries that this has seen.
@@ -75,8 +75,8 @@ impl Status {
         if let Some(replica) = self.offer {
             write!(out, "offer={replica} ")?;
         }
-        if let Some(offset) = self.loaded {
-            write!(out, "loaded={offset} ")?;
+        if !self.loads.is_empty() {
+            write!(out, "loads={} ", self.loads.to_text())?;
         }
         if let Some(count) = self.missed_slots {
             write!(out, "missed={count} ")?;
@@ -107,7 +107,7 @@ impl Status {
                 "unfit" => status.is_unfit = true,
                 "served" => status.are_slots_served = true,
                 "offer" => status.offer = value.parse().ok(),
-                "loaded" => status.loaded = value.parse().ok().map(Offset),
+                "loads" => status.loads = Loads::parse(value).unwrap_or_default(),
                 "missed" => status.missed_slots = value.parse().ok(),
                 "recoveries" => status.recoveries = recoveries(value),
                 "commit" if status.marks.len() < MOST_MARKS => {
@@ -137,19 +137,22 @@ fn recoveries(text: &str) -> Option<(NodeId, u64)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::register::Ballot;
     use crate::testing::id;
+    use tessera_slot::Offset;
 
     #[test]
     fn a_status_is_read_as_it_was_written() {
+        let ballot = Ballot { term: 4, node: id(6) };
         let full = Status {
             run: Some(RunToken(7)),
             is_stopping: true,
             is_unfit: true,
             offer: Some(id(1)),
-            loaded: Some(Offset(9)),
+            loads: Loads::parse("1/7/0,3/8/9").unwrap(),
             missed_slots: Some(0),
             recoveries: Some((id(2), 1)),
-            marks: vec![(ShardId(id(3)), CommitMark { term: 4, offset: Offset(5) })],
+            marks: vec![(ShardId(id(3)), CommitMark { ballot, offset: Offset(5) })],
             refusal: Some(Refusal::Duplicate(RunToken(8))),
             are_slots_served: true,
         };

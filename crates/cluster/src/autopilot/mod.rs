@@ -69,6 +69,8 @@ pub(crate) struct Autopilot {
     pub(crate) joined_at: Option<Millis>,
     /// This process has seen every shard with all of its copies.
     pub(crate) has_seen_all_copies: bool,
+    /// This process has joined, and has since seen no lost voter that could still be replaced.
+    pub(crate) has_seen_all_voters: bool,
     /// When an operator last changed slots or roles here.
     pub(crate) operated_at: Option<Millis>,
     pub(crate) leader: Option<Leader>,

@@ -3,6 +3,7 @@
 use super::Cluster;
 use crate::LogLevel;
 use crate::context::Step;
+use crate::in_sync::Loads;
 use crate::lost_data::gives_way;
 use crate::node::{Exclusion, Node};
 use crate::status::Status;
@@ -27,7 +28,7 @@ impl Cluster {
         let is_of_shard = receiver.shard == self.nodes.me().shard;
         Status {
             offer: self.fitness.offer().filter(|replica| *replica == receiver.id),
-            loaded: if is_of_shard { self.in_sync.loaded() } else { None },
+            loads: if is_of_shard { self.in_sync.loads().clone() } else { Loads::default() },
             marks: self.in_sync.marks_for(receiver),
             ..self.status()
         }
@@ -108,7 +109,7 @@ impl Cluster {
         match self.nodes.me().failover.exclusion {
             Some(Exclusion::Duplicate) => Some("another process runs under this node's name"),
             Some(Exclusion::Retired) => Some("the cluster has been recovered without this node"),
-            None if self.lost_data.damaged_since().is_some() => {
+            None if self.has_damaged_files() => {
                 Some("this node's files are damaged, and no other copy serves its shard")
             }
             None if self.fitness.health.impairment == Some(Impairment::SlowDisk) => {
@@ -124,6 +125,11 @@ impl Cluster {
         self.lost_data.damaged(self.context.now());
         self.context.want(Step::State);
         self.context.want(Step::Announce);
+    }
+
+    /// Whether this node waits until it may set its damaged files aside.
+    pub fn has_damaged_files(&self) -> bool {
+        self.lost_data.damaged_since().is_some()
     }
 
     /// Whether another node may have this one's data. A node without nodes.conf asks its seeds.

@@ -28,8 +28,12 @@ impl Cluster {
     /// batches out, before the data is dropped.
     pub fn gives_up_copy(&mut self, now: Now) -> bool {
         self.context.set_now(now);
+        if let Some(primary) = self.nodes.me().primary().filter(|_| self.in_sync.awaits_loads()) {
+            self.ping(primary);
+        }
         let may_drop = self.nodes.me().is_replica()
             && !self.in_sync.is_member(self.id())
+            && !self.in_sync.awaits_loads()
             && self.only_copy.allows_dropping(&SlotSet::FULL, &mut self.context);
         if may_drop {
             self.in_sync.give_up_copy(&mut self.context);
@@ -70,14 +74,14 @@ impl Cluster {
             self.in_sync.take_mark(shard, mark, self.id());
         }
         self.in_sync.warn_if_outdated(self.id(), &mut self.context);
-        let loaded = status.and_then(|status| status.loaded);
+        let lacks_my_writes = self.take_loads(sender, extensions, status);
         if was_out_of_sync && self.in_sync.is_member(self.id()) {
             self.only_copy.clear(&mut self.context);
         } else if term.is_some_and(|term| self.in_sync.is_overridden_since(term)) {
             let why = "another node has taken its shard over without an election";
             self.only_copy.mark(&SlotSet::FULL, why, &mut self.context);
-        } else if loaded.is_some_and(|offset| self.in_sync.has_more_than_loaded(sender, offset)) {
-            let why = "its primary has restarted with less data";
+        } else if lacks_my_writes {
+            let why = "its shard has restarted with less data";
             self.only_copy.mark(&SlotSet::FULL, why, &mut self.context);
         }
         if self.has_entries() {
@@ -87,6 +91,23 @@ impl Cluster {
             self.detection().clear_failure_of_leader(sender);
         }
         self.note_own_part();
+    }
+
+    /// Whether a ping shows that the shard's leader may lack committed writes of this node.
+    fn take_loads(
+        &mut self,
+        sender: NodeId,
+        extensions: &[Extension],
+        status: Option<&Status>,
+    ) -> bool {
+        let has_register = extensions.iter().any(|it| matches!(it, Extension::InSync(_)));
+        if !has_register || !self.nodes.same_shard(sender, self.id()) {
+            return false;
+        }
+        // An older release has no list, and counts as having this node's.
+        let theirs = status.map_or(self.in_sync.loads(), |status| &status.loads).clone();
+        let end = (!self.progress.is_up()).then(|| self.progress.offset());
+        self.in_sync.take_loads(sender, &theirs, end, &mut self.context)
     }
 
     pub(super) fn take_sync_request(&mut self, request: SyncRequest) {

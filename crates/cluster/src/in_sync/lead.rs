@@ -1,7 +1,8 @@
 //! This node's own ballots and records: when it stands, and what it writes as a primary.
 
+use super::loads::Load;
 use super::register::{Record, Shard};
-use super::{CommitMark, InSync, Stance, witnesses};
+use super::{CommitMark, InSync, Loads, Stance, witnesses};
 use crate::LogLevel;
 use crate::context::{Context, Step};
 use crate::node::Node;
@@ -9,7 +10,7 @@ use crate::nodes::Nodes;
 use crate::register::{Ballot, is_majority};
 
 use crate::ownership::table::SlotTable;
-use tessera_slot::{DataCopy, InSyncSet, NodeId, SyncRole};
+use tessera_slot::{DataCopy, InSyncSet, NodeId, Offset, SyncRole};
 
 /// Witnesses that have not replied are asked again this often, in milliseconds.
 const ASK_EVERY: u64 = 200;
@@ -57,7 +58,6 @@ impl Lead<'_> {
         }
         if self.nodes.me().is_primary() {
             self.stand_as_primary(&mut next);
-            self.replace_lost_witnesses();
         } else {
             self.give_up_under_foreign_primary();
         }
@@ -80,6 +80,8 @@ impl Lead<'_> {
             in_sync.hands_over = false;
             in_sync.proposed_in = None;
             in_sync.restart = None;
+            in_sync.loads = Loads::default();
+            in_sync.is_newcomer = true;
             in_sync.end_reign();
             if in_sync.copy.incarnation().is_some() {
                 in_sync.copy.renew(self.context);
@@ -144,27 +146,6 @@ impl Lead<'_> {
         match self.context.config().is_durable {
             true => others,
             false => witnesses::wanted(self.nodes, self.context, &others),
-        }
-    }
-
-    /// An asynchronous shard needs no more than a majority of today's voters. If it lacks a quorum,
-    /// the successor of each silent witness takes its place.
-    fn replace_lost_witnesses(&mut self) {
-        let in_sync = &mut *self.in_sync;
-        let is_late = self.context.now().since(in_sync.changed_at) >= GRACE;
-        if !is_late || in_sync.active().is_some() || in_sync.wanted.is_some() {
-            return;
-        }
-        for id in in_sync.awaited_witnesses(false) {
-            let witness = self.nodes.get(id);
-            if witness.is_some_and(|node| self.nodes.votes(node) || node.is_healthy()) {
-                continue;
-            }
-
-            let register = in_sync.registers.get_mut(&in_sync.shard);
-            if let Some(record) = register.and_then(|register| register.record.as_mut()) {
-                record.replace_witness(id, witnesses::successor(self.nodes, record, id));
-            }
         }
     }
 
@@ -282,7 +263,7 @@ impl Lead<'_> {
         let (members, request) = self.wanted_members();
         self.write_first(ballot, members, witnesses, joining);
         if let Some(mark) = mark {
-            let mark = CommitMark { term: ballot.term, ..mark };
+            let mark = CommitMark { ballot, ..mark };
             self.in_sync.take_mark(self.in_sync.shard, mark, me);
         }
         self.in_sync.stance = Stance::Leading { is_committed: false, request };
@@ -291,7 +272,11 @@ impl Lead<'_> {
 
     fn begin_reign(&mut self, replicas: Vec<DataCopy>) {
         self.in_sync.reigns += 1;
-        self.in_sync.loaded = self.in_sync.restart.take().map(|restart| restart.offset);
+        let term = self.in_sync.register().map_or(0, |register| register.promised.term);
+        self.in_sync.is_newcomer = false;
+        if let Some(restart) = self.in_sync.restart.take().filter(|it| it.offset > Offset(0)) {
+            self.in_sync.loads.push(Load { term, run: self.context.run(), offset: restart.offset });
+        }
         self.in_sync.wanted = Some(InSyncSet { reign: self.in_sync.reigns, request: 0, replicas });
         self.in_sync.stance = Stance::Leading { is_committed: false, request: 0 };
     }

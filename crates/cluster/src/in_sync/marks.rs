@@ -5,37 +5,39 @@
 //! node whose log ends before the mark is no member, until it has caught up (`restart.rs`).
 //!
 //! ```text
-//! shard/term/offset
+//! shard/term/node/offset
 //! ```
 
 use super::{InSync, Record, Saved};
 use crate::context::Context;
 use crate::node::{Node, ShardId};
 use crate::nodes::Nodes;
+use crate::register::Ballot;
 use tessera_slot::{NodeId, Offset};
 
 /// Two saves of marks are this many milliseconds apart for each node of the cluster.
 const PER_NODE: u64 = 10;
 
-/// A commit offset of a shard. It counts while the record is of its term: an override may go on
-/// with less.
+/// A commit offset of a shard. It counts while the record is of its ballot: an override may go on
+/// with less, and nodes with old disks may have used the same term for another history.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct CommitMark {
-    pub(crate) term: u64,
+    pub(crate) ballot: Ballot,
     pub(crate) offset: Offset,
 }
 
 impl CommitMark {
     pub(crate) fn to_text(self, shard: ShardId) -> String {
-        format!("{}/{}/{}", shard.0, self.term, self.offset)
+        format!("{}/{}/{}/{}", shard.0, self.ballot.term, self.ballot.node, self.offset)
     }
 
     /// Reads [`CommitMark::to_text`]; `None` if it is malformed.
     pub(crate) fn parse(text: &str) -> Option<(ShardId, CommitMark)> {
-        let mut fields = text.splitn(3, '/');
+        let mut fields = text.splitn(4, '/');
         let shard = ShardId(fields.next()?.parse().ok()?);
         let term = fields.next()?.parse().ok()?;
-        Some((shard, CommitMark { term, offset: Offset(fields.next()?.parse().ok()?) }))
+        let ballot = Ballot { term, node: fields.next()?.parse().ok()? };
+        Some((shard, CommitMark { ballot, offset: Offset(fields.next()?.parse().ok()?) }))
     }
 }
 
@@ -44,10 +46,10 @@ impl InSync {
         self.registers.get(&shard)?.active()
     }
 
-    /// The mark of a shard, if it is of the newest record's term.
+    /// The mark of a shard, if it is of the newest record's ballot.
     pub(super) fn mark_of(&self, shard: ShardId) -> Option<CommitMark> {
-        let term = self.record_of(shard)?.ballot.term;
-        self.marks.get(&shard).copied().filter(|mark| mark.term == term)
+        let ballot = self.record_of(shard)?.ballot;
+        self.marks.get(&shard).copied().filter(|mark| mark.ballot == ballot)
     }
 
     fn is_witness(&self, node: NodeId, shard: ShardId) -> bool {
@@ -64,7 +66,7 @@ impl InSync {
 
     /// Takes a mark that has come with the register of its shard.
     pub(crate) fn take_mark(&mut self, shard: ShardId, mark: CommitMark, me: NodeId) {
-        let is_current = self.record_of(shard).is_some_and(|it| it.ballot.term == mark.term);
+        let is_current = self.record_of(shard).is_some_and(|it| it.ballot == mark.ballot);
         let is_kept = shard == self.shard || self.is_witness(me, shard);
         if is_current && is_kept && self.mark_of(shard) < Some(mark) {
             self.marks.insert(shard, mark);
@@ -76,7 +78,7 @@ impl InSync {
     pub(crate) fn note_committed(&mut self, reign: u64, offset: Offset, me: NodeId) {
         let is_current = self.committed.as_ref().is_some_and(|set| set.reign == reign);
         if let Some(record) = self.active().filter(|_| is_current) {
-            self.take_mark(self.shard, CommitMark { term: record.ballot.term, offset }, me);
+            self.take_mark(self.shard, CommitMark { ballot: record.ballot, offset }, me);
         }
     }
 

@@ -16,6 +16,7 @@
 //! which replicas should be members (`tessera_replication::Commit`); the pings (`core/in_sync.rs`).
 
 mod lead;
+mod loads;
 mod marks;
 mod own_copy;
 mod register;
@@ -32,10 +33,11 @@ use crate::register::Ballot;
 use crate::{Effect, LogLevel, Unreadable};
 pub(crate) use lead::Lead;
 use lead::OVERRIDE_STEP;
+pub(crate) use loads::Loads;
 pub(crate) use marks::CommitMark;
 pub(crate) use own_copy::{Kept, OwnCopy};
 use register::{Record, Register};
-use restart::{LastRun, Restart};
+use restart::Restart;
 pub use status::{SyncFlaw, SyncState, SyncStatus};
 use std::collections::{BTreeMap, BTreeSet};
 use tessera_slot::{
@@ -110,9 +112,12 @@ pub(crate) struct InSync {
     has_unsaved_marks: bool,
     marks_saved_at: Millis,
     restart: Option<Restart>,
-    last_run: Option<LastRun>,
-    /// The end of the files with which this primary's reign has begun, if it has begun so.
-    loaded: Option<Offset>,
+    /// The process before this one has committed no later write. Only a primary that has shut down
+    /// knows such an offset.
+    committed_at_stop: Offset,
+    loads: Loads,
+    /// This node has come from another shard, and has not had this one's [`Loads`] yet.
+    is_newcomer: bool,
 }
 
 impl InSync {
@@ -120,22 +125,21 @@ impl InSync {
         let shard = me.shard;
         let record = saved.registers.get(&shard).and_then(Register::active);
         let is_clean = saved.kept.is_some_and(Kept::is_of_shutdown);
-        let last_run = record.map(|record| LastRun {
-            term: record.ballot.term,
-            committed: match saved.marks.get(&shard) {
-                Some(mark) if is_clean && record.ballot.node == me.id => mark.offset,
-                _ => Offset(u64::MAX),
-            },
-        });
+        let was_primary = record.is_some_and(|record| record.ballot.node == me.id);
+        let committed_at_stop = match saved.marks.get(&shard) {
+            Some(mark) if is_clean && was_primary => mark.offset,
+            _ => Offset(u64::MAX),
+        };
         InSync {
-            last_run,
+            committed_at_stop,
             registers: saved.registers,
             peers: Vec::new(),
             marks: saved.marks,
             has_unsaved_marks: false,
             marks_saved_at: now,
             restart: None,
-            loaded: None,
+            loads: saved.loads,
+            is_newcomer: false,
             shard,
             copy: OwnCopy::starting(saved.kept, seed),
             stance: Stance::None,
@@ -161,7 +165,8 @@ impl InSync {
         let registers = (!registers.is_empty()).then(|| format!(" inSync {}", registers.join(",")));
         let kept = self.copy.kept().map(|kept| format!(" keptCopy {}", kept.to_text()));
         let proposed_in = self.proposed_in.map(|term| format!(" proposalTerm {term}"));
-        [registers, self.slot_records(), proposed_in, kept, self.marks_var()]
+        let loads = (!self.loads.is_empty()).then(|| format!(" loads {}", self.loads.to_text()));
+        [registers, self.slot_records(), proposed_in, kept, self.marks_var(), loads]
             .into_iter()
             .flatten()
             .collect()
@@ -289,7 +294,6 @@ impl InSync {
     fn end_reign(&mut self) {
         (self.wanted, self.committed, self.proof) = (None, None, None);
         self.is_probing = false;
-        self.loaded = None;
     }
 
     fn register(&self) -> Option<&Register> {
@@ -515,6 +519,7 @@ pub(crate) struct Saved {
     marks: BTreeMap<ShardId, CommitMark>,
     pub(crate) kept: Option<Kept>,
     pub(crate) proposed_in: Option<u64>,
+    pub(crate) loads: Loads,
 }
 
 impl Saved {

@@ -51,6 +51,11 @@ impl Register {
         self.record.as_ref().filter(|record| !record.content.members.is_empty())
     }
 
+    /// The record, if it decides anything.
+    pub(crate) fn binding(&self) -> Option<&Record> {
+        self.active().or(self.slots().and(self.record.as_ref()))
+    }
+
     /// The record's slot entries, if it has any.
     pub(crate) fn slots(&self) -> Option<&SlotTable> {
         self.record.as_ref().map(|record| &record.content.slots).filter(|slots| !slots.is_empty())

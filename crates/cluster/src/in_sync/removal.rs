@@ -1,7 +1,8 @@
 //! Tells autopilot which nodes a shard depends on, and takes a replica out on its order.
 
-use super::{InSync, Record, Stance};
+use super::{InSync, Record, Register, Stance};
 use crate::context::{Context, Step};
+use crate::node::ShardId;
 use crate::nodes::Nodes;
 use tessera_slot::{Millis, NodeId};
 
@@ -13,8 +14,13 @@ const DISMISSED_FOR: u64 = 12_000;
 impl InSync {
     /// The record of this node's shard, if it decides anything.
     fn binding(&self) -> Option<&Record> {
-        let register = self.register()?;
-        register.active().or(register.slots().and(register.record.as_ref()))
+        self.register()?.binding()
+    }
+
+    /// The witnesses of any shard.
+    pub(crate) fn witnesses_of(&self, shard: ShardId) -> impl Iterator<Item = NodeId> {
+        let record = self.registers.get(&shard).and_then(Register::binding);
+        record.into_iter().flat_map(Record::all_witnesses)
     }
 
     /// The number of copies in the in-sync set.

@@ -1,12 +1,13 @@
 //! The time after a start in which a node's data rests on its files alone.
 //!
 //! The files may be an old copy. A commit mark shows that if they are older than a second or two
-//! (`marks.rs`). Otherwise the node may be elected with them, so it tells its shard where they
-//! ended. A member that returns later with more sets its data aside.
+//! (`marks.rs`). Otherwise the node may be elected with them, so its shard remembers where they
+//! ended (`loads.rs`). A node that returns later with more sets its data aside.
 
-use super::{InSync, Record};
+use super::{InSync, Loads};
 use crate::LogLevel;
 use crate::context::{Context, Step};
+use crate::register::Ballot;
 use tessera_slot::{NodeId, Offset};
 
 /// The data that this process has loaded, until it has caught up with a primary or leads itself.
@@ -16,21 +17,15 @@ pub(super) struct Restart {
     pub(super) offset: Offset,
     /// The log has said that it is too old.
     is_logged: bool,
-}
-
-/// The state of a durable shard in nodes.conf at the start.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct LastRun {
-    pub(super) term: u64,
-    /// No later write was committed. Only a primary that has shut down knows such an offset.
-    pub(super) committed: Offset,
+    /// The last ballot whose leader has sent its [`Loads`].
+    compared_in: Option<Ballot>,
 }
 
 impl InSync {
     /// The files are loaded up to this offset.
     pub(crate) fn note_loaded(&mut self, offset: Offset, context: &mut Context) {
         self.copy.loaded(offset, context);
-        self.restart = Some(Restart { offset, is_logged: false });
+        self.restart = Some(Restart { offset, is_logged: false, compared_in: None });
     }
 
     /// This node's data is about to be replaced.
@@ -39,22 +34,44 @@ impl InSync {
         self.restart = None;
     }
 
-    /// The end of this primary's files, if its reign has begun with them.
-    pub(crate) fn loaded(&self) -> Option<Offset> {
-        self.loaded
+    pub(crate) fn loads(&self) -> &Loads {
+        &self.loads
     }
 
-    /// Whether this node's files may have committed writes beyond those with which a node leads in
-    /// a later term. True only once.
-    pub(crate) fn has_more_than_loaded(&mut self, leader: NodeId, loaded: Offset) -> bool {
-        let Some((restart, last_run)) = self.restart.zip(self.last_run) else { return false };
-        let is_later = |it: &Record| it.ballot.node == leader && it.ballot.term > last_run.term;
-        let has_more = restart.offset.min(last_run.committed) > loaded;
-        if !has_more || !self.active().is_some_and(is_later) {
+    /// Takes a node's list, if it has written the newest record. True if this node's log may have
+    /// committed writes that the other's lacks. `end` is where that log ends, unless this node is
+    /// linked to a primary.
+    pub(crate) fn take_loads(
+        &mut self,
+        sender: NodeId,
+        theirs: &Loads,
+        mut end: Option<Offset>,
+        context: &mut Context,
+    ) -> bool {
+        let ballot = self.active().map(|record| record.ballot);
+        let is_leader = ballot.is_some_and(|it| it.node == sender) && self.agreed.contains(&sender);
+        if !is_leader || self.copy.incarnation().is_none() {
             return false;
         }
-        self.last_run = None;
-        true
+        if let Some(restart) = &mut self.restart {
+            restart.compared_in = ballot;
+            end = end.and(Some(restart.offset.min(self.committed_at_stop)));
+        }
+        let is_newcomer = std::mem::take(&mut self.is_newcomer);
+        if self.loads == *theirs {
+            return false;
+        }
+        let parting = self.loads.parting(theirs);
+        self.loads.clone_from(theirs);
+        context.save_durably();
+        !is_newcomer && parting.is_some_and(|parting| end > Some(parting))
+    }
+
+    /// Whether this node has loaded data, and has yet to hear whether its leader may lack some.
+    pub(crate) fn awaits_loads(&self) -> bool {
+        let ballot = self.active().map(|record| record.ballot);
+        let has_data = |restart: &Restart| restart.offset > Offset(0);
+        ballot.is_some() && self.restart.filter(has_data).is_some_and(|it| it.compared_in != ballot)
     }
 
     /// Whether this node has restarted with less than its shard has committed.

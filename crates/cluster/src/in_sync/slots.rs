@@ -10,9 +10,12 @@ use super::register::Register;
 use super::{InSync, Saved, Stance};
 use crate::context::{Context, Step};
 use crate::node::{Node, ShardId};
+use crate::nodes::Nodes;
 use crate::ownership::entry::Owner;
 use crate::ownership::table::SlotTable;
 use crate::register::Ballot;
+use std::collections::BTreeSet;
+use tessera_slot::NodeId;
 
 impl InSync {
     /// The entries in the record of a shard, committed or not.
@@ -23,6 +26,17 @@ impl InSync {
     /// Whether this node leads its shard, and its last record is committed.
     pub(crate) fn may_propose(&self) -> bool {
         matches!(self.stance, Stance::Leading { is_committed: true, .. })
+    }
+
+    /// The silent witnesses of a shard, if it cannot commit an entry without them. Nobody takes
+    /// their place, since they may have stored an entry that no other node knows.
+    pub(crate) fn lacking_witnesses(&self, shard: ShardId, nodes: &Nodes) -> Vec<NodeId> {
+        let Some(record) = self.registers.get(&shard).and_then(Register::binding) else {
+            return Vec::new();
+        };
+        let is_silent = |id: &NodeId| nodes.get(*id).is_some_and(|node| !node.is_healthy());
+        let (silent, others): (BTreeSet<_>, _) = record.all_witnesses().partition(is_silent);
+        if record.is_quorum(&others) { Vec::new() } else { silent.into_iter().collect() }
     }
 
     /// This primary is to lead its shard, even if that is asynchronous.

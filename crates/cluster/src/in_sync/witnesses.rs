@@ -2,11 +2,9 @@
 //!
 //! The choice matters only for availability. Safety rests on the lists in the record.
 
-use super::register::Record;
 use crate::context::Context;
 use crate::node::{Node, ShardId};
 use crate::nodes::Nodes;
-use crate::ownership::placement::primary_of;
 use crate::register::MOST_WITNESSES;
 use tessera_slot::NodeId;
 
@@ -41,18 +39,6 @@ pub(super) fn for_first_record(nodes: &Nodes) -> Vec<NodeId> {
     }
     chosen.sort_unstable();
     chosen
-}
-
-/// The voter that takes the place of a lost witness.
-pub(super) fn successor(nodes: &Nodes, record: &Record, lost: NodeId) -> NodeId {
-    let found = match nodes.electorate().named() {
-        Some(voters) => voters.iter().copied().find(|id| !record.witnesses.contains(id)),
-        None => {
-            let primary = nodes.get(lost).and_then(|node| primary_of(nodes, node.shard));
-            primary.filter(|node| node.serves_slots()).map(|node| node.id)
-        }
-    };
-    found.unwrap_or(nodes.my_id())
 }
 
 /// The first voters of other shards that fit. Each shard has an order of its own, so the records of

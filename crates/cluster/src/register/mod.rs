@@ -78,16 +78,6 @@ impl<C> Record<C> {
         }
     }
 
-    pub(crate) fn replace_witness(&mut self, old: NodeId, new: NodeId) {
-        for list in [&mut self.witnesses, &mut self.joining] {
-            if let Some(witness) = list.iter_mut().find(|witness| **witness == old) {
-                *witness = new;
-            }
-            list.sort_unstable();
-            list.dedup();
-        }
-    }
-
     /// Takes out a witness that an operator has removed from the cluster. True if it was one.
     pub(crate) fn forget(&mut self, node: NodeId) -> bool {
         let was_witness = self.all_witnesses().any(|witness| witness == node);

@@ -79,7 +79,8 @@ impl Settings {
     ) {
         let Some(key) = &context.config().settings_key else { return };
         let Some(plain) = key.decrypt(sender, nodes.my_id(), bytes) else {
-            self.refuse(sender, "has another cluster-bus-secret", context);
+            let why = "has another cluster-bus-secret, or expects another node at this address";
+            self.refuse(sender, why, context);
             return;
         };
         let (message, theirs) = match decode(&plain) {

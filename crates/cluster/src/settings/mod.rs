@@ -86,8 +86,12 @@ impl Settings {
             || self.applied != self.document.revision
     }
 
+    pub(crate) fn witnesses(&self) -> impl Iterator<Item = NodeId> {
+        self.register.record().into_iter().flat_map(|record| record.all_witnesses())
+    }
+
     pub(crate) fn has_witness(&self, id: NodeId) -> bool {
-        self.register.record().is_some_and(|record| record.all_witnesses().any(|it| it == id))
+        self.witnesses().any(|it| it == id)
     }
 
     /// The fields for CLUSTER INFO. There are none before the first record.

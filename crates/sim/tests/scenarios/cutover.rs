@@ -300,6 +300,37 @@ fn a_replica_that_has_missed_the_move_cannot_take_the_slot_back() {
     }
 }
 
+#[test]
+fn an_asynchronous_shard_hands_nothing_over_until_its_lost_witnesses_are_forgotten() {
+    let slot = SlotSet::from_iter([Slot::of_key(KEY.as_bytes())]);
+    let seed = (0..).find(|seed| has_slot_versions(*seed)).expect("most seeds have them");
+    let mut sim = moving(seed);
+    wait(&mut sim, |sim| owns(sim, TARGET) && !sim.has_key(SOURCE, KEY.as_bytes()));
+    sim.run_for(2000);
+    let lost: Vec<_> = (2..SHARDS).map(|host| (host, sim.id(host).expect("it runs"))).collect();
+    lost.iter().for_each(|&(host, _)| sim.kill(host));
+    sim.run_for(3000);
+    for (host, _) in &lost {
+        sim.command(host + SHARDS, "FAILOVER TAKEOVER");
+        sim.run_for(500);
+    }
+    sim.run_for(5000);
+
+    let source = sim.id(SOURCE).expect("it runs");
+    assert!(sim.move_slots(TARGET, &slot, source));
+    sim.run_for(10_000);
+    assert!(owns(&sim, TARGET) && sim.has_key(TARGET, KEY.as_bytes()));
+    assert!(sim.log.iter().any(|(.., line)| line.contains("without these witnesses")));
+
+    for host in 0..sim.host_count() {
+        lost.iter().for_each(|(_, id)| drop(sim.command(host, &format!("FORGET {id}"))));
+    }
+    sim.run_for(1000);
+    begin_move(&mut sim, TARGET, SOURCE);
+    wait(&mut sim, |sim| owns(sim, SOURCE) && !sim.has_key(TARGET, KEY.as_bytes()));
+    assert!(sim.has_key(SOURCE, KEY.as_bytes()));
+}
+
 test_seeds!(slots_that_move_at_the_same_time_all_arrive, 8);
 fn slots_that_move_at_the_same_time_all_arrive(seed: u64) {
     let moves = [(0, 1), (1, 0), (1, 2), (2, 0), (3, 0), (4, 0), (0, 3), (2, 1)];

@@ -4,7 +4,7 @@ use super::DEFAULT_SHARDS;
 use super::observe::Observation;
 use crate::autopilot::{Summary, VALID_FOR};
 use crate::core::Cluster;
-use crate::node::{Node, Support};
+use crate::node::Support;
 use crate::{AutopilotState, AutopilotStatus, LogLevel, SlowTransfer, VoterRule, voters};
 use tessera_plan::shape::{Action, Decision, Obstacle};
 use tessera_slot::NodeId;
@@ -37,53 +37,6 @@ impl Cluster {
         }
     }
 
-    fn why_not_placed(&self, summary: &Summary) -> Option<&'static str> {
-        let me = self.nodes.me();
-        if !self.is_autopilot_on() {
-            return None;
-        }
-        if self.nodes.size() == 0 {
-            return Some("this node has not joined a cluster with slots yet");
-        }
-        let is_unplaced = me.is_primary()
-            && me.slots.is_empty()
-            && !me.announced.is_arbiter
-            && !self.autopilot.record.draining.contains(&me.id)
-            && self.nodes.replicas_of(me.id).next().is_none();
-        let may_be_needed = self.is_empty_primary()
-            && summary.state != AutopilotState::Paused
-            && !summary.spares.contains(&me.id);
-        // This node may have lost its disk. A roll must not go on to the shard's last copy.
-        let may_lack_copy = !self.autopilot.has_seen_all_copies && self.pause().is_none();
-        if let Some(why) = self.unreadiness() {
-            Some(why)
-        } else if is_unplaced && may_be_needed {
-            Some("this node is waiting for its role")
-        } else {
-            (is_unplaced && may_lack_copy).then_some("this node is new, and a shard lacks a copy")
-        }
-    }
-
-    /// Notes it once the leader has nothing to do, or every shard has its replicas in sync.
-    pub(super) fn note_copies(&mut self) {
-        if self.autopilot.has_seen_all_copies || self.nodes.size() == 0 {
-            return;
-        }
-        let summary = self.summary();
-        // A new replica reports no flaw until it has its shard's record, so the record counts too.
-        let is_in_sync = |node: &&Node| {
-            self.reaches(node.id) && !node.reported.is_out_of_sync && !self.in_sync.bars(node)
-        };
-        let has_copies = |primary: &Node| {
-            is_in_sync(&primary)
-                && self.nodes.replicas_of(primary.id).filter(is_in_sync).count() >= summary.replicas
-        };
-        let knows_me = summary.spares.contains(&self.id());
-        self.autopilot.has_seen_all_copies = knows_me && summary.state == AutopilotState::Idle
-            || self.are_slots_served()
-                && self.nodes.iter().filter(|node| node.serves_slots()).all(has_copies);
-    }
-
     /// A node's address for clients, or its id if it has none.
     pub(super) fn place_of(&self, id: NodeId) -> String {
         let is_tls = self.context.config().base_port_is_tls();
@@ -114,9 +67,17 @@ impl Cluster {
         })
     }
 
-    fn summary(&self) -> Summary {
+    pub(super) fn summary(&self) -> Summary {
         if !self.is_autopilot_on() {
             return Summary { text: "cluster-autopilot is off".to_owned(), ..Summary::default() };
+        }
+        if self.has_damaged_files() {
+            let text = format!(
+                "Waiting for another copy to serve, because the files of {} are damaged. Its log \
+                 names them",
+                self.place_of(self.id())
+            );
+            return self.own_summary(AutopilotState::Waiting, text);
         }
         if let Some(text) = self.pause() {
             return self.own_summary(AutopilotState::Paused, text);

@@ -198,6 +198,7 @@ impl Cluster {
         self.voters.join_cluster(id);
         self.follow_register();
         self.autopilot.joined_at = Some(self.context.now());
+        self.autopilot.has_seen_all_voters = false;
         self.context.log(LogLevel::Notice, format!("This node belongs to cluster {id}."));
         self.context.changed_durably();
         self.context.want(Step::Announce);
@@ -219,6 +220,7 @@ impl Cluster {
         self.leave_cluster();
         self.take_new_name(next_name(self.id()));
         self.autopilot.joined_at = Some(self.context.now());
+        self.autopilot.has_seen_all_voters = false;
         self.membership().meet(member);
     }
 }

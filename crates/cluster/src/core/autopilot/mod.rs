@@ -10,6 +10,7 @@ mod join;
 mod lead;
 mod observe;
 mod perform;
+mod readiness;
 mod report;
 #[cfg(test)]
 mod tests;
@@ -123,6 +124,7 @@ impl Cluster {
                 || self.lost_data.awaits_files()
                 || self.fitness.is_unfit(&self.context);
             self.note_copies();
+            self.note_voters();
             self.autopilot.history.tick(&self.nodes, &self.context, is_failing);
             if self.nodes.size() > 0 && self.electorate().rule == VoterRule::Named {
                 self.adopt_cluster_id(self.voters.register.name());

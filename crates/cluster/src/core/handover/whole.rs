@@ -2,10 +2,10 @@
 //! after each one that changes the node.
 
 use super::CannotTake;
-use crate::Now;
 use crate::core::Cluster;
 use crate::ownership::entry::{Owner, Transfer};
 use crate::slot_sets::common;
+use crate::{LogLevel, Now};
 use tessera_slot::{NodeId, SlotSet};
 
 /// The result of [`Cluster::release_slots`].
@@ -50,8 +50,23 @@ impl Cluster {
     /// This node begins to send slots to `target`.
     pub fn offer_slots(&mut self, now: Now, target: NodeId) {
         self.context.set_now(now);
-        self.prepare_handover(target);
+        let lacking = self.lacking_witnesses(target);
+        if self.prepare_handover(target) && !lacking.is_empty() {
+            let text = format!(
+                "No slot can be handed over without these witnesses: {}. Start them, or remove \
+                 them with CLUSTER FORGET if they are gone for good.",
+                self.names_of(&lacking)
+            );
+            self.context.log(LogLevel::Warning, text);
+        }
         self.settle();
+    }
+
+    /// The silent witnesses without which this shard or the target's cannot commit its step.
+    fn lacking_witnesses(&self, target: NodeId) -> Vec<NodeId> {
+        let parties = [Some(self.nodes.me()), self.nodes.get(target)].into_iter().flatten();
+        let mut all = parties.map(|node| self.in_sync.lacking_witnesses(node.shard, &self.nodes));
+        all.find(|lacking| !lacking.is_empty()).unwrap_or_default()
     }
 
     /// The migration `name` is bringing slots of `source`. A release of it is not declined for now.
@@ -81,9 +96,11 @@ impl Cluster {
         let Some(node) = self.nodes.get(target) else { return Release::NotYet };
         let to = node.shard;
         let is_fit = node.is_primary() && node.has_slot_versions() && to != self.nodes.me().shard;
+        // Nobody would serve slots whose target can neither acquire nor decline them.
+        let can_decide = self.in_sync.lacking_witnesses(to, &self.nodes).is_empty();
         let release = if !self.prepare_handover(target) {
             Release::ByEpoch
-        } else if is_fit && self.may_propose() && self.serves(slots) {
+        } else if is_fit && can_decide && self.may_propose() && self.serves(slots) {
             self.propose_release(slots, to, Transfer::Whole(name));
             Release::Proposed
         } else {

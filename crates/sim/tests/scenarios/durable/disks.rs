@@ -5,6 +5,7 @@ use super::{await_that, fail, hosts, must_be_safe, must_end_well};
 use crate::autopilot::{MACHINES, must_settle};
 use crate::night::test_seeds;
 use tessera_sim::{HostId, Simulation};
+use tessera_slot::SlotSet;
 
 fn has_logged(sim: &Simulation, host: HostId, text: &str) -> bool {
     sim.log.iter().any(|(_, at, line)| *at == host && line.contains(text))
@@ -64,6 +65,32 @@ fn an_old_snapshot_does_not_replace_a_copy_that_boots_later(seed: u64) {
     hosts(&sim).filter(|host| !late.contains(host)).for_each(|host| sim.start(host));
     sim.idle_for(20_000);
     must_end_well(&mut sim);
+}
+
+// The two old disks make a majority that cannot know what it lacks, so writes are missing. Both
+// histories may use the same terms.
+test_seeds!(a_second_history_from_old_disks_ends_with_a_copy_set_aside, 8);
+fn a_second_history_from_old_disks_ends_with_a_copy_set_aside(seed: u64) {
+    let mut sim = production(seed, THREE_COPIES);
+    let [old, stale, sound] = [0, 1, 2].map(|it| sim.domain_of((seed as usize + it) % MACHINES));
+    let images: Vec<_> = old.iter().map(|&host| (host, sim.disk_image(host))).collect();
+    stale.iter().for_each(|&host| sim.cut_power(host));
+    sim.run_for(8000);
+    sim.write_back();
+    sim.expect_durable(false);
+    sim.allow_loss(&SlotSet::FULL);
+    sound.iter().for_each(|&host| sim.cut_power(host));
+    images.into_iter().for_each(|(host, image)| sim.restore_disk(host, image));
+    old.iter().chain(&stale).for_each(|&host| sim.start(host));
+    sim.run_for(25_000);
+    sim.heal();
+    must_settle(&mut sim, THREE_COPIES);
+    for &host in &sound {
+        let mut members = sim.shard_members(host).into_iter();
+        if !members.any(|it| has_logged(&sim, it, "may have the only copy")) {
+            fail(&sim, &format!("the shard of host {host} has dropped one history"));
+        }
+    }
 }
 
 test_seeds!(a_node_with_damaged_files_rejoins, 8);

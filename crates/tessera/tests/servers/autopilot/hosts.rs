@@ -137,4 +137,7 @@ fn a_secure_cluster_forms_heals_resizes_and_restarts_without_an_anomaly() {
     assert!(is_well && text.contains("10 nodes were restarted"), "{text}");
     hosts.await_shape("settle after the restart", 2);
     verifier.interrupt().assert_clean();
+    for &address in hosts.nodes.keys() {
+        assert!(!hosts.dir(address).join("set-aside").exists(), "{address} has set data aside");
+    }
 }

@@ -102,3 +102,16 @@ fn a_node_with_an_empty_disk_is_not_ready_while_its_shard_has_one_copy() {
     hosts.network.lift(primary);
     hosts.await_settled();
 }
+
+#[test]
+fn a_roll_with_empty_disks_that_follows_readiness_keeps_the_majority() {
+    let mut hosts = Hosts::start(3, THREE_COPIES);
+    for host in FIRST_HOSTS {
+        hosts.kill(host);
+        std::fs::remove_dir_all(hosts.dir(host)).unwrap();
+        hosts.boot(host);
+        eventually("the new node is ready", || hosts.readiness(host));
+    }
+    hosts.write(&FIRST_HOSTS);
+    hosts.assert_serves_all(&FIRST_HOSTS);
+}
