@@ -202,12 +202,15 @@ fn check_owners(
 pub fn full_survey(cx: &Context<'_>, entry: &Place) -> Result<Survey, Error> {
     let cx = &Context { asks_failed_nodes: true, ..cx.expecting_faults() };
     let mut cluster = Cluster::load(cx, entry)?;
-    let mut survey = cluster.survey()?;
-    for status in &mut survey.nodes {
-        if let Some(at) = cluster.find(&status.id) {
-            status.checkup = Checkup::ask(cluster.nodes[at].link(), status)?;
-        }
-    }
+    let answers = cluster.ask_each(cx, |node| {
+        let owners = who_serves_what(node)?;
+        let mut status = node.status()?;
+        status.checkup = Checkup::ask(node.link(), &status)?;
+        Ok((status, owners))
+    })?;
+    let (nodes, views): (Vec<_>, Vec<_>) = answers.into_iter().unzip();
+    let agrees = views.iter().all(|view| *view == views[0]);
+    let mut survey = Survey::of(nodes, cluster.missing.clone(), agrees);
     // This comes last and may fail, since a shard that cannot commit does not count keys.
     let mut found = unreachable::find(&mut cluster).unwrap_or_else(|failure| {
         unreachable::warn_of_failure(cx, &failure);

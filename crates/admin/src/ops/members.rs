@@ -1,6 +1,6 @@
 //! `add-node` and `del-node`: nodes join a cluster, and leave it.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tessera_client::{Reply, restore_functions};
 
@@ -10,6 +10,9 @@ use super::downgrade::Downgrades;
 use super::nodes::{Cluster, Node};
 use super::replicas::warn_of_unlinked;
 use super::{Context, Error, Obstacle, Place, released, text, voters};
+
+/// How long a node that is to forget another may go on loading. One with damaged files never ends.
+const LOAD_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How a node replies that has forgotten another already.
 const UNKNOWN: &[u8] = b"ERR Unknown node";
@@ -159,7 +162,8 @@ pub(super) fn forget(cx: &Context<'_>, cluster: &mut Cluster, id: &str) -> Resul
             let id = cluster.nodes[primary].id.clone();
             cluster.nodes[at].replicate(&id)?;
         }
-        let reply = cluster.nodes[at].try_ask(&["CLUSTER", "FORGET", id])?;
+        let words = ["CLUSTER", "FORGET", id];
+        let reply = ask_once_loaded(cx, &mut cluster.nodes[at], &words, LOAD_TIMEOUT)?;
         if let Reply::Error(why) = reply
             && !why.starts_with(UNKNOWN)
         {
@@ -172,15 +176,27 @@ pub(super) fn forget(cx: &Context<'_>, cluster: &mut Cluster, id: &str) -> Resul
 /// Makes a node that has left forget the others.
 pub(super) fn reset(cx: &Context<'_>, gone: &mut Node) -> Result<(), Error> {
     cx.step("Sending CLUSTER RESET SOFT to the deleted node.");
+    match ask_once_loaded(cx, gone, &["CLUSTER", "RESET", "SOFT"], Duration::MAX)? {
+        Reply::Error(why) => Err(gone.refusal(&why)),
+        _ => Ok(()),
+    }
+}
+
+/// Repeats a command while a node loads data, as one does that has just got a new primary.
+fn ask_once_loaded(
+    cx: &Context<'_>,
+    node: &mut Node,
+    words: &[&str],
+    timeout: Duration,
+) -> Result<Reply, Error> {
+    let begun = Instant::now();
     loop {
-        match gone.try_ask(&["CLUSTER", "RESET", "SOFT"])? {
-            // A primary that has given its last slot away loads the data of its new primary.
-            Reply::Error(why) if why.starts_with(b"LOADING") => {
+        match node.try_ask(words)? {
+            Reply::Error(why) if why.starts_with(b"LOADING") && begun.elapsed() < timeout => {
                 cx.check_stop()?;
                 std::thread::sleep(Duration::from_millis(50));
             }
-            Reply::Error(why) => return Err(gone.refusal(&why)),
-            _ => return Ok(()),
+            reply => return Ok(reply),
         }
     }
 }

@@ -10,7 +10,7 @@ use tessera_slot::{Slot, SlotSet};
 use super::{Context, Error, Finding, Obstacle, Place, text};
 use crate::Refusal;
 use crate::handover::Handover;
-use crate::survey::{self, Missing, Survey};
+use crate::survey::{self, Missing, NodeStatus, Survey};
 use crate::view::{SeenNode, show_slots};
 use crate::voting::Voting;
 
@@ -152,6 +152,26 @@ impl Node {
             self.learn(own);
         }
         Ok(())
+    }
+
+    /// Asks it for its status.
+    pub(super) fn status(&mut self) -> Result<NodeStatus, Error> {
+        let link = &mut self.link;
+        let (mut status, seen) = survey::ask(link, &self.host, self.port)?;
+        // The user may know the first node's host by another name than the cluster does.
+        if let Some(own) = seen.into_iter().find(|node| node.myself && !node.host.is_empty()) {
+            status.host = own.host;
+        }
+        if !status.slots.is_empty() {
+            status.refusal = survey::write_refusal(link)?;
+        }
+        if status.durability.is_some() {
+            status.sync_settings = survey::sync_settings(link)?;
+            let handover = Handover::ask(link)?;
+            status.released = handover.released;
+            status.incoming = handover.incoming;
+        }
+        Ok(status)
     }
 
     /// Its address as `host:port`.
@@ -424,25 +444,31 @@ impl Cluster {
     /// Asks each node for its status.
     pub fn survey(&mut self) -> Result<Survey, Error> {
         let agrees = super::check::agree(self)?;
-        let mut nodes = Vec::new();
-        for Node { link, host, port, .. } in &mut self.nodes {
-            let (mut status, seen) = survey::ask(link, host, *port)?;
-            // The user may know the first node's host by another name than the cluster does.
-            if let Some(own) = seen.into_iter().find(|node| node.myself && !node.host.is_empty()) {
-                status.host = own.host;
-            }
-            if !status.slots.is_empty() {
-                status.refusal = survey::write_refusal(link)?;
-            }
-            if status.durability.is_some() {
-                status.sync_settings = survey::sync_settings(link)?;
-                let handover = Handover::ask(link)?;
-                status.released = handover.released;
-                status.incoming = handover.incoming;
-            }
-            nodes.push(status);
-        }
+        let nodes = self.nodes.iter_mut().map(Node::status).collect::<Result<_, _>>()?;
         Ok(Survey::of(nodes, self.missing.clone(), agrees))
+    }
+
+    /// Asks each node a question. Any but the first counts as missing if its connection fails, as
+    /// on a host that loses packets.
+    pub(super) fn ask_each<T>(
+        &mut self,
+        cx: &Context<'_>,
+        ask: impl Fn(&mut Node) -> Result<T, Error>,
+    ) -> Result<Vec<T>, Error> {
+        let mut answers = Vec::new();
+        while let Some(node) = self.nodes.get_mut(answers.len()) {
+            match ask(node) {
+                Err(Error::Link(why @ LinkError::Broken(_))) if !answers.is_empty() => {
+                    let node = self.nodes.remove(answers.len());
+                    let place = node.place();
+                    cx.aside(&format!("{place}: {why}"));
+                    let Node { host, id, primary, slots, .. } = node;
+                    self.missing.push(Missing { place, host, id, primary, slots, refusal: None });
+                }
+                answer => answers.push(answer?),
+            }
+        }
+        Ok(answers)
     }
 
     /// How many primaries cannot be reached.

@@ -52,6 +52,9 @@ pub fn run(cx: &Context<'_>, entry: &Place) -> Result<(), Error> {
     let how =
         if current.autopilot().is_some() { "by starting empty nodes" } else { "with `add-node`" };
     cx.ok(&format!("The cluster serves all slots again. Restore its replicas {how}."));
+    if current.nodes.iter().any(|node| node.sync_settings.is_some_and(|it| it.minimum > 0)) {
+        cx.warn("A shard refuses writes until it has min-sync-replicas replicas in sync.");
+    }
     Ok(())
 }
 
