@@ -420,8 +420,10 @@ impl ClusterHandle {
         // A reply speaks of the core's state, which the node has only when all that led to it is
         // done: a client that is told `cluster_state:ok` may write at once. An administrator only
         // waits for what they have ordered: the node may have halted, for want of room on the disk.
+        // With damaged files nothing is done until they are set aside, which may need an operator.
         let left = self.queue_batches(&mut core);
         if !may_wait
+            || core.has_damaged_files()
             || left == PendingEffects::Nothing
             || left == PendingEffects::Old && client.socket.admin
         {

@@ -49,6 +49,11 @@ impl SettingsFile {
         })
     }
 
+    /// Whether an error of [`SettingsFile::load`] says that the file is damaged.
+    pub(crate) fn is_damage(error: &anyhow::Error) -> bool {
+        matches!(error.downcast_ref(), Some(SettingsFileError::Damaged(_)))
+    }
+
     /// Takes a change, which [`SettingsFile::flush`] writes.
     pub(super) fn add(&mut self, save: &SettingsSave) {
         match save {

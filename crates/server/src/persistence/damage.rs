@@ -11,9 +11,10 @@ use tessera_dataset::ModuleDialect;
 
 /// How often the cluster core is asked, in milliseconds.
 const ASK_EVERY: u64 = 50;
+const DAMAGED_IDENTITY: &str = "nodes.conf or nodes.conf.settings is damaged";
 
 /// Returns when the files are out of the way, and the node is empty. `error` is why the data files
-/// cannot be loaded; `None`: nodes.conf is damaged.
+/// cannot be loaded; `None`: the node's identity is damaged.
 ///
 /// # Errors
 /// If this node must not do that, or cannot.
@@ -23,9 +24,9 @@ pub(super) fn start_empty(server: &Arc<Server>, error: Option<Error>) -> Result<
     let may_heal = config.cluster.autopilot && !server.stop.is_asked();
     let cluster = server.cluster.as_ref().filter(|it| may_heal && it.may_have_other_copy());
     let Some(cluster) = cluster else {
-        return Err(error.unwrap_or_else(|| Error::msg("nodes.conf is damaged")));
+        return Err(error.unwrap_or_else(|| Error::msg(DAMAGED_IDENTITY)));
     };
-    let reason = error.map_or_else(|| "nodes.conf is damaged".to_owned(), |it| format!("{it:#}"));
+    let reason = error.map_or_else(|| DAMAGED_IDENTITY.to_owned(), |it| format!("{it:#}"));
     tracing::error!(
         "{reason}. This node sets its files aside as soon as another copy serves its shard."
     );

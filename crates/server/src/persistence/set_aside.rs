@@ -34,7 +34,8 @@ const LOOK_EVERY: u64 = 5000;
 pub(crate) struct SetAside {
     /// A leaf in the lock order.
     state: Mutex<State>,
-    /// nodes.conf is damaged and still in place, so this process must not write it.
+    /// nodes.conf or the file of the shared settings is damaged and still in place, so this
+    /// process must write neither.
     has_damaged_identity: AtomicBool,
 }
 
@@ -52,7 +53,7 @@ impl SetAside {
         self.has_damaged_identity.load(Acquire)
     }
 
-    /// This process runs under a new name, since nodes.conf cannot be read.
+    /// This process runs under a new name, since it cannot read its promises.
     pub(crate) fn note_damaged_identity(&self) {
         self.has_damaged_identity.store(true, Release);
     }
@@ -111,7 +112,7 @@ fn tell_core(server: &Server) {
     }
 }
 
-/// Moves the data files into a new copy, and a damaged nodes.conf after them.
+/// Moves the data files into a new copy, and the files of a damaged identity after them.
 ///
 /// # Errors
 /// The file system's. Every file is in one of the two places.
@@ -128,10 +129,15 @@ pub(super) fn move_files(server: &Server, reason: &str) -> Result<()> {
         }
     }
     if set_aside.has_damaged_identity() {
-        // It may be on another file system. The next save replaces it.
-        let copy = folder.join("nodes.conf");
-        fs::copy(data.join(&config.cluster.config_file), &copy)?;
-        sync(&copy)?;
+        // They may be on another file system. The next saves replace them.
+        let own = &config.cluster.config_file;
+        for suffix in ["", ".settings"] {
+            let copy = folder.join(format!("nodes.conf{suffix}"));
+            match fs::copy(data.join(format!("{own}{suffix}")), &copy) {
+                Err(error) if error.kind() == ErrorKind::NotFound => {}
+                copied => copied.and_then(|_| sync(&copy))?,
+            }
+        }
     }
     sync(&folder)?;
     set_aside.has_damaged_identity.store(false, Release);

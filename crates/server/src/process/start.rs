@@ -219,7 +219,13 @@ fn take_saved_settings(config: &mut Config, warnings: &mut Vec<String>) -> Resul
         return Ok(SavedSettings::default());
     }
     let file = SettingsFile::beside(Path::new(&config.cluster.config_file))?;
-    let saved = file.load(SavedSettings::read)?;
+    let saved = match file.load(SavedSettings::read) {
+        // `open_cluster` finds the damage too.
+        Err(error) if SettingsFile::is_damage(&error) && may_start_as_new(config) => {
+            SavedSettings::default()
+        }
+        read => read?,
+    };
     saved.override_config(config);
     raise_descriptor_limit(config, warnings)?;
     Ok(saved)
@@ -404,8 +410,13 @@ struct ClusterParts {
     bus_files: Option<(NodesFile, SettingsFile)>,
     bus_listeners: Vec<Listener>,
     core: Option<Cluster>,
-    /// nodes.conf cannot be read, and the core is that of a new node.
+    /// nodes.conf or the shared settings cannot be read, and the core is that of a new node.
     has_damaged_identity: bool,
+}
+
+/// Whether a node that has lost its promises can rejoin. It must not use its name again.
+fn may_start_as_new(config: &Config) -> bool {
+    config.cluster.autopilot && !cluster_config(config).seeds.is_empty()
 }
 
 fn open_cluster(config: &Config, warnings: &mut Vec<String>) -> Result<ClusterParts> {
@@ -435,13 +446,13 @@ fn open_cluster(config: &Config, warnings: &mut Vec<String>) -> Result<ClusterPa
         ));
     }
     let seed = u64::from_le_bytes(random_bytes());
+    let start_as_new = || Cluster::new(settings.clone(), None, time::now(), seed);
     let loaded = Cluster::new(settings.clone(), text.as_deref(), time::now(), seed);
-    let has_damaged_identity = loaded.is_err();
+    let mut has_damaged_identity = loaded.is_err();
     let mut core = match loaded {
-        // A node that has lost its promises must not use its name again.
-        Err(error) if config.cluster.autopilot && !settings.seeds.is_empty() => {
+        Err(error) if may_start_as_new(config) => {
             warnings.push(format!("Corrupted cluster config file {}: {error}", path.display()));
-            Cluster::new(settings, None, time::now(), seed)?
+            start_as_new()?
         }
         loaded => loaded.with_context(|| {
             format!("Unrecoverable error: corrupted cluster config file {}", path.display())
@@ -454,7 +465,14 @@ fn open_cluster(config: &Config, warnings: &mut Vec<String>) -> Result<ClusterPa
         path.display()
     );
     let settings_file = SettingsFile::beside(path)?;
-    settings_file.load(|content| core.load_settings(content))?;
+    match settings_file.load(|content| core.load_settings(content)) {
+        Err(error) if SettingsFile::is_damage(&error) && may_start_as_new(config) => {
+            warnings.push(format!("{error:#}"));
+            has_damaged_identity = true;
+            core = start_as_new()?;
+        }
+        loaded => loaded?,
+    }
     // Before anything else: what this node has is known when its files are loaded.
     core.handle(time::now(), Event::Loading);
     let listeners = bind_at_start(config, port)?;

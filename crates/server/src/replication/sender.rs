@@ -329,6 +329,8 @@ fn request_snapshot(
 fn warn_of_loss(engine: &Engine, reason: CannotServe, offset: Offset, addr: &str) {
     let mine = match reason {
         CannotServe::BeyondSecondId { until } => until,
+        // The replica comes from another shard. If it had writes of this one, it sets them aside.
+        CannotServe::OtherLog if engine.mode().intersects(Mode::IN_SYNC) => return,
         _ => engine.log.offset(),
     };
     if offset > mine {

@@ -44,6 +44,9 @@ impl Control {
     /// Writes the settings that are not on disk yet. True on success.
     pub(super) fn flush_settings(&mut self) -> bool {
         static COMPLAINTS: Limit = Limit::new(1, RELOG);
+        if self.must_keep_file() {
+            return true;
+        }
         let Some(file) = &mut self.settings else { return true };
         let Err(error) = file.flush() else { return true };
         if COMPLAINTS.admit(time::monotonic()).is_some() {

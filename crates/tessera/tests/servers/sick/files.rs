@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use super::{FIRST_HOSTS, Hosts, THREE_COPIES, TWO_COPIES, copy_files};
 use crate::common::server::{self, Server};
@@ -75,6 +76,32 @@ fn a_node_with_a_changed_shard_id_returns_under_a_new_name() {
 }
 
 #[test]
+fn a_node_with_damaged_shared_settings_returns_under_a_new_name() {
+    let mut hosts = Hosts::start(3, THREE_COPIES);
+    let [primary, replica, _] = hosts.roles();
+    run_well(&format!("{} set maxmemory 77mb", hosts.line("config", primary)));
+    let name = hosts.network.say(replica, "CLUSTER MYID");
+    hosts.stop(&[replica]);
+    let file = hosts.dir(replica).join("nodes.conf.settings");
+    let mut damaged = std::fs::read(&file).unwrap();
+    damaged[40] ^= 1;
+    std::fs::write(&file, &damaged).unwrap();
+    hosts.boot(replica);
+    let folder = hosts.await_set_aside(replica, "nodes.conf.settings");
+    hosts.await_settled();
+    assert_eq!(std::fs::read(folder.join("nodes.conf.settings")).unwrap(), damaged);
+    let new_name = hosts.network.say(replica, "CLUSTER MYID");
+    assert_ne!(new_name, name);
+
+    hosts.stop(&[replica]);
+    hosts.boot(replica);
+    hosts.await_settled();
+    assert_eq!(hosts.network.say(replica, "CLUSTER MYID"), new_name);
+    hosts.network.has(replica, "INFO memory", &[("maxmemory", "80740352")]).unwrap();
+    hosts.assert_serves_all(&FIRST_HOSTS);
+}
+
+#[test]
 fn an_old_snapshot_waits_for_the_sound_copy() {
     let mut hosts = Hosts::start(3, TWO_COPIES);
     let [primary, replica, spare] = hosts.roles();
@@ -99,6 +126,77 @@ fn an_old_snapshot_waits_for_the_sound_copy() {
     hosts.boot(replica);
     hosts.assert_serves_all(&FIRST_HOSTS);
     hosts.await_settled();
+}
+
+#[test]
+fn the_tools_explain_why_a_node_with_damaged_files_waits() {
+    let mut hosts = Hosts::start(3, TWO_COPIES);
+    let [primary, ..] = hosts.roles();
+    FIRST_HOSTS.into_iter().for_each(|host| hosts.kill(host));
+    edit(&increment(&hosts.dir(primary)), "value-3", "value-9");
+    hosts.boot(primary);
+    await_text(&hosts.line("doctor", primary), "are damaged");
+    assert!(!hosts.dir(primary).join("set-aside").exists());
+}
+
+#[test]
+fn a_replica_sets_aside_what_two_old_copies_lack_although_they_have_failed_over_since() {
+    let mut hosts = Hosts::start(3, THREE_COPIES);
+    let [primary, replica, third] = hosts.roles();
+    let snapshot = hosts.network.dir().join("snapshot");
+    hosts.kill(third);
+    hosts.kill(primary);
+    copy_files(&hosts.dir(primary), &snapshot);
+    hosts.boot(primary);
+    hosts.write(&[primary, replica]);
+    hosts.kill(primary);
+    hosts.kill(replica);
+    copy_files(&snapshot, &hosts.dir(primary));
+    hosts.boot(primary);
+    hosts.boot(third);
+    assert_eq!(hosts.ask_any(&[primary, third], "EXISTS k15").integer(), 0);
+    for _ in 0..2 {
+        let successor = hosts.find("in-sync");
+        eventually("the replica has taken over", || {
+            _ = hosts.network.ask(successor, "CLUSTER FAILOVER");
+            // Another command would restart the election.
+            std::thread::sleep(Duration::from_secs(2));
+            hosts.network.has(successor, "INFO replication", &[("sync_state", "leading")])
+        });
+    }
+    hosts.boot(replica);
+    let folder = hosts.await_set_aside(replica, "dump.rdb");
+    let kept = std::fs::read(folder.join("dump.rdb")).unwrap();
+    assert_eq!(String::from_utf8_lossy(&kept).matches("value-").count(), hosts.written);
+    hosts.await_settled();
+}
+
+#[test]
+fn a_replica_that_a_failed_resync_has_emptied_refuses_to_take_over() {
+    let mut hosts = Hosts::start(3, TWO_COPIES);
+    let [primary, replica, _] = hosts.roles();
+    for number in 0..200 {
+        hosts.ask_any(&[primary], &format!("SETRANGE large{number} 100000 x"));
+    }
+    hosts.network.say(primary, "CONFIG SET rdb-key-save-delay 300000 rdbcompression no");
+    hosts.kill(replica);
+    std::fs::remove_dir_all(hosts.dir(replica).join("appendonlydir")).unwrap();
+    _ = std::fs::remove_file(hosts.dir(replica).join("dump.rdb"));
+    hosts.directives += " --repl-diskless-load flush-before-load";
+    hosts.boot(replica);
+    eventually("the replica loads a part of the snapshot", || {
+        let read = hosts.info(replica, "master_sync_read_bytes");
+        if read.parse().unwrap_or(0) > 100_000 { Ok(()) } else { Err(read) }
+    });
+    hosts.kill(primary);
+    eventually("the replica has given up", || {
+        hosts.network.has(replica, "INFO persistence", &[("loading", "0")])
+    });
+    let reply = hosts.network.ask(replica, "CLUSTER FAILOVER TAKEOVER");
+    assert!(reply.as_ref().is_err_and(|why| why.contains("has emptied this replica")), "{reply:?}");
+    hosts.boot(primary);
+    hosts.await_settled();
+    hosts.assert_serves_all(&FIRST_HOSTS);
 }
 
 #[test]

@@ -127,8 +127,8 @@ impl Saving {
 }
 
 impl Control {
-    /// Whether the file on disk is a damaged one that has not been set aside yet.
-    fn must_keep_file(&self) -> bool {
+    /// Whether the files on disk are those of a damaged identity, and have not been set aside yet.
+    pub(super) fn must_keep_file(&self) -> bool {
         self.server.persistence.set_aside.has_damaged_identity()
     }
 
