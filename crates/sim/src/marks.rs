@@ -32,6 +32,8 @@ pub enum Mark {
     ReplicaMigration,
     /// A machine or a zone has failed as a whole.
     Outage,
+    /// A machine or a zone has fallen sick.
+    Sickness,
     /// A node has heard that the named voters change.
     VotersChange,
     /// A change of shared settings was confirmed.
@@ -59,6 +61,7 @@ impl Mark {
             Mark::Promotion,
             Mark::ReplicaMigration,
             Mark::Outage,
+            Mark::Sickness,
             Mark::VotersChange,
             Mark::SettingChanged,
             Mark::SettingsConflict,

@@ -1,5 +1,6 @@
 //! Machines that keep running, but badly.
 
+use crate::marks::Mark;
 use crate::net::{HostId, Plane};
 use crate::simulation::Simulation;
 use tessera_engine::Mode;
@@ -38,6 +39,7 @@ impl Simulation {
     pub fn sicken(&mut self, host: HostId, sickness: Sickness) {
         let domain = self.domain_of(host);
         self.note(host, format!("Fault: {domain:?} fall sick ({sickness:?})"));
+        self.marks.hit(Mark::Sickness);
         for &host in &domain {
             self.trouble(host);
             match sickness {

@@ -7,6 +7,7 @@
 //! `nemesis.rs` chooses the random faults, and `tally.rs` counts what the runs have reached.
 //! `handover.rs` scripts faults at the steps of a slot's handover.
 //! `sick_hosts.rs` has machines that stay sick, and `disks.rs` copied, old and damaged disks.
+//! `one_machine.rs` mixes those faults at random.
 //! `controls.rs` shows that the checks can fail.
 //! `sweep.rs` runs many seeds on all cores.
 
@@ -18,6 +19,7 @@ mod disks;
 mod handover;
 mod hold_time;
 mod nemesis;
+mod one_machine;
 mod operator;
 mod random;
 mod relay;
@@ -46,7 +48,7 @@ thread_local! {
 #[ignore = "full tier: long"]
 fn sweep() {
     let seeds = seeds(2);
-    let tally = sweep::run(&seeds, sweep::with_moves);
+    let tally = sweep::run(&seeds, sweep::any_run);
     if !are_few(&seeds) {
         tally.must_have_tested_something();
     }

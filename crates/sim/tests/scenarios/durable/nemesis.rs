@@ -4,7 +4,7 @@ use super::{hosts, pick};
 use std::cell::Cell;
 use std::rc::Rc;
 use tessera_sim::faults::{LONG, LONGEST};
-use tessera_sim::{HostId, Outage, Parties, Plane, Rng, Simulation, Step};
+use tessera_sim::{HostId, Outage, Parties, Plane, Rng, Sickness, Simulation, Step};
 
 /// Chooses the faults of a run.
 pub(super) struct Nemesis {
@@ -96,7 +96,7 @@ impl Nemesis {
         siblings.retain(|&it| it != host);
         let sibling =
             if siblings.is_empty() { any_host(sim) } else { pick(&mut sim.rng, &siblings) };
-        match sim.rng.below(47) {
+        match sim.rng.below(50) {
             0 => sim.lose_disk(host),
             1 | 2 => {
                 sim.shut_down(host);
@@ -123,6 +123,8 @@ impl Nemesis {
                 let outage = pick(&mut sim.rng, &Outage::ALL);
                 sim.lose_domain(host, outage);
             }
+            24 | 25 => sim.sicken(host, Sickness::LossyLinks),
+            26 => sim.sicken(host, Sickness::SlowDisk),
             _ => sim.one_fault(),
         }
     }
@@ -133,7 +135,7 @@ fn any_host(sim: &mut Simulation) -> HostId {
 }
 
 /// Silently drops the packets from a host to some others, or from them to it.
-fn cut_one_way(sim: &mut Simulation, host: HostId, others: &[HostId]) {
+pub(super) fn cut_one_way(sim: &mut Simulation, host: HostId, others: &[HostId]) {
     let choices: [&[Plane]; 3] = [&[Plane::Bus], &[Plane::Data], &[Plane::Bus, Plane::Data]];
     let is_outgoing = sim.rng.below(2) == 0;
     for &plane in pick(&mut sim.rng, &choices) {

@@ -2,7 +2,7 @@
 
 use super::random::{self, Work};
 use super::tally::Tally;
-use super::{PRINTS_STORY, transactions};
+use super::{PRINTS_STORY, one_machine, transactions};
 use std::any::Any;
 use std::io::Write;
 use std::sync::Mutex;
@@ -46,8 +46,11 @@ pub(super) fn run(seeds: &[u64], run_seed: fn(u64) -> (Simulation, bool)) -> Tal
     tally
 }
 
-pub(super) fn with_moves(seed: u64) -> (Simulation, bool) {
-    if seed.is_multiple_of(2) {
+/// A run in which slots move, or in one case of ten, a run with a sick machine.
+pub(super) fn any_run(seed: u64) -> (Simulation, bool) {
+    if seed % 10 == 9 {
+        (one_machine::suffer(seed), true)
+    } else if seed.is_multiple_of(2) {
         random::suffer(seed, Work::MOVES)
     } else {
         transactions::suffer(seed, Work::MOVES)
