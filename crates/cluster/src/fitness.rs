@@ -2,6 +2,8 @@
 //!
 //! One rule covers disk errors, slow disks, bad links and wrong clocks. An impaired primary names
 //! an in-sync replica in its pings, and that replica stands for election unless it is unfit itself.
+//! Other nodes relay the offer if the link between the two is down.
+//!
 //! A node that has given its role away stays unfit for a time that doubles. So a fault that moves
 //! with the role, or that all nodes have, causes no series of failovers.
 
@@ -28,6 +30,8 @@ struct Offer {
     to: NodeId,
     since: Millis,
     is_announced: bool,
+    /// This node does not reach the replica, but it reaches a majority.
+    is_relayed: bool,
 }
 
 /// This node's fitness to be a primary.
@@ -97,19 +101,31 @@ impl Fitness {
             let is_fit = nodes.get(*id).is_some_and(|node| {
                 node.is_replica_of(nodes.my_id())
                     && node.may_stand()
+                    && !node.has_failed()
                     && node.status.run.is_some()
                     && !node.status.is_unfit
                     && !node.status.is_stopping
             });
-            is_fit && members.contains(id) && nodes.reaches(*id, context)
+            is_fit && members.contains(id)
         };
-        let candidates: Vec<NodeId> = wanted.iter().copied().filter(can_take_over).collect();
+        let mut candidates: Vec<NodeId> = wanted.iter().copied().filter(can_take_over).collect();
+        let is_reached = |id: &NodeId| nodes.reaches(*id, context);
+        let is_relayed = !candidates.is_empty()
+            && !candidates.iter().any(is_reached)
+            && nodes.is_quorum(|node| is_reached(&node.id));
+        candidates.retain(|id| is_relayed || is_reached(id));
         let timeout = context.config().manual_failover_timeout + STEADY_FOR;
         let before = self.offer.map(|offer| offer.to);
+        self.offer.take_if(|it| it.is_relayed != is_relayed);
         self.offer.take_if(|it| !candidates.contains(&it.to) || now.since(it.since) >= timeout);
         // The replicas are asked in turn.
         let next = candidates.iter().find(|id| Some(**id) > before).or(candidates.first())?;
-        let offer = self.offer.get_or_insert(Offer { to: *next, since: now, is_announced: false });
+        let offer = self.offer.get_or_insert(Offer {
+            to: *next,
+            since: now,
+            is_announced: false,
+            is_relayed,
+        });
         if impairment == Some(Impairment::FewReplicas) && now.since(offer.since) < STEADY_FOR {
             return None;
         }

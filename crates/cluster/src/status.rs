@@ -33,6 +33,8 @@ pub(crate) struct Status {
     pub(crate) is_unfit: bool,
     /// The replica that is to replace this primary.
     pub(crate) offer: Option<NodeId>,
+    /// The receiver's primary, if that has named the receiver in an offer to the sender.
+    pub(crate) relayed_offer: Option<NodeId>,
     /// The terms of its shard that began with a node's files.
     pub(crate) loads: Loads,
     /// The slots whose primaries its proxy port cannot reach; `None`: it has no such port.
@@ -75,6 +77,9 @@ impl Status {
         if let Some(replica) = self.offer {
             write!(out, "offer={replica} ")?;
         }
+        if let Some(primary) = self.relayed_offer {
+            write!(out, "relay={primary} ")?;
+        }
         if !self.loads.is_empty() {
             write!(out, "loads={} ", self.loads.to_text())?;
         }
@@ -107,6 +112,7 @@ impl Status {
                 "unfit" => status.is_unfit = true,
                 "served" => status.are_slots_served = true,
                 "offer" => status.offer = value.parse().ok(),
+                "relay" => status.relayed_offer = value.parse().ok(),
                 "loads" => status.loads = Loads::parse(value).unwrap_or_default(),
                 "missed" => status.missed_slots = value.parse().ok(),
                 "recoveries" => status.recoveries = recoveries(value),
@@ -149,6 +155,7 @@ mod tests {
             is_stopping: true,
             is_unfit: true,
             offer: Some(id(1)),
+            relayed_offer: Some(id(5)),
             loads: Loads::parse("1/7/0,3/8/9").unwrap(),
             missed_slots: Some(0),
             recoveries: Some((id(2), 1)),

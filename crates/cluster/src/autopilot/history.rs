@@ -143,6 +143,7 @@ mod tests {
     #[test]
     fn a_host_counts_as_sick_for_longer_after_each_relapse() {
         let (mut nodes, mut context) = (three_shards(1), context());
+        nodes.me_mut().address.ip = Some([10, 0, 0, 1].into());
         let mut history = History::new(context.now());
         for length in SICK_FOR {
             for is_unfit in [true, true, false] {

@@ -26,12 +26,23 @@ impl Cluster {
 
     pub(super) fn status_for(&self, receiver: &Node) -> Status {
         let is_of_shard = receiver.shard == self.nodes.me().shard;
+        let is_told = |replica: &NodeId| *replica == receiver.id || self.needs_relay(*replica);
+        let primary = receiver.primary().and_then(|id| self.nodes.get(id));
+        let has_offered = |primary: &&Node| {
+            primary.status.offer == Some(receiver.id)
+                && self.nodes.reaches(primary.id, &self.context)
+        };
         Status {
-            offer: self.fitness.offer().filter(|replica| *replica == receiver.id),
+            offer: self.fitness.offer().filter(is_told),
+            relayed_offer: primary.filter(has_offered).map(|primary| primary.id),
             loads: if is_of_shard { self.in_sync.loads().clone() } else { Loads::default() },
             marks: self.in_sync.marks_for(receiver),
             ..self.status()
         }
+    }
+
+    fn needs_relay(&self, replica: NodeId) -> bool {
+        !self.nodes.reaches(replica, &self.context)
     }
 
     fn announce_to_shard(&mut self) {
@@ -66,13 +77,22 @@ impl Cluster {
         } else if let Some(replica) = asked {
             self.ping(replica);
         }
+        if asked.is_some_and(|replica| self.needs_relay(replica)) {
+            self.broadcast_pong(self.voter_filter());
+        }
     }
 
-    /// Stands for election if this node's primary asks for that.
+    /// Stands for election if this node's primary asks for that, and relays an offer to another.
     pub(super) fn take_offer(&mut self, sender: NodeId) {
+        let Some(status) = self.nodes.get(sender).map(|node| &node.status) else { return };
+        let primary = match status.offer {
+            Some(replica) if replica != self.id() => return self.ping(replica),
+            Some(_) => Some(sender),
+            // A replica that has just started may yet reach its primary.
+            None => status.relayed_offer.filter(|_| self.suspects_primary()),
+        };
         let me = self.nodes.me();
-        let is_asked = self.nodes.get(sender).is_some_and(|it| it.status.offer == Some(me.id));
-        if !is_asked || !me.is_replica_of(sender) || self.manual.is_under_way() {
+        if !primary.is_some_and(|id| me.is_replica_of(id)) || self.manual.is_under_way() {
             return;
         }
         let is_fit = !self.fitness.is_unfit(&self.context) && !me.status.is_stopping;

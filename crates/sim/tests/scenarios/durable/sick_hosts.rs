@@ -4,7 +4,7 @@ use super::{await_that, fail, hosts, must_be_safe, must_end_well, options, pick}
 use crate::autopilot::{MACHINES, config, must_settle, start_all};
 use crate::night::{number, test_seeds};
 use tessera_config::table::persistence::AppendFsync;
-use tessera_sim::{DataOptions, HostId, Outage, Setup, Sickness, Simulation};
+use tessera_sim::{DataOptions, HostId, Outage, Plane, Setup, Sickness, Simulation};
 use tessera_slot::SLOT_COUNT;
 
 pub(super) const TWO_COPIES: Setup = Setup { shards: 3, replicas: 1 };
@@ -102,6 +102,21 @@ fn three_copies_survive_a_machine_that_is_sick_and_then_dies(seed: u64) {
     sim.lose_domain(host, outage);
     sim.run_for(10_000);
     must_go_on_without(&mut sim, &sick, 3);
+    must_end_well(&mut sim);
+}
+
+test_seeds!(an_offer_is_relayed_to_the_only_member_that_is_left, 4);
+fn an_offer_is_relayed_to_the_only_member_that_is_left(seed: u64) {
+    let mut sim = production(seed, THREE_COPIES);
+    let primary = any_primary(&mut sim);
+    let mut replicas = sim.shard_members(primary);
+    replicas.retain(|&host| host != primary);
+    sim.silence(primary, replicas[0], Plane::Data);
+    await_that(&mut sim, "one replica has left the set", |sim| {
+        sim.cluster(primary).is_some_and(|it| it.sync_status().set.len() == 2)
+    });
+    sim.cut(primary, replicas[1]);
+    await_that(&mut sim, "the other has taken over", |sim| sim.takes_writes(replicas[1]));
     must_end_well(&mut sim);
 }
 
