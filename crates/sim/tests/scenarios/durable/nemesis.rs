@@ -13,6 +13,8 @@ pub(super) struct Nemesis {
     /// Whether the data survives a power cut of all hosts.
     syncs_always: bool,
     allows_replica_migration: bool,
+    /// Whether machines also get lossy links and slow disks.
+    pub(super) causes_sickness: bool,
     /// The length of the run's long fault in milliseconds, while that is still to come.
     long_fault: Option<u64>,
     /// A step has just triggered a fault.
@@ -37,6 +39,7 @@ impl Nemesis {
             every,
             syncs_always,
             allows_replica_migration,
+            causes_sickness: true,
             long_fault,
             has_struck: Rc::default(),
             passed: 0,
@@ -96,7 +99,7 @@ impl Nemesis {
         siblings.retain(|&it| it != host);
         let sibling =
             if siblings.is_empty() { any_host(sim) } else { pick(&mut sim.rng, &siblings) };
-        match sim.rng.below(50) {
+        match sim.rng.below(if self.causes_sickness { 50 } else { 47 }) {
             0 => sim.lose_disk(host),
             1 | 2 => {
                 sim.shut_down(host);
@@ -123,8 +126,8 @@ impl Nemesis {
                 let outage = pick(&mut sim.rng, &Outage::ALL);
                 sim.lose_domain(host, outage);
             }
-            24 | 25 => sim.sicken(host, Sickness::LossyLinks),
-            26 => sim.sicken(host, Sickness::SlowDisk),
+            24 | 25 if self.causes_sickness => sim.sicken(host, Sickness::LossyLinks),
+            26 if self.causes_sickness => sim.sicken(host, Sickness::SlowDisk),
             _ => sim.one_fault(),
         }
     }

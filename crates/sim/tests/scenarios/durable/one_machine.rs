@@ -105,7 +105,7 @@ pub(super) fn suffer(seed: u64) -> Simulation {
         machine.sicken(&mut sim);
     }
     sim.idle_for(RECOVERS_WITHIN);
-    must_go_on_without(&mut sim, &[], 5);
+    must_go_on_without(&mut sim, &[], 15);
 
     // The machine is repaired. A copy may have taken a node's name, which a restart gets back.
     machine.copies.iter().for_each(|&copy| sim.replace_node(copy));

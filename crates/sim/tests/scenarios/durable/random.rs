@@ -123,12 +123,14 @@ impl Run {
         // A move needs some calm to reach its handover, where it triggers further faults.
         let calm = if Work::MOVES.contains(&work) { pick(rng, &[1, 3]) } else { 1 };
         let every = calm * pick(rng, &[150, 250, 500]);
-        let nemesis = Nemesis::new(
+        let mut nemesis = Nemesis::new(
             rng,
             every,
             append_fsync == Some(Always),
             allow_replica_migration && replicas > 1,
         );
+        // Runs without durable writes are the controls, whose faults should lose writes often.
+        nemesis.causes_sickness = is_durable;
         let run = Run {
             setup,
             append_fsync,
