@@ -29,6 +29,8 @@ pub mod reshard;
 pub mod restore;
 mod saved_settings;
 mod series;
+#[cfg(test)]
+mod tests;
 mod unreachable;
 mod values;
 pub mod verify;
