@@ -116,6 +116,13 @@ impl Membership<'_> {
         let Some(node) = self.nodes.get_mut(id) else { return Responder::Other };
         if node.in_handshake() {
             if let Some(known) = sender {
+                // It may not know this node, so a MEET is repeated until it opens a link in return.
+                let met_at = node.handshake.met_at;
+                if let Some(known) = self.nodes.get_mut(known)
+                    && known.links.inbound.is_none()
+                {
+                    known.handshake.met_at = met_at.or(known.handshake.met_at);
+                }
                 // Met again, perhaps at a new address.
                 let address = self.address_in(link, header);
                 let seen = (address, header.ip.is_some());

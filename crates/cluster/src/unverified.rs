@@ -7,6 +7,7 @@
 //! Nodes that the operator asks for are not limited.
 
 use crate::ClusterConfig;
+use crate::context::Context;
 use crate::node::{Address, Node, Source};
 use crate::nodes::Nodes;
 use tessera_slot::{Millis, NodeId};
@@ -59,14 +60,26 @@ pub(crate) fn handshake_timeout(config: &ClusterConfig) -> u64 {
     config.node_timeout.max(MIN_HANDSHAKE)
 }
 
-/// Whether a node at this address is being met, or with `or_probed` looked for.
-pub(crate) fn handshake_in_progress(nodes: &Nodes, address: &Address, or_probed: bool) -> bool {
-    nodes.unproven().any(|node| {
+fn handshakes_with<'a>(nodes: &'a Nodes, address: &'a Address) -> impl Iterator<Item = &'a Node> {
+    nodes.unproven().filter(|node| {
         node.in_handshake()
-            && (or_probed || !node.is_probe())
             && node.address.ip == address.ip
             && node.address.bus_port == address.bus_port
     })
+}
+
+/// Whether a node at this address is being met, or with `or_probed` looked for.
+pub(crate) fn handshake_in_progress(nodes: &Nodes, address: &Address, or_probed: bool) -> bool {
+    handshakes_with(nodes, address).any(|node| or_probed || !node.is_probe())
+}
+
+/// The handshake of an earlier MEET for this address, if half of its time is over.
+pub(crate) fn expiring_meet(nodes: &Nodes, address: &Address, context: &Context) -> Option<NodeId> {
+    let is_expiring = |node: &&Node| {
+        let age = context.now().since(node.handshake.created);
+        node.handshake.source.is_none() && age > handshake_timeout(context.config()) / 2
+    };
+    handshakes_with(nodes, address).find(is_expiring).map(|node| node.id)
 }
 
 /// How long to wait before the next attempt to connect to a node: the longer, the longer an

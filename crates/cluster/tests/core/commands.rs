@@ -239,6 +239,21 @@ fn meeting_oneself_leaves_no_trace() {
     node.handle(Event::Tick);
 }
 
+#[test]
+fn a_repeated_meet_outlasts_the_handshake_of_the_first() {
+    let timeout = config().node_timeout;
+    for (pause, is_renewed) in [(timeout / 4, false), (timeout - 100, true)] {
+        let mut node = Node::fresh();
+        let handshakes = |node: &mut Node| text(node.command("nodes")).matches("handshake").count();
+        node.command("meet 10.0.0.9 7000");
+        node.pass(pause);
+        node.command("meet 10.0.0.9 7000");
+        assert_eq!(handshakes(&mut node), 1);
+        node.pass(timeout - pause + 300);
+        assert_eq!(handshakes(&mut node), usize::from(is_renewed), "after {pause} ms");
+    }
+}
+
 /// The slots that the node claims in the pongs of these effects, by link.
 fn announced_claims(effects: &[Effect]) -> Vec<(LinkId, SlotSet)> {
     let pongs = sent(effects).into_iter().filter_map(|(link, packet)| match packet {

@@ -24,6 +24,10 @@ fn ping(kind: PingKind) -> Body {
     Body::Ping { kind, gossip: Vec::new(), extensions: Vec::new() }
 }
 
+fn is_meet((_, packet): &(LinkId, Packet)) -> bool {
+    matches!(packet, Packet::Full(_, Body::Ping { kind: PingKind::Meet, .. }))
+}
+
 fn invented(number: u32) -> Gossip {
     Gossip {
         node: name(number),
@@ -271,10 +275,28 @@ fn a_node_that_gives_its_side_of_a_handshake_up_is_met_again() {
         node.handle(Event::LinkDown { link: inbound, reason: LinkDownReason::Eof });
         node.effects();
         reply_after(&mut node, 3 * timeout);
-        let is_meet = |(_, packet): &(LinkId, Packet)| {
-            matches!(packet, Packet::Full(_, Body::Ping { kind: PingKind::Meet, .. }))
-        };
         assert_eq!(sent(&node.effects()).iter().any(is_meet), is_met_again, "{story}");
+    }
+}
+
+#[test]
+fn a_meet_for_a_known_node_is_repeated_unless_that_has_a_link_to_this_one() {
+    for has_link in [false, true] {
+        let mut node = node();
+        node.command("meet 10.0.0.9 7000");
+        let [(link, _)] = node.connect_all()[..] else { panic!("one link is opened") };
+        node.receive(link, stranger(9), ping(PingKind::Pong));
+        let inbound = node.accept();
+        node.receive(inbound, stranger(9), ping(PingKind::Ping));
+        if !has_link {
+            node.handle(Event::LinkDown { link: inbound, reason: LinkDownReason::Eof });
+        }
+        node.command("meet 10.0.0.9 7000");
+        let [(link, _)] = node.connect_all()[..] else { panic!("one link is opened") };
+        node.receive(link, stranger(9), ping(PingKind::Pong));
+        node.effects();
+        node.pass(1100);
+        assert_eq!(sent(&node.effects()).iter().any(is_meet), !has_link);
     }
 }
 

@@ -8,6 +8,7 @@ use crate::context::Step;
 use crate::core::Cluster;
 use crate::epochs::JUMP;
 use crate::node::{Address, ShardId};
+use crate::unverified::expiring_meet;
 use crate::{ClusterConfig, LogLevel};
 use std::net::IpAddr;
 use tessera_resp::Value;
@@ -27,6 +28,10 @@ pub(super) fn meet(cluster: &mut Cluster, _: &CommandContext<'_>, argv: &[&[u8]]
     };
     let base_is_tls = cluster.context.config().base_port_is_tls();
     let address = Address::from_wire(Some(ip), (port, 0), bus_port, base_is_tls);
+    // It would make this MEET do nothing, and might end before its next attempt to connect.
+    if let Some(handshake) = expiring_meet(&cluster.nodes, &address, &cluster.context) {
+        cluster.remove_node(handshake);
+    }
     cluster.membership().meet(address);
     ok()
 }
