@@ -132,12 +132,12 @@ fn empty_target_shard(sim: &mut Simulation) {
     begin_move(sim, TARGET);
     await_fault(sim, Step::Released);
     sim.run_for(3000);
-    accept_loss(sim);
+    accept_loss(sim, TARGET);
 }
 
-fn accept_loss(sim: &mut Simulation) {
-    if state(sim, TARGET) == Some(Waiting) {
-        sim.command(TARGET, "FAILOVER TAKEOVER");
+fn accept_loss(sim: &mut Simulation, primary: HostId) {
+    if state(sim, primary) == Some(Waiting) {
+        sim.command(primary, "FAILOVER TAKEOVER");
     }
 }
 
@@ -209,6 +209,25 @@ fn a_target_that_restarts_empty_after_the_release_loses_no_key() {
 }
 
 #[test]
+fn a_source_shard_that_restarts_empty_during_the_acquire_loses_no_moved_key() {
+    scenario(|sim| {
+        let mut staying = slots_of_shard(sim, SOURCE);
+        staying.remove(slot());
+        sim.allow_loss(&staying);
+        sim.arm(Step::Acquiring, 0, |sim, _| {
+            restart_empty(sim, SOURCE);
+            restart_empty(sim, SOURCE_REPLICA);
+        });
+        begin_move(sim, TARGET);
+        await_fault(sim, Step::Acquiring);
+        sim.run_for(3000);
+        accept_loss(sim, SOURCE);
+        must_keep(sim, "old");
+        assert!(owns(sim, TARGET, slot()), "seed {}", sim.seed);
+    });
+}
+
+#[test]
 fn a_target_shard_that_restarts_empty_after_the_release_returns_the_slot() {
     scenario(|sim| {
         empty_target_shard(sim);
@@ -256,7 +275,7 @@ fn a_declined_slot_returns_despite_the_loss_of_either_end() {
         sim.endure(LONG);
         sim.heal();
         sim.run_for(3000);
-        accept_loss(sim);
+        accept_loss(sim, TARGET);
         await_that(sim, "the cluster is whole", is_whole);
         must_serve_soon(sim, None);
     });

@@ -237,9 +237,13 @@ impl Run {
         })
     }
 
-    /// The slots whose keys a lost shard may have had: its own, and those that it was importing.
+    /// The slots whose keys a lost shard may have had: its own, those that it has released but a
+    /// decline may return, and those that it was importing.
     fn lost_slots(&self, sim: &Simulation, host: HostId) -> SlotSet {
         let mut slots = slots_of_shard(sim, host);
+        if let Some(view) = sim.cluster(host).and_then(|node| node.routing_view()) {
+            slots = slots.combined(&view.undecided, |own, undecided| own | undecided);
+        }
         for &Move { slot, shards: [_, target] } in &self.moving {
             if self.setup.members(sim, target).contains(&host) {
                 slots.insert(slot);
