@@ -32,7 +32,8 @@ const STOPPED_STAYS: u64 = 8000;
 /// Time without enough replicas is forgotten so many times more slowly than it adds up. On a lossy
 /// link replicas catch up now and then.
 const RECOVERY_FACTOR: u64 = 4;
-/// After so many stalls in that time, replicas that have caught up will fall behind again.
+/// After so many stalls in that time, replicas that have caught up will fall behind again. Each
+/// stall counts that is not the fault of one replica alone.
 const MANY_STALLS: u32 = 3;
 
 /// The shard's nodes, as the cluster core sees them.
@@ -100,10 +101,12 @@ pub(super) struct Reign {
     is_short: bool,
     /// Late members stay for that reason.
     keeps_late: bool,
-    /// The recent time in which they have, in milliseconds.
+    /// The recent time in which they have, or have been late in turn, in milliseconds.
     stuck_for: u64,
     /// The separate stalls in that time.
     stalls: u32,
+    /// The replica that was last removed for being late.
+    last_late: Option<NodeId>,
     /// Until when stopped members stay; `None`: there are none.
     stopped_until: Option<Millis>,
 }
@@ -125,6 +128,7 @@ impl Reign {
             keeps_late: false,
             stuck_for: 0,
             stalls: 0,
+            last_late: None,
             stopped_until: None,
         }
     }
@@ -145,9 +149,8 @@ impl Reign {
 
     /// Whether late members have kept this primary from committing for some seconds.
     pub(super) fn is_stuck(&self, local: &Local) -> bool {
-        let longest = local.config.longest_hold();
-        self.keeps_late && self.stuck_for >= longest
-            || self.stalls >= MANY_STALLS && self.stuck_for >= longest / 2
+        self.keeps_late && self.stuck_for >= local.config.longest_hold()
+            || self.stalls >= MANY_STALLS
     }
 
     pub(super) fn keeps_stopped_member(&self) -> bool {
@@ -388,13 +391,13 @@ impl Reign {
         admitted: Option<DataCopy>,
     ) {
         let (mut members, mut others) = (Vec::new(), Vec::new());
-        for &copy in &self.requested.replicas {
+        for copy in std::mem::take(&mut self.requested.replicas) {
             match self.judge(&copy, local, shard) {
                 Verdict::Prompt => members.push(copy),
                 Verdict::Late if self.keeps_late => others.push(copy),
                 Verdict::Stopped if self.keeps_stopped_member() => others.push(copy),
                 Verdict::Late if self.peer(&copy).is_some_and(|peer| peer.lost_at.is_none()) => {
-                    self.probation.note_removal(copy.node, local.now);
+                    self.note_late_removal(copy.node, local);
                 }
                 Verdict::Late | Verdict::Stopped | Verdict::Out => {}
             }
@@ -408,6 +411,17 @@ impl Reign {
         self.requested.request += 1;
         self.pending_since.get_or_insert(local.now);
         self.dismissed.clear();
+    }
+
+    /// If replicas are late in turn, their links to this primary are the likely cause.
+    fn note_late_removal(&mut self, node: NodeId, local: &Local) {
+        self.probation.note_removal(node, local.now);
+        let is_another = self.last_late.replace(node).is_some_and(|last| last != node);
+        if is_another && local.config.least_replicas > 0 {
+            self.stalls += 1;
+            self.stuck_for =
+                (self.stuck_for + local.config.timeout).min(local.config.longest_hold());
+        }
     }
 
     fn judge(&self, copy: &DataCopy, local: &Local, shard: Shard<'_>) -> Verdict {

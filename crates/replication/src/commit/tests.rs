@@ -352,6 +352,24 @@ fn a_replica_that_falls_behind_again_and_again_waits_longer_each_time() {
 }
 
 #[test]
+fn a_primary_is_impaired_if_its_replicas_are_late_in_turn_but_not_if_one_always_is() {
+    for (prompt_ones, is_impaired) in [([1, 2, 1, 2], true), ([1, 2, 2, 2], false)] {
+        let mut primary = Primary::with_minimum(1, &[1, 2]);
+        for (round, prompt) in (0..).zip(prompt_ones) {
+            assert_eq!(primary.health, CommitHealth::default());
+            let number = 2 * round + 1;
+            assert_eq!(primary.pass_with(2000, &[prompt]), [request(number, &[prompt])]);
+            primary.confirm(number, &[prompt]);
+            assert_eq!(primary.pass_with(2000, &[1, 2]), [request(number + 1, &[1, 2])]);
+            primary.confirm(number + 1, &[1, 2]);
+        }
+        assert_eq!(primary.health.impairment, is_impaired.then_some(Impairment::FewReplicas));
+        primary.pass_with(16_000, &[1, 2]);
+        assert_eq!(primary.health, CommitHealth::default());
+    }
+}
+
+#[test]
 fn a_member_that_has_shut_down_stays_until_a_client_waits_or_some_seconds_pass() {
     for has_client in [false, true] {
         let mut primary = Primary::with_minimum(0, &[1]);
