@@ -92,7 +92,12 @@ class Monitor:
         for log in sorted(self.cluster.logs.glob("host*/*.log")):
             self._read_log(log)
 
-    def _read_log(self, log: Path) -> None:
+    def end_sickness(self, host: str) -> None:
+        """A resync may time out while its receiver loses packets. From now on none may."""
+        for log in sorted(self.cluster.logs.glob(f"{host}/*.log")):
+            self._read_log(log, was_sick=True)
+
+    def _read_log(self, log: Path, was_sick: bool = False) -> None:
         """Finds the transfers in the log, which unlike the counters survives a restart."""
         with log.open("rb") as file:
             file.seek(self.log_offsets[log])
@@ -103,7 +108,7 @@ class Monitor:
         resyncs = Counter(re.findall(r"Full resync from primary: (\w+)", text))
         self.report.step.full_resyncs += resyncs.total()
         for count in resyncs.values():
-            if count > 1:
+            if count > 1 and not was_sick:
                 self.report.fail("second attempt", f"{node} began a full resync {count} times")
         self.report.step.slot_moves += len(re.findall(r"Slot migration \S+ is done", text))
         for line in re.findall(r"Slot migration \S+ has ended.*", text):

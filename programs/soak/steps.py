@@ -95,6 +95,7 @@ class Steps:
             before = self.report.step.written_bytes
             time.sleep(seconds)
             rate = (self.report.step.written_bytes - before) / seconds / MB
+        self.monitor.end_sickness(sick)
         if rate < self.options.write_mb / 2:
             self.report.fail("no progress", f"{rate:.1f} MB/s were written while {sick} was sick")
         cluster.await_shape(self.options.shards, deadline)
