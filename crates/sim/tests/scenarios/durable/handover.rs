@@ -122,17 +122,20 @@ fn for_each_fault(steps: &[Step], story: impl Fn(&mut Simulation, Step, HostId, 
     }
 }
 
-/// The target's whole shard loses its data at the release, and an operator accepts that.
-fn empty_target_shard(sim: &mut Simulation) {
-    sim.allow_loss(&slots_of_shard(sim, TARGET));
-    sim.arm(Step::Released, 0, |sim, _| {
-        restart_empty(sim, TARGET);
-        restart_empty(sim, TARGET_REPLICA);
+/// A whole shard loses its data at a step of the move, and an operator accepts the loss of all
+/// slots but the moving one.
+fn empty_shard(sim: &mut Simulation, [primary, replica]: [HostId; 2], step: Step) {
+    let mut lost = slots_of_shard(sim, primary);
+    lost.remove(slot());
+    sim.allow_loss(&lost);
+    sim.arm(step, 0, move |sim, _| {
+        restart_empty(sim, primary);
+        restart_empty(sim, replica);
     });
     begin_move(sim, TARGET);
-    await_fault(sim, Step::Released);
+    await_fault(sim, step);
     sim.run_for(3000);
-    accept_loss(sim, TARGET);
+    accept_loss(sim, primary);
 }
 
 fn accept_loss(sim: &mut Simulation, primary: HostId) {
@@ -211,17 +214,7 @@ fn a_target_that_restarts_empty_after_the_release_loses_no_key() {
 #[test]
 fn a_source_shard_that_restarts_empty_during_the_acquire_loses_no_moved_key() {
     scenario(|sim| {
-        let mut staying = slots_of_shard(sim, SOURCE);
-        staying.remove(slot());
-        sim.allow_loss(&staying);
-        sim.arm(Step::Acquiring, 0, |sim, _| {
-            restart_empty(sim, SOURCE);
-            restart_empty(sim, SOURCE_REPLICA);
-        });
-        begin_move(sim, TARGET);
-        await_fault(sim, Step::Acquiring);
-        sim.run_for(3000);
-        accept_loss(sim, SOURCE);
+        empty_shard(sim, [SOURCE, SOURCE_REPLICA], Step::Acquiring);
         must_keep(sim, "old");
         assert!(owns(sim, TARGET, slot()), "seed {}", sim.seed);
     });
@@ -230,7 +223,7 @@ fn a_source_shard_that_restarts_empty_during_the_acquire_loses_no_moved_key() {
 #[test]
 fn a_target_shard_that_restarts_empty_after_the_release_returns_the_slot() {
     scenario(|sim| {
-        empty_target_shard(sim);
+        empty_shard(sim, [TARGET, TARGET_REPLICA], Step::Released);
         await_that(sim, "it declines", |sim| sim.marks.count(Mark::Step(Step::Declined)) > 0);
         must_serve_soon(sim, None);
         assert!(owns(sim, SOURCE, slot()), "seed {}", sim.seed);
@@ -270,7 +263,7 @@ fn a_move_key_by_key_survives_the_loss_of_either_end_at_each_step() {
 fn a_declined_slot_returns_despite_the_loss_of_either_end() {
     for_each_fault(&[Step::Declining, Step::Declined], |sim, step, victim, fault| {
         sim.arm(step, 0, move |sim, _| fault(sim, victim));
-        empty_target_shard(sim);
+        empty_shard(sim, [TARGET, TARGET_REPLICA], Step::Released);
         await_fault(sim, step);
         sim.endure(LONG);
         sim.heal();
