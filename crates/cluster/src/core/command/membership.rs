@@ -28,7 +28,7 @@ pub(super) fn meet(cluster: &mut Cluster, _: &CommandContext<'_>, argv: &[&[u8]]
     };
     let base_is_tls = cluster.context.config().base_port_is_tls();
     let address = Address::from_wire(Some(ip), (port, 0), bus_port, base_is_tls);
-    // It would make this MEET do nothing, and might end before its next attempt to connect.
+    // An earlier handshake makes this MEET do nothing, and may end before it connects again.
     if let Some(handshake) = expiring_meet(&cluster.nodes, &address, &cluster.context) {
         cluster.remove_node(handshake);
     }
