@@ -1,6 +1,6 @@
 //! Gives each shard its number of copies, and takes out the nodes that are draining or dead.
 
-use super::placement::{Vacancies, Vacancy};
+use super::placement::{Admission, Vacancies, Vacancy};
 use super::{Action, Decision, Obstacle, Planner, Purpose, Shard, Steps, without};
 use std::cmp::Reverse;
 
@@ -14,6 +14,11 @@ impl Planner<'_> {
             !self.conditions[node].absence.is_dead && !self.conditions[node].is_draining
         };
         shard.absent.iter().copied().filter(is_awaited).collect()
+    }
+
+    /// Whether no node of a shard has yet to catch up or to return.
+    pub(super) fn is_settled(&self, shard: &Shard) -> bool {
+        self.syncing(shard).is_none() && self.awaited(shard).is_empty()
     }
 
     fn vacancies(&self) -> Vacancies {
@@ -38,18 +43,47 @@ impl Planner<'_> {
         let mut vacancies = self.vacancies();
         let pairs = self.fill(&mut vacancies, &mut decision.spares);
         let mut actions = Vec::new();
+        let mut crowded = Vec::new();
         for shard in &self.serving {
             // A primary sends one copy at a time.
             if let Some(syncing) = self.syncing(shard) {
                 decision.obstacles.push(syncing);
             } else if let Some(&(node, primary)) = pairs.iter().find(|it| it.1 == shard.primary) {
-                actions.push(Action::Replicate { node, primary });
+                let lacks_copy = shard.nodes.len() < self.copies();
+                if lacks_copy || self.neighbours(node, &self.staying(shard)) == (0, 0) {
+                    actions.push(Action::Replicate { node, primary });
+                } else {
+                    crowded.push((node, shard));
+                }
             }
         }
         for vacancy in &vacancies.open {
             decision.obstacles.push(self.why_open(*vacancy, &decision.spares));
         }
-        (!actions.is_empty()).then_some((Purpose::AddCopy, actions))
+        if !actions.is_empty() {
+            return Some((Purpose::AddCopy, actions));
+        }
+        crowded.into_iter().find_map(|(spare, shard)| self.add_successor(spare, shard, decision))
+    }
+
+    /// Fills the place of a leaving node, for which `spare` would share a zone or a host.
+    fn add_successor(&self, spare: usize, shard: &Shard, decision: &mut Decision) -> Steps {
+        match self.admission(spare, shard.primary, &self.staying(shard)) {
+            Admission::Now => {
+                let action = Action::Replicate { node: spare, primary: shard.primary };
+                Some((Purpose::AddCopy, vec![action]))
+            }
+            Admission::Exchange(node) => {
+                Some((Purpose::Drain, vec![Action::Relocate(Some((node, spare)))]))
+            }
+            Admission::Later => {
+                // Only the exchange may use it meanwhile.
+                if self.wanted.relocation.is_some_and(|(_, new)| new == spare) {
+                    decision.spares.push(spare);
+                }
+                None
+            }
+        }
     }
 
     fn why_open(&self, vacancy: Vacancy, spares: &[usize]) -> Obstacle {

@@ -1,6 +1,6 @@
 //! Chooses the spares that fill vacancies in shards.
 
-use super::{Planner, without};
+use super::{Planner, Shard, without};
 use crate::layout::{exchange, share_host, share_zone};
 use std::collections::BTreeMap;
 
@@ -23,6 +23,15 @@ pub(super) struct Vacancy {
     pub(super) held_for: Option<usize>,
     /// The spare will have to take over.
     pub(super) needs_eligible: bool,
+}
+
+/// Whether a spare joins a shard that can wait for a better one.
+pub(super) enum Admission {
+    Now,
+    /// Other steps may free a better node.
+    Later,
+    /// The spare takes the place of this node, which suits the shard better.
+    Exchange(usize),
 }
 
 impl Planner<'_> {
@@ -86,6 +95,60 @@ impl Planner<'_> {
             cost
         });
         pairs.into_iter().map(|(spare, at)| (spare, filled[at].primary)).collect()
+    }
+
+    /// Decides whether `spare` joins `siblings` in the shard of `primary`. Once every node has a
+    /// place, no spare is left to separate the copies, so a node on another host is worth a wait or
+    /// an exchange.
+    pub(super) fn admission(&self, spare: usize, primary: usize, siblings: &[usize]) -> Admission {
+        let overlap = self.neighbours(spare, siblings);
+        let is_better = |node: usize| {
+            self.neighbours(node, siblings) < overlap
+                && !self.is_leaving(node)
+                && self.conditions[node].is_eligible
+                && self.can_copy(node, primary)
+        };
+        // A shard without slots is dissolved when one of its nodes is needed.
+        let mut slotless = self.slotless.iter().flat_map(|shard| &shard.nodes);
+        let is_freed_soon = slotless.any(|&node| is_better(node) && self.is_needed(node));
+        if is_freed_soon || self.wanted.relocation.is_some() {
+            return Admission::Later;
+        }
+        if overlap == (0, 0) {
+            return Admission::Now;
+        }
+        let mut better = self.exchangeable(spare);
+        better.retain(|&(_, node)| is_better(node));
+        if let Some(&(_, node)) = better.iter().find(|it| self.can_replace(it.0, it.1, spare)) {
+            return Admission::Exchange(node);
+        }
+        let is_changing = |shard: &Shard| !self.is_settled(shard) || self.can_shrink(shard);
+        if better.iter().any(|it| is_changing(it.0)) { Admission::Later } else { Admission::Now }
+    }
+
+    /// Whether a shard has a node too many, and would have a primary without its leaving nodes.
+    fn can_shrink(&self, shard: &Shard) -> bool {
+        shard.nodes.len() > self.copies()
+            && self.is_whole(shard)
+            && self.staying(shard).into_iter().any(|node| self.can_take_over(node))
+    }
+
+    /// The nodes of serving shards whose place suits `spare`. Each exchange spreads the spares and
+    /// the nodes of incomplete shards more evenly, so the number of exchanges is limited.
+    fn exchangeable(&self, spare: usize) -> Vec<(&Shard, usize)> {
+        let mut loose: Vec<usize> = self.live().filter(|&node| self.is_spare(node)).collect();
+        let shards = self.serving.iter().chain(&self.slotless).map(|shard| self.staying(shard));
+        loose.extend(shards.filter(|nodes| nodes.len() < self.copies()).flatten());
+        let loose = without(&loose, spare);
+        let mut found = Vec::new();
+        for shard in &self.serving {
+            let nodes = shard.nodes.iter().rev().copied().filter(|&node| {
+                self.neighbours(node, &loose) < self.neighbours(spare, &loose)
+                    && self.suits_place(shard, node, spare)
+            });
+            found.extend(nodes.map(|node| (shard, node)));
+        }
+        found
     }
 
     /// A spare, and the index of its vacancy.

@@ -2,7 +2,7 @@
 //!
 //! A new shard gets its replicas first, and then slots. A surplus shard gives its slots away first.
 
-use super::placement::{Vacancies, Vacancy};
+use super::placement::{Admission, Vacancies, Vacancy};
 use super::{Action, Decision, Obstacle, Planner, Purpose, Shard, Steps, without};
 use crate::{Goal, Memory, Step, plan};
 use std::cmp::Reverse;
@@ -112,46 +112,17 @@ impl Planner<'_> {
             vacancies.staying.insert(shard.primary, shard.nodes.clone());
         }
         let pairs = self.fill(&mut vacancies, &mut spares);
-        if !pairs.is_empty() && self.wanted.relocation.is_some() {
-            return Vec::new();
-        }
         decision.spares.retain(|&spare| pairs.iter().all(|pair| pair.0 != spare));
         let mut planned = vacancies.staying;
         for &(spare, primary) in &pairs {
             let nodes = planned.entry(primary).or_default();
-            let better = self.better_placed(spare, nodes);
-            let is_free = |&&(shard, node): &&(&Shard, usize)| self.can_replace(shard, node, spare);
-            if let Some(&(_, node)) = better.iter().find(is_free) {
-                return vec![Action::Relocate(Some((node, spare)))];
+            match self.admission(spare, primary, nodes) {
+                Admission::Now => nodes.push(spare),
+                Admission::Later => return Vec::new(),
+                Admission::Exchange(node) => return vec![Action::Relocate(Some((node, spare)))],
             }
-            // Once every node has a place, no spare is left to separate the copies.
-            if better.iter().any(|(shard, _)| !self.is_whole(shard)) {
-                return Vec::new();
-            }
-            nodes.push(spare);
         }
         pairs.into_iter().map(|(node, primary)| Action::Replicate { node, primary }).collect()
-    }
-
-    /// The nodes of serving shards that would suit `siblings` better than `spare`, and whose place
-    /// suits `spare`. Each exchange spreads the unused nodes more evenly, so their number is
-    /// limited.
-    fn better_placed(&self, spare: usize, siblings: &[usize]) -> Vec<(&Shard, usize)> {
-        let overlap = self.neighbours(spare, siblings);
-        let mut unused: Vec<usize> = self.live().filter(|&node| self.is_spare(node)).collect();
-        let incomplete = self.slotless.iter().filter(|shard| shard.nodes.len() < self.copies());
-        unused.extend(incomplete.flat_map(|shard| &shard.nodes));
-        let unused = without(&unused, spare);
-        let mut found = Vec::new();
-        for shard in &self.serving {
-            let better = shard.nodes.iter().rev().copied().filter(|&node| {
-                self.neighbours(node, siblings) < overlap
-                    && self.neighbours(node, &unused) < self.neighbours(spare, &unused)
-                    && self.suits_place(shard, node, spare)
-            });
-            found.extend(better.map(|node| (shard, node)));
-        }
-        found
     }
 
     /// Each primary's part of the slots. A shard that has begun to give its slots away goes on.
@@ -194,8 +165,7 @@ impl Planner<'_> {
                 decision.obstacles.push(Obstacle::NoRoom { node: self.place(node), bytes: *bytes });
                 return None;
             }
-            let is_settled = self.syncing(target).is_none() && self.awaited(target).is_empty();
-            if is_settled || self.is_whole(target) {
+            if self.is_settled(target) || self.is_whole(target) {
                 next.get_or_insert(Action::Move { from, to, slots, room });
             }
         }

@@ -13,8 +13,12 @@ impl Planner<'_> {
     pub(super) fn continue_relocation(&self, decision: &mut Decision) -> Steps {
         let (old, new) = self.wanted.relocation?;
         let action = match self.shard_of(old) {
-            Some(shard) if shard.nodes.contains(&new) && shard.nodes.len() > self.copies() => {
-                return None;
+            Some(shard) if shard.nodes.contains(&new) => {
+                if self.staying(shard).len() >= self.copies() {
+                    return None;
+                }
+                // Another node has left or is draining, so the shard needs both.
+                Action::Relocate(None)
             }
             Some(shard) if decision.spares.contains(&new) && self.can_copy(new, shard.primary) => {
                 Action::Replicate { node: new, primary: shard.primary }

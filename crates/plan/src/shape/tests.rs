@@ -117,6 +117,26 @@ impl Model {
         hosts
     }
 
+    /// Shards with these hosts for their nodes. The last one has no slots if `is_dissolving`.
+    fn placed(hosts: &[&str], is_dissolving: bool) -> Model {
+        let shards = hosts.len() - usize::from(is_dissolving);
+        let wanted =
+            Wanted { shards: Some(shards), replicas: hosts[0].len() - 1, ..Wanted::default() };
+        let mut model = Model { wanted, ..Model::default() };
+        let mut primaries = Vec::new();
+        for shard in hosts {
+            let nodes = shard.bytes().map(|digit| model.add(usize::from(digit - b'0')));
+            let nodes: Vec<usize> = nodes.collect();
+            for &node in &nodes[1..] {
+                model.perform(Action::Replicate { node, primary: nodes[0] });
+            }
+            primaries.push(nodes[0]);
+        }
+        primaries.truncate(shards);
+        model.perform(Action::Serve { primaries });
+        model
+    }
+
     fn stop(&mut self, node: usize, is_dead: bool) {
         self.members[node].is_down = true;
         self.conditions[node].absence = Absence { duration: 5000, is_dead };
@@ -199,6 +219,49 @@ fn a_new_shard_waits_for_a_replica_that_can_free_a_node_on_another_host() {
 }
 
 #[test]
+fn a_draining_node_waits_for_the_best_node_of_a_dissolving_shard() {
+    let mut model = Model::placed(&["013", "123", "201", "302"], true);
+    model.conditions[2].is_draining = true;
+    for node in [10, 11] {
+        assert_eq!(model.decide().steps, Some((Purpose::Dissolve, vec![Action::Empty { node }])));
+        model.step();
+    }
+    assert_eq!(model.settle(), []);
+    assert!(model.are_copies_apart());
+}
+
+#[test]
+fn a_spare_on_the_wrong_host_frees_a_successor_in_another_shard() {
+    let mut model = Model::placed(&["03", "12"], false);
+    model.add(0);
+    model.conditions[1].is_draining = true;
+    assert_eq!(model.settle(), []);
+    assert!(model.are_copies_apart());
+    assert_eq!(model.members[1].replica_of, None);
+}
+
+#[test]
+fn a_spare_on_the_wrong_host_is_the_successor_if_no_other_node_can_be() {
+    let mut model = Model::placed(&["03", "10"], false);
+    let spare = model.add(0);
+    model.conditions[1].is_draining = true;
+    model.conditions[2].is_eligible = false;
+    assert_eq!(model.settle(), []);
+    assert_eq!(model.members[spare].replica_of, Some(0));
+}
+
+#[test]
+fn a_relocation_ends_when_another_node_of_its_shard_drains() {
+    let mut model = Model::placed(&["012"], false);
+    let spare = model.add(3);
+    model.wanted.relocation = Some((1, spare));
+    model.step();
+    model.conditions[2].is_draining = true;
+    assert_eq!(model.settle(), []);
+    assert_eq!(model.shards()[0].nodes, [0, 1, spare]);
+}
+
+#[test]
 fn a_shrink_that_would_not_fit_is_not_begun_but_a_full_cluster_heals_and_grows() {
     let mut model = Model::formed(&THREE_HOSTS, 3, 1);
     let full = Memory { used: 100 << 20, data: 99 << 20, limit: 100 << 20 };
@@ -268,6 +331,24 @@ proptest! {
         for (host, pause) in hosts.into_iter().zip(pauses) {
             model.add(host);
             (0..pause).for_each(|_| model.step());
+        }
+        prop_assert_eq!(model.settle(), []);
+        prop_assert!(model.are_copies_apart());
+    }
+
+    #[test]
+    fn copies_stay_apart_whenever_a_host_is_drained_in_a_shrink(
+        shards in Just(vec!["013", "123", "201", "302"]).prop_shuffle(),
+        leaving in 0..4usize,
+        pauses in proptest::collection::vec(0..8usize, 3),
+    ) {
+        let mut model = Model::placed(&shards, false);
+        model.wanted.shards = Some(3);
+        let mut nodes: Vec<usize> = (0..model.members.len()).collect();
+        nodes.retain(|&node| model.members[node].host == leaving.to_string());
+        for (node, pause) in nodes.into_iter().zip(pauses) {
+            (0..pause).for_each(|_| model.step());
+            model.conditions[node].is_draining = true;
         }
         prop_assert_eq!(model.settle(), []);
         prop_assert!(model.are_copies_apart());
