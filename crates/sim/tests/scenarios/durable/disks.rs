@@ -4,7 +4,7 @@ use super::sick_hosts::{THREE_COPIES, TWO_COPIES, any_primary, must_go_on_withou
 use super::{await_that, fail, hosts, must_be_safe, must_end_well};
 use crate::autopilot::{MACHINES, must_settle};
 use crate::night::test_seeds;
-use tessera_sim::{HostId, Simulation};
+use tessera_sim::{HostId, Outage, Simulation};
 use tessera_slot::SlotSet;
 
 fn has_logged(sim: &Simulation, host: HostId, text: &str) -> bool {
@@ -64,6 +64,26 @@ fn an_old_snapshot_does_not_replace_a_copy_that_boots_later(seed: u64) {
     hosts(&sim).for_each(|host| sim.cut_power(host));
     hosts(&sim).filter(|host| !late.contains(host)).for_each(|host| sim.start(host));
     sim.idle_for(20_000);
+    must_end_well(&mut sim);
+}
+
+// The snapshot has every write, but not the name that the restart gives to the log.
+test_seeds!(an_old_snapshot_of_an_idle_primary_does_not_resync_all_its_replicas, 4);
+fn an_old_snapshot_of_an_idle_primary_does_not_resync_all_its_replicas(seed: u64) {
+    let mut sim = production(seed, THREE_COPIES);
+    sim.stop_clients();
+    sim.run_for(1000);
+    let primary = any_primary(&mut sim);
+    let image = sim.disk_image(primary);
+    for _ in 0..2 {
+        sim.restore_disk(primary, image.clone());
+        sim.start(primary);
+        sim.run_for(500);
+    }
+    let machine = sim.domain_of(primary);
+    sim.lose_domain(primary, Outage::PowerCut);
+    sim.run_for(10_000);
+    must_go_on_without(&mut sim, &machine, 3);
     must_end_well(&mut sim);
 }
 
