@@ -16,9 +16,9 @@ use tessera_slot::{CommitHealth, Impairment, Millis, NodeId};
 const FIRST_REST: u64 = 30_000;
 /// ...and the longest such time.
 const LONGEST_REST: u64 = 3_600_000;
-/// A replica whose link was bad must reply on the bus this long before it gets the offer, in
+/// With bad links, the offer comes this long after a replica has first been in reach, in
 /// milliseconds. If it has just returned, its link will recover too.
-const STEADY_FOR: u64 = 1000;
+const RECOVERS_WITHIN: u64 = 1000;
 /// A clock that differs from the cluster's by more than this is wrong, in milliseconds.
 pub(crate) const CLOCK_TOLERANCE: u64 = 60_000;
 /// The cluster's time counts this long after it was heard, in milliseconds.
@@ -41,6 +41,8 @@ pub(crate) struct Fitness {
     /// The Unix time of most hosts, and when it was that.
     cluster_time: Option<(Millis, Millis)>,
     offer: Option<Offer>,
+    /// When a replica was first in reach since the links went bad. A lossy link keeps breaking.
+    reached_at: Option<Millis>,
     /// When an offer was last announced.
     offered_at: Option<Millis>,
     /// The length of the last rest, and its end.
@@ -87,6 +89,8 @@ impl Fitness {
         let now = context.now();
         let impairment = self.impairment(context);
         self.log_change(impairment, context);
+        let has_bad_links = impairment == Some(Impairment::FewReplicas);
+        self.reached_at.take_if(|_| !has_bad_links);
         if nodes.me().is_replica() {
             self.offer = None;
             self.rest_after_offer(context);
@@ -114,7 +118,7 @@ impl Fitness {
             && !candidates.iter().any(is_reached)
             && nodes.is_quorum(|node| is_reached(&node.id));
         candidates.retain(|id| is_relayed || is_reached(id));
-        let timeout = context.config().manual_failover_timeout + STEADY_FOR;
+        let timeout = context.config().manual_failover_timeout + RECOVERS_WITHIN;
         let before = self.offer.map(|offer| offer.to);
         self.offer.take_if(|it| it.is_relayed != is_relayed);
         self.offer.take_if(|it| !candidates.contains(&it.to) || now.since(it.since) >= timeout);
@@ -126,7 +130,7 @@ impl Fitness {
             is_announced: false,
             is_relayed,
         });
-        if impairment == Some(Impairment::FewReplicas) && now.since(offer.since) < STEADY_FOR {
+        if has_bad_links && now.since(*self.reached_at.get_or_insert(now)) < RECOVERS_WITHIN {
             return None;
         }
         self.offered_at = Some(now);
@@ -205,8 +209,18 @@ mod tests {
         let (mut fitness, nodes, mut context) = impaired(Impairment::FewReplicas);
         assert_eq!(fitness.tick(&MEMBERS, &nodes, &mut context), None);
         assert_eq!(fitness.offer(), None);
-        pass(&mut context, STEADY_FOR);
+        pass(&mut context, RECOVERS_WITHIN);
         assert_eq!(fitness.tick(&MEMBERS, &nodes, &mut context), Some(id(4)));
+    }
+
+    #[test]
+    fn a_link_that_keeps_breaking_does_not_put_the_offer_off() {
+        let (mut fitness, mut nodes, mut context) = impaired(Impairment::FewReplicas);
+        for (is_reached, asked) in [(true, None), (false, None), (true, Some(id(4)))] {
+            node(&mut nodes, 4).links.reached = is_reached;
+            assert_eq!(fitness.tick(&MEMBERS[..1], &nodes, &mut context), asked);
+            pass(&mut context, RECOVERS_WITHIN / 2);
+        }
     }
 
     #[test]
