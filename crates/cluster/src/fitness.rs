@@ -10,6 +10,7 @@
 use crate::LogLevel;
 use crate::context::Context;
 use crate::nodes::Nodes;
+use std::cmp::Reverse;
 use tessera_slot::{CommitHealth, Impairment, Millis, NodeId};
 
 /// How long a node is unfit after it has first given its role away, in milliseconds...
@@ -97,20 +98,11 @@ impl Fitness {
             return None;
         }
         let wanted = match impairment {
-            _ if !nodes.me().serves_slots() => &[],
             Some(Impairment::WrongClock) => members,
             _ => self.health.successors.as_slice(),
         };
         let can_take_over = |id: &NodeId| {
-            let is_fit = nodes.get(*id).is_some_and(|node| {
-                node.is_replica_of(nodes.my_id())
-                    && node.may_stand()
-                    && !node.has_failed()
-                    && node.status.run.is_some()
-                    && !node.status.is_unfit
-                    && !node.status.is_stopping
-            });
-            is_fit && members.contains(id)
+            members.contains(id) && nodes.get(*id).is_some_and(|node| node.can_replace(nodes.me()))
         };
         let mut candidates: Vec<NodeId> = wanted.iter().copied().filter(can_take_over).collect();
         let is_reached = |id: &NodeId| nodes.reaches(*id, context);
@@ -122,15 +114,20 @@ impl Fitness {
         let before = self.offer.map(|offer| offer.to);
         self.offer.take_if(|it| it.is_relayed != is_relayed);
         self.offer.take_if(|it| !candidates.contains(&it.to) || now.since(it.since) >= timeout);
-        // The replicas are asked in turn.
-        let next = candidates.iter().find(|id| Some(**id) > before).or(candidates.first())?;
+        // The others can resume from the replica with the most data. After it, they get their turns.
+        let offset = |id: &&NodeId| nodes.get(**id).map(|node| node.reported.offset);
+        let next = match before {
+            None => candidates.iter().min_by_key(|id| Reverse(offset(id)))?,
+            Some(last) => candidates.iter().find(|id| **id > last).or(candidates.first())?,
+        };
         let offer = self.offer.get_or_insert(Offer {
             to: *next,
             since: now,
             is_announced: false,
             is_relayed,
         });
-        if has_bad_links && now.since(*self.reached_at.get_or_insert(now)) < RECOVERS_WITHIN {
+        let may_recover = has_bad_links && nodes.get(offer.to).is_some_and(|it| !it.is_unheard());
+        if may_recover && now.since(*self.reached_at.get_or_insert(now)) < RECOVERS_WITHIN {
             return None;
         }
         self.offered_at = Some(now);
@@ -173,7 +170,7 @@ mod tests {
     use crate::node::Role;
     use crate::testing::{context, id, node, pass, three_shards};
     use crate::{LinkId, status::Status};
-    use tessera_slot::RunToken;
+    use tessera_slot::{Offset, RunToken};
 
     const MEMBERS: [NodeId; 2] = [NodeId([4; 20]), NodeId([5; 20])];
 
@@ -183,6 +180,7 @@ mod tests {
         for byte in [4, 5] {
             let replica = node(&mut nodes, byte);
             replica.links.reached = true;
+            replica.heartbeat.data_received = Some(Millis(0));
             replica.links.outbound = Some(LinkId::Outgoing(byte.into()));
             replica.status = Status { run: Some(RunToken(1)), ..Status::default() };
         }
@@ -202,6 +200,15 @@ mod tests {
         [4, 5].into_iter().for_each(|byte| node(&mut nodes, byte).status.is_unfit = true);
         assert_eq!(fitness.tick(&MEMBERS, &nodes, &mut context), None);
         assert_eq!(fitness.offer(), None);
+    }
+
+    #[test]
+    fn the_replica_with_the_most_data_is_asked_first() {
+        let (mut fitness, mut nodes, mut context) = impaired(Impairment::SlowDisk);
+        node(&mut nodes, 5).reported.offset = Offset(9);
+        assert_eq!(fitness.tick(&MEMBERS, &nodes, &mut context), Some(id(5)));
+        pass(&mut context, 6000);
+        assert_eq!(fitness.tick(&MEMBERS, &nodes, &mut context), Some(id(4)));
     }
 
     #[test]

@@ -64,7 +64,7 @@ pub(crate) enum Awaited {
 
 impl Awaited {
     fn find(nodes: &Nodes, have: Offset) -> Option<Awaited> {
-        let replies = |node: &&Node| node.heartbeat.data_received.is_some() && node.is_healthy();
+        let replies = |node: &&Node| !node.is_unheard() && node.is_healthy();
         let replicas = || nodes.replicas_of(nodes.my_id()).filter(replies);
         if let Some(node) = replicas().find(|node| node.reported.is_loading) {
             return Some(Awaited::Loading(node.id));
@@ -276,20 +276,18 @@ fn time_for_replicas(context: &Context) -> u64 {
 
 /// Whether a majority of the voters, this one included, has spoken since this node started.
 fn has_heard_majority(nodes: &Nodes) -> bool {
-    nodes.is_quorum(|node| node.id == nodes.my_id() || node.heartbeat.data_received.is_some())
+    nodes.is_quorum(|node| node.id == nodes.my_id() || !node.is_unheard())
 }
 
 /// Whether a replica is silent, and so is the majority.
 fn is_cut_off(nodes: &Nodes) -> bool {
-    let is_silent = |node: &Node| node.heartbeat.data_received.is_none();
-    !has_heard_majority(nodes) && nodes.replicas_of(nodes.my_id()).any(is_silent)
+    !has_heard_majority(nodes) && nodes.replicas_of(nodes.my_id()).any(Node::is_unheard)
 }
 
 /// A replica that has spoken since this node started, and has more than this.
 fn replica_with_more(nodes: &Nodes, have: Offset) -> Option<NodeId> {
-    let has_more = |node: &&Node| {
-        node.heartbeat.data_received.is_some() && node.reported.offset > have && node.may_stand()
-    };
+    let has_more =
+        |node: &&Node| !node.is_unheard() && node.reported.offset > have && node.may_stand();
     nodes.replicas_of(nodes.my_id()).find(has_more).map(|node| node.id)
 }
 
@@ -298,7 +296,7 @@ fn no_replica_has_more(nodes: &Nodes, have: Offset) -> bool {
     let has_no_more = |node: &Node| {
         let may_be_loading = node.failover.no_failover && node.reported.offset == Offset(0);
         let has_no_more = node.reported.offset <= have && !may_be_loading;
-        node.heartbeat.data_received.is_some() && (has_no_more || node.reported.is_out_of_sync)
+        !node.is_unheard() && (has_no_more || node.reported.is_out_of_sync)
     };
     let mut replicas = nodes.replicas_of(nodes.my_id()).peekable();
     replicas.peek().is_some() && replicas.all(has_no_more)

@@ -462,6 +462,23 @@ impl Node {
         !self.failover.no_failover && !self.reported.is_out_of_sync
     }
 
+    /// Whether the node has sent nothing since this process started.
+    pub(crate) fn is_unheard(&self) -> bool {
+        self.heartbeat.data_received.is_none()
+    }
+
+    /// Whether the node would take up that primary's offer of its role, as far as is known. Older
+    /// releases send no status, and ignore offers.
+    pub(crate) fn can_replace(&self, primary: &Node) -> bool {
+        primary.serves_slots()
+            && self.is_replica_of(primary.id)
+            && self.may_stand()
+            && !self.has_failed()
+            && (self.status.run.is_some() || self.is_unheard())
+            && !self.status.is_unfit
+            && !self.status.is_stopping
+    }
+
     /// Whether the node is a primary with slots. Under Redis' rule these are the voters.
     pub(crate) fn serves_slots(&self) -> bool {
         self.is_primary() && !self.slots.is_empty()

@@ -31,6 +31,8 @@ pub(crate) struct Status {
     pub(crate) is_stopping: bool,
     /// Another node should become the primary, if one can.
     pub(crate) is_unfit: bool,
+    /// It has loaded its files, and has neither caught up with a primary nor led since.
+    pub(crate) has_restarted: bool,
     /// The replica that is to replace this primary.
     pub(crate) offer: Option<NodeId>,
     /// The receiver's primary, if that has named the receiver in an offer to the sender.
@@ -71,6 +73,7 @@ impl Status {
         let flags = [
             (self.is_stopping, "stopping "),
             (self.is_unfit, "unfit "),
+            (self.has_restarted, "restarted "),
             (self.are_slots_served, "served "),
         ];
         out.extend(flags.into_iter().filter_map(|(is_set, word)| is_set.then_some(word)));
@@ -110,6 +113,7 @@ impl Status {
                 "run" => status.run = token(),
                 "stopping" => status.is_stopping = true,
                 "unfit" => status.is_unfit = true,
+                "restarted" => status.has_restarted = true,
                 "served" => status.are_slots_served = true,
                 "offer" => status.offer = value.parse().ok(),
                 "relay" => status.relayed_offer = value.parse().ok(),
@@ -154,6 +158,7 @@ mod tests {
             run: Some(RunToken(7)),
             is_stopping: true,
             is_unfit: true,
+            has_restarted: true,
             offer: Some(id(1)),
             relayed_offer: Some(id(5)),
             loads: Loads::parse("1/7/0,3/8/9").unwrap(),

@@ -319,12 +319,6 @@ impl Log {
         }
     }
 
-    /// Whether nothing has been logged under the current name.
-    pub fn is_name_unused(&self) -> bool {
-        let inner = self.shared.lock();
-        Offset(inner.end) == inner.identity.second.map_or(Offset(0), |old| old.until)
-    }
-
     /// The database in which the stream stands at the end of the log: in which a reader that
     /// continues from there has to begin, if its next command is a write without a SELECT before
     /// it.

@@ -83,6 +83,8 @@ pub struct ShardPeer {
     pub presence: Presence,
     /// The only process whose acknowledgements count; `None`: no process is known to run.
     pub run: Option<RunToken>,
+    /// The primary has restarted, and this replica has not. It could take over.
+    pub has_outlived_primary: bool,
 }
 
 /// Why a node is a poor primary.

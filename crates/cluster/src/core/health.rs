@@ -19,6 +19,7 @@ impl Cluster {
         let register = &self.voters.register;
         Status {
             run: Some(self.context.run()),
+            has_restarted: self.in_sync.has_restarted(),
             recoveries: register.record().map(|_| (register.name(), register.recoveries())),
             ..self.nodes.me().status.clone()
         }

@@ -167,8 +167,7 @@ impl Cluster {
         let primary = self.nodes.get(sender).and_then(Node::primary);
         let primary = primary.and_then(|id| self.nodes.get(id));
         let may_name_none = |primary: &Node| {
-            primary.dialect.names_no_shard
-                || primary.heartbeat.data_received.is_none() && !primary.is_unproven()
+            primary.dialect.names_no_shard || primary.is_unheard() && !primary.is_unproven()
         };
         let named = named.filter(|_| !primary.is_some_and(may_name_none));
         if let Some(shard) = named.or(primary.map(|primary| primary.shard))

@@ -128,7 +128,7 @@ impl Cluster {
             node.id == primary || node.is_replica_of(primary) || node.shard == me.shard
         };
         let offset = |node: &Node| {
-            let is_heard = node.heartbeat.data_received.is_some() && node.is_healthy();
+            let is_heard = !node.is_unheard() && node.is_healthy();
             let is_linked = node.links.outbound.is_some() && !node.links.hung_up;
             (is_heard && is_linked && !node.reported.is_loading).then_some(node.reported.offset)
         };

@@ -274,7 +274,9 @@ impl Lead<'_> {
         self.in_sync.reigns += 1;
         let term = self.in_sync.register().map_or(0, |register| register.promised.term);
         self.in_sync.is_newcomer = false;
-        if let Some(restart) = self.in_sync.restart.take().filter(|it| it.offset > Offset(0)) {
+        let restart = self.in_sync.restart.take().filter(|it| it.offset > Offset(0));
+        self.in_sync.leads_after_restart = restart.is_some();
+        if let Some(restart) = restart {
             self.in_sync.loads.push(Load { term, run: self.context.run(), offset: restart.offset });
         }
         self.in_sync.wanted = Some(InSyncSet { reign: self.in_sync.reigns, request: 0, replicas });

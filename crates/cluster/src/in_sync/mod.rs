@@ -112,6 +112,8 @@ pub(crate) struct InSync {
     has_unsaved_marks: bool,
     marks_saved_at: Millis,
     restart: Option<Restart>,
+    /// This node's last reign began with the data of its files.
+    leads_after_restart: bool,
     /// The process before this one has committed no later write. Only a primary that has shut down
     /// knows such an offset.
     committed_at_stop: Offset,
@@ -138,6 +140,7 @@ impl InSync {
             has_unsaved_marks: false,
             marks_saved_at: now,
             restart: None,
+            leads_after_restart: false,
             loads: saved.loads,
             is_newcomer: false,
             shard,
@@ -204,7 +207,10 @@ impl InSync {
                 Presence::Running
             };
             let run = node.running_process(context);
-            self.peers.push(ShardPeer { node: node.id, presence, run });
+            let has_outlived_primary = self.leads_after_restart
+                && !node.status.has_restarted
+                && node.can_replace(nodes.me());
+            self.peers.push(ShardPeer { node: node.id, presence, run, has_outlived_primary });
         }
     }
 

@@ -34,6 +34,11 @@ impl InSync {
         self.restart = None;
     }
 
+    /// Whether this node is a copy of a durable shard whose data rests on its files alone.
+    pub(crate) fn has_restarted(&self) -> bool {
+        self.restart.is_some() && self.active().is_some()
+    }
+
     pub(crate) fn loads(&self) -> &Loads {
         &self.loads
     }

@@ -49,6 +49,10 @@ impl Shard<'_> {
         let peer = self.peers.iter().find(|peer| peer.node == node);
         peer.map_or(Presence::Absent, |peer| peer.presence)
     }
+
+    fn has_outlived_primary(self, node: NodeId) -> bool {
+        self.peers.iter().any(|peer| peer.node == node && peer.has_outlived_primary)
+    }
 }
 
 /// Whether a member stays in the set.
@@ -91,6 +95,8 @@ pub(super) struct Reign {
     counted: Vec<DataCopy>,
     /// Members that are known to have lost their data, or to need a full resync.
     dismissed: Vec<NodeId>,
+    /// A member has acknowledged in this reign.
+    is_followed: bool,
     peers: BTreeMap<NodeId, Peer>,
     /// The leases of earlier primaries. The last one gives its lease up by acknowledging.
     granted: Granted,
@@ -120,6 +126,7 @@ impl Reign {
             confirmed: (set.replicas.len(), usize::MAX),
             counted: set.replicas.clone(),
             dismissed: Vec::new(),
+            is_followed: false,
             peers: BTreeMap::new(),
             granted,
             watched: (local.now, local.now),
@@ -147,10 +154,11 @@ impl Reign {
         prompt.map(|copy| copy.node).collect()
     }
 
-    /// Whether late members have kept this primary from committing for some seconds.
+    /// Whether late members have kept this primary from committing for some seconds, or will.
     pub(super) fn is_stuck(&self, local: &Local) -> bool {
-        self.keeps_late && self.stuck_for >= local.config.longest_hold()
-            || self.stalls >= MANY_STALLS
+        let is_lasting =
+            self.stuck_for >= local.config.longest_hold() || !self.dismissed.is_empty();
+        self.keeps_late && is_lasting || self.stalls >= MANY_STALLS
     }
 
     pub(super) fn keeps_stopped_member(&self) -> bool {
@@ -334,6 +342,7 @@ impl Reign {
         needed: Offset,
     ) -> Option<InSyncSet> {
         self.note_time(local);
+        self.is_followed |= self.requested.replicas.iter().any(|copy| self.peer(copy).is_some());
         let most = local.config.most_replicas.min(DataCopy::MOST - 1);
         let (mut prompt, mut late, mut stopped) = (0, 0, 0);
         for copy in &self.requested.replicas {
@@ -407,10 +416,10 @@ impl Reign {
         members.extend(admitted);
         members.sort_unstable();
         self.counted.extend(admitted.filter(|copy| !self.counted.contains(copy)));
+        self.dismissed.retain(|node| members.iter().any(|copy| copy.node == *node));
         self.requested.replicas = members;
         self.requested.request += 1;
         self.pending_since.get_or_insert(local.now);
-        self.dismissed.clear();
     }
 
     /// If replicas are late in turn, their links to this primary are the likely cause.
@@ -427,7 +436,15 @@ impl Reign {
     fn judge(&self, copy: &DataCopy, local: &Local, shard: Shard<'_>) -> Verdict {
         let disowns =
             |peer: &Peer| peer.ack.incarnation != copy.incarnation || !peer.ack.is_eligible;
-        if self.dismissed.contains(&copy.node) || self.peers.get(&copy.node).is_some_and(disowns) {
+        if self.peers.get(&copy.node).is_some_and(disowns) {
+            return Verdict::Out;
+        }
+        // If no member can resume from a restarted primary, their full resyncs would leave the only
+        // copy on the host that has just failed. They stay, and one of them takes over.
+        let is_better_copy = !self.is_followed
+            && local.config.least_replicas > 0
+            && shard.has_outlived_primary(copy.node);
+        if self.dismissed.contains(&copy.node) && !is_better_copy {
             return Verdict::Out;
         }
         match shard.presence(copy.node) {

@@ -71,10 +71,26 @@ impl Primary {
         primary
     }
 
+    /// A primary with `min-sync-replicas 1` that has restarted, while replicas 1 and 2 have not.
+    fn restarted() -> Primary {
+        let mut primary = Primary::leading(&[1, 2]);
+        primary.local.config.least_replicas = 1;
+        [1, 2].into_iter().for_each(|replica| primary.see(replica, Presence::Running));
+        primary.peers.iter_mut().for_each(|peer| peer.has_outlived_primary = true);
+        primary.confirm(0, &[1, 2]);
+        primary
+    }
+
+    fn needs_resync(&mut self, replica: u8) -> Vec<SyncRequest> {
+        self.commit.needs_resync(copy(replica).node, self.local.now);
+        self.look()
+    }
+
     fn see(&mut self, replica: u8, presence: Presence) {
         let node = copy(replica).node;
         self.peers.retain(|peer| peer.node != node);
-        self.peers.push(ShardPeer { node, presence, run: Some(RunToken(replica.into())) });
+        let run = Some(RunToken(replica.into()));
+        self.peers.push(ShardPeer { node, presence, run, has_outlived_primary: false });
         self.set_role(self.commit.duty.role.clone());
     }
 
@@ -401,6 +417,27 @@ fn a_second_process_with_a_members_name_neither_acknowledges_nor_dismisses_it() 
     primary.commit.acknowledged(50, node, ack, &primary.local);
     primary.commit.needs_resync(node, primary.local.now);
     assert_eq!((primary.look(), primary.committed()), (Vec::new(), Some(100)));
+}
+
+#[test]
+fn a_restarted_primary_offers_its_role_if_no_member_can_resume() {
+    let mut primary = Primary::restarted();
+    assert_eq!([primary.needs_resync(1), primary.needs_resync(2), primary.pass(500)].concat(), []);
+    let (impairment, successors) =
+        (Some(Impairment::FewReplicas), vec![copy(1).node, copy(2).node]);
+    assert_eq!(primary.health, CommitHealth { impairment, successors });
+
+    // A replica that cannot take over gets its resync.
+    primary.see(1, Presence::Running);
+    assert_eq!(primary.look(), [request(1, &[2])]);
+}
+
+#[test]
+fn a_restarted_primary_resyncs_a_member_once_another_has_resumed() {
+    let mut primary = Primary::restarted();
+    assert_eq!(primary.needs_resync(1), []);
+    assert_eq!(primary.ack(2, 100), [request(1, &[2])]);
+    assert_eq!(primary.health, CommitHealth::default());
 }
 
 #[test]

@@ -266,12 +266,10 @@ impl Node {
         self.note_append(before, ctx);
     }
 
-    /// Shows replicas that their link is alive, and at once that there is a replication log, or
-    /// that a leader's has a new name.
+    /// Shows replicas that their link is alive, and at once that there is a replication log.
     fn ping(&mut self, ctx: &mut Ctx<'_>) {
         let log = &self.engine.log;
-        let is_new = log.offset() == Offset(0) || self.commit.leads() && log.is_name_unused();
-        let is_unproven = log.is_active() && is_new && !self.is_replica();
+        let is_unproven = log.is_active() && log.offset() == Offset(0) && !self.is_replica();
         if !self.pings.poll(ctx.now.mono) && !is_unproven {
             return;
         }

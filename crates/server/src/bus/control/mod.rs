@@ -355,17 +355,15 @@ impl Control {
         }
     }
 
-    /// Whether this primary's offset must move at once. In a cluster others tell by an offset above
-    /// 0 whether a replica has data, and with durable writes a restart tells by it whether there
-    /// were files. A restart must also see whether replicas have gone on under a later name.
+    /// Whether this primary needs an offset above 0. In a cluster others tell by the offset whether
+    /// a replica has data, and with durable writes a restart tells by it whether there were files.
     fn is_unproven(&self) -> bool {
         let log = &self.server.engine.log;
-        if self.server.cluster.is_none() || !log.is_active() || !log.is_name_unused() {
-            return false;
-        }
-        let is_needed = log.offset() == Offset(0) && self.server.has_feeders()
-            || self.server.commits.with(|commit| commit.leads());
-        is_needed && !self.server.engine.mode().intersects(Mode::REPLICA)
+        self.server.cluster.is_some()
+            && log.is_active()
+            && log.offset() == Offset(0)
+            && (self.server.has_feeders() || self.server.commits.with(|commit| commit.leads()))
+            && !self.server.engine.mode().intersects(Mode::REPLICA)
     }
 
     /// Shows replicas that their link is alive. Only a primary appends to the log, and only until

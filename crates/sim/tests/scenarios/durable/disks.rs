@@ -1,6 +1,8 @@
 //! Disks that are copied, restored from old snapshots or damaged, under autopilot.
 
-use super::sick_hosts::{THREE_COPIES, TWO_COPIES, any_primary, must_go_on_without, production};
+use super::sick_hosts::{
+    THREE_COPIES, TWO_COPIES, any_primary, must_go_on_without, production, replicas_of,
+};
 use super::{await_that, fail, hosts, must_be_safe, must_end_well};
 use crate::autopilot::{MACHINES, must_settle};
 use crate::night::test_seeds;
@@ -67,7 +69,26 @@ fn an_old_snapshot_does_not_replace_a_copy_that_boots_later(seed: u64) {
     must_end_well(&mut sim);
 }
 
-// The snapshot has every write, but not the name that the restart gives to the log.
+/// Cuts the power of a restarted primary's machine within four seconds.
+fn must_survive_the_loss_of(sim: &mut Simulation, primary: HostId) {
+    let is_alone = |sim: &Simulation| {
+        let set = sim.cluster(primary).map(|it| (it.id(), it.sync_status().set));
+        set.is_some_and(|(id, set)| set == [id])
+    };
+    for _ in 0..sim.rng.below(400) {
+        sim.run_for(10);
+        if is_alone(sim) {
+            fail(sim, "the restarted primary has removed both replicas");
+        }
+    }
+    let machine = sim.domain_of(primary);
+    sim.lose_domain(primary, Outage::PowerCut);
+    sim.run_for(10_000);
+    must_go_on_without(sim, &machine, 3);
+    must_end_well(sim);
+}
+
+// The snapshot has every write, but not the name that the first restart gives to the log.
 test_seeds!(an_old_snapshot_of_an_idle_primary_does_not_resync_all_its_replicas, 4);
 fn an_old_snapshot_of_an_idle_primary_does_not_resync_all_its_replicas(seed: u64) {
     let mut sim = production(seed, THREE_COPIES);
@@ -75,16 +96,27 @@ fn an_old_snapshot_of_an_idle_primary_does_not_resync_all_its_replicas(seed: u64
     sim.run_for(1000);
     let primary = any_primary(&mut sim);
     let image = sim.disk_image(primary);
-    for _ in 0..2 {
+    for millis in [sim.rng.below(500), 0] {
         sim.restore_disk(primary, image.clone());
         sim.start(primary);
-        sim.run_for(500);
+        sim.run_for(millis);
     }
-    let machine = sim.domain_of(primary);
-    sim.lose_domain(primary, Outage::PowerCut);
-    sim.run_for(10_000);
-    must_go_on_without(&mut sim, &machine, 3);
-    must_end_well(&mut sim);
+    must_survive_the_loss_of(&mut sim, primary);
+}
+
+// Its file has writes that no replica has got, and it has no backlog from which to send them.
+test_seeds!(a_primary_that_restarts_ahead_of_its_replicas_does_not_resync_them_all, 4);
+fn a_primary_that_restarts_ahead_of_its_replicas_does_not_resync_them_all(seed: u64) {
+    let mut sim = production(seed, THREE_COPIES);
+    let primary = any_primary(&mut sim);
+    for replica in replicas_of(&sim, primary) {
+        sim.refuse(replica, primary);
+    }
+    sim.order(primary, "FUNCTION FLUSH");
+    sim.run_for(100);
+    sim.kill(primary);
+    sim.heal();
+    must_survive_the_loss_of(&mut sim, primary);
 }
 
 // The two old disks make a majority that cannot know what it lacks, so writes are missing. Both

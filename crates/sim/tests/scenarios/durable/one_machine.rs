@@ -61,9 +61,20 @@ impl Machine {
         sim.lose_domain(self.nodes[0], outage);
     }
 
+    /// The nodes crash with writes that no other has got, and restart before they are replaced.
+    fn crash(&self, sim: &mut Simulation) {
+        for &host in &self.nodes {
+            self.others.iter().for_each(|&other| sim.refuse(other, host));
+        }
+        let millis = sim.rng.below(200);
+        sim.endure(millis);
+        self.nodes.iter().for_each(|&host| sim.kill(host));
+        sim.heal();
+    }
+
     fn random_fault(&mut self, sim: &mut Simulation) {
         let host = pick(&mut sim.rng, &self.nodes);
-        match sim.rng.below(12) {
+        match sim.rng.below(14) {
             0 => self.fail(sim),
             1 | 2 => sim.heal(),
             3 => {
@@ -85,6 +96,7 @@ impl Machine {
                 sim.lose_disk(host);
                 sim.start(host);
             }
+            8 | 9 => self.crash(sim),
             _ => self.sicken(sim),
         }
     }

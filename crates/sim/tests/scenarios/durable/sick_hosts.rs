@@ -1,6 +1,6 @@
 //! One machine of three is sick or gone, under autopilot. The others must go on without a person.
 
-use super::{await_that, fail, hosts, must_be_safe, must_end_well, options, pick};
+use super::{await_that, begin, fail, hosts, must_be_safe, must_end_well, options, pick};
 use crate::autopilot::{MACHINES, config, must_settle, start_all};
 use crate::night::{number, test_seeds};
 use tessera_config::table::persistence::AppendFsync;
@@ -32,6 +32,10 @@ pub(super) fn production(seed: u64, shape: Setup) -> Simulation {
 pub(super) fn any_primary(sim: &mut Simulation) -> HostId {
     let primaries: Vec<HostId> = hosts(sim).filter(|&host| sim.takes_writes(host)).collect();
     pick(&mut sim.rng, &primaries)
+}
+
+pub(super) fn replicas_of(sim: &Simulation, primary: HostId) -> Vec<HostId> {
+    sim.shard_members(primary).into_iter().filter(|&host| host != primary).collect()
 }
 
 /// Whether primaries outside these hosts commit their writes to all slots within half a second.
@@ -109,14 +113,28 @@ test_seeds!(an_offer_is_relayed_to_the_only_member_that_is_left, 4);
 fn an_offer_is_relayed_to_the_only_member_that_is_left(seed: u64) {
     let mut sim = production(seed, THREE_COPIES);
     let primary = any_primary(&mut sim);
-    let mut replicas = sim.shard_members(primary);
-    replicas.retain(|&host| host != primary);
+    let replicas = replicas_of(&sim, primary);
     sim.silence(primary, replicas[0], Plane::Data);
     await_that(&mut sim, "one replica has left the set", |sim| {
         sim.cluster(primary).is_some_and(|it| it.sync_status().set.len() == 2)
     });
     sim.cut(primary, replicas[1]);
     await_that(&mut sim, "the other has taken over", |sim| sim.takes_writes(replicas[1]));
+    must_end_well(&mut sim);
+}
+
+test_seeds!(an_offer_is_relayed_to_replicas_that_a_restarted_primary_has_never_heard, 4);
+fn an_offer_is_relayed_to_replicas_that_a_restarted_primary_has_never_heard(seed: u64) {
+    let options = DataOptions { least_in_sync: 1, ..options(Some(AppendFsync::Always)) };
+    let mut sim = begin(seed, Setup { shards: 3, replicas: 2 }, options);
+    let primary = any_primary(&mut sim);
+    let replicas = replicas_of(&sim, primary);
+    replicas.iter().for_each(|&replica| sim.cut(primary, replica));
+    sim.kill(primary);
+    sim.start(primary);
+    await_that(&mut sim, "a replica has taken over", |sim| {
+        replicas.iter().any(|&replica| sim.takes_writes(replica))
+    });
     must_end_well(&mut sim);
 }
 

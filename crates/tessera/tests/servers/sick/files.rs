@@ -10,7 +10,7 @@ use crate::common::{TESSERA, eventually};
 use crate::voters::{await_text, run_well};
 
 /// The last incremental file in a data directory.
-fn increment(dir: &Path) -> PathBuf {
+pub(super) fn increment(dir: &Path) -> PathBuf {
     let files = std::fs::read_dir(dir.join("appendonlydir")).unwrap().map(|it| it.unwrap().path());
     files.filter(|file| file.to_string_lossy().ends_with(".incr.aof")).max().unwrap()
 }

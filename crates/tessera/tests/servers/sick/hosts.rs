@@ -1,7 +1,10 @@
 //! Hosts with bad links, disks or clocks, and hosts that do not return.
 
+use std::io::Write;
+use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
+use super::files::increment;
 use super::{FIRST_HOSTS, Hosts, THREE_COPIES, TWO_COPIES};
 use crate::common::eventually;
 use crate::network::{Block, Direction};
@@ -26,6 +29,27 @@ fn three_copies_go_on_while_the_client_port_of_the_primary_stays_closed() {
     hosts.write(&[replica, third]);
     hosts.assert_serves_all(&[replica, third]);
     assert!(hosts.log(primary).contains("because too few in-sync replicas keep up"));
+}
+
+#[test]
+fn a_primary_that_restarts_ahead_of_its_replicas_does_not_become_the_only_copy() {
+    let mut hosts = Hosts::start(3, THREE_COPIES);
+    let [primary, replica, third] = hosts.roles();
+    hosts.network.close_client_port(primary, &[replica, third]);
+    let mut client = TcpStream::connect(hosts.network.address(primary)).unwrap();
+    client.write_all(b"CLIENT KILL TYPE replica\r\nSET unsent 1\r\n").unwrap();
+    eventually("the write is in the primary's file", || {
+        let bytes = std::fs::read(increment(&hosts.dir(primary))).map_err(|it| it.to_string())?;
+        String::from_utf8_lossy(&bytes).contains("unsent").then_some(()).ok_or(String::new())
+    });
+    hosts.kill(primary);
+    let begun = hosts.log(primary).len();
+    hosts.boot(primary);
+    hosts.network.lift(primary);
+    hosts.write(&FIRST_HOSTS);
+    hosts.assert_serves_all(&FIRST_HOSTS);
+    let log = &hosts.log(primary)[begun..];
+    assert!(!log.contains(": none"), "the primary has removed both replicas: {log}");
 }
 
 #[test]
