@@ -5,10 +5,12 @@
 //! Other nodes relay the offer if the link between the two is down.
 //!
 //! A node that has given its role away stays unfit for a time that doubles. So a fault that moves
-//! with the role, or that all nodes have, causes no series of failovers.
+//! with the role, or that all nodes have, causes no series of failovers. A restart is no such
+//! fault, so a resting node may still replace a primary that has restarted.
 
 use crate::LogLevel;
 use crate::context::Context;
+use crate::node::Node;
 use crate::nodes::Nodes;
 use std::cmp::Reverse;
 use tessera_slot::{CommitHealth, Impairment, Millis, NodeId};
@@ -75,6 +77,11 @@ impl Fitness {
         self.impairment(context).is_some() || context.now() < self.rest.1
     }
 
+    /// Whether this node is unfit only because it has given its role away.
+    pub(crate) fn is_resting(&self, context: &Context) -> bool {
+        self.is_unfit(context) && self.impairment(context).is_none()
+    }
+
     pub(crate) fn offer(&self) -> Option<NodeId> {
         self.offer.filter(|offer| offer.is_announced).map(|offer| offer.to)
     }
@@ -101,9 +108,12 @@ impl Fitness {
             Some(Impairment::WrongClock) => members,
             _ => self.health.successors.as_slice(),
         };
-        let can_take_over = |id: &NodeId| {
-            members.contains(id) && nodes.get(*id).is_some_and(|node| node.can_replace(nodes.me()))
+        let is_fit = |node: &Node| {
+            node.can_replace(nodes.me())
+                && (!node.status.is_resting || impairment == Some(Impairment::Restarted))
         };
+        let can_take_over =
+            |id: &NodeId| members.contains(id) && nodes.get(*id).is_some_and(is_fit);
         let mut candidates: Vec<NodeId> = wanted.iter().copied().filter(can_take_over).collect();
         let is_reached = |id: &NodeId| nodes.reaches(*id, context);
         let is_relayed = !candidates.is_empty()
@@ -114,7 +124,7 @@ impl Fitness {
         let before = self.offer.map(|offer| offer.to);
         self.offer.take_if(|it| it.is_relayed != is_relayed);
         self.offer.take_if(|it| !candidates.contains(&it.to) || now.since(it.since) >= timeout);
-        // The others can resume from the replica with the most data. After it, they get their turns.
+        // The others can resume from the replica with the most data. Then they are asked in turn.
         let offset = |id: &&NodeId| nodes.get(**id).map(|node| node.reported.offset);
         let next = match before {
             None => candidates.iter().min_by_key(|id| Reverse(offset(id)))?,
@@ -209,6 +219,17 @@ mod tests {
         assert_eq!(fitness.tick(&MEMBERS, &nodes, &mut context), Some(id(5)));
         pass(&mut context, 6000);
         assert_eq!(fitness.tick(&MEMBERS, &nodes, &mut context), Some(id(4)));
+    }
+
+    #[test]
+    fn a_resting_replica_replaces_only_a_primary_that_has_restarted() {
+        for (impairment, asked) in [(Impairment::SlowDisk, None), (Impairment::Restarted, Some(5))]
+        {
+            let (mut fitness, mut nodes, mut context) = impaired(impairment);
+            [4, 5].into_iter().for_each(|byte| node(&mut nodes, byte).status.is_unfit = true);
+            node(&mut nodes, 5).status.is_resting = true;
+            assert_eq!(fitness.tick(&MEMBERS, &nodes, &mut context), asked.map(id));
+        }
     }
 
     #[test]

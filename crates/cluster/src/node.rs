@@ -467,7 +467,7 @@ impl Node {
         self.heartbeat.data_received.is_none()
     }
 
-    /// Whether the node would take up that primary's offer of its role, as far as is known. Older
+    /// Whether the node could take up that primary's offer of its role, as far as is known. Older
     /// releases send no status, and ignore offers.
     pub(crate) fn can_replace(&self, primary: &Node) -> bool {
         primary.serves_slots()
@@ -475,7 +475,7 @@ impl Node {
             && self.may_stand()
             && !self.has_failed()
             && (self.status.run.is_some() || self.is_unheard())
-            && !self.status.is_unfit
+            && (!self.status.is_unfit || self.status.is_resting)
             && !self.status.is_stopping
     }
 

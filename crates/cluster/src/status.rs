@@ -31,7 +31,9 @@ pub(crate) struct Status {
     pub(crate) is_stopping: bool,
     /// Another node should become the primary, if one can.
     pub(crate) is_unfit: bool,
-    /// It has loaded its files, and has neither caught up with a primary nor led since.
+    /// It is unfit only because it has recently given its role away.
+    pub(crate) is_resting: bool,
+    /// It has loaded its files, and is not yet linked with its shard.
     pub(crate) has_restarted: bool,
     /// The replica that is to replace this primary.
     pub(crate) offer: Option<NodeId>,
@@ -73,6 +75,7 @@ impl Status {
         let flags = [
             (self.is_stopping, "stopping "),
             (self.is_unfit, "unfit "),
+            (self.is_resting, "resting "),
             (self.has_restarted, "restarted "),
             (self.are_slots_served, "served "),
         ];
@@ -113,6 +116,7 @@ impl Status {
                 "run" => status.run = token(),
                 "stopping" => status.is_stopping = true,
                 "unfit" => status.is_unfit = true,
+                "resting" => status.is_resting = true,
                 "restarted" => status.has_restarted = true,
                 "served" => status.are_slots_served = true,
                 "offer" => status.offer = value.parse().ok(),
@@ -158,6 +162,7 @@ mod tests {
             run: Some(RunToken(7)),
             is_stopping: true,
             is_unfit: true,
+            is_resting: true,
             has_restarted: true,
             offer: Some(id(1)),
             relayed_offer: Some(id(5)),

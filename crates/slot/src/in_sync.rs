@@ -96,6 +96,8 @@ pub enum Impairment {
     SlowDisk,
     /// Fewer than `min-sync-replicas` members keep up, although more are running.
     FewReplicas,
+    /// It has restarted, and its members would all need a full resync.
+    Restarted,
     /// The wall clock differs from that of most hosts, so keys would expire at the wrong time.
     WrongClock,
 }
@@ -107,6 +109,7 @@ impl Impairment {
             Impairment::DiskError => "disk-error",
             Impairment::SlowDisk => "slow-disk",
             Impairment::FewReplicas => "few-replicas",
+            Impairment::Restarted => "restarted",
             Impairment::WrongClock => "wrong-clock",
         }
     }
@@ -117,6 +120,7 @@ impl Impairment {
             Impairment::DiskError => "the disk takes no writes",
             Impairment::SlowDisk => "the disk is too slow to commit writes",
             Impairment::FewReplicas => "too few in-sync replicas keep up",
+            Impairment::Restarted => "no in-sync replica can resume after the restart",
             Impairment::WrongClock => "the clock differs from that of most hosts",
         }
     }

@@ -23,6 +23,7 @@ fn impairment(node: &NodeStatus, report: &Durability, find: &mut Find<'_>) {
             Impairment::FewReplicas,
             "Check the network and the client ports between its shard's hosts.",
         ),
+        (Impairment::Restarted, "A replica takes over within seconds. Find out why it restarted."),
         (
             Impairment::WrongClock,
             "Set its clock (NTP). As a primary it expires keys by that clock.",

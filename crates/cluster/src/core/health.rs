@@ -19,7 +19,8 @@ impl Cluster {
         let register = &self.voters.register;
         Status {
             run: Some(self.context.run()),
-            has_restarted: self.in_sync.has_restarted(),
+            has_restarted: self.in_sync.has_restarted()
+                || self.fitness.health.impairment == Some(Impairment::Restarted),
             recoveries: register.record().map(|_| (register.name(), register.recoveries())),
             ..self.nodes.me().status.clone()
         }
@@ -73,7 +74,10 @@ impl Cluster {
         let members = self.in_sync.committed_replicas();
         let asked = self.fitness.tick(&members, &self.nodes, &mut self.context);
         let is_unfit = self.fitness.is_unfit(&self.context);
-        if std::mem::replace(&mut self.nodes.me_mut().status.is_unfit, is_unfit) != is_unfit {
+        let is_resting = self.fitness.is_resting(&self.context);
+        let status = &mut self.nodes.me_mut().status;
+        if (status.is_unfit, status.is_resting) != (is_unfit, is_resting) {
+            (status.is_unfit, status.is_resting) = (is_unfit, is_resting);
             self.announce_to_shard();
         } else if let Some(replica) = asked {
             self.ping(replica);
@@ -96,7 +100,10 @@ impl Cluster {
         if !primary.is_some_and(|id| me.is_replica_of(id)) || self.manual.is_under_way() {
             return;
         }
-        let is_fit = !self.fitness.is_unfit(&self.context) && !me.status.is_stopping;
+        let primary = primary.and_then(|id| self.nodes.get(id));
+        let skips_rest = me.status.is_resting && primary.is_some_and(|it| it.status.has_restarted);
+        let is_fit =
+            (!self.fitness.is_unfit(&self.context) || skips_rest) && !me.status.is_stopping;
         if is_fit && me.may_stand() && self.in_sync.is_member(me.id) {
             let text = "Forced failover primary request accepted: my primary is impaired.";
             self.context.log(LogLevel::Notice, text);

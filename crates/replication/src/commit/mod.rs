@@ -27,7 +27,8 @@ pub use notice::{Acknowledgement, Notice};
 use reign::{Reign, Shard};
 use std::mem::discriminant;
 use tessera_slot::{
-    CommitHealth, Impairment, Millis, NodeId, Offset, Stored, SyncDuty, SyncRequest, SyncRole,
+    CommitHealth, DataCopy, Impairment, Millis, NodeId, Offset, Stored, SyncDuty, SyncRequest,
+    SyncRole,
 };
 
 /// How long a replica leaves the shard to a primary whose stamp it has echoed, in milliseconds.
@@ -128,6 +129,8 @@ impl Granted {
 pub struct Commit {
     duty: SyncDuty,
     reign: Option<Reign>,
+    /// The replicas that have asked this primary for a full resync before its reign.
+    early_resyncs: Vec<NodeId>,
     /// Raised whenever replies that wait can never be committed.
     generation: u64,
     /// The commit offset.
@@ -158,6 +161,7 @@ impl Commit {
         Commit {
             duty: SyncDuty::default(),
             reign: None,
+            early_resyncs: Vec::new(),
             generation: 0,
             offset: Offset(0),
             base: Offset(0),
@@ -226,6 +230,11 @@ impl Commit {
             self.told = duty.stored;
         }
         self.duty = duty;
+        if self.duty.role != Starting {
+            for node in std::mem::take(&mut self.early_resyncs) {
+                self.needs_resync(node, local.now);
+            }
+        }
         self.validate();
     }
 
@@ -301,6 +310,10 @@ impl Commit {
             // This node's links may be bad, whether or not its disk is.
             if health.successors.is_empty() && reign.is_stuck(local) {
                 health.impairment.get_or_insert(Impairment::FewReplicas);
+                health.successors = reign.members();
+            }
+            if reign.keeps_better_copy() {
+                health.impairment = Some(Impairment::Restarted);
                 health.successors = reign.members();
             }
         }
@@ -413,6 +426,9 @@ impl Commit {
 
     /// A replica needs a full resync. It refuses that as long as it is in the set.
     pub fn needs_resync(&mut self, node: NodeId, now: Millis) {
+        if self.duty.role == SyncRole::Starting && self.early_resyncs.len() < DataCopy::MOST {
+            self.early_resyncs.push(node);
+        }
         self.reign.iter_mut().for_each(|reign| reign.dismiss(node, now));
         self.validate();
     }

@@ -154,11 +154,15 @@ impl Reign {
         prompt.map(|copy| copy.node).collect()
     }
 
-    /// Whether late members have kept this primary from committing for some seconds, or will.
+    /// Whether late members have kept this primary from committing for some seconds.
     pub(super) fn is_stuck(&self, local: &Local) -> bool {
-        let is_lasting =
-            self.stuck_for >= local.config.longest_hold() || !self.dismissed.is_empty();
-        self.keeps_late && is_lasting || self.stalls >= MANY_STALLS
+        self.keeps_late && self.stuck_for >= local.config.longest_hold()
+            || self.stalls >= MANY_STALLS
+    }
+
+    /// Whether a member that needs a full resync stays, so that it can take over.
+    pub(super) fn keeps_better_copy(&self) -> bool {
+        self.keeps_late && !self.dismissed.is_empty()
     }
 
     pub(super) fn keeps_stopped_member(&self) -> bool {

@@ -423,8 +423,7 @@ fn a_second_process_with_a_members_name_neither_acknowledges_nor_dismisses_it() 
 fn a_restarted_primary_offers_its_role_if_no_member_can_resume() {
     let mut primary = Primary::restarted();
     assert_eq!([primary.needs_resync(1), primary.needs_resync(2), primary.pass(500)].concat(), []);
-    let (impairment, successors) =
-        (Some(Impairment::FewReplicas), vec![copy(1).node, copy(2).node]);
+    let (impairment, successors) = (Some(Impairment::Restarted), vec![copy(1).node, copy(2).node]);
     assert_eq!(primary.health, CommitHealth { impairment, successors });
 
     // A replica that cannot take over gets its resync.
@@ -438,6 +437,15 @@ fn a_restarted_primary_resyncs_a_member_once_another_has_resumed() {
     assert_eq!(primary.needs_resync(1), []);
     assert_eq!(primary.ack(2, 100), [request(1, &[2])]);
     assert_eq!(primary.health, CommitHealth::default());
+}
+
+#[test]
+fn a_member_that_has_asked_for_a_resync_before_the_reign_leaves_at_once() {
+    let mut primary = Primary::leading(&[1, 2]);
+    primary.set_role(SyncRole::Starting);
+    assert_eq!(primary.needs_resync(1), []);
+    primary.confirm(0, &[1, 2]);
+    assert_eq!(primary.look(), [request(1, &[2])]);
 }
 
 #[test]

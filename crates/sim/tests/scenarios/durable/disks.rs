@@ -3,7 +3,7 @@
 use super::sick_hosts::{
     THREE_COPIES, TWO_COPIES, any_primary, must_go_on_without, production, replicas_of,
 };
-use super::{await_that, fail, hosts, must_be_safe, must_end_well};
+use super::{await_that, fail, hosts, is_whole, must_be_safe, must_end_well};
 use crate::autopilot::{MACHINES, must_settle};
 use crate::night::test_seeds;
 use tessera_sim::{HostId, Outage, Simulation};
@@ -104,18 +104,37 @@ fn an_old_snapshot_of_an_idle_primary_does_not_resync_all_its_replicas(seed: u64
     must_survive_the_loss_of(&mut sim, primary);
 }
 
-// Its file has writes that no replica has got, and it has no backlog from which to send them.
-test_seeds!(a_primary_that_restarts_ahead_of_its_replicas_does_not_resync_them_all, 4);
-fn a_primary_that_restarts_ahead_of_its_replicas_does_not_resync_them_all(seed: u64) {
-    let mut sim = production(seed, THREE_COPIES);
-    let primary = any_primary(&mut sim);
-    for replica in replicas_of(&sim, primary) {
+/// Restarts a primary with writes that no replica has got. It has no backlog to send them from.
+fn crash_ahead(sim: &mut Simulation, primary: HostId) {
+    for replica in replicas_of(sim, primary) {
         sim.refuse(replica, primary);
     }
     sim.order(primary, "FUNCTION FLUSH");
     sim.run_for(100);
     sim.kill(primary);
     sim.heal();
+}
+
+test_seeds!(a_primary_that_restarts_ahead_of_its_replicas_does_not_resync_them_all, 4);
+fn a_primary_that_restarts_ahead_of_its_replicas_does_not_resync_them_all(seed: u64) {
+    let mut sim = production(seed, THREE_COPIES);
+    let primary = any_primary(&mut sim);
+    crash_ahead(&mut sim, primary);
+    must_survive_the_loss_of(&mut sim, primary);
+}
+
+test_seeds!(a_restarted_primary_hands_over_to_replicas_that_have_just_done_the_same, 4);
+fn a_restarted_primary_hands_over_to_replicas_that_have_just_done_the_same(seed: u64) {
+    let mut sim = production(seed, THREE_COPIES);
+    let mut primary = any_primary(&mut sim);
+    let members = sim.shard_members(primary);
+    for _ in 0..2 {
+        crash_ahead(&mut sim, primary);
+        sim.run_for(5000);
+        await_that(&mut sim, "the cluster is whole", is_whole);
+        primary = *members.iter().find(|&&host| sim.takes_writes(host)).expect("one leads");
+    }
+    crash_ahead(&mut sim, primary);
     must_survive_the_loss_of(&mut sim, primary);
 }
 
