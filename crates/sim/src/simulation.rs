@@ -219,6 +219,11 @@ impl Simulation {
             && process.is_some_and(|process| !process.serves.is_empty() && !process.writes_paused)
     }
 
+    /// Whether a host's node has paused its writes for a manual failover.
+    pub fn has_paused_writes(&self, host: HostId) -> bool {
+        self.hosts[host].process.as_ref().is_some_and(|process| process.writes_paused)
+    }
+
     /// The longest time in which two nodes have taken writes for one slot, in milliseconds.
     pub fn longest_with_two_writers(&self) -> u64 {
         self.invariants.longest_with_two_writers()

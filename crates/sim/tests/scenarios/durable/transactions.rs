@@ -24,7 +24,9 @@ fn is_served(sim: &Simulation) -> bool {
         let owners: BTreeSet<_> = views.iter().map(|view| Some(view.owner(slot)?.id)).collect();
         owners.len() == 1 && views.iter().any(|view| view.is_surely_mine(slot))
     };
-    views.iter().all(|view| view.state == ClusterState::Ok)
+    // A shard without such slots has parts too, of the commands that concern all keys.
+    !hosts(sim).any(|host| sim.has_paused_writes(host))
+        && views.iter().all(|view| view.state == ClusterState::Ok)
         && sim.slots_in_use().into_iter().all(is_known)
 }
 
