@@ -42,6 +42,9 @@ impl Cluster {
         let outcomes = self.ownership().take_overdue_update();
         self.act_on_claims(outcomes);
         self.ask_former_owners();
+        if self.open.follow_demoted_targets(&self.nodes) {
+            self.context.changed_durably();
+        }
         self.tick_claim();
         self.search.tick(&self.nodes, &self.links, &mut self.context);
         self.tick_manual_failover();

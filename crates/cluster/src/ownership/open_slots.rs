@@ -1,12 +1,13 @@
 //! Slots on the move, and slots whose owner no longer claims them.
 
+use super::placement::primary_of;
 use super::versions::{Undecided, Versions};
 use crate::LogLevel;
 use crate::context::Context;
 use crate::nodes::Nodes;
 use crate::ownership::by_epoch::EpochMoves;
 use crate::slot_sets::{common, minus, union};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use tessera_slot::{Epoch, Millis, NodeId, Slot, SlotSet};
 
@@ -281,11 +282,36 @@ impl OpenSlots {
         }
         moved
     }
+
+    /// As [`OpenSlots::follow_target`], for targets that are replicas. ASK would lead to a node
+    /// that redirects back. A SETSLOT may name one if it arrives after the claim of its successor.
+    pub(crate) fn follow_demoted_targets(&mut self, nodes: &Nodes) -> bool {
+        let targets: BTreeSet<NodeId> = self.migrating.values().copied().collect();
+        let demoted = targets.iter().filter_map(|id| nodes.get(*id)).filter(|it| it.is_replica());
+        let successors = demoted.filter_map(|target| primary_of(nodes, target.shard));
+        let mut moved = false;
+        for node in successors.filter(|node| node.shard != nodes.me().shard) {
+            moved |= self.follow_target(nodes, node.id, node.config_epoch, node.slots.set());
+        }
+        moved
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::{id, three_shards};
+
+    #[test]
+    fn a_migration_to_a_replica_goes_to_its_primary_unless_that_is_of_this_shard() {
+        let slot = Slot::new(6000).expect("a slot");
+        for (me, target) in [(2, 1), (1, 4)] {
+            let mut open = OpenSlots::default();
+            open.migrate(slot, id(4));
+            assert_eq!(open.follow_demoted_targets(&three_shards(me)), target != 4);
+            assert_eq!(open.migrating()[&slot], id(target));
+        }
+    }
 
     #[test]
     fn open_slots_survive_as_a_field_and_what_is_malformed_is_passed_over() {
