@@ -6,7 +6,7 @@ use super::tally::Tally;
 use super::{WHOLE_WITHIN, await_that, begin, fail, hosts, must_end_well, options, state};
 use crate::night::{FEW, seeds, test_seeds};
 use std::collections::BTreeSet;
-use tessera_cluster::{ClusterState, SyncState};
+use tessera_cluster::{ClusterState, SyncState, ViewRole};
 use tessera_config::table::persistence::AppendFsync::Always;
 use tessera_sim::{DataOptions, HostId, Rule, Setup, Simulation, Workload};
 
@@ -14,7 +14,7 @@ const DEFAULT_SEEDS: u64 = 110;
 /// Keys are free so many milliseconds after all shards are served again.
 const FREE_WITHIN: u64 = 2000;
 
-/// Whether each slot in use has one primary that leads its shard, and all of these know that.
+/// Whether all primaries serve, and agree on a leader for each slot in use.
 fn is_served(sim: &Simulation) -> bool {
     let leads =
         |host: &HostId| sim.takes_writes(*host) && state(sim, *host) == Some(SyncState::Leading);
@@ -24,10 +24,15 @@ fn is_served(sim: &Simulation) -> bool {
         let owners: BTreeSet<_> = views.iter().map(|view| Some(view.owner(slot)?.id)).collect();
         owners.len() == 1 && views.iter().any(|view| view.is_surely_mine(slot))
     };
-    // A shard without such slots has parts too, of the commands that concern all keys.
-    !hosts(sim).any(|host| sim.has_paused_writes(host))
-        && views.iter().all(|view| view.state == ClusterState::Ok)
-        && sim.slots_in_use().into_iter().all(is_known)
+    // A shard without such slots may import one, or have a part that holds all keys.
+    let is_ready = |host| {
+        let view = sim.cluster(host).and_then(|it| it.routing_view());
+        let is_down = view.is_some_and(|view| {
+            view.myself().role == ViewRole::Primary && view.state != ClusterState::Ok
+        });
+        !is_down && !sim.has_paused_writes(host)
+    };
+    hosts(sim).all(is_ready) && sim.slots_in_use().into_iter().all(is_known)
 }
 
 /// The clients begin nothing new. What is open must end soon after all shards are served.
