@@ -199,8 +199,9 @@ impl RoutingView {
         match (self.is_replicated_here(slot), self.open.get(&slot)) {
             (true, Some(&state @ SlotState::Migrating { .. }))
             | (false, Some(&state @ SlotState::Importing { .. })) => state,
+            // The primary's claim may overtake the keys of an import, which come with its log.
+            (true, Some(SlotState::Importing { .. })) | (false, _) => remote(),
             (true, _) => SlotState::Served,
-            (false, _) => remote(),
         }
     }
 
@@ -288,6 +289,15 @@ mod tests {
         let way = ClientWay { tls: true, ipv6: true };
         assert_eq!(view.moved(Slot::MIN, way).unwrap(), "MOVED 0 ::1:7777");
         assert!(view.is_replicated_here(Slot::MIN) && !view.is_mine(Slot::MIN));
+    }
+
+    #[test]
+    fn a_replica_redirects_reads_until_it_has_the_whole_import() {
+        let mut view = view(ClusterState::Ok, false);
+        assert_eq!(view.replicated_state(Slot::MIN), SlotState::Served);
+        view.set_open(Slot::MIN, SlotState::Importing { from: NodeId([3; 20]) });
+        let owner = view.my_primary();
+        assert_eq!(view.replicated_state(Slot::MIN), SlotState::Remote { owner });
     }
 
     #[test]
