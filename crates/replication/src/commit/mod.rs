@@ -147,6 +147,8 @@ pub struct Commit {
     /// The node is about to shut down.
     is_stopping: bool,
     disk: DiskWatch,
+    /// At the last look, durable writes were off and `appendfsync always` was in effect.
+    was_off: bool,
     /// The health that the core was last told.
     health: CommitHealth,
     /// When the core was last told the commit offset, and that offset.
@@ -167,6 +169,7 @@ impl Commit {
             base: Offset(0),
             granted: Granted { last: None, earlier: now.plus(LEASE + 1) },
             told: Stored::Memory,
+            was_off: false,
             noted: (now, Offset(0)),
             limit: None,
             is_stopping: false,
@@ -331,6 +334,9 @@ impl Commit {
 
     /// The next change of the note in nodes.conf, if one is due.
     fn request_for_level(&mut self, local: &Local) -> Option<SyncRequest> {
+        let syncs = local.config.syncs_always && local.file.is_some();
+        let was_off =
+            std::mem::replace(&mut self.was_off, syncs && self.duty.role == SyncRole::Off);
         if self.told != self.duty.stored || self.limit.is_some() {
             return None;
         }
@@ -338,6 +344,9 @@ impl Commit {
         let is_old = local.now.since(self.noted.0) >= NOTE_EVERY && stored > self.noted.1;
         let offset = match wanted == self.told {
             true => Some(stored).filter(|_| is_old && wanted != Stored::Memory)?,
+            // Every acknowledged write is synced. Were the rest of the log required too, a power
+            // cut before a slow disk has it would leave the shard without a member.
+            false if was_off && syncs => local.file.map_or(local.end, |file| file.synced),
             false => local.end,
         };
         (self.told, self.noted) = (wanted, (local.now, offset));

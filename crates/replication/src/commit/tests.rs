@@ -286,6 +286,18 @@ fn writes_that_have_waited_for_a_reign_with_too_few_replicas_fail() {
 }
 
 #[test]
+fn turning_durable_writes_on_requires_only_what_a_slow_disk_has_acknowledged() {
+    let mut primary = Primary::leading(&[]);
+    primary.set_role(SyncRole::Off);
+    let (written, synced) = (Offset(100), Offset(50));
+    primary.local.file = Some(FileProgress { written, synced, durable: synced });
+    primary.local.config.syncs_always = true;
+    primary.look();
+    primary.set_role(SyncRole::Starting);
+    assert_eq!(primary.look(), [SyncRequest::Stores(Stored::Synced, synced)]);
+}
+
+#[test]
 fn the_note_of_the_file_follows_its_growth() {
     let mut primary = Primary::leading(&[]);
     let file = |at| Some(FileProgress { written: at, synced: at, durable: at });
