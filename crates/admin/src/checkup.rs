@@ -1,4 +1,4 @@
-//! A node's certificates, undecided transactions, settings and last backup, for the doctor.
+//! A node's certificates, undecided transactions, scripts, settings and backup, for the doctor.
 
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use crate::survey::NodeStatus;
 pub struct Checkup {
     pub(crate) certificates: Vec<Certificate>,
     pub(crate) transactions: Vec<Undecided>,
+    pub(crate) scripts: Vec<SpanningScript>,
     /// `None`: it does not share settings.
     pub(crate) sharing: Option<Sharing>,
     /// `None`: it does not record backups.
@@ -60,6 +61,18 @@ pub(crate) struct Undecided {
     pub(crate) slots: SlotSet,
 }
 
+/// The sums over a node's recent runs of a script across shards.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct SpanningScript {
+    /// The script's digest, or the function's name.
+    pub(crate) name: Vec<u8>,
+    /// The beginning that its keys have in common.
+    pub(crate) key_prefix: Vec<u8>,
+    pub(crate) runs: i64,
+    pub(crate) round_trips: i64,
+    pub(crate) millis: i64,
+}
+
 impl Checkup {
     /// Asks the node that has reported this status.
     pub fn ask<Q: Query>(session: &mut Q, status: &NodeStatus) -> Result<Checkup, Q::Error> {
@@ -70,7 +83,12 @@ impl Checkup {
             false => Reply::Null,
         };
         let cluster = session.ask(&["CLUSTER", "INFO"])?.text().unwrap_or_default();
+        let scripts = match status.has_spanning_scripts {
+            true => session.ask(&["CLUSTER", "SCRIPTS"])?,
+            false => Reply::Null,
+        };
         Ok(Checkup {
+            scripts: scripts.array().unwrap_or_default().iter().filter_map(read_script).collect(),
             sharing: Sharing::ask(session, &cluster)?,
             backup: LastBackup::ask(session, &cluster)?,
             ..Checkup::read(&info, &transactions)
@@ -84,8 +102,7 @@ impl Checkup {
         Checkup {
             certificates: kinds.filter_map(|kind| read_certificate(info, kind)).collect(),
             transactions: transactions.filter_map(read_transaction).collect(),
-            sharing: None,
-            backup: None,
+            ..Checkup::default()
         }
     }
 }
@@ -106,5 +123,15 @@ fn read_transaction(entry: &Reply) -> Option<Undecided> {
         age: Duration::from_millis(u64::try_from(entry.field("age-ms")?.integer()?).ok()?),
         decider: slot(entry.field("decider-slot")?)?,
         slots: entry.field("slots")?.array()?.iter().filter_map(slot).collect(),
+    })
+}
+
+fn read_script(entry: &Reply) -> Option<SpanningScript> {
+    Some(SpanningScript {
+        name: entry.field("name")?.bytes()?.to_vec(),
+        key_prefix: entry.field("key-prefix")?.bytes()?.to_vec(),
+        runs: entry.field("runs")?.integer()?,
+        round_trips: entry.field("round-trips")?.integer()?,
+        millis: entry.field("time-ms")?.integer()?,
     })
 }

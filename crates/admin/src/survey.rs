@@ -52,6 +52,8 @@ pub struct NodeStatus {
     pub is_linked: bool,
     /// Whether `cluster-replica-no-failover` keeps it from being elected.
     pub never_fails_over: bool,
+    /// Whether it has run scripts across shards.
+    pub has_spanning_scripts: bool,
     /// Its report about the voters.
     pub voting: Voting,
     /// Its report about autopilot; `None`: that is off.
@@ -353,6 +355,7 @@ fn read(info: &str, now: i64) -> NodeStatus {
         // Old servers do not tell the time here.
         clock: if clock == 0 { 0 } else { clock - now },
         zone: text("availability_zone"),
+        has_spanning_scripts: number("proxy_scripts") > 0,
         has_append_only_file: number("aof_enabled") == 1,
         has_disk_error: text("aof_last_write_status") == "err"
             || text("rdb_last_bgsave_status") == "err",

@@ -100,6 +100,8 @@ pub struct RoutingView {
     /// The undecided slots that were released more than a node timeout ago.
     pub overdue: SlotSet,
     owners: Box<[u16]>,
+    /// For each of the `nodes`: whether it owns a slot.
+    has_slots: Box<[bool]>,
     /// On a replica, the slots that its primary sends elsewhere or gets. A primary's slots say so
     /// themselves.
     open: BTreeMap<Slot, SlotState>,
@@ -119,6 +121,7 @@ impl RoutingView {
         RoutingView {
             state,
             allow_reads_when_down,
+            has_slots: vec![false; nodes.len()].into(),
             nodes,
             me,
             provisional: SlotSet::EMPTY,
@@ -136,6 +139,14 @@ impl RoutingView {
     pub(crate) fn set_owner(&mut self, range: SlotRange, node: usize) {
         let owner = u16::try_from(node).unwrap_or(NOBODY);
         self.owners[range.start.index()..=range.end.index()].fill(owner);
+        if let Some(has_slots) = self.has_slots.get_mut(node) {
+            *has_slots = true;
+        }
+    }
+
+    /// Whether a node owns a slot. Spares and arbiters are primaries without any.
+    pub fn has_slots(&self, id: NodeId) -> bool {
+        self.nodes.binary_search_by_key(&id, |node| node.id).is_ok_and(|at| self.has_slots[at])
     }
 
     /// The node that owns a slot.

@@ -51,6 +51,8 @@ pub struct Engine {
     pub stats: Stats,
     /// The connected clients.
     pub clients: Clients,
+    /// The memory of what the proxy port and its links forward.
+    pub forwarding: crate::Forwarding,
     /// When the server started, Unix ms.
     pub started: Millis,
     /// The name of this run of the server, as INFO shows it.
@@ -158,6 +160,7 @@ impl Engine {
             log: Arc::new(log),
             stats: Stats::new(options.threads),
             clients: Clients::default(),
+            forwarding: crate::Forwarding::new(options.threads),
             started: options.now,
             run_id: options.replication_id,
             debug: DebugSwitches {

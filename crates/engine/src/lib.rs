@@ -30,6 +30,7 @@ mod wait;
 pub use client::acl::certificate::log_in_by_certificate;
 pub use client::acl::lines::config_users;
 pub use client::acl::{Acl, Users, UsersError};
+pub use client::forwarding::{Forwarding, ForwardingWork};
 pub use client::memory::{EvictedClients, client_memory_limit};
 pub use client::output_limit::Excess;
 pub use client::registry::{
@@ -52,7 +53,8 @@ pub use exec::execute::Prepared;
 pub use exec::follow::{give_up_copy, primary_link};
 pub use exec::iteration::{Hooks, Iteration, Stopwatch};
 pub use exec::not_applied::{Cause, NotApplied};
-pub use exec::route::Route;
+pub use exec::purpose::Purpose;
+pub use exec::route::{Route, changes_access};
 pub use exec::walk::{Encoding, Extent, Head, Moment, Walk, WalkError, WalkPlan};
 pub use host::{
     AofStatus, BackgroundSave, CertificateStatus, ClusterHost, ConfigChange, CpuTime, DebugRequest,
@@ -84,6 +86,7 @@ pub use observe::metrics::families::expose;
 pub use observe::metrics::{Exposition, Metric, MetricKind, MetricValue, Metrics, Unit, metrics};
 pub use observe::peak::RecentPeak;
 pub use observe::slot_use::{Metered, SlotCall, SlotUse};
+pub use observe::spanning::ScriptRun;
 pub use observe::stats::{CommandStats, Runs, Stats, ThreadStats};
 pub use observe::{FinishedCall, Limits, Observed, WaitingCall};
 pub use peer::transactions::{Transactions, UnreadableRecord};
@@ -102,6 +105,7 @@ pub use table::args::Args;
 pub use table::categories::{Categories, KeyUse};
 pub use table::command::{Command, Flags, Group, Handler, KeyPlace, Keys, Role};
 pub use table::error::{Done, Fail};
+pub use tessera_store::taken_by_thread;
 pub use types::{hll, modules};
 pub use wait::Waits;
 pub use wait::blocking::{

@@ -5,18 +5,20 @@
 
 use crate::link::{Arrived, Lane, Unreachable};
 use crate::search::Search;
-use crate::task::{Failure, Lost, Task, Ticket, lost_link, name, owners, primaries};
+use crate::task::{Failure, Lost, Task, Ticket, lost_link, name, owners, primaries, shards};
 use crate::transaction::{self, Merge};
-use crate::{LinkId, reply, slow_log};
+use crate::{LinkId, access, reply, slow_log};
 use std::collections::BTreeSet;
-use tessera_engine::Route;
 use tessera_engine::wire::{Call, Detour, Response, Verb};
+use tessera_engine::{Route, changes_access};
 use tessera_slot::{Millis, NodeId};
 
 /// How long a node is waited for that can be left out, in milliseconds.
 pub(crate) const SOON: u64 = 1000;
 /// The same for its number of subscribers.
 const COUNT_WITHIN: u64 = 250;
+/// About so many questions for such numbers are under way at a time.
+const MOST_QUESTIONS: usize = 1024;
 
 /// The links of a lane to those of these nodes that have one until the deadline.
 pub(crate) async fn links_to(
@@ -47,19 +49,19 @@ pub(crate) fn live_nodes(task: &Task) -> Vec<NodeId> {
 
 /// Sends a command to the nodes that reply soon, and gives their replies.
 async fn ask_all(task: &Task, words: &[&[u8]]) -> Vec<Vec<u8>> {
-    ask(task, &live_nodes(task), words).await
+    ask(task, &live_nodes(task), words).await.into_iter().map(|(_, reply)| reply).collect()
 }
 
-/// The same for some nodes.
-pub(crate) async fn ask(task: &Task, nodes: &[NodeId], words: &[&[u8]]) -> Vec<Vec<u8>> {
+/// The same for some nodes. Each reply comes with its node.
+pub(crate) async fn ask(task: &Task, nodes: &[NodeId], words: &[&[u8]]) -> Vec<(NodeId, Vec<u8>)> {
     let (deadline, mut replies) = (task.now().plus(SOON), Vec::new());
     let links = links_to(task, nodes, task.plain_lane(0, false), deadline).await;
-    let send = |(_, link): (NodeId, Result<LinkId, _>)| Some(task.command(link.ok()?, words));
-    let (tickets, deadline): (Vec<Ticket>, _) =
-        (links.into_iter().filter_map(send).collect(), task.now().plus(SOON));
-    for ticket in tickets {
+    let send = |(node, link): (_, Result<LinkId, _>)| Some((node, task.command(link.ok()?, words)));
+    let tickets: Vec<(NodeId, Ticket)> = links.into_iter().filter_map(send).collect();
+    let deadline = task.now().plus(SOON);
+    for (node, ticket) in tickets {
         if let Some(Arrived::Reply(reply)) = task.arrival(ticket, Some(deadline)).await {
-            replies.push(reply);
+            replies.push((node, reply));
         }
     }
     replies
@@ -75,22 +77,40 @@ pub(crate) async fn run(task: &Task, call: &Call, route: Route) -> Result<Vec<u8
         return merge_answers(name(call), &replies)
             .ok_or_else(|| Failure::refused("CLUSTERDOWN No node replies"));
     }
+    if call.entry().is_some_and(|(command, _)| changes_access(command, call.args())) {
+        return access::change(task, call).await;
+    }
+    Ok(change(task, call, route).await?.0)
+}
+
+/// Runs a command that changes nodes. Returns its reply, and the nodes that have accepted it.
+pub(crate) async fn change(
+    task: &Task,
+    call: &Call,
+    route: Route,
+) -> Result<(Vec<u8>, Vec<NodeId>), Failure> {
     let nodes = |task: &Task| match (route, task.view()) {
-        (Route::Primaries, Ok(view)) => primaries(&view).collect(),
+        (Route::Primaries, Ok(view)) => {
+            // A spare may have missed a change, so it must not be the one that judges.
+            let spares = primaries(&view).filter(|&node| !view.has_slots(node));
+            shards(&view).chain(spares).collect()
+        }
         _ => live_nodes(task),
     };
     let links = check_rights(task, call, connect(task, 0, nodes).await?).await?;
     // One node judges the arguments, before any other changes.
-    let Some(((_, first, _), others)) = links.split_first() else {
+    let Some(((judge, first, _), others)) = links.split_first() else {
         return Err(Failure::refused("CLUSTERDOWN No node replies"));
     };
     let words = call.args().to_vec();
     let begun = task.now();
     let reply = task.reply(task.command(*first, &words)).await.map_err(|Lost| Failure::Unknown)?;
     slow_log::note_plain(task, call, task.now().since(begun));
-    if reply::is_error(&reply) {
-        return Ok(reply);
+    // One shard's functions stand for those of all.
+    if reply::is_error(&reply) || matches!(name(call), "list" | "dump") {
+        return Ok((reply, Vec::new()));
     }
+    let mut changed = vec![*judge];
     let tickets: Vec<Ticket> =
         others.iter().map(|(_, link, _)| task.command(*link, &words)).collect();
     let deadline = task.now().plus(SOON);
@@ -101,13 +121,14 @@ pub(crate) async fn run(task: &Task, call: &Call, route: Route) -> Result<Vec<u8
             // A replica that has not saved would lose the settings at its next start.
             Ok(Some(why)) if is_needed || matches!(name(call), "rewrite" | "save") => {
                 let text = format!("ERR Node {node} has refused what other nodes have done: {why}");
-                return Ok(reply::error(&text));
+                return Ok((reply::error(&text), changed));
             }
+            Ok(None) => changed.push(node),
             Err(Lost) if is_needed => return Err(Failure::Unknown),
             _ => {}
         }
     }
-    Ok(reply)
+    Ok((reply, changed))
 }
 
 /// Plain links to some nodes, each with whether it owns slots. It waits for all that do.
@@ -218,14 +239,14 @@ pub(crate) async fn bring_script(task: &Task, node: NodeId, digest: &[u8]) -> bo
 
 /// FLUSHALL, FLUSHDB, DBSIZE and KEYS. They are atomic unless a shard has no links.
 pub(crate) async fn keyspace(task: &Task, call: &Call) -> Result<Vec<u8>, Failure> {
-    let shards =
+    let owning =
         |task: &Task| task.view().map(|it| owners(&it).into_keys().collect()).unwrap_or_default();
-    let (nodes, deadline): (Vec<NodeId>, _) = (shards(task), task.now().plus(SOON));
+    let (nodes, deadline): (Vec<NodeId>, _) = (owning(task), task.now().plus(SOON));
     let links = links_to(task, &nodes, Lane::Commands, deadline).await;
     if links.iter().all(|(_, link)| *link != Err(Unreachable::Foreign)) {
         return transaction::one(task, call, Search::default(), false).await;
     }
-    let (links, words) = (connect(task, call.db, shards).await?, call.args().to_vec());
+    let (links, words) = (connect(task, call.db, owning).await?, call.args().to_vec());
     let links = check_rights(task, call, links).await?;
     let tickets: Vec<Ticket> =
         links.iter().map(|(_, link, _)| task.command(*link, &words)).collect();
@@ -238,40 +259,56 @@ pub(crate) async fn keyspace(task: &Task, call: &Call) -> Result<Vec<u8>, Failur
     merged.ok_or(Failure::Unknown)
 }
 
-/// How many clients of the other nodes, or of `all`, would get a message of a channel.
-pub(crate) async fn count_subscribers(task: &Task, channel: &[u8], all: bool) -> i64 {
+/// For each channel: how many clients of the other nodes, or of `all`, would get a message.
+pub(crate) async fn count_subscribers(task: &Task, channels: &[&[u8]], all: bool) -> Vec<u64> {
     let (nodes, deadline) = (live_nodes(task), task.now().plus(COUNT_WITHIN));
     let nodes = nodes.get(usize::from(!all)..).unwrap_or_default();
-    let (mut tickets, mut foreign) = (Vec::new(), Vec::new());
+    let (mut links, mut foreign) = (Vec::new(), Vec::new());
     for (node, link) in links_to(task, nodes, Lane::Commands, deadline).await {
         match link {
-            Ok(link) => tickets.push(task.ask(link, &[], Verb::Count(channel.to_vec().into()))),
+            Ok(link) => links.push(link),
             Err(Unreachable::Foreign) => foreign.push(node),
             Err(_) => {}
         }
     }
     let deadline = task.now().plus(COUNT_WITHIN);
-    for (_, link) in links_to(task, &foreign, task.plain_lane(0, false), deadline).await {
-        tickets.extend(link.map(|link| task.command(link, &[b"PUBSUB", b"NUMSUB", channel])));
-    }
-    let (mut count, deadline) = (0, task.now().plus(COUNT_WITHIN));
-    for ticket in tickets {
-        count += match task.arrival(ticket, Some(deadline)).await {
-            Some(Arrived::Response(Response::Count(count))) => count as i64,
-            Some(Arrived::Reply(reply)) => {
-                reply::elements(&reply).last().and_then(reply::number).unwrap_or(0)
+    let plain = links_to(task, &foreign, task.plain_lane(0, false), deadline).await;
+    let mut plain: Vec<LinkId> = plain.into_iter().filter_map(|(_, link)| link.ok()).collect();
+    let mut counts = Vec::with_capacity(channels.len());
+    for some in channels.chunks(MOST_QUESTIONS.div_ceil(nodes.len().max(1))) {
+        let mut tickets = Vec::new();
+        for (at, channel) in (counts.len()..).zip(some) {
+            for &link in &links {
+                tickets.push((at, link, task.ask(link, &[], Verb::Count(channel.to_vec().into()))));
             }
-            _ => 0,
-        };
+            for &link in &plain {
+                tickets.push((at, link, task.command(link, &[b"PUBSUB", b"NUMSUB", channel])));
+            }
+        }
+        counts.resize(counts.len() + some.len(), 0);
+        let deadline = task.now().plus(COUNT_WITHIN);
+        for (at, link, ticket) in tickets {
+            match task.arrival(ticket, Some(deadline)).await {
+                Some(Arrived::Response(Response::Count(count))) => counts[at] += count,
+                Some(Arrived::Reply(reply)) => {
+                    let count = reply::elements(&reply).last().and_then(reply::number);
+                    counts[at] += count.unwrap_or(0).cast_unsigned();
+                }
+                _ => {
+                    links.retain(|&it| it != link);
+                    plain.retain(|&it| it != link);
+                }
+            }
+        }
     }
-    count
+    counts
 }
 
 /// PUBLISH. The cluster bus carries the message. The receivers are counted first, since one may
 /// leave as soon as it has the message.
 pub(crate) async fn publish(task: &Task, call: &Call) -> Result<Vec<u8>, Failure> {
-    let (others, mut search) =
-        (count_subscribers(task, call.args().at(1), false).await, Search::default());
+    let others = count_subscribers(task, &[call.args().at(1)], false).await[0].cast_signed();
+    let mut search = Search::default();
     loop {
         let detour = match task.view().map(|view| view.myself().id) {
             Ok(me) => match run_at(task, me, &[], call).await {

@@ -9,7 +9,7 @@ use crate::search::Search;
 use crate::task::{Failure, Lost, Task, lost_link, name};
 use crate::transaction::{self, Setback};
 use crate::{LinkId, everywhere, foreign, reply, route_of};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use tessera_engine::Route;
 use tessera_engine::wire::{Call, Name, Response, Verb};
 use tessera_slot::NodeId;
@@ -94,7 +94,7 @@ pub(crate) async fn exec(
     let (mut positions, mut inner, mut later) = (Vec::new(), Vec::new(), Vec::new());
     for (at, call) in calls.into_iter().enumerate().filter_map(|(at, call)| Some((at, call?))) {
         match route_of(&call) {
-            Route::Nodes if name(&call) == "load" => {
+            Route::Nodes if name(&call) == "load" && call.args().is(0, "script") => {
                 replies[at] = Some(on_nodes(task, &call).await)
             }
             Route::Nodes | Route::Primaries => later.push((at, call)),
@@ -104,15 +104,16 @@ pub(crate) async fn exec(
             }
         }
     }
-    let mut counts = BTreeMap::new();
-    let mut published = Vec::new();
-    for (&at, call) in positions.iter().zip(&inner).filter(|(_, call)| name(call) == "publish") {
-        let channel = call.args().at(1);
-        if !counts.contains_key(channel) {
-            counts.insert(channel, everywhere::count_subscribers(task, channel, true).await);
-        }
-        published.push((at, counts[channel]));
-    }
+    let published = positions.iter().zip(&inner).filter(|(_, call)| name(call) == "publish");
+    let channels: BTreeSet<&[u8]> = published.clone().map(|(_, it)| it.args().at(1)).collect();
+    let channels = Vec::from_iter(channels);
+    let counts = match channels.is_empty() {
+        true => Vec::new(),
+        false => everywhere::count_subscribers(task, &channels, true).await,
+    };
+    let count_of = |call: &Call| counts[channels.partition_point(|it| *it < call.args().at(1))];
+    let published: Vec<_> =
+        published.map(|(at, call)| (*at, count_of(call).cast_signed())).collect();
     let watches = task.with_client(|client| client.watches.clone()).unwrap_or_default();
     let result = match inner.is_empty() && watches.is_empty() {
         true => Ok(Vec::new()),

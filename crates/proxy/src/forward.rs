@@ -138,8 +138,9 @@ impl<'c> Pipeline<'c> {
             match self.task.link(group.node, lane).await {
                 Ok(link) => {
                     let asking = self.search.asking(group.node);
-                    group.ticket =
-                        Some(self.task.ask(link, &asking, Verb::Run(self.calls_of(group))));
+                    let verb = Verb::Run(self.calls_of(group));
+                    let conditions = self.search.conditions();
+                    group.ticket = Some(self.task.ask_under(link, &asking, verb, &conditions));
                 }
                 Err(Unreachable::Foreign) => {
                     detours.extend(Box::pin(self.run_foreign(group)).await)
@@ -251,6 +252,9 @@ impl<'c> Pipeline<'c> {
         }
         let followed = match (&detour, node) {
             (Detour::NeedsCopies, _) => return self.span(at, true).await,
+            (Detour::NeedsSubscribers(_), _) if self.search.has_counted_often() => {
+                return self.span(at, true).await;
+            }
             (Detour::NoScript(digest), Some(node))
                 if !Box::pin(everywhere::bring_script(self.task, node, digest)).await =>
             {
@@ -264,9 +268,9 @@ impl<'c> Pipeline<'c> {
     }
 
     /// Runs a call that needs several nodes.
-    async fn span(&mut self, at: usize, needs_copies: bool) {
+    async fn span(&mut self, at: usize, has_reached: bool) {
         let search = std::mem::take(&mut self.search);
-        match Box::pin(transaction::one(self.task, &self.calls[at], search, needs_copies)).await {
+        match Box::pin(transaction::one(self.task, &self.calls[at], search, has_reached)).await {
             Ok(reply) => self.reply(at, &reply),
             Err(failure) => self.fail(at, &failure),
         }

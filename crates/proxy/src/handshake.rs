@@ -16,6 +16,8 @@ use tessera_slot::NodeId;
 enum Step {
     Login,
     Identity,
+    /// PEER NODE, on a plain lane. Older releases refuse it, which does no harm.
+    Introduction,
     /// HELLO or SELECT, on a plain lane.
     Setting,
     PeerHello,
@@ -44,8 +46,8 @@ impl Handshake {
         self.awaited.is_empty()
     }
 
-    /// Appends the first commands to `out`.
-    pub(crate) fn begin(&mut self, lane: Lane, config: &Config, out: &mut Vec<u8>) {
+    /// Appends the first commands to `out`. `is_stock`: the node is Redis or Valkey.
+    pub(crate) fn begin(&mut self, lane: Lane, is_stock: bool, config: &Config, out: &mut Vec<u8>) {
         let mut send = |step, words: &[&[u8]]| {
             self.awaited.push_back(step);
             encode_renamed(config, out, words);
@@ -61,6 +63,9 @@ impl Handshake {
         }
         match lane {
             Lane::Plain { db, is_resp3 } | Lane::Own { db, is_resp3, .. } => {
+                if !is_stock {
+                    send(Step::Introduction, &[b"PEER", b"NODE", &self.me.to_hex()]);
+                }
                 send(Step::Setting, &[b"HELLO", if is_resp3 { b"3" } else { b"2" }]);
                 send(Step::Setting, &[b"SELECT", db.to_string().as_bytes()]);
             }
@@ -94,7 +99,7 @@ impl Handshake {
                     return Err(stranger());
                 }
             }
-            (Step::Setting | Step::PeerHello, None) => {}
+            (Step::Introduction, _) | (Step::Setting | Step::PeerHello, None) => {}
             (Step::PeerHello, Some(error)) if refuses_version(&error) => {
                 if self.versions.is_empty() {
                     let why =
@@ -150,7 +155,7 @@ mod tests {
         let config = Config::default();
         let mut handshake = Handshake::new(NodeId([1; 20]), NODE, 1..=3);
         let mut out = Vec::new();
-        handshake.begin(Lane::Recovery, &config, &mut out);
+        handshake.begin(Lane::Recovery, false, &config, &mut out);
         for reply in replies {
             handshake.take_reply(format!("{reply}\r\n").as_bytes(), &config, &mut out)?;
         }

@@ -78,12 +78,14 @@ pub(crate) struct Client {
     pub(crate) links: BTreeSet<LinkId>,
 }
 
-/// The replies that have come for a task.
+/// The replies that have come for a task, and its memory.
 #[derive(Default)]
 struct Inbox {
     /// Tickets below this one were those of earlier tasks.
     first_ticket: u64,
     arrived: Vec<(u64, Arrived)>,
+    /// The bytes that the task has allocated, or was given, and has not freed.
+    memory: i64,
 }
 
 pub(crate) struct Hub {
@@ -112,8 +114,12 @@ pub(crate) struct Hub {
     /// When a job last ran to its end whose client had closed at once.
     pub(crate) served_with_grace_at: Millis,
     pub(crate) scripts: crate::transaction::ScriptQueue,
+    /// The number of running attempts whose transactions have taken too long before.
+    pub(crate) overrun_attempts: usize,
     last_transaction: TransactionId,
-    pub(crate) spawned: VecDeque<Future>,
+    /// New tasks, each with the bytes that it owns.
+    pub(crate) spawned: VecDeque<(Future, usize)>,
+    pub(crate) spawned_memory: usize,
     /// The task that is being polled.
     pub(crate) current: TaskId,
     /// A task may stand here for no reason, or after its end.
@@ -121,6 +127,8 @@ pub(crate) struct Hub {
     pub(crate) timers: BTreeSet<(Millis, TaskId)>,
     inboxes: Vec<Inbox>,
     next_ticket: u64,
+    /// The memory of all tasks, in bytes.
+    task_memory: i64,
 }
 
 impl Hub {
@@ -128,6 +136,7 @@ impl Hub {
         Hub {
             now: Millis(0),
             unix: Millis(0),
+            overrun_attempts: 0,
             view: None,
             config_version: engine.config_version(),
             config: engine.config(),
@@ -145,11 +154,13 @@ impl Hub {
             scripts: VecDeque::new(),
             last_transaction: TransactionId { coordinator: seed, number: 0 },
             spawned: VecDeque::new(),
+            spawned_memory: 0,
             current: 0,
             ready: VecDeque::new(),
             timers: BTreeSet::new(),
             inboxes: Vec::new(),
             next_ticket: 0,
+            task_memory: 0,
         }
     }
 
@@ -186,20 +197,42 @@ impl Hub {
     }
 
     pub(crate) fn spawn(&mut self, future: impl std::future::Future<Output = ()> + Send + 'static) {
-        self.spawned.push_back(Box::pin(future));
+        self.spawned.push_back((Box::pin(future), 0));
     }
 
-    pub(crate) fn add_task(&mut self, task: TaskId) {
+    pub(crate) fn add_task(&mut self, task: TaskId, memory: usize) {
         if self.inboxes.len() <= task {
             self.inboxes.resize_with(task + 1, Inbox::default);
         }
         self.inboxes[task].first_ticket = self.next_ticket;
+        self.spawned_memory -= memory;
+        self.charge(task, memory as i64);
         self.wake(task);
     }
 
     pub(crate) fn remove_task(&mut self, task: TaskId) {
         self.inboxes[task].first_ticket = u64::MAX;
         self.inboxes[task].arrived.clear();
+        self.charge(task, -self.inboxes[task].memory);
+    }
+
+    /// Adds to the memory of a task. An error in the sum ends with the task.
+    pub(crate) fn charge(&mut self, task: TaskId, bytes: i64) {
+        let memory = &mut self.inboxes[task].memory;
+        self.task_memory += (*memory + bytes).max(0) - (*memory).max(0);
+        *memory += bytes;
+    }
+
+    /// The same for a reply, unless its task has ended.
+    pub(crate) fn charge_for(&mut self, (task, ticket): (TaskId, u64), bytes: i64) {
+        if ticket >= self.inboxes[task].first_ticket {
+            self.charge(task, bytes);
+        }
+    }
+
+    /// The bytes that the tasks and the links take.
+    pub(crate) fn memory(&self) -> usize {
+        self.task_memory as usize + self.spawned_memory + self.links.memory
     }
 
     pub(crate) fn wake(&mut self, task: TaskId) {

@@ -1,9 +1,9 @@
 //! INFO. The node describes itself, but the fields about keys and memory are sums over all
-//! primaries. A primary that does not reply soon is left out.
+//! primaries that have slots. One that does not reply soon is left out.
 
 use crate::everywhere::ask;
 use crate::reply;
-use crate::task::{Task, primaries};
+use crate::task::{Task, shards};
 use std::collections::BTreeMap;
 
 /// The fields that are summed, beside those of the section Keyspace.
@@ -39,12 +39,12 @@ pub(crate) async fn with_sums(task: &Task, own: Vec<u8>) -> Vec<u8> {
     let text = text_of(&own);
     let is_wanted = |line: &str| line == KEYSPACE || summed_field(line).is_some();
     let Some(view) = task.view().ok().filter(|_| text.lines().any(is_wanted)) else { return own };
-    let nodes: Vec<_> = primaries(&view).collect();
+    let nodes: Vec<_> = shards(&view).collect();
     let sections = text.lines().filter_map(|line| line.strip_prefix("# "));
     let words: Vec<&[u8]> = ["INFO"].into_iter().chain(sections).map(str::as_bytes).collect();
     let replies = ask(task, &nodes, &words).await;
     let texts: Vec<String> =
-        replies.iter().filter(|it| !reply::is_error(it)).map(|it| text_of(it)).collect();
+        replies.iter().filter(|(_, it)| !reply::is_error(it)).map(|(_, it)| text_of(it)).collect();
     if texts.is_empty() {
         return own;
     }

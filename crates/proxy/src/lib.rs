@@ -10,7 +10,7 @@
 //! | file | what |
 //! | --- | --- |
 //! | `hub.rs`, `link.rs`, `task.rs` | the state of a thread, its links, and how a job uses them |
-//! | `handshake.rs` | the first commands of a link |
+//! | `handshake.rs`, `round_trip.rs` | the first commands of a link, and its response time |
 //! | `search.rs` | finding the owners of keys, and waiting for them |
 //! | `cancellation.rs` | the commands of clients that have hung up |
 //! | `forward.rs` | commands of one shard |
@@ -18,6 +18,7 @@
 //! | `blocking.rs`, `pop_queue.rs` | blocking commands |
 //! | `exec.rs` | WATCH and EXEC |
 //! | `everywhere.rs`, `info.rs`, `scan.rs`, `slow_log.rs`, `wait.rs` | cluster-wide commands |
+//! | `access.rs` | changes of users and passwords |
 //! | `listen.rs` | keyspace events, shard channels, invalidations and MONITOR |
 //! | `foreign.rs` | shards that have no links |
 //! | `recovery.rs` | transactions that have lost their coordinator |
@@ -25,6 +26,7 @@
 //!
 //! Deliberately not here: sockets and clocks; the participant's side (`tessera-engine`).
 
+mod access;
 mod blocking;
 mod cancellation;
 mod everywhere;
@@ -39,6 +41,7 @@ mod listen;
 mod pop_queue;
 mod recovery;
 mod reply;
+mod round_trip;
 mod scan;
 mod search;
 mod slow_log;
@@ -54,6 +57,7 @@ use slab::Slab;
 use std::sync::Arc;
 use std::task::{Context, Waker};
 use task::Task;
+use tessera_engine::taken_by_thread;
 use tessera_engine::wire::{Call, STOPPING};
 use tessera_engine::{Engine, Job, Route, Work};
 use tessera_slot::{Millis, NodeId};
@@ -178,13 +182,22 @@ impl Proxy {
         client.emptied = None;
         client.timings.clear();
         let task = Task { shared: Arc::clone(&self.shared), caller, is_restricted };
-        hub.spawn(async move {
+        let memory = work.memory();
+        let job = Box::pin(async move {
             task.await_room().await;
             task.begin_command();
             let result = run(&task, &work).await;
             slow_log::note_job(&task, &work);
             task.hub().finish(task.caller.client, result);
         });
+        hub.spawned_memory += memory;
+        hub.spawned.push_back((job, memory));
+    }
+
+    /// The bytes that the jobs and the links' buffers take. It is exact only with the counting
+    /// allocator, and nothing here depends on it.
+    pub fn memory(&self) -> usize {
+        self.shared.hub().memory()
     }
 
     /// A client has room for further replies.
@@ -244,14 +257,21 @@ impl Proxy {
         loop {
             let mut hub = self.shared.hub();
             hub.listen_anew(&self.shared);
-            while let Some(future) = hub.spawned.pop_front() {
-                hub.add_task(self.tasks.insert(future));
+            while let Some((future, memory)) = hub.spawned.pop_front() {
+                hub.add_task(self.tasks.insert(future), memory);
             }
             let Some(id) = hub.next_ready() else { return hub.take_effects(effects) };
+            let Some(task) = self.tasks.get_mut(id) else { continue };
+            let taken_apart_from_links = |hub: &Hub| taken_by_thread() - hub.links.memory as i64;
+            let before = taken_apart_from_links(&hub);
             drop(hub);
-            if self.tasks.get_mut(id).is_some_and(|it| it.as_mut().poll(&mut context).is_ready()) {
+            if task.as_mut().poll(&mut context).is_ready() {
                 drop(self.tasks.remove(id));
                 self.shared.hub().remove_task(id);
+            } else {
+                let mut hub = self.shared.hub();
+                let growth = taken_apart_from_links(&hub) - before;
+                hub.charge(id, growth);
             }
         }
     }

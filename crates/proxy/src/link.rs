@@ -7,18 +7,25 @@
 use crate::handshake::Handshake;
 use crate::hub::{Hub, TaskId};
 use crate::reply::{self, Scanner};
+use crate::round_trip::RoundTrip;
+use crate::task::LATE;
 use crate::{Effect, LinkId};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use tessera_cluster::{ClusterState, FailReason, RoutingView, ViewRole};
 use tessera_config::Config;
 use tessera_engine::Engine;
-use tessera_engine::wire::{self, Caller, Detour, Frame, Note, Request, Response, Verb};
+use tessera_engine::taken_by_thread;
+use tessera_engine::wire::{
+    self, Caller, Conditions, Detour, Frame, Note, Request, Response, Verb,
+};
 use tessera_log::encode_command;
 use tessera_slot::{Millis, NodeId, Slot};
 
 /// The times of links, in milliseconds. A link is stalled after so long.
 const STALLED: u64 = 250;
+/// A link's round trip adds to these times, up to so much.
+const MOST_DISTANCE: u64 = 500;
 /// A script waits behind another one for so long, before it takes a further link.
 const SLOW_SCRIPT: u64 = 20;
 /// The longest handshake. Keys in doubt may wait so long for a link that a partition has swallowed.
@@ -32,7 +39,7 @@ const LOOK_EVERY: u64 = 100;
 /// The most links for scripts to one node.
 const SCRIPT_LANES: u8 = 4;
 /// An empty buffer keeps so many bytes.
-const KEEP_BUFFER: usize = 256 << 10;
+const KEEP_BUFFER: usize = 32 << 10;
 
 /// The traffic of a link. A thread has at most one link of a lane to a node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -85,8 +92,7 @@ struct Link {
     node: NodeId,
     lane: Lane,
     handshake: Handshake,
-    /// The node's epoch, as it was last heard.
-    epoch: u64,
+    round_trip: RoundTrip,
     input: Vec<u8>,
     scanner: Scanner,
     output: Vec<u8>,
@@ -101,6 +107,19 @@ struct Link {
 }
 
 impl Link {
+    fn is_slow(&self) -> bool {
+        self.lane == Lane::Commands && self.round_trip.millis() > 0
+    }
+
+    /// The time that its node's distance adds to a wait. Only links for commands measure that.
+    fn distance(&self) -> u64 {
+        if self.is_slow() { MOST_DISTANCE.min(2 * self.round_trip.millis()) } else { 0 }
+    }
+
+    fn is_stalled(&self, now: Millis) -> bool {
+        self.is_silent_for(STALLED.max(LATE + self.distance()), now)
+    }
+
     fn is_silent_for(&self, time: u64, now: Millis) -> bool {
         (!self.handshake.is_done() || !self.pending.is_empty()) && now.since(self.heard) > time
     }
@@ -117,6 +136,10 @@ pub(crate) struct Links {
     /// Why nodes could not be reached, and until when that holds.
     failures: BTreeMap<(NodeId, bool), (Unreachable, Millis)>,
     next_look: Millis,
+    /// The number of links for commands whose round trip takes a millisecond or more.
+    slow: usize,
+    /// The bytes that the buffers of all links take.
+    pub(crate) memory: usize,
     /// Room for a request.
     payload: Vec<u8>,
 }
@@ -140,8 +163,18 @@ impl Links {
         (!self.by_id.is_empty()).then_some(self.next_look)
     }
 
-    pub(crate) fn epoch(&mut self, link: LinkId) -> Option<&mut u64> {
-        self.by_id.get_mut(&link).map(|link| &mut link.epoch)
+    /// The milliseconds that a link's quickest responses take.
+    pub(crate) fn round_trip(&self, link: LinkId) -> u64 {
+        self.by_id.get(&link).map_or(0, |link| link.round_trip.millis())
+    }
+
+    pub(crate) fn has_slow(&self) -> bool {
+        self.slow > 0
+    }
+
+    /// The milliseconds for which a pipeline's earlier commands wait for a link.
+    pub(crate) fn patience(&self, link: LinkId) -> u64 {
+        LATE + self.by_id.get(&link).map_or(0, Link::distance)
     }
 
     /// Whether a link's node knows the interests of a client.
@@ -149,14 +182,14 @@ impl Links {
         self.by_id.get_mut(&link)?.sessions.get_mut(&client)
     }
 
-    /// Whether a link owes a reply, and has been silent for so many milliseconds.
-    pub(crate) fn is_silent_for(&self, link: LinkId, time: u64, now: Millis) -> bool {
-        self.by_id.get(&link).is_some_and(|link| link.is_silent_for(time, now))
+    /// Whether a link owes a reply, and has been silent for longer than its patience.
+    pub(crate) fn is_late(&self, id: LinkId, now: Millis) -> bool {
+        self.by_id.get(&id).is_some_and(|link| link.is_silent_for(self.patience(id), now))
     }
 
     pub(crate) fn is_stalled(&self, node: NodeId, lane: Lane, now: Millis) -> bool {
         let link = self.by_lane.get(&(node, lane)).map(|id| &self.by_id[id]);
-        link.is_some_and(|link| link.is_silent_for(STALLED, now))
+        link.is_some_and(|link| link.is_stalled(now))
     }
 }
 
@@ -188,7 +221,7 @@ impl Hub {
             },
         };
         let link = self.links.by_id.get_mut(&id).expect("each lane has its link");
-        if link.handshake.is_done() && !link.is_silent_for(STALLED, self.now) {
+        if link.handshake.is_done() && !link.is_stalled(self.now) {
             return Some(Ok(id));
         }
         if link.waiting.last() != Some(&self.current) {
@@ -203,7 +236,7 @@ impl Hub {
             node,
             lane,
             handshake: Handshake::new(me, node, wire::VERSIONS),
-            epoch: 0,
+            round_trip: RoundTrip::default(),
             input: Vec::new(),
             scanner: Scanner::default(),
             output: Vec::new(),
@@ -212,7 +245,10 @@ impl Hub {
             waiting: Vec::new(),
             sessions: BTreeMap::new(),
         };
-        link.handshake.begin(lane, &self.config, &mut link.output);
+        let is_stock =
+            self.view.as_ref().and_then(|it| it.node(node)).is_some_and(|it| it.is_stock);
+        link.handshake.begin(lane, is_stock, &self.config, &mut link.output);
+        self.links.memory += link.output.capacity();
         self.links.last += 1;
         let id = LinkId(self.links.last);
         self.links.by_id.insert(id, link);
@@ -241,14 +277,17 @@ impl Hub {
         if link.pending.is_empty() {
             link.heard = self.now;
         }
+        self.links.memory -= link.output.capacity();
         encode_renamed(&self.config, &mut link.output, words);
+        self.links.memory += link.output.capacity();
+        link.round_trip.note_request(self.now);
         link.pending.push_back(ticket);
     }
 
     pub(crate) fn send_request(
         &mut self,
         id: LinkId,
-        (caller, asking): (&Caller, &[Slot]),
+        (caller, asking, conditions): (&Caller, &[Slot], &Conditions),
         verb: Verb<'_>,
         ticket: Option<(TaskId, u64)>,
     ) {
@@ -258,6 +297,9 @@ impl Hub {
         let mut payload = std::mem::take(&mut self.links.payload);
         let request = Request { caller: Cow::Borrowed(caller), asking: asking.into(), verb };
         wire::encode(&request, &mut payload);
+        if self.links.version(id) >= Some(wire::CONDITIONS_VERSION) {
+            wire::encode(conditions, &mut payload);
+        }
         self.send_command(id, &[b"PEER", &payload], ticket);
         payload.clear();
         payload.shrink_to(KEEP_BUFFER);
@@ -266,7 +308,8 @@ impl Hub {
 
     /// Sends a request that needs no user, and whose response nobody waits for.
     pub(crate) fn tell(&mut self, link: LinkId, client: u64, verb: Verb<'_>) {
-        self.send_request(link, (&Caller { client, ..Caller::default() }, &[]), verb, None);
+        let caller = Caller { client, ..Caller::default() };
+        self.send_request(link, (&caller, &[], &Conditions::default()), verb, None);
     }
 
     /// Notes that a link's node keeps a session for a client, and whether it is told its interests.
@@ -288,7 +331,9 @@ impl Hub {
         for id in self.links.dirty.drain(..) {
             if let Some(link) = self.links.by_id.get_mut(&id) {
                 let room = Vec::with_capacity(link.output.len().min(KEEP_BUFFER));
+                self.links.memory += room.capacity();
                 let bytes = std::mem::replace(&mut link.output, room);
+                self.links.memory -= bytes.capacity();
                 self.effects.push(Effect::Send { link: id, bytes });
             }
         }
@@ -299,6 +344,7 @@ impl Hub {
         link.heard = self.now;
         let (mut input, waiting) =
             (std::mem::take(&mut link.input), std::mem::take(&mut link.waiting));
+        self.links.memory -= input.capacity();
         waiting.into_iter().for_each(|task| self.wake(task));
         let is_continued = !input.is_empty();
         if is_continued {
@@ -325,20 +371,24 @@ impl Hub {
         if left == 0 {
             input.shrink_to(KEEP_BUFFER);
         }
-        self.links.by_id.entry(id).and_modify(|link| link.input = input);
+        if let Some(link) = self.links.by_id.get_mut(&id) {
+            self.links.memory += input.capacity();
+            link.input = input;
+        }
     }
 
     fn take_reply(&mut self, engine: &Engine, id: LinkId, bytes: &[u8]) -> Result<(), Unreachable> {
         let link = self.links.by_id.get_mut(&id).expect("its bytes are being read");
         if !link.handshake.is_done() {
-            link.handshake.take_reply(bytes, &self.config, &mut link.output)?;
-            if link.handshake.is_done() {
-                link.epoch = reply::number(bytes).unwrap_or(0).cast_unsigned();
-            } else if !link.output.is_empty() {
+            self.links.memory -= link.output.capacity();
+            let taken = link.handshake.take_reply(bytes, &self.config, &mut link.output);
+            self.links.memory += link.output.capacity();
+            if !link.output.is_empty() {
                 self.links.dirty.push(id);
             }
-            return Ok(());
+            return taken;
         }
+        let taken_before = taken_by_thread();
         let nonsense = || Unreachable::Down("it has sent a reply that was not due".to_owned());
         let arrived = match reply::error_text(bytes) {
             _ if link.lane.is_plain() => Arrived::Reply(bytes.to_vec()),
@@ -357,7 +407,11 @@ impl Hub {
                 }
             },
         };
+        self.links.slow -= usize::from(link.is_slow());
+        link.round_trip.note_response(self.now);
+        self.links.slow += usize::from(link.is_slow());
         if let Some(ticket) = link.pending.pop_front().ok_or_else(nonsense)? {
+            self.charge_for(ticket, taken_by_thread() - taken_before);
             self.deliver(ticket, arrived);
         }
         Ok(())
@@ -428,6 +482,8 @@ impl Hub {
     fn remove_link(&mut self, id: LinkId) -> Option<Link> {
         let mut link = self.links.by_id.remove(&id)?;
         self.links.by_lane.remove(&(link.node, link.lane));
+        self.links.slow -= usize::from(link.is_slow());
+        self.links.memory -= link.input.capacity() + link.output.capacity();
         link.waiting.drain(..).for_each(|task| self.wake(task));
         link.pending.drain(..).flatten().for_each(|ticket| self.deliver(ticket, Arrived::Lost));
         if let Lane::Own { client, .. } = link.lane {

@@ -10,7 +10,9 @@ use crate::task::{Task, Ticket, primaries};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tessera_engine::Engine;
-use tessera_engine::wire::{ByteBuf, Caller, Interest, Note, OBSERVE_VERSION, Space, Timing, Verb};
+use tessera_engine::wire::{
+    ByteBuf, Caller, Conditions, Interest, Note, OBSERVE_VERSION, Space, Timing, Verb,
+};
 use tessera_slot::NodeId;
 
 /// How long a client waits for a primary to take its interests, in milliseconds.
@@ -216,7 +218,12 @@ async fn send_unknown_interests(task: &Task, of_monitors: bool) {
             let is_broadcast =
                 matches!(all.last(), Some(Interest::Track { prefixes: Some(_), .. }));
             let caller = Caller { client, ..Caller::default() };
-            hub.send_request(link, (&caller, &[]), Verb::Listen(all.into()), None);
+            hub.send_request(
+                link,
+                (&caller, &[], &Conditions::default()),
+                Verb::Listen(all.into()),
+                None,
+            );
             // Keys may have changed there unheard.
             if is_broadcast {
                 hub.take_note(&task.shared.engine, client, Note::Invalid(None));

@@ -2,12 +2,13 @@
 //! waited out for a bounded time.
 
 use crate::cancellation::Wait;
+use crate::everywhere;
 use crate::hub::Client;
 use crate::task::{Failure, Task, home};
 use std::collections::BTreeMap;
 use tessera_cluster::RoutingView;
 use tessera_engine::Flags;
-use tessera_engine::wire::{Call, Detour, Name, RENEW_TICKET};
+use tessera_engine::wire::{ByteBuf, Call, Conditions, Detour, Name, RENEW_TICKET};
 use tessera_slot::{Millis, NodeId, Slot};
 
 /// The most redirections in a row that are followed without a pause.
@@ -16,6 +17,8 @@ const HOPS: u32 = 8;
 const LONGEST_PAUSE: u64 = 20;
 /// A queued request is first repeated after so many milliseconds, and then ever more rarely.
 const FIRST_RENEWAL: u64 = 2000;
+/// A script whose channels change with each run leaves its shard after so many counts.
+const MOST_COUNTS: u32 = 3;
 
 /// Where a call can run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -26,11 +29,15 @@ pub(crate) enum Place {
     Several,
 }
 
-/// The owners that a command has found, and that the node's own view does not show yet.
+/// A command's findings: above all, owners that the node's own view does not show yet.
 #[derive(Default)]
 pub(crate) struct Search {
     moved: BTreeMap<Slot, NodeId>,
     asked: BTreeMap<Name, NodeId>,
+    /// The numbers of subscribers of the channels to which its scripts publish, and how often they
+    /// had to be counted.
+    subscribers: BTreeMap<ByteBuf, u64>,
+    counts: u32,
     hops: u32,
     pause: u64,
     /// When the command gives up; `None`: it has had no detour yet.
@@ -94,6 +101,33 @@ impl Search {
         self.asked.insert(name.clone(), node);
     }
 
+    /// The conditions for a request that may run scripts.
+    #[inline]
+    pub(crate) fn conditions(&self) -> Conditions {
+        let subscribers = self.subscribers.iter().map(|(channel, count)| (channel.clone(), *count));
+        Conditions { subscribers: subscribers.collect(), ..Conditions::default() }
+    }
+
+    pub(crate) async fn count_subscribers(&mut self, task: &Task, channels: Vec<ByteBuf>) {
+        let names: Vec<&[u8]> = channels.iter().map(|channel| &channel[..]).collect();
+        let counts = everywhere::count_subscribers(task, &names, true).await;
+        self.subscribers.extend(channels.into_iter().zip(counts));
+        self.counts += 1;
+    }
+
+    /// The number of a channel's subscribers on all nodes. It is counted once.
+    pub(crate) async fn subscribers_of(&mut self, task: &Task, channel: &[u8]) -> u64 {
+        let channel = ByteBuf::from(channel.to_vec());
+        if !self.subscribers.contains_key(&channel) {
+            self.count_subscribers(task, vec![channel.clone()]).await;
+        }
+        self.subscribers[&channel]
+    }
+
+    pub(crate) fn has_counted_often(&self) -> bool {
+        self.counts >= MOST_COUNTS
+    }
+
     /// The command has got on, so its time begins anew.
     #[inline]
     pub(crate) fn note_progress(&mut self) {
@@ -112,6 +146,10 @@ impl Search {
         let why = match detour {
             Detour::Refused(text) => return Err(Failure::Refused(text)),
             Detour::Changed => return Err(Failure::Changed),
+            Detour::NeedsSubscribers(channels) => {
+                Box::pin(self.count_subscribers(task, channels)).await;
+                return Ok(());
+            }
             Detour::Moved { slot, to: Some(to) } if self.hops <= HOPS => {
                 self.asked.retain(|name, _| name.slot() != slot);
                 self.moved.insert(slot, to);

@@ -8,9 +8,9 @@ use parking_lot::MutexGuard;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::task::Poll;
-use tessera_cluster::{RoutingView, ViewRole};
+use tessera_cluster::{NodeView, RoutingView, ViewRole};
 use tessera_engine::ThreadStats;
-use tessera_engine::wire::{Call, Caller, Detour, Response, STOPPING, Verb};
+use tessera_engine::wire::{Call, Caller, Conditions, Detour, Response, STOPPING, Verb};
 use tessera_slot::{Millis, NodeId, Slot};
 
 /// A task that waits for a link looks at the cluster again after so many milliseconds.
@@ -187,7 +187,7 @@ impl Task {
     pub(crate) async fn output(&self, bytes: Vec<u8>) {
         if self.with_client(|client| client.is_gone) == Some(false) {
             self.with_client(|client| client.lacks_room = true);
-            self.hub().effects.push(Effect::Output { client: self.caller.client, bytes });
+            self.hub().hand_out(self.caller.client, bytes);
             self.await_room().await;
         }
     }
@@ -229,9 +229,19 @@ impl Task {
     }
 
     pub(crate) fn ask(&self, link: LinkId, asking: &[Slot], verb: Verb<'_>) -> Ticket {
+        self.ask_under(link, asking, verb, &Conditions::default())
+    }
+
+    pub(crate) fn ask_under(
+        &self,
+        link: LinkId,
+        asking: &[Slot],
+        verb: Verb<'_>,
+        conditions: &Conditions,
+    ) -> Ticket {
         let mut hub = self.hub();
         let ticket = hub.new_ticket();
-        hub.send_request(link, (&self.caller, asking), verb, Some(ticket));
+        hub.send_request(link, (&self.caller, asking, conditions), verb, Some(ticket));
         Ticket(ticket.1)
     }
 
@@ -358,6 +368,12 @@ impl Arrived {
 }
 
 impl Hub {
+    /// Passes replies of the current task on to the driver, with their memory.
+    fn hand_out(&mut self, client: u64, bytes: Vec<u8>) {
+        self.charge(self.current, -(bytes.capacity() as i64));
+        self.effects.push(Effect::Output { client, bytes });
+    }
+
     /// A client, whose changes wake the current task from now on.
     pub(crate) fn waiting_client(&mut self, id: u64) -> Option<&mut Client> {
         let client = self.clients.get_mut(&id)?;
@@ -389,9 +405,16 @@ impl Unreachable {
     }
 }
 
-/// The primaries that have not failed, in the order of their ids.
+/// The primaries that have not failed, in the order of their ids. Spares are among them, since one
+/// may be getting its first slot. Arbiters are not.
 pub(crate) fn primaries(view: &RoutingView) -> impl Iterator<Item = NodeId> {
-    view.nodes.iter().filter(|it| it.role == ViewRole::Primary && !it.failed).map(|it| it.id)
+    let is_primary = |it: &&NodeView| it.role == ViewRole::Primary && !it.is_arbiter && !it.failed;
+    view.nodes.iter().filter(is_primary).map(|it| it.id)
+}
+
+/// The [`primaries`] that have slots.
+pub(crate) fn shards(view: &RoutingView) -> impl Iterator<Item = NodeId> {
+    primaries(view).filter(|&node| view.has_slots(node))
 }
 
 /// The nodes that own slots, each with its first one.
@@ -405,11 +428,11 @@ pub(crate) fn owners(view: &RoutingView) -> std::collections::BTreeMap<NodeId, S
     owners
 }
 
-/// The primary for what needs any: this node's own, if that is well.
+/// The primary for what needs any shard: this node's own, if that is well and has slots.
 pub(crate) fn home(view: &RoutingView) -> NodeId {
     let own = view.my_primary().unwrap_or(view.myself().id);
     let is_well = view.node(own).is_some_and(|it| it.role == ViewRole::Primary && !it.failed);
-    if is_well { own } else { primaries(view).next().unwrap_or(own) }
+    if is_well && view.has_slots(own) { own } else { shards(view).next().unwrap_or(own) }
 }
 
 /// Whether a call may write, or send a message.
@@ -419,6 +442,11 @@ pub(crate) fn writes(call: &Call) -> bool {
         true => !command.flags.contains(Flags::READONLY),
         false => command.flags.intersects(Flags::WRITE | Flags::MAY_REPLICATE),
     })
+}
+
+/// Whether a full server refuses a call.
+pub(crate) fn takes_memory(call: &Call) -> bool {
+    call.entry().is_some_and(|it| it.0.flags.contains(tessera_engine::Flags::DENYOOM))
 }
 
 /// The name of a call's command in lower case; a subcommand's without its parent's.

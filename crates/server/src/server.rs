@@ -42,6 +42,8 @@ pub(crate) struct Server {
     pub(crate) places: Arc<crate::net::accept::Places>,
     /// The connections of administrators, which do not count against `maxclients`.
     pub(crate) admin_places: Arc<crate::net::accept::Places>,
+    /// The connections beyond `maxclients` that may be of nodes or operators.
+    pub(crate) reserved_places: Arc<crate::net::accept::Places>,
     pub(crate) replicas: Replicas,
     pub(crate) streams: Streams,
     pub(crate) commits: commit::Commits,
@@ -114,6 +116,7 @@ impl Server {
             has_import_thread: AtomicBool::new(false),
             places: Arc::default(),
             admin_places: Arc::default(),
+            reserved_places: Arc::default(),
             replicas: Replicas::default(),
             streams: Streams::default(),
             tls: Default::default(),

@@ -114,6 +114,12 @@ impl Simulation {
         self.start(host);
     }
 
+    /// From now on a round trip between any two hosts takes exactly so many milliseconds, an even
+    /// number.
+    pub fn set_round_trip(&mut self, millis: u64) {
+        self.net.distance = Some(millis / 2);
+    }
+
     /// The packets of a host take long from now on.
     pub fn slow_network(&mut self, host: HostId) {
         self.trouble(host);

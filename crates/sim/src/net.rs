@@ -108,6 +108,8 @@ pub(crate) struct Network {
     pub(crate) slow: BTreeSet<HostId>,
     /// Hosts whose packets to and from all others are often lost, and then sent again.
     pub(crate) lossy: BTreeSet<HostId>,
+    /// The time of every packet between two hosts, in milliseconds; `None`: it is random.
+    pub(crate) distance: Option<u64>,
     next: u64,
 }
 
@@ -165,7 +167,9 @@ impl Network {
 
     /// How long a packet takes, in milliseconds.
     pub(crate) fn delay(&self, a: HostId, b: HostId, rng: &mut Rng) -> u64 {
-        if self.lossy.contains(&a) != self.lossy.contains(&b) {
+        if let Some(distance) = self.distance {
+            if a == b { 0 } else { distance }
+        } else if self.lossy.contains(&a) != self.lossy.contains(&b) {
             let losses = (0..MOST_LOSSES).take_while(|_| rng.one_in(3)).count();
             RETRANSMIT_AFTER * ((1 << losses) - 1) + rng.below(3)
         } else if self.slow.contains(&a) || self.slow.contains(&b) {

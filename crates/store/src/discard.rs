@@ -44,6 +44,7 @@ pub struct Discards {
     wake: Condvar,
     pending: AtomicU64,
     pending_bytes: AtomicU64,
+    buffer_bytes: AtomicU64,
     freed: AtomicU64,
 }
 
@@ -73,6 +74,7 @@ impl Discards {
     /// Frees large buffers, now or later: memory that was written to takes the system long to take
     /// back.
     pub fn buffers(&self, buffers: Vec<Vec<u8>>) {
+        self.buffer_bytes.fetch_add(capacity_of(&buffers), Relaxed);
         self.put(Parcel::Buffers(buffers), 0, 0);
     }
 
@@ -80,7 +82,10 @@ impl Discards {
         let mut queue = self.queue.lock();
         if queue.workers == 0 || queue.closed {
             drop(queue);
-            return drop(parcel);
+            return match parcel {
+                Parcel::Buffers(buffers) => self.free_buffers(buffers),
+                other => drop(other),
+            };
         }
         self.pending.fetch_add(objects, Relaxed);
         self.pending_bytes.fetch_add(bytes, Relaxed);
@@ -119,7 +124,7 @@ impl Discards {
                 self.pending_bytes.fetch_sub(bytes, Relaxed);
                 done(1);
             }
-            Parcel::Buffers(buffers) => drop(buffers),
+            Parcel::Buffers(buffers) => self.free_buffers(buffers),
             Parcel::Tables(flushed) => flushed.into_tables().for_each(|table| {
                 let keys = table.len();
                 drop(table);
@@ -127,6 +132,12 @@ impl Discards {
                 rest();
             }),
         }
+    }
+
+    fn free_buffers(&self, buffers: Vec<Vec<u8>>) {
+        let bytes = capacity_of(&buffers);
+        drop(buffers);
+        self.buffer_bytes.fetch_sub(bytes, Release);
     }
 
     /// Ends [`Discards::work`]; values that are still queued are freed with the keyspace, later
@@ -146,6 +157,11 @@ impl Discards {
         self.pending_bytes.load(Relaxed)
     }
 
+    /// How many bytes of connections' buffers wait to be freed.
+    pub fn buffer_bytes(&self) -> u64 {
+        self.buffer_bytes.load(Acquire)
+    }
+
     /// How many objects have been freed in the background.
     pub fn freed(&self) -> u64 {
         self.freed.load(Relaxed)
@@ -155,6 +171,10 @@ impl Discards {
     pub fn reset_freed(&self) {
         self.freed.store(0, Relaxed);
     }
+}
+
+fn capacity_of(buffers: &[Vec<u8>]) -> u64 {
+    buffers.iter().map(|buffer| buffer.capacity() as u64).sum()
 }
 
 /// About how many bytes the removal of an entry gives back, where that happens in the background;

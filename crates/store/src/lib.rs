@@ -42,7 +42,7 @@ mod wait_budget;
 pub use access::{Lfu, idle_seconds, last_use};
 pub use alloc::{
     CountingAlloc, allocator_report, flush_thread_cache, fragmented_memory, give_back_freed,
-    renew_recycled, taken_by_thread, used_memory,
+    renew_recycled, taken_by, taken_by_thread, thread_counter, used_memory,
 };
 pub use counts::Counted;
 pub use defrag::{DefragPass, Moved};

@@ -63,9 +63,10 @@ pub fn peer_messages(bytes: &[u8]) {
     let mut vary = Vary::new(bytes);
     let (message, note) = (vary.input(&MESSAGES), vary.input(&NOTES));
     let (meter, mut again) = (Meter::start(), Vec::new());
-    if let Some(request) = wire::decode::<Request<'_>>(&message) {
-        wire::encode(&request, &mut again);
-        assert_eq!(wire::decode(&again).as_ref(), Some(&request));
+    if let Some(decoded @ (request, conditions)) = &wire::decode_request(&message) {
+        wire::encode(request, &mut again);
+        conditions.iter().for_each(|conditions| wire::encode(conditions, &mut again));
+        assert_eq!(wire::decode_request(&again).as_ref(), Some(decoded));
         for call in if let Verb::Run(calls) = &request.verb { &calls[..] } else { &[] } {
             let is_routed = |entry| Route::of(entry, call.args()) == Route::Keys;
             assert!(!call.entry().is_some_and(is_routed) || !call.keys().is_empty(), "{call:?}");

@@ -9,6 +9,7 @@ mod health;
 mod memory;
 mod outage;
 mod placement;
+mod scripts;
 mod shared_settings;
 mod transfers;
 mod voters;
@@ -73,6 +74,7 @@ pub fn examine(survey: &Survey) -> Vec<Finding> {
     health::examine(survey, &mut find);
     checkup::examine(survey, &mut find);
     memory::examine(survey, &mut find);
+    scripts::examine(survey, &mut find);
     backup::examine(survey, &mut find);
     versions(survey, &mut find);
     shared_settings::examine(survey, &mut find);

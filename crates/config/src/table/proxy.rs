@@ -31,10 +31,11 @@ family! {
             "proxy-max-copy-bytes", bytes(1, 1 << 29).effective();
         /// Maximum keys in a command or transaction that spans shards.
         max_keys: u32 = 100_000, "proxy-max-keys", integer(1, INT_MAX).effective();
-        /// Milliseconds for which a transaction that spans shards may hold its keys.
+        /// Milliseconds for which a transaction that spans shards holds its keys without renewing
+        /// the hold. Below the default it cannot renew.
         max_hold_time: u32 = DEFAULT_HOLD_TIME, "proxy-max-hold-time", integer(10, INT_MAX).effective();
     }
 }
 
-/// The default of `proxy-max-hold-time`, in milliseconds. Only it is extended for large work.
+/// The default of `proxy-max-hold-time`, in milliseconds. Lower values are never extended.
 pub const DEFAULT_HOLD_TIME: u32 = 1500;

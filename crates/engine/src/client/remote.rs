@@ -7,7 +7,8 @@
 use super::session::Session;
 use crate::peer::transactions::Decision;
 use crate::peer::wire::{
-    Anchor, ByteBuf, Call, Caller, Detour, Interest, KeyEvent, Name, Space, TransactionId,
+    Anchor, ByteBuf, Call, Caller, Conditions, Detour, Interest, KeyEvent, Name, Space,
+    TransactionId,
 };
 use crate::table::command::{Command, Flags};
 use crate::{Args, Fail};
@@ -47,6 +48,17 @@ pub enum Work {
     Info(Vec<u8>),
 }
 
+impl Work {
+    /// About how much memory its calls take, in bytes.
+    pub fn memory(&self) -> usize {
+        match self {
+            Work::Calls(calls) => calls.iter().map(Call::memory).sum(),
+            Work::Exec(calls) => calls.iter().flatten().map(Call::memory).sum(),
+            Work::Listen(..) | Work::Info(_) => 0,
+        }
+    }
+}
+
 /// Work with the state of its client.
 #[derive(Debug)]
 pub struct Job {
@@ -78,6 +90,10 @@ pub(crate) struct Remote {
     pub(crate) client: u64,
     /// The importing slots that the present request may use.
     pub(crate) asking: Vec<Slot>,
+    /// The conditions of the present request; `None`: the coordinator is of an older release.
+    pub(crate) conditions: Option<Conditions>,
+    /// The channels to which its scripts have published without knowing all subscribers.
+    pub(crate) uncounted: BTreeSet<ByteBuf>,
     /// Why the last command has not run.
     pub(crate) detour: Option<Detour>,
     /// The commands run under their transaction's intent, and were admitted before.
@@ -97,7 +113,7 @@ pub(crate) struct Remote {
 pub(crate) enum Stepping {
     OnOwnKeys,
     /// Some are copies of other nodes' keys.
-    WithGuests,
+    WithRemoteKeys,
 }
 
 impl Remote {
@@ -201,6 +217,14 @@ impl Session {
         matches!(self.side.as_deref(), Some(Side::Link(_)))
     }
 
+    /// Whether the peer is a node of the cluster, or reads the replication stream as one does.
+    #[inline]
+    pub fn is_node(&self) -> bool {
+        self.info.options.is_node.load(std::sync::atomic::Ordering::Relaxed)
+            || self.info.kind() == crate::ClientKind::Replica
+            || self.brings_slots()
+    }
+
     pub(crate) fn proxied(&mut self) -> Option<&mut Proxied> {
         match self.side.as_deref_mut()? {
             Side::Proxied(proxied) => Some(proxied),
@@ -222,8 +246,8 @@ impl Session {
 
     /// Whether some of its keys may belong to other nodes.
     pub(crate) fn has_foreign_keys(&self) -> bool {
-        let has_guests = |remote: &Remote| remote.stepping == Some(Stepping::WithGuests);
-        self.is_on_copies() || self.remote.as_deref().is_some_and(has_guests)
+        let is_dry_run = |remote: &Remote| remote.stepping == Some(Stepping::WithRemoteKeys);
+        self.is_on_copies() || self.remote.as_deref().is_some_and(is_dry_run)
     }
 
     /// The seed for the next script that runs on copies.

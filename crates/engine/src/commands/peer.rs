@@ -1,5 +1,6 @@
 //! PEER: a node of the cluster turns its connection into a link (`peer/wire.rs`). The requests of a
-//! link do not come here (see `exec/forwarded`).
+//! link do not come here (see `exec/forwarded`). With PEER NODE it only says who it is, so that its
+//! connection for ordinary commands does not count toward `maxclients`.
 
 use crate::client::remote::{Link, Side};
 use crate::peer::wire::{VERSIONS, proof_of_names};
@@ -28,14 +29,24 @@ pub(super) const COMMANDS: &[Command] = &[Command::new("peer", -2, hello)
 fn hello(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     super::cluster::check_enabled(cx)?;
     let is_known = |id: NodeId| cx.engine.host().routing().is_some_and(|it| it.node(id).is_some());
-    let node = args.get(3).and_then(|id| NodeId::from_hex(id).ok()).filter(|&id| is_known(id));
-    if args.len() > 5 || !args.is(1, "hello") || node.is_none() || cx.session.remote.is_some() {
+    let is_hello = args.is(1, "hello") && args.len() <= 5;
+    let id = match is_hello {
+        true => args.get(3),
+        false => args.get(2).filter(|_| args.is(1, "node") && args.len() == 3),
+    };
+    let node = id.and_then(|id| NodeId::from_hex(id).ok()).filter(|&id| is_known(id));
+    if node.is_none() || cx.session.remote.is_some() {
         return Err(Fail::text("ERR PEER is for the nodes of this cluster only"));
     }
     // A link acts for any user. So nobody gains a right by it.
     if !cx.engine.acl.of(cx.session).is_unrestricted() {
         let text = "NOPERM The user of a link (primaryuser) needs all commands, keys and channels";
         return Err(Fail::text(text));
+    }
+    cx.session.info.options.is_node.store(true, Relaxed);
+    if !is_hello {
+        cx.reply.ok();
+        return Ok(());
     }
     let version = u32::try_from(integer(args.at(2))?).unwrap_or(0);
     if !VERSIONS.contains(&version) {

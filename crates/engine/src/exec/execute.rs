@@ -145,11 +145,7 @@ impl Engine {
         reply: &mut Reply,
     ) -> Outcome {
         let Some(command) = prepared.command else {
-            if crate::exec::http::is_http(args) {
-                return Outcome::Foreign;
-            }
-            let fail = unknown::missing_error(self, session, args);
-            return self.refuse(session, reply, iteration, None, fail);
+            return self.refuse_unknown(iteration, session, args, reply);
         };
         if let Err(refusal) =
             admission::check(self, session, (command, prepared.index), args, iteration)
@@ -176,6 +172,7 @@ impl Engine {
                 return forwarded::serve(self, global, iteration, session, args, reply);
             }
         }
+        session.lacks_memory = false;
         match evict::room_for(self, global, iteration, session, command) {
             Room::Running if self.waits_for_memory(command, args) => {
                 return Outcome::Wait(Park::Memory { since: iteration.now });
@@ -586,6 +583,22 @@ impl Engine {
     #[cold]
     fn waits_for_memory(&self, command: &Command, args: Args<'_>) -> bool {
         !command.role.is_script() || self.flags_of(command, args).intersects(PROPAGATED)
+    }
+
+    /// Refuses a request that names no command.
+    #[cold]
+    fn refuse_unknown(
+        &self,
+        iteration: &mut Iteration<'_>,
+        session: &mut Session,
+        args: Args<'_>,
+        reply: &mut Reply,
+    ) -> Outcome {
+        if crate::exec::http::is_http(args) {
+            return Outcome::Foreign;
+        }
+        let fail = unknown::missing_error(self, session, args);
+        self.refuse(session, reply, iteration, None, fail)
     }
 
     /// There is no memory left, which is no matter for a script before it calls what takes some.

@@ -14,6 +14,7 @@ pub(crate) mod iteration;
 pub(crate) mod not_applied;
 pub(crate) mod plain;
 mod proxied;
+pub(crate) mod purpose;
 mod record;
 pub(crate) mod redirect;
 pub(crate) mod route;

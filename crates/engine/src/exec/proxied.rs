@@ -6,17 +6,18 @@
 
 use super::admission;
 use super::execute::Prepared;
-use super::route::Route;
+use super::route::{Route, changes_access};
 use super::transaction::queue;
-use crate::client::remote::{Job, Side, Work};
+use crate::client::remote::{Job, Proxied, Side, Work};
 use crate::commands::index;
 use crate::keys::evict;
-use crate::peer::wire::{Call, Caller, Origin};
+use crate::peer::wire::{Call, Caller, OUT_OF_MEMORY, Origin};
 use crate::table::command::{Command, Flags, Role};
 use crate::{Args, Engine, Fail, Iteration, Outcome, Park, ReplyMode, Session};
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_config::Config;
 use tessera_resp::Reply;
+use tessera_slot::Slot;
 use tessera_store::SharedGuard;
 
 /// Runs an admitted command, or leaves it for the coordinator.
@@ -33,7 +34,7 @@ pub(super) fn dispatch<'k>(
     reply: &mut Reply,
 ) -> Outcome {
     let route = Route::for_client(engine, (command, prepared.index), args);
-    if let Some(fail) = refusal(session, iteration.config, route, command) {
+    if let Some(fail) = refusal(engine, session, iteration.config, route, command, args) {
         return engine.refuse(session, reply, iteration, Some(prepared.index), fail);
     }
     let is_queued = session.transaction.is_some() && command.role != Role::AtOnce;
@@ -42,21 +43,23 @@ pub(super) fn dispatch<'k>(
         && command.flags.contains(Flags::DENYOOM)
         && evict::room_for(engine, global, iteration, session, command) == evict::Room::None
     {
-        let fail = Fail::text("OOM command not allowed when used memory > 'maxmemory'.");
+        let fail = Fail::text(OUT_OF_MEMORY);
         return engine.refuse(session, reply, iteration, Some(prepared.index), fail);
     }
+    let work = engine.forwarding.begin_work(iteration.thread);
     if route.is_forwarded() && !is_queued {
         session.info.activity.last_command.store(prepared.index as usize + 1, Relaxed);
         engine.observe_forwarded(session, command, args, iteration.now);
         let call = call_of(engine, session.db, command, args);
-        return leave(session, Work::Calls(vec![call]), false);
+        return leave(engine, session, Work::Calls(vec![call]), false);
     }
     if command.role == Role::Exec
         && let Some(calls) =
             session.transaction.as_ref().and_then(|it| it.to_forward(engine, session))
     {
-        return leave(session, Work::Exec(calls), true);
+        return leave(engine, session, Work::Exec(calls), true);
     }
+    drop(work);
     let start = reply.buf.len();
     let ends_watching = match is_queued {
         true => matches!(command.role, Role::Exec | Role::Discard),
@@ -79,17 +82,24 @@ pub(super) fn dispatch<'k>(
         _ => return outcome,
     };
     session.keep_whole_reply();
-    leave(session, work, false)
+    leave(engine, session, work, false)
 }
 
 /// Why a command may not leave this node, or run on it.
 fn refusal(
+    engine: &Engine,
     session: &Session,
     config: &Config,
     route: Route,
     command: &'static Command,
+    args: Args<'_>,
 ) -> Option<Fail> {
     match route {
+        Route::Here if changes_access(command, args) && !engine.shared.is_on() => {
+            let text = "ERR Passwords change on all nodes, so they cannot be set together with \
+                        directives of one node";
+            Some(Fail::text(text)).filter(|_| command.name == "set")
+        }
         Route::Refused => Some(Fail::text(format!(
             "ERR '{}' concerns one node, and is not available on the proxy port",
             command.name
@@ -104,10 +114,11 @@ fn refusal(
     }
 }
 
-fn leave(session: &mut Session, work: Work, runs_again: bool) -> Outcome {
+fn leave(engine: &Engine, session: &mut Session, work: Work, runs_again: bool) -> Outcome {
     if let Some(proxied) = session.proxied() {
         proxied.work = Some(work);
     }
+    engine.report_job(session);
     Outcome::Wait(Park::Proxy { runs_again })
 }
 
@@ -155,6 +166,28 @@ impl Engine {
         joins
     }
 
+    /// Reports the memory of a job that the coordinator has not taken yet.
+    pub fn report_job(&self, session: &Session) {
+        if let Some(Side::Proxied(Proxied { work: Some(work), .. })) = session.side.as_deref() {
+            session.info.buffers.job_bytes.store(work.memory(), Relaxed);
+            self.forwarding.account_growth(&session.info);
+        }
+    }
+
+    /// The slot of a request that has not arrived completely, if it has one key and that is known.
+    /// A transaction has the slot of its first command, if its last one has the same.
+    pub fn slot_of_unfinished(&self, session: &Session, args: Args<'_>) -> Option<Slot> {
+        let slot_of = |args: Args<'_>| {
+            let (command, _) = args.get(0).and_then(|_| self.find(args))?;
+            let first = command.keys.first().filter(|_| command.keys.is_one())?;
+            args.get(first).map(Slot::of_key)
+        };
+        match session.transaction.as_ref().and_then(|it| it.ends()) {
+            Some([first, last]) => slot_of(first).filter(|&slot| slot_of(last) == Some(slot)),
+            None => slot_of(args),
+        }
+    }
+
     /// The job of a client that was parked with [`Park::Proxy`].
     pub fn take_job(&self, session: &mut Session) -> Option<Job> {
         let account = self.acl.of(session);
@@ -177,6 +210,7 @@ impl Engine {
             tracks: session.tracks_reads(),
             is_kept: session.has_tracking(),
         };
+        session.info.buffers.job_bytes.store(0, Relaxed);
         let proxied = session.proxied()?;
         let (work, is_watching) = (proxied.work.take()?, proxied.is_watching);
         if let Work::Calls(calls) = &work {

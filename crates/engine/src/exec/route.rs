@@ -4,6 +4,7 @@ use crate::commands::index;
 use crate::table::command::{Command, Flags, Keys};
 use crate::{Args, Engine};
 use std::sync::LazyLock;
+use tessera_cluster::RoutingView;
 
 /// Where a command of the proxy port runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -49,13 +50,14 @@ const NAMED: &[(Route, &str)] = &[
     (Route::Publish, "publish"),
     (Route::Wait, "wait waitaof"),
     (Route::Nodes, "script|load script|flush script|exists script|kill function|kill"),
-    (Route::Nodes, "config|set acl|setuser acl|deluser config|rewrite acl|save"),
+    (Route::Nodes, "config|set acl|setuser acl|deluser config|rewrite acl|save acl|load"),
     (Route::Nodes, "pubsub|channels pubsub|numsub pubsub|shardchannels pubsub|shardnumsub"),
     (Route::Nodes, "pubsub|numpat slowlog|get slowlog|len slowlog|reset"),
     (Route::Nodes, "debug|set-active-expire debug|quicklist-packed-threshold"),
     (Route::Nodes, "debug|set-disable-deny-scripts debug|set-skip-checksum-validation"),
     (Route::Primaries, "debug|reload"),
     (Route::Primaries, "function|load function|delete function|flush function|restore"),
+    (Route::Primaries, "function|list function|dump"),
 ];
 
 /// The directives that say how data and the slow log behave, or their beginnings. CONFIG SET of
@@ -79,6 +81,16 @@ const DATA_DIRECTIVES: &[&str] = &[
     "stream-node-max-",
     "lazyfree-",
     "slowlog-",
+];
+
+/// The directives that decide who may log in, and with which rights. They too reach every node.
+const ACCESS_DIRECTIVES: &[&str] = &[
+    "requirepass",
+    "acl-pubsub-default",
+    "masteruser",
+    "primaryuser",
+    "masterauth",
+    "primaryauth",
 ];
 
 /// By index.
@@ -115,6 +127,9 @@ impl Route {
         let is_setting = || matches!(entry.0.name, "set" | "setuser" | "deluser");
         match Route::of(entry, args) {
             Route::Nodes if is_setting() && engine.shared.is_on() => Route::Here,
+            Route::Primaries if matches!(entry.0.name, "list" | "dump") && is_in_shard(engine) => {
+                Route::Here
+            }
             route => route,
         }
     }
@@ -125,6 +140,13 @@ impl Route {
     }
 }
 
+/// Whether this node has a shard's functions. A spare or an arbiter may have missed a change.
+fn is_in_shard(engine: &Engine) -> bool {
+    let has_slots =
+        |view: &RoutingView| view.has_slots(view.my_primary().unwrap_or(view.myself().id));
+    engine.host().routing().is_none_or(|view| has_slots(&view) || view.ranges().next().is_none())
+}
+
 fn has_no_keys(command: &Command, args: Args<'_>) -> bool {
     command.keys.first().is_none() && command.keys.positions(args).unwrap_or_default().is_empty()
 }
@@ -133,8 +155,20 @@ fn has_no_keys(command: &Command, args: Args<'_>) -> bool {
 pub(crate) fn sets_data_directives(args: Args<'_>) -> bool {
     args.from(2).step_by(2).all(|name| {
         let name = name.to_ascii_lowercase();
-        DATA_DIRECTIVES.iter().any(|shared| name.starts_with(shared.as_bytes()))
+        let mut shared = DATA_DIRECTIVES.iter().chain(ACCESS_DIRECTIVES);
+        shared.any(|shared| name.starts_with(shared.as_bytes()))
     })
+}
+
+/// Whether a call grants or revokes access.
+pub fn changes_access(command: &Command, args: Args<'_>) -> bool {
+    let is_password = |name: &[u8]| name.eq_ignore_ascii_case(b"requirepass");
+    match command.name {
+        "setuser" | "deluser" => true,
+        "load" => command.flags.contains(Flags::ADMIN),
+        "set" => command.flags.contains(Flags::ADMIN) && args.from(2).step_by(2).any(is_password),
+        _ => false,
+    }
 }
 
 #[cfg(test)]
@@ -146,7 +180,9 @@ mod tests {
         for name in NAMED.iter().flat_map(|(_, names)| names.split(' ')) {
             assert!(index::entry_named(name).is_some(), "there is no {name}");
         }
-        for shared in DATA_DIRECTIVES.iter().filter(|name| !name.ends_with('-')) {
+        for shared in
+            DATA_DIRECTIVES.iter().chain(ACCESS_DIRECTIVES).filter(|name| !name.ends_with('-'))
+        {
             assert!(tessera_config::find(shared.as_bytes()).is_some(), "there is no {shared}");
         }
     }

@@ -25,6 +25,7 @@ pub(crate) mod monitor;
 pub(crate) mod overhead;
 pub(crate) mod peak;
 pub(crate) mod slot_use;
+pub(crate) mod spanning;
 pub(crate) mod stats;
 pub(crate) mod ttl;
 
@@ -51,6 +52,7 @@ pub struct Observed {
     pub(crate) hot_keys: HotKeys,
     pub(crate) monitors: Monitors,
     pub(crate) key_overhead: overhead::KeyOverhead,
+    pub(crate) spanning_scripts: spanning::SpanningScripts,
     pub(crate) ttls: ttl::Ttls,
     /// The statistics of active defragmentation.
     pub defrag: defrag::DefragStats,

@@ -130,6 +130,12 @@ thread_stats! {
         transactions,
         /// The transactions among them that waited for keys, or began anew.
         conflicts,
+        /// The runs of scripts whose commands went to several shards.
+        spanning_scripts,
+        /// The commands that have combined values of several shards in a dry run.
+        dry_runs,
+        /// The runs on copies of keys.
+        runs_on_copies,
         /// Bytes of values that they have copied.
         copied_bytes,
         /// Its commands whose outcome is not known.

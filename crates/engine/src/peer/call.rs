@@ -7,6 +7,7 @@ use crate::table::command::{Command, Flags};
 use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_bytes::Bytes;
+use tessera_resp::Span;
 
 /// The maker of a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -60,6 +61,12 @@ impl Call {
     #[inline]
     pub fn args(&self) -> Args<'_> {
         self.words.args()
+    }
+
+    /// About how much memory it takes, in bytes.
+    #[inline]
+    pub fn memory(&self) -> usize {
+        size_of::<Call>() + self.args().bytes() + self.args().len() * size_of::<Span>()
     }
 
     /// Its entry in the command table, if there is one that takes so many arguments.

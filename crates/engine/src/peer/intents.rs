@@ -89,6 +89,8 @@ pub(super) struct Intent {
     pub(super) stage: Stage,
     /// When it was granted, called or last asked for; Unix ms.
     pub(super) since: Millis,
+    /// The time at which its transaction runs here, once that has used a key; Unix ms.
+    pub(super) time: Option<Millis>,
     pub(super) address: Option<Address>,
     pub(super) progress: Option<Box<Progress>>,
     kind: Kind,
@@ -109,7 +111,17 @@ impl Intent {
             (Owner::Transaction(_), Stage::Waiting) => Kind::Waiting,
             (Owner::Transaction(_), _) => Kind::Held,
         };
-        Intent { owner, scope, stage, since, address, progress: None, kind, is_due: false }
+        Intent {
+            owner,
+            scope,
+            stage,
+            since,
+            time: None,
+            address,
+            progress: None,
+            kind,
+            is_due: false,
+        }
     }
 
     pub(super) fn has_writes(&self) -> bool {

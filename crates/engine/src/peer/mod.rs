@@ -10,6 +10,7 @@
 
 pub(crate) mod batch;
 mod call;
+mod conditions;
 pub(crate) mod intents;
 mod line;
 mod step_messages;

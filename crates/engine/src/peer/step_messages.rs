@@ -20,7 +20,7 @@ pub struct Step {
     /// A script has made them.
     pub is_scripted: bool,
     /// Copies of other nodes' keys. With these it is a dry run, whose writes no later step sees.
-    pub guests: Option<Vec<KeyCopy>>,
+    pub remote_keys: Option<Vec<KeyCopy>>,
     /// Keys that are copied.
     pub copies: Vec<Name>,
     /// The part of them that is needed.

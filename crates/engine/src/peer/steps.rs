@@ -2,15 +2,13 @@
 
 use super::intents::{Owner, Stage};
 use super::transactions::Table;
-use super::wire::{Name, Step, TransactionId};
+use super::wire::{Name, Step, Time, TransactionId};
 use std::collections::BTreeSet;
 use tessera_slot::Millis;
 
 /// The state that an intent keeps between its steps.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Progress {
-    /// The time at which all its steps run, Unix ms.
-    now: Millis,
     /// The keyspace has its tentative writes, so the intent cannot end yet.
     pub(super) has_writes: bool,
     /// The milliseconds for which it may be held beyond the usual time.
@@ -20,15 +18,28 @@ pub(super) struct Progress {
 }
 
 impl Table {
-    /// Admits a step that uses these keys, and perhaps `writes` to them. Returns its time, and
-    /// whether the intent is exclusive. `None`: the intent does not hold the keys.
+    /// The time at which a transaction runs here. Its first use of a key fixes it: as the
+    /// coordinator has `proposed`, if this node's clock agrees, and otherwise as `now`.
+    pub(crate) fn time_of(
+        &mut self,
+        id: TransactionId,
+        proposed: Option<Time>,
+        now: Millis,
+    ) -> Millis {
+        let Some(intent) = self.queue.get(Owner::Transaction(id)) else { return now };
+        let confirmed = proposed.and_then(|time| time.confirmed(intent.since, now));
+        *intent.time.get_or_insert(confirmed.unwrap_or(now))
+    }
+
+    /// Admits a step that uses these keys, and perhaps `writes` to them. Returns whether the intent
+    /// is exclusive. `None`: the intent does not hold the keys.
     pub(crate) fn begin_step(
         &mut self,
         step: &Step,
         names: &[Name],
         writes: bool,
         now: Millis,
-    ) -> Option<(Millis, bool)> {
+    ) -> Option<bool> {
         let owner = Owner::Transaction(step.id);
         if !names.iter().all(|name| self.queue.covers(owner, &name.key)) {
             return None;
@@ -40,12 +51,10 @@ impl Table {
         if step.renews {
             intent.since = now;
         }
-        let progress = intent.progress.get_or_insert_with(|| {
-            Box::new(Progress { now, has_writes: false, extra_time: 0, found: BTreeSet::new() })
-        });
+        let progress = intent.progress.get_or_insert_default();
         progress.has_writes |= writes;
         progress.extra_time = step.extra_time.into();
-        Some((progress.now, intent.scope.is_exclusive))
+        Some(intent.scope.is_exclusive)
     }
 
     /// Notes whether a reader finds a key. False: it has found the key before, and now does not.

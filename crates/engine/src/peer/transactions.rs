@@ -4,9 +4,10 @@
 //! replicas and files have them. A record travels as the argument of a PING, which other servers
 //! pass over. A snapshot has the records of what is still open.
 //!
-//! The *epoch* fences decisions. A coordinator names the epoch that the deciding node had before
-//! any part was prepared. That node raises it when it says that it knows of no decision, and when
-//! its slots change. So a request that was delayed until then commits nothing.
+//! A node that says that it knows of no decision drops the transaction's intent, so a request that
+//! was delayed until then commits nothing. Releases up to 0.3.0 may ask for that intent only after
+//! other parts are prepared. They name the *epoch* that the node had before, which it raises when
+//! it denies a decision, and when its slots change.
 
 use super::intents::{Address, COMMAND_TICKET, Counts, Intent, Owner, Queue, Scope, Stage};
 use super::wire::{self, Anchor, ByteBuf, Ended, Part, Relay, TransactionId, Unsettled};
@@ -15,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use tessera_slot::{Millis, Slot};
 
 /// The beginning of a PING's argument that has records.
@@ -41,6 +43,12 @@ pub(crate) struct Prepared {
     /// The time at which its calls run, Unix ms.
     pub(crate) now: u64,
     pub(crate) is_resp3: bool,
+}
+
+impl Prepared {
+    fn memory(&self) -> usize {
+        self.part.calls.iter().map(wire::Call::memory).sum()
+    }
 }
 
 /// A commit that some parts may not know of.
@@ -113,6 +121,7 @@ pub(crate) struct Terms {
 pub struct Transactions {
     table: Mutex<Table>,
     counts: Arc<Counts>,
+    prepared_bytes: Arc<AtomicUsize>,
 }
 
 impl Transactions {
@@ -127,7 +136,16 @@ impl Transactions {
     /// `epoch` is a random number.
     pub(crate) fn new(epoch: u64) -> Transactions {
         let table = Table { epoch, ..Table::default() };
-        Transactions { counts: Arc::clone(&table.queue.counts), table: Mutex::new(table) }
+        Transactions {
+            counts: Arc::clone(&table.queue.counts),
+            prepared_bytes: Arc::clone(&table.prepared_bytes),
+            table: Mutex::new(table),
+        }
+    }
+
+    /// The memory that the calls of prepared parts take, in bytes.
+    pub(crate) fn prepared_bytes(&self) -> usize {
+        self.prepared_bytes.load(Relaxed)
     }
 
     /// Whether a locked slot may have intents.
@@ -237,6 +255,7 @@ pub(crate) struct Table {
     pub(crate) epoch: u64,
     /// Each with the time since which its coordinator is waited for; `None`: that one is gone.
     prepared: BTreeMap<TransactionId, (Arc<Prepared>, Option<Millis>)>,
+    prepared_bytes: Arc<AtomicUsize>,
     decisions: BTreeMap<TransactionId, (Decision, Option<Millis>)>,
     /// The parts that are running or being logged just now.
     running: Vec<TransactionId>,
@@ -365,16 +384,15 @@ impl Table {
         matches!(stage, Some(Stage::Granted(_)))
     }
 
-    /// A part begins to run, or to be logged. Gives its keys and the time of their grant; `None`:
-    /// its intent is not held.
-    pub(crate) fn begin(&mut self, id: TransactionId) -> Option<(&Scope, Millis)> {
+    /// A part begins to run, or to be logged. Returns its keys; `None`: its intent is not held.
+    pub(crate) fn begin(&mut self, id: TransactionId) -> Option<&Scope> {
         let owner = Owner::Transaction(id);
         debug_assert!(!self.queue.is_contested(owner), "another intent holds a key of {id}");
         let intent = self.queue.get(owner)?;
         let Stage::Granted(_) = intent.stage else { return None };
         intent.stage = Stage::Kept;
         self.running.push(id);
-        Some((&intent.scope, intent.since))
+        Some(&intent.scope)
     }
 
     /// The prepared part with this anchor begins to end.
@@ -448,15 +466,23 @@ impl Table {
                 if self.queue.hold(owner, stage).is_none() {
                     self.queue.add(Intent::new(owner, scope.clone(), stage, since, None));
                 }
+                self.prepared_bytes.fetch_add(prepared.memory(), Relaxed);
+                self.remove_prepared(id);
                 self.prepared.insert(id, (prepared, now));
             }
             Record::Decide(decision) => drop(self.decisions.insert(decision.id, (decision, now))),
             Record::End(id, anchor, ended) => {
-                self.prepared.remove(&id);
+                self.remove_prepared(id);
                 self.finish(id);
                 self.remember((id, anchor), ended);
             }
             Record::Forget(id) => drop(self.decisions.remove(&id)),
+        }
+    }
+
+    fn remove_prepared(&mut self, id: TransactionId) {
+        if let Some((prepared, _)) = self.prepared.remove(&id) {
+            self.prepared_bytes.fetch_sub(prepared.memory(), Relaxed);
         }
     }
 
@@ -481,7 +507,9 @@ impl Table {
     pub(crate) fn clear(&mut self) {
         self.queue.remove_if(|_| true);
         let (queue, epoch) = (std::mem::take(&mut self.queue), self.epoch.wrapping_add(1));
-        *self = Table { queue, epoch, ..Table::default() };
+        let prepared_bytes = Arc::clone(&self.prepared_bytes);
+        prepared_bytes.store(0, Relaxed);
+        *self = Table { queue, epoch, prepared_bytes, ..Table::default() };
     }
 
     /// Slots come or go. Another node may have served them since their intents were granted.

@@ -8,6 +8,7 @@
 //! The order of variants and fields is the format. Add at the end, and raise [`VERSION`].
 
 pub use super::call::{Call, Origin};
+pub use super::conditions::{Conditions, Time};
 pub use super::step_messages::{Excerpt, Extent, MEMORY_PER_BYTE, Step, Stepped};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -18,7 +19,7 @@ use tessera_config::Config;
 use tessera_slot::{NodeId, Slot};
 
 /// The version of these messages.
-pub const VERSION: u32 = 3;
+pub const VERSION: u32 = 4;
 /// The first version with [`Verb::Relay`]. A node closes a link at a request that it does not know.
 pub const RELAY_VERSION: u32 = 2;
 /// The first version with the messages for MONITOR and SLOWLOG.
@@ -31,6 +32,8 @@ pub const BATCH_VERSION: u32 = 3;
 pub const RENEW_TICKET: u64 = 15_000;
 /// The first version with [`Verb::Step`] and [`Verb::Library`].
 pub const STEPS_VERSION: u32 = 3;
+/// The first version in which [`Conditions`] follow each request.
+pub const CONDITIONS_VERSION: u32 = 4;
 /// The versions that this release speaks. A link uses the highest that both nodes do.
 pub const VERSIONS: std::ops::RangeInclusive<u32> = 1..=VERSION;
 
@@ -65,6 +68,14 @@ impl postcard::ser_flavors::Flavor for Appending<'_> {
 /// The message that these bytes are; `None`: they are none.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     postcard::take_from_bytes(bytes).ok().filter(|(_, rest)| rest.is_empty()).map(|(it, _)| it)
+}
+
+/// A request, and the conditions that follow it if its link's version has them.
+pub fn decode_request(bytes: &[u8]) -> Option<(Request<'static>, Option<Conditions>)> {
+    match postcard::take_from_bytes(bytes).ok()? {
+        (request, []) => Some((request, None)),
+        (request, rest) => Some((request, Some(decode(rest)?))),
+    }
 }
 
 /// The proof that a node knows the names which `rename-command` has given; `None`: there are none.
@@ -289,7 +300,8 @@ pub struct Lock {
     pub is_exclusive: bool,
     /// The keys are added to an intent that is held already. That does not wait in a queue.
     pub extends: bool,
-    /// A new intent is refused unless the node has this epoch.
+    /// A new intent is refused unless the node has this epoch. Releases up to 0.3.0 need that,
+    /// because they prepare parts before the decider holds its intent.
     pub epoch: Option<u64>,
     /// How many keys the client watches here. They are among `keys`.
     pub watched: u32,
@@ -561,8 +573,12 @@ pub enum Detour {
     Refused(String),
     /// As [`Detour::Busy`], and [`Note::Wake`] follows when the request's turn has come.
     Queued,
+    /// A script needs the numbers of subscribers of these channels ([`Conditions::subscribers`]).
+    NeedsSubscribers(Vec<ByteBuf>),
 }
 
+/// The error of a command that would take memory on a full node.
+pub const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
 /// The error of a transaction beyond `proxy-max-copy-bytes`.
 pub const TOO_MANY_BYTES: &str = "ERR This command would copy more bytes than \
     proxy-max-copy-bytes allows. Nothing was changed";

@@ -179,6 +179,7 @@ pub(crate) const CALLS: &[(&str, &str)] = &[
     ("trimslots ranges 1 0 1", "-ERR This instance has cluster support disabled"),
     ("cluster slot-stats slotsrange 0 9", "*0"),
     ("cluster cut announce", "+OK"),
+    ("cluster scripts", "*0"),
     ("cluster transactions", "*0"),
     ("cluster forget x", "+CORE"),
     ("cluster getkeysinslot 1 1", "*0"),

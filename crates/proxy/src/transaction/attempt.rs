@@ -1,47 +1,58 @@
-//! One attempt of a transaction: its participants, and their intents.
+//! One attempt of a transaction: its participants, and the calls that each has to run.
 
-use super::guide::Guide;
-use super::plan::Plan;
-use super::{Method, Setback, Transaction};
-use crate::cancellation::Wait;
-use crate::link::Lane;
-use crate::search::busy;
-use crate::task::{Failure, Lost, Task, Ticket, lost_link, owners, primaries, writes};
+use super::{Setback, Transaction};
+use crate::link::{Lane, Unreachable};
+use crate::task::{Task, Ticket, home, owners, primaries, writes};
 use crate::{LinkId, reply};
-use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use tessera_cluster::RoutingView;
-use tessera_engine::wire::{
-    Anchor, Call, Detour, KeyCopy, KeyEvent, Lock, Name, Response, TransactionId, Verb,
-};
+use tessera_engine::wire::{Anchor, Call, Conditions, KeyEvent, Name, Time, TransactionId, Verb};
 use tessera_slot::{Millis, NodeId, Slot};
+
+/// A participant, and the position of a reply among its replies.
+pub(super) type Piece = (NodeId, usize);
 
 /// A node that an attempt needs.
 #[derive(Default)]
 pub(super) struct Participant {
-    /// Its link, once it has been asked for an intent. All later requests take the same one.
+    /// All its requests take this link.
     pub(super) link: Option<LinkId>,
     /// The keys that it is asked to hold.
     pub(super) keys: Vec<Name>,
     pub(super) anchor: Option<Anchor>,
-    /// Its calls.
-    pub(super) calls: Vec<Call>,
+    /// The writes that its part begins with, and their keyspace events.
+    pub(super) effects: Vec<Call>,
     pub(super) events: Vec<KeyEvent>,
-    /// The replies of those calls; `None`: they are lost.
-    pub(super) replies: Option<Vec<Vec<u8>>>,
+    /// The calls that have not run yet, and the replies of the earlier ones.
+    pub(super) calls: Vec<Call>,
+    pub(super) replies: Vec<Vec<u8>>,
 }
 
 impl Participant {
+    /// Takes the array of the replies to its calls, which have run.
     pub(super) fn take_replies(&mut self, array: &[u8]) {
-        self.replies = Some(reply::elements(array).map(<[u8]>::to_vec).collect());
+        self.calls.clear();
+        self.replies.extend(reply::elements(array).map(<[u8]>::to_vec));
+    }
+
+    /// The same for its part.
+    pub(super) fn take_replies_of_part(&mut self, array: &[u8]) {
+        self.replies.extend(reply::elements(array).skip(self.effects.len()).map(<[u8]>::to_vec));
+    }
+
+    pub(super) fn writes(&self) -> bool {
+        !self.effects.is_empty() || self.calls.iter().any(writes)
     }
 }
 
-/// The response of a granted intent.
-#[derive(Default)]
-pub(super) struct Granted {
-    pub(super) looks: Vec<u8>,
-    pub(super) copies: Vec<KeyCopy>,
+/// How far an attempt is.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Stage {
+    Acquiring,
+    /// It holds the intents on all keys that it knows.
+    Holding,
+    /// Only the decider may end it now.
+    Deciding,
 }
 
 pub(super) struct Attempt<'a, 't> {
@@ -52,16 +63,16 @@ pub(super) struct Attempt<'a, 't> {
     /// The node of each key.
     pub(super) places: BTreeMap<Name, NodeId>,
     pub(super) participants: BTreeMap<NodeId, Participant>,
-    /// The slots that the participants of a wide attempt own.
-    slots: u32,
+    pub(super) stage: Stage,
+    /// The requests of the commit's first phase, once they are sent.
+    pub(super) first_phase: Option<Vec<(NodeId, Ticket)>>,
     anchors: u16,
-    /// When its first intent was granted.
-    held_since: Option<Millis>,
-    pub(super) has_waited: bool,
-    /// The participant of its last request for an intent will announce its turn.
-    is_queued: bool,
-    /// Only the decider may end it now.
-    pub(super) is_deciding: bool,
+    /// When its first intent was granted, or all were last renewed.
+    pub(super) held_since: Option<Millis>,
+    /// The milliseconds for which it has waited for others; `None`: it has not.
+    pub(super) waited: Option<u64>,
+    /// The Unix time at which it runs, and the monotonic clock at that moment.
+    time: Option<(Millis, Millis)>,
 }
 
 impl<'a, 't> Attempt<'a, 't> {
@@ -70,54 +81,37 @@ impl<'a, 't> Attempt<'a, 't> {
         view: &'a RoutingView,
         places: BTreeMap<Name, NodeId>,
     ) -> Attempt<'a, 't> {
-        let mut participants = BTreeMap::<NodeId, Participant>::new();
-        for (name, node) in &places {
-            participants.entry(*node).or_default().keys.push(name.clone());
-        }
-        if transaction.is_wide {
-            // A primary without slots may be importing its first one.
-            for node in primaries(view).chain(owners(view).into_keys()) {
-                participants.entry(node).or_default();
-            }
-        }
-        if participants.is_empty() {
-            participants.insert(crate::task::home(view), Participant::default());
-        }
         let task = transaction.task;
         let id = task.hub().next_transaction();
-        Attempt {
+        let mut attempt = Attempt {
             transaction,
             task,
             view,
             id,
-            places,
-            participants,
-            slots: 0,
+            places: BTreeMap::new(),
+            participants: BTreeMap::new(),
+            stage: Stage::Acquiring,
+            first_phase: None,
             anchors: 0,
             held_since: None,
-            has_waited: false,
-            is_queued: false,
-            is_deciding: false,
+            waited: None,
+            time: None,
+        };
+        for (name, &node) in &places {
+            attempt.anchor(node, name.slot());
+            attempt.participant(node).keys.push(name.clone());
         }
-    }
-
-    /// Asserts the invariants in debug builds: before each request, and at the end.
-    pub(super) fn validate(&self) {
-        if !cfg!(debug_assertions) {
-            return;
-        }
-        let mut parts = BTreeSet::new();
-        for (node, participant) in &self.participants {
-            if let Some(Anchor { part, .. }) = participant.anchor {
-                assert!(part < self.anchors && parts.insert(part), "part {part} is not unique");
-            }
-            let was_asked = participant.link.is_some();
-            assert!(was_asked || participant.replies.is_none(), "{node} has replied unasked");
-            if self.is_deciding && !participant.calls.is_empty() {
-                assert!(was_asked, "the decision leaves out {node}");
-                assert!(participant.anchor.is_some(), "recovery cannot find the part of {node}");
+        attempt.places = places;
+        if attempt.transaction.is_wide() {
+            // A primary without slots may be importing its first one.
+            for node in primaries(view).chain(owners(view).into_keys()) {
+                attempt.participant(node);
             }
         }
+        if attempt.participants.is_empty() {
+            attempt.participant(home(view));
+        }
+        attempt
     }
 
     pub(super) fn participant(&mut self, node: NodeId) -> &mut Participant {
@@ -128,72 +122,29 @@ impl<'a, 't> Attempt<'a, 't> {
         self.participants.keys().copied().collect()
     }
 
+    pub(super) fn link(&self, node: NodeId) -> LinkId {
+        self.participants[&node].link.expect("it is connected before it is asked")
+    }
+
+    /// Gives a participant an anchor, unless it has one.
+    pub(super) fn anchor(&mut self, node: NodeId, slot: Slot) {
+        if self.participant(node).anchor.is_none() {
+            self.participant(node).anchor = Some(Anchor { slot, part: self.anchors });
+            self.anchors += 1;
+        }
+    }
+
     /// The participant for calls without keys.
     pub(super) fn last_anchored(&self) -> NodeId {
         let anchored = self.participants.iter().rfind(|(_, it)| it.anchor.is_some());
         *anchored.or(self.participants.last_key_value()).expect("there is a participant").0
     }
 
-    /// Runs the calls, and gives their replies.
-    pub(super) async fn run(&mut self) -> Result<Vec<Vec<u8>>, Setback> {
-        if !self.transaction.calls.iter().all(|call| self.has_pieces(call)) {
-            return match self.transaction.method {
-                Method::Steps | Method::LongSteps => Box::pin(self.run_in_steps()).await,
-                Method::Copies | Method::QuickCopies | Method::SmallCopies => {
-                    Box::pin(self.run_on_copies()).await
-                }
-            };
-        }
-        self.connect().await?;
-        let Transaction { writes, is_wide, .. } = *self.transaction;
-        if is_wide {
-            self.lock_all().await?;
-        }
-        let plan = Plan::new(self, &[]);
-        match (writes, is_wide) {
-            (true, false) => self.commit_in_one_pass().await?,
-            (true, true) => self.commit().await?,
-            (false, true) => self.read_all().await?,
-            (false, false) => self.look().await?,
-        }
-        Ok(plan.replies(self, Vec::new())?)
-    }
-
-    /// Runs the participants' calls, which only read.
-    async fn look(&mut self) -> Result<(), Setback> {
-        for node in self.nodes() {
-            let looks = std::mem::take(&mut self.participant(node).calls);
-            let lock = Lock { looks, ..self.lock_for(node, false) };
-            let granted = self.lock(node, &lock).await?;
-            self.participant(node).take_replies(&granted.looks);
-        }
-        self.commit().await
-    }
-
-    /// Runs one command: looks at its keys, and has the participants do what follows from that.
-    pub(super) async fn run_guided(&mut self, guide: Guide) -> Result<Vec<Vec<u8>>, Setback> {
-        self.connect().await?;
-        let call = self.transaction.calls[0].clone();
-        let looks = self.distribute(guide.looks(&call));
-        for node in self.nodes() {
-            let looks = std::mem::take(&mut self.participant(node).calls);
-            let lock = Lock { looks, checks: vec![call.clone()], ..self.lock_for(node, true) };
-            let granted = self.lock(node, &lock).await?;
-            self.participant(node).take_replies(&granted.looks);
-        }
-        let seen = self.replies_of(&looks).ok_or(Detour::Lost)?;
-        let (acts, merge) = guide.acts(&call, &seen, self.task.caller.is_resp3);
-        self.participants.values_mut().for_each(|participant| participant.replies = None);
-        let acts = self.distribute(acts);
-        self.commit().await?;
-        Ok(vec![merge.reply(self.replies_of(&acts)).ok_or(Failure::RepliesLost)?])
-    }
-
-    /// Adds a call to a participant's. Gives where its reply will be.
-    pub(super) fn assign(&mut self, node: NodeId, call: Call) -> (NodeId, usize) {
-        let calls = &mut self.participant(node).calls;
+    /// Adds a call to a participant's. Returns where its reply will be.
+    pub(super) fn assign(&mut self, node: NodeId, call: Call) -> Piece {
+        let Participant { calls, replies, .. } = self.participant(node);
         calls.push(call);
-        (node, calls.len() - 1)
+        (node, replies.len() + calls.len() - 1)
     }
 
     /// Assigns each event to the node of its key.
@@ -205,14 +156,9 @@ impl<'a, 't> Attempt<'a, 't> {
         }
     }
 
-    /// Assigns each call to the node of its first key.
-    fn distribute(&mut self, calls: Vec<Call>) -> Vec<(NodeId, usize)> {
-        calls.into_iter().map(|call| self.assign(self.places[&call.keys()[0]], call)).collect()
-    }
-
-    pub(super) fn replies_of(&self, pieces: &[(NodeId, usize)]) -> Option<Vec<&[u8]>> {
-        let reply =
-            |(node, at): &(NodeId, usize)| self.participants[node].replies.as_ref()?.get(*at);
+    /// The replies to some calls; `None`: one is lost.
+    pub(super) fn replies_of(&self, pieces: &[Piece]) -> Option<Vec<&[u8]>> {
+        let reply = |(node, at): &Piece| self.participants[node].replies.get(*at);
         pieces.iter().map(|piece| reply(piece).map(Vec::as_slice)).collect()
     }
 
@@ -220,165 +166,60 @@ impl<'a, 't> Attempt<'a, 't> {
     pub(super) async fn connect(&mut self) -> Result<(), Setback> {
         let nodes = self.nodes();
         nodes.iter().for_each(|&node| drop(self.task.hub().link(node, Lane::Commands)));
-        let mut owning = None;
         for node in nodes {
-            if let Err(why) = self.task.link(node, Lane::Commands).await {
+            match self.task.link(node, Lane::Commands).await {
+                Ok(link) => self.participant(node).link = Some(link),
                 // Were it importing a slot, the slot's owner would say so.
-                let is_idle = self.participants[&node].keys.is_empty()
-                    && self.transaction.is_wide
-                    && (why == crate::link::Unreachable::Foreign || !self.transaction.writes)
-                    && !owning.get_or_insert_with(|| owners(self.view)).contains_key(&node);
-                if !is_idle {
-                    return Err(why.detour(node).into());
+                Err(why)
+                    if self.participants[&node].keys.is_empty()
+                        && self.transaction.is_wide()
+                        && !self.view.has_slots(node)
+                        && (why == Unreachable::Foreign || !self.transaction.writes) =>
+                {
+                    self.participants.remove(&node);
                 }
-                self.participants.remove(&node);
+                Err(why) => return Err(why.detour(node).into()),
             }
         }
         Ok(())
     }
 
-    /// The request for the intent on a participant's keys.
-    pub(super) fn lock_for(&self, node: NodeId, is_exclusive: bool) -> Lock {
-        let watched = self.transaction.watches.values().filter(|watch| watch.node == node);
-        Lock {
-            id: self.id,
-            keys: self.participants[&node].keys.clone(),
-            is_wide: self.transaction.is_wide,
-            is_exclusive,
-            extends: false,
-            epoch: None,
-            watched: watched.count() as u32,
-            checks: Vec::new(),
-            looks: Vec::new(),
-            copies: Vec::new(),
-            patterns: Vec::new(),
-            copy_bytes: 0,
-        }
+    /// The Unix time at which the calls run on all shards. The first call of this fixes it.
+    pub(super) fn time(&mut self) -> Millis {
+        let hub = self.task.hub();
+        self.time.get_or_insert((hub.unix, hub.now)).0
     }
 
-    /// The same, and the participant checks the calls that use its keys, which it does not run.
-    pub(super) fn checked_lock_for(&self, node: NodeId) -> Lock {
-        let uses_node = |call: &&Call| call.keys().iter().any(|key| self.places[key] == node);
-        let checks = self.transaction.calls.iter().filter(uses_node).cloned().collect();
-        Lock { checks, ..self.lock_for(node, self.transaction.writes) }
-    }
-
-    /// Asks a participant for an intent.
-    pub(super) async fn ask_lock(&mut self, node: NodeId, lock: &Lock) -> Result<Ticket, Setback> {
-        let link = match self.participant(node).link {
-            Some(link) => link,
-            None => self.task.link(node, Lane::Commands).await.map_err(|why| why.detour(node))?,
-        };
-        self.participant(node).link = Some(link);
-        if let Some(name) = lock.keys.first() {
-            self.anchor(node, name.slot());
-        }
-        self.validate();
-        debug_assert!(!self.is_deciding, "an intent is requested after the decision");
-        let asking = self.transaction.search.asking(node);
-        Ok(self.task.ask(link, &asking, Verb::Lock(Cow::Borrowed(lock))))
-    }
-
-    /// Gives a participant an anchor, unless it has one.
-    pub(super) fn anchor(&mut self, node: NodeId, slot: Slot) -> Anchor {
-        let next = Anchor { slot, part: self.anchors };
-        let anchor = *self.participant(node).anchor.get_or_insert(next);
-        self.anchors += u16::from(anchor == next);
-        anchor
-    }
-
-    /// Reads the response to a request for an intent. `None`: it waits in the queue.
-    pub(super) fn granted(
+    /// Sends a request that runs calls at the attempt's time.
+    pub(super) fn ask_to_run(
         &mut self,
         node: NodeId,
-        response: Result<Response, Lost>,
-    ) -> Result<Option<Granted>, Setback> {
-        self.is_queued = matches!(response, Ok(Response::Detour(Detour::Queued)));
-        match response {
-            Ok(Response::Locked { looks, copies, slots: (owned, anchor) }) => {
-                self.slots += owned;
-                self.held_since.get_or_insert(self.task.now());
-                if let Some(slot) = anchor {
-                    self.anchor(node, slot);
+        asking: &[Slot],
+        verb: Verb<'_>,
+        needs_memory: bool,
+    ) -> Ticket {
+        debug_assert_ne!(self.stage, Stage::Deciding, "calls are sent after the decision");
+        let unix = self.time().0;
+        let link = self.link(node);
+        let elapsed = self.time.map_or(0, |(_, at)| self.task.now().since(at));
+        let time = Some(Time { unix, age: elapsed + self.task.hub().links.round_trip(link) });
+        let conditions = Conditions { time, needs_memory, ..Conditions::default() };
+        self.task.ask_under(link, asking, verb, &conditions)
+    }
+
+    /// Ends the attempt. After a setback it gives back what it holds. A participant that does not
+    /// hear of that asks the decider.
+    pub(super) fn end(&self, setback: Option<&Setback>) {
+        if self.stage == Stage::Deciding {
+            let is_retried = matches!(setback, Some(Setback::Detour(_)));
+            debug_assert!(!is_retried, "a transaction could commit twice");
+        } else if setback.is_some() {
+            for Participant { link, anchor, .. } in self.participants.values() {
+                let abort = |anchor| Verb::Settle { id: self.id, anchor, commits: false };
+                if let Some(link) = *link {
+                    self.task.tell(link, anchor.map_or(Verb::Release(self.id), abort));
                 }
-                Ok(Some(Granted { looks: looks.into_vec(), copies }))
             }
-            Ok(Response::Detour(Detour::Busy | Detour::Queued)) => Ok(None),
-            Ok(Response::Detour(detour)) => Err(detour.into()),
-            Ok(Response::Stale(epoch)) => {
-                let (link, mut hub) = (self.participant(node).link, self.task.hub());
-                link.and_then(|link| hub.links.epoch(link)).into_iter().for_each(|it| *it = epoch);
-                Err(Detour::Lost.into())
-            }
-            Ok(_) | Err(Lost) => Err(lost_link().into()),
-        }
-    }
-
-    /// Takes an intent, and waits for its turn.
-    pub(super) async fn lock(&mut self, node: NodeId, lock: &Lock) -> Result<Granted, Setback> {
-        loop {
-            let ticket = self.ask_lock(node, lock).await?;
-            let response = self.task.response(ticket).await;
-            if let Some(granted) = self.granted(node, response)? {
-                return Ok(granted);
-            }
-            self.await_turn(Wait::Keys).await?;
-        }
-    }
-
-    /// Waits for a next try. The attempt ends if it has held other keys for too long meanwhile.
-    pub(super) async fn await_turn(&mut self, wait: Wait) -> Result<(), Setback> {
-        (self.transaction.has_conflict, self.has_waited) = (true, true);
-        if self.has_held_too_long() {
-            return Err(Detour::Busy.into());
-        }
-        if self.is_queued {
-            let hold_time = u64::from(self.task.hub().config.proxy.max_hold_time);
-            let limit = self.held_since.map(|since| since.plus(hold_time + 1));
-            return Ok(self.transaction.search.await_wake(self.task, limit).await?);
-        }
-        Ok(self.transaction.search.pause(self.task, wait, busy()).await?)
-    }
-
-    fn has_held_too_long(&self) -> bool {
-        let (now, limit) = (self.task.now(), self.task.hub().config.proxy.max_hold_time);
-        self.held_since.is_some_and(|since| now.since(since) > limit.into())
-    }
-
-    /// Whether it has held keys for too long without waiting for others.
-    pub(super) fn was_too_slow(&self) -> bool {
-        !self.has_waited && self.has_held_too_long()
-    }
-
-    /// Fails unless the participants of a wide attempt have all slots that have an owner. Those
-    /// that can have no keys are left out from here on.
-    pub(super) fn check_coverage(&mut self) -> Result<(), Setback> {
-        let owned = Slot::all().filter(|&slot| self.view.owner(slot).is_some()).count();
-        if std::mem::take(&mut self.slots) as usize != owned || owned == 0 {
-            return Err(Detour::Moving.into());
-        }
-        for (_, empty) in self.participants.extract_if(.., |_, it| it.anchor.is_none()) {
-            empty.link.into_iter().for_each(|link| self.task.tell(link, Verb::Release(self.id)));
-        }
-        Ok(())
-    }
-
-    /// Whether a participant's calls may write.
-    pub(super) fn writes_at(&self, node: NodeId) -> bool {
-        self.participants[&node].calls.iter().any(writes)
-    }
-
-    /// Gives back what the attempt holds. A participant that does not hear of it asks the decider.
-    pub(super) fn abort(&mut self) {
-        for participant in self.participants.values().filter(|_| !self.is_deciding) {
-            let Some(link) = participant.link else { continue };
-            self.task.tell(
-                link,
-                match participant.anchor {
-                    Some(anchor) => Verb::Settle { id: self.id, anchor, commits: false },
-                    None => Verb::Release(self.id),
-                },
-            );
         }
     }
 }

@@ -1,35 +1,39 @@
 //! Consecutive commands of a pipeline that run as one transaction, a *batch*.
 //!
 //! This keeps their order, and takes four round trips however often the shard changes.
+//! It costs more requests than the commands alone, unless they are many. Where round trips take
+//! long, they count and the requests do not.
+//!
 //! A batch never waits for keys. Each participant reserves the keys of the calls that it can run
 //! now, and the batch ends before the first call that is left out. That call then runs on its own.
 
-use super::attempt::Attempt;
-use super::commit::confirmed;
+use super::attempt::{Attempt, Stage};
 use super::{Setback, Transaction};
 use crate::LinkId;
 use crate::link::Lane;
 use crate::search::{Place, Search};
-use crate::task::{Failure, LATE, Lost, Task, Ticket, home, lost_link};
+use crate::task::{Failure, Lost, Task, Ticket, home};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use tessera_cluster::RoutingView;
-use tessera_engine::wire::{BATCH_VERSION, Call, Detour, Lock, Response, Verb};
+use tessera_engine::wire::{BATCH_VERSION, Call, Detour, Response, Verb};
 use tessera_slot::{Millis, NodeId, Slot};
 
 /// A batch sends each participant so many requests.
 const REQUESTS: usize = 3;
-/// Fewer calls take fewer requests one by one.
-pub(crate) const FEWEST_CALLS: usize = 2 * REQUESTS;
+/// A batch waits for four responses in a row, so fewer calls are as quick one by one.
+pub(crate) const FEWEST_CALLS: usize = 5;
 /// The bytes of a batch's replies, beside the last reply of each participant.
 const REPLY_BYTES: usize = 1 << 20;
-/// A participant that keeps responding to others may take so many times [`LATE`].
+/// A participant that keeps responding to others may take so many times its link's patience.
 const BUSY_PERIODS: u64 = 4;
 /// The smallest limit on the calls of a batch.
 const LEAST_WINDOW: usize = 96;
 /// After a failed batch so many calls run one by one. Further failures double that, so often.
 const BACKOFF: usize = 16;
 const DOUBLINGS: u32 = 8;
+/// The same where round trips take long. A failed batch then costs no more than a call alone.
+const SLOW_BACKOFF: usize = 2;
 
 /// A thread with so many pipelines is *crowded*. Its rounds share system calls, and are cheap.
 const CROWD: usize = 8;
@@ -76,9 +80,9 @@ pub(crate) struct Pace {
 }
 
 impl Pace {
-    fn note(&mut self, planned: usize, ran: usize) {
+    fn note(&mut self, planned: usize, ran: usize, is_slow: bool) {
         if ran == 0 {
-            self.pause = BACKOFF << self.failures;
+            self.pause = if is_slow { SLOW_BACKOFF } else { BACKOFF } << self.failures;
             self.failures = DOUBLINGS.min(self.failures + 1);
         } else {
             self.pause = usize::from(ran < planned);
@@ -109,7 +113,8 @@ pub(crate) async fn run(
 ) -> usize {
     let is_crowded = task.hub().pipelines >= CROWD;
     let rounds = if is_crowded { CROWDED_ROUNDS } else { REQUESTS };
-    let is_allowed = calls.len() >= 2 * rounds && (!is_crowded || task.hub().credit.0 >= 0);
+    let may_save_requests = calls.len() >= 2 * rounds && (!is_crowded || task.hub().credit.0 >= 0);
+    let is_allowed = may_save_requests || task.hub().links.has_slow();
     let (true, Ok(view)) = (is_allowed, task.view()) else {
         pace.pause = calls.len();
         return 0;
@@ -117,7 +122,18 @@ pub(crate) async fn run(
     let most = pace.window.unwrap_or(usize::MAX).min(task.hub().config.proxy.max_keys as usize);
     let mut steps = plan(task, &view, &calls[..most.min(calls.len())]);
     let planned = steps.len();
-    if !pays(&steps, rounds) {
+    let is_slow = steps.iter().any(|step| task.hub().links.round_trip(step.link) > 0);
+    // Whether the calls are worth a batch that still has so many of its requests to make.
+    let pays = |steps: &[Step], requests: usize| {
+        let (one_by_one, nodes) = count_rounds(steps);
+        match is_slow {
+            true => one_by_one >= FEWEST_CALLS - (REQUESTS - requests),
+            false => {
+                may_save_requests && one_by_one >= (rounds * requests / REQUESTS * nodes).max(1)
+            }
+        }
+    };
+    if !pays(&steps, REQUESTS) {
         pace.pause = calls.len().min(planned + 1);
         pace.window = None;
         return 0;
@@ -126,24 +142,23 @@ pub(crate) async fn run(
     let mut attempt = Attempt::new(&mut transaction, &view, BTreeMap::new());
     attempt.reserve(calls, &mut steps).await;
     // One request is spent, and giving up takes another.
-    let result = match pays(&steps, rounds * (REQUESTS - 1) / REQUESTS) {
+    let result = match pays(&steps, REQUESTS - 1) {
         true => attempt.commit_batch().await,
         false => Err(Detour::Busy.into()),
     };
-    attempt.validate();
-    let ran = if result.is_ok() || attempt.is_deciding { steps.len() } else { 0 };
-    pace.note(planned, ran);
-    if is_crowded {
+    attempt.end(result.as_ref().err());
+    let ran = if result.is_ok() || attempt.stage == Stage::Deciding { steps.len() } else { 0 };
+    pace.note(planned, ran, is_slow);
+    if is_crowded && !is_slow {
         task.hub().credit.note_batch(planned, ran);
     }
     if ran == 0 {
-        attempt.abort();
         return 0;
     }
     let failure = if result.is_ok() { Failure::RepliesLost } else { Failure::Unknown };
     let mut replies = BTreeMap::new();
     for (node, participant) in &attempt.participants {
-        replies.insert(node, participant.replies.iter().flatten());
+        replies.insert(node, participant.replies.iter());
     }
     for step in &steps {
         match replies.get_mut(&step.node).and_then(Iterator::next) {
@@ -164,7 +179,7 @@ fn plan(task: &Task, view: &RoutingView, calls: &[Call]) -> Vec<Step> {
         let mut hub = task.hub();
         let link = hub.link(node, Lane::Commands)?.ok()?;
         let is_known = hub.links.version(link) >= Some(BATCH_VERSION);
-        (is_known && !hub.links.is_silent_for(link, LATE, hub.now)).then_some(link)
+        (is_known && !hub.links.is_late(link, hub.now)).then_some(link)
     };
     let step = |call| {
         let Ok(Place::One(node, slot)) = search.place(view, call) else { return None };
@@ -174,15 +189,15 @@ fn plan(task: &Task, view: &RoutingView, calls: &[Call]) -> Vec<Step> {
     calls.iter().take_while(|call| call.suits_batch()).map_while(step).collect()
 }
 
-/// Whether these calls, run one by one, would take at least so many requests for each node.
-fn pays(steps: &[Step], requests: usize) -> bool {
+/// The round trips that these calls take one by one, and the number of their nodes.
+fn count_rounds(steps: &[Step]) -> (usize, usize) {
     let mut links = BTreeSet::new();
     let mut rounds = 0;
     for round in steps.chunk_by(|one, next| one.link == next.link) {
         links.insert(round[0].link);
         rounds += 1;
     }
-    rounds > 0 && rounds >= requests * links.len()
+    (rounds, links.len())
 }
 
 impl Attempt<'_, '_> {
@@ -193,13 +208,14 @@ impl Attempt<'_, '_> {
         ticket: Ticket,
         sent: Millis,
     ) -> Result<Response, Lost> {
-        let link = self.participants[&node].link.expect("it was asked");
+        let link = self.link(node);
+        let patience = self.task.hub().links.patience(link);
         for period in 1..=BUSY_PERIODS {
-            if self.task.arrives_by(&ticket, sent.plus(period * LATE + 1)).await {
+            if self.task.arrives_by(&ticket, sent.plus(period * patience + 1)).await {
                 return self.task.response(ticket).await;
             }
             let hub = self.task.hub();
-            if hub.links.is_silent_for(link, LATE, hub.now) {
+            if hub.links.is_late(link, hub.now) {
                 break;
             }
         }
@@ -219,9 +235,10 @@ impl Attempt<'_, '_> {
         let room = (REPLY_BYTES / self.participants.len()) as u32;
         let mut tickets = Vec::new();
         for (&node, participant) in &self.participants {
-            let lock = Cow::Owned(self.lock_for(node, self.writes_at(node)));
+            let lock = Cow::Owned(self.lock_for(node, participant.writes()));
             let calls = Cow::Borrowed(&participant.calls[..]);
-            tickets.push((node, self.ask(node, Verb::Reserve { lock, calls, room })));
+            let verb = Verb::Reserve { lock, calls, room };
+            tickets.push((node, self.task.ask(self.link(node), &[], verb)));
         }
         let sent = self.task.now();
         let mut end = steps.len();
@@ -246,39 +263,22 @@ impl Attempt<'_, '_> {
 
     /// Commits the reserved calls, unless a participant is late. Parts that only read log nothing.
     async fn commit_batch(&mut self) -> Result<(), Setback> {
-        let (mut writers, mut readers): (Vec<NodeId>, Vec<NodeId>) =
-            self.nodes().into_iter().partition(|&node| self.writes_at(node));
+        self.stage = Stage::Holding;
+        let mut writers = self.writers();
         // If the client's own shard decides, no other shard's failure leaves keys in doubt.
         let own = home(self.view);
         if writers.len() > 1 && self.participants.contains_key(&own) {
-            readers.retain(|&node| node != own);
             writers.retain(|&node| node != own);
             writers.push(own);
         }
-        let mut reads = Vec::new();
-        let mut confirmations = Vec::new();
-        for node in readers {
-            let looks = std::mem::take(&mut self.participant(node).calls);
-            let lock = Lock { looks, extends: true, ..self.lock_for(node, false) };
-            reads.push((node, self.ask(node, Verb::Lock(Cow::Owned(lock)))));
-            confirmations.push((node, self.ask(node, Verb::Release(self.id))));
-        }
-        for &node in &writers[..writers.len().saturating_sub(1)] {
-            confirmations.push((node, self.ask_part(node, &writers)?));
-        }
         let sent = self.task.now();
-        for (node, ticket) in reads {
+        for (node, ticket) in self.prepare(&writers)? {
             let response = self.timely_response(node, ticket, sent).await;
-            let granted = self.granted(node, response)?.ok_or_else(lost_link)?;
-            self.participant(node).take_replies(&granted.looks);
-        }
-        for (node, ticket) in confirmations {
-            confirmed(self.timely_response(node, ticket, sent).await)?;
+            self.confirm(node, response)?;
         }
         let Some(&decider) = writers.last() else { return Ok(()) };
-        match self.task.response(self.ask_part(decider, &writers)?).await {
-            Ok(Response::Detour(detour)) => Err(detour.into()),
-            response => self.finish(&writers, response).await,
-        }
+        let ticket = self.ask_part(decider, &writers)?;
+        let response = self.task.response(ticket).await;
+        self.finish(&writers, response).await
     }
 }

@@ -13,8 +13,9 @@ use tessera_engine::wire::{
 };
 use tessera_slot::NodeId;
 
-/// At the default hold time, each full megabyte of the combined values adds so many milliseconds.
-const TIME_PER_MEGABYTE: u64 = 100;
+/// Each full megabyte of the combined values adds so many milliseconds to the hold time. The sum
+/// is at most half of that for each megabyte of `proxy-max-copy-bytes`.
+const TIME_PER_MEGABYTE: u64 = 200;
 
 type Excerpts = BTreeMap<Name, Excerpt>;
 
@@ -48,8 +49,8 @@ fn pivot<'n>(call: &Call, sources: &'n [Name], excerpts: &Excerpts) -> Option<&'
 }
 
 impl Steps<'_, '_, '_> {
-    /// Runs a command whose keys are held. `is_last`: no later step needs to see its writes.
-    pub(super) async fn combine(&mut self, call: &Call, is_last: bool) -> Result<Vec<u8>, Setback> {
+    /// Assigns the effects of a command, and returns its reply.
+    pub(super) async fn combine(&mut self, call: &Call) -> Result<Vec<u8>, Setback> {
         let keys = BTreeSet::from_iter(call.keys());
         let mut excerpts = self.fetch(keys.iter(), Extent::Sample).await?;
         let sources = sources(call);
@@ -64,14 +65,15 @@ impl Steps<'_, '_, '_> {
         if matches!(name(call), "rename" | "copy") && memory / MEMORY_PER_BYTE > self.room {
             return Err(Failure::refused(TOO_MANY_BYTES).into());
         }
-        // A result that later steps need is stored twice.
-        self.allow_time_for(if is_last { memory } else { 2 * memory }).await?;
+        self.allow_time_for(memory);
         self.complete(&sources, pivot, host, &mut excerpts).await?;
         excerpts.retain(|name, _| self.attempt.places[name] != host);
-        let guests: Vec<KeyCopy> = excerpts.into_values().map(|excerpt| excerpt.copy).collect();
-        let sent: usize = guests.iter().map(|copy| copy.payload.len()).sum();
-        let step = Step { calls: vec![call.clone()], guests: Some(guests), ..self.new_step() };
+        let remote_keys: Vec<KeyCopy> = excerpts.into_values().map(|it| it.copy).collect();
+        let sent: usize = remote_keys.iter().map(|copy| copy.payload.len()).sum();
+        let calls = vec![call.clone()];
+        let step = Step { calls, remote_keys: Some(remote_keys), ..self.new_step() };
         let Stepped { replies, mut effects, events, .. } = self.exchange_one(host, step).await?;
+        self.attempt.task.count(|stats| &stats.dry_runs, 1);
         if !self.attempt.transaction.writes {
             effects.clear();
         }
@@ -85,12 +87,11 @@ impl Steps<'_, '_, '_> {
         let room = self.room.checked_sub(sent.max(returned) as u64);
         self.room = room.ok_or_else(|| Failure::refused(TOO_MANY_BYTES))?;
         self.attempt.assign_events(events);
-        if is_last {
-            for effect in effects {
-                self.add_effect(self.owner_of(&effect)?, effect)?;
+        for effect in effects {
+            if !self.is_scripted {
+                self.count_effect(&effect)?;
             }
-        } else {
-            self.run_plain(&effects).await?;
+            self.attempt.assign(self.owner_of(&effect)?, effect);
         }
         Ok(reply::body(&replies).to_vec())
     }
@@ -144,23 +145,17 @@ impl Steps<'_, '_, '_> {
                 .push(name.clone());
             wanted.push(name);
         }
-        let mut excerpts = Excerpts::new();
-        for (_, stepped) in self.exchange(steps).await? {
-            for excerpt in stepped.copies {
-                excerpts.insert(excerpt.copy.name.clone(), excerpt);
-            }
-        }
+        let copies = self.run_assigned(Vec::from_iter(steps)).await?;
+        let excerpts: Excerpts = copies.into_iter().map(|it| (it.copy.name.clone(), it)).collect();
         if excerpts.keys().eq(wanted) { Ok(excerpts) } else { Err(lost_link().into()) }
     }
 
-    /// Extends the intents for values of so much `memory`, unless the operator has set their time.
-    async fn allow_time_for(&mut self, memory: u64) -> Result<(), Setback> {
-        let limits = self.attempt.task.hub().config.proxy.clone();
-        if memory >> 20 == 0 || !self.attempt.may_hold_longer() {
-            return Ok(());
+    /// Extends the intents for values of so much `memory`, from the next round trip on.
+    fn allow_time_for(&mut self, memory: u64) {
+        if self.may_extend() {
+            let most = self.attempt.task.hub().config.proxy.max_copy_bytes.0 >> 20;
+            let time = u64::from(self.extra_time) + (memory >> 20) * TIME_PER_MEGABYTE;
+            self.extra_time = time.min(most * TIME_PER_MEGABYTE / 2) as u32;
         }
-        let time = u64::from(self.extra_time) + (memory >> 20) * TIME_PER_MEGABYTE;
-        self.extra_time = time.min((limits.max_copy_bytes.0 >> 20) * TIME_PER_MEGABYTE) as u32;
-        self.broadcast(self.new_step()).await
     }
 }

@@ -1,39 +1,103 @@
 //! Two-phase commit, as the coordinator drives it.
 //!
-//! The last participant that has calls is the *decider*. The others with calls prepare their parts,
-//! and those without only confirm that their intents have held. The decider then runs its part, and
-//! logs the decision with it. So the coordinator keeps nothing that anybody else needs.
+//! It starts once all intents are held. The last participant that writes is the *decider*. The
+//! other writers prepare their parts, and the readers confirm that their intents have held, all in
+//! one round trip. The decider then runs its part, and logs the decision with it. So the
+//! coordinator keeps nothing that anybody else needs.
 
 use super::Setback;
-use super::attempt::Attempt;
+use super::attempt::{Attempt, Participant, Stage};
 use crate::cancellation::Wait;
 use crate::link::{Lane, Unreachable};
 use crate::search::Search;
-use crate::task::{Failure, Lost, Task, Ticket, lost_link};
+use crate::task::{Failure, Lost, Task, Ticket, lost_link, takes_memory};
 use std::borrow::Cow;
-use tessera_engine::wire::{Anchor, Detour, Ended, Lock, Part, Response, Verb};
+use tessera_engine::wire::{Anchor, ByteBuf, Call, Detour, Ended, Lock, Part, Response, Verb};
 use tessera_slot::NodeId;
 
 impl Attempt<'_, '_> {
     fn anchor_of(&self, node: NodeId) -> Anchor {
-        self.participants[&node].anchor.expect("a participant with calls has keys or slots")
+        self.participants[&node].anchor.expect("a participant that writes has keys or slots")
     }
 
-    pub(super) fn ask(&self, node: NodeId, verb: Verb<'_>) -> Ticket {
-        self.validate();
-        let commits = matches!(verb, Verb::Settle { commits: true, .. });
-        debug_assert_eq!(commits, self.is_deciding, "commits, and only they, follow the decision");
-        let link = self.participants[&node].link.expect("it was asked for its intent");
-        self.task.ask(link, &[], verb)
+    /// Commits the participants' effects and calls.
+    pub(super) async fn commit(&mut self) -> Result<(), Setback> {
+        let mut writers = self.writers();
+        // A prepared part is logged twice, so one with megabytes of calls should be the decider's.
+        writers.sort_by_cached_key(|node| {
+            let Participant { effects, calls, .. } = &self.participants[node];
+            effects.iter().chain(calls).map(Call::memory).sum::<usize>() >> 20
+        });
+        let tickets = self.first_phase.take().map_or_else(|| self.prepare(&writers), Ok)?;
+        for (node, ticket) in tickets {
+            let response = self.task.response(ticket).await;
+            self.confirm(node, response)?;
+        }
+        let Some(&decider) = writers.last() else { return Ok(()) };
+        loop {
+            let ticket = self.ask_part(decider, &writers)?;
+            match self.task.response(ticket).await {
+                Ok(Response::Detour(Detour::Busy)) => {
+                    self.await_turn(Detour::Busy, Wait::Shard).await?;
+                }
+                response => return self.finish(&writers, response).await,
+            }
+        }
     }
 
-    /// Sends a participant its part: to be prepared, or to be decided if it is the last of `nodes`.
-    pub(super) fn ask_part(&self, node: NodeId, nodes: &[NodeId]) -> Result<Ticket, Failure> {
+    pub(super) fn writers(&self) -> Vec<NodeId> {
+        self.participants.iter().filter(|(_, it)| it.writes()).map(|(node, _)| *node).collect()
+    }
+
+    /// Sends the requests of the first phase. Each response goes to [`Attempt::confirm`].
+    pub(super) fn prepare(&mut self, writers: &[NodeId]) -> Result<Vec<(NodeId, Ticket)>, Failure> {
+        debug_assert_eq!(self.stage, Stage::Holding, "a prepared part must not wait for an intent");
+        let mut tickets = Vec::new();
+        for node in self.nodes() {
+            if writers.last() == Some(&node) {
+                continue;
+            }
+            if self.participants[&node].writes() {
+                tickets.push((node, self.ask_part(node, writers)?));
+                continue;
+            }
+            let looks = std::mem::take(&mut self.participant(node).calls);
+            if !looks.is_empty() {
+                let lock = Lock { id: self.id, looks, extends: true, ..Lock::default() };
+                tickets.push((node, self.ask_lock(node, &lock)));
+            }
+            tickets.push((node, self.task.ask(self.link(node), &[], Verb::Release(self.id))));
+        }
+        Ok(tickets)
+    }
+
+    pub(super) fn confirm(
+        &mut self,
+        node: NodeId,
+        response: Result<Response, Lost>,
+    ) -> Result<(), Detour> {
+        match response {
+            Ok(Response::Locked { looks, .. }) => self.participant(node).take_replies(&looks),
+            Ok(Response::Done) => {}
+            Ok(Response::Detour(detour)) => return Err(detour),
+            Ok(_) | Err(Lost) => return Err(lost_link()),
+        }
+        Ok(())
+    }
+
+    /// Sends a writer its part: to be prepared, or to be decided if it is the last of `writers`.
+    pub(super) fn ask_part(&mut self, node: NodeId, writers: &[NodeId]) -> Result<Ticket, Failure> {
         self.task.check_wanted()?;
-        let (participant, (&decider, others)) =
-            (&self.participants[&node], nodes.split_last().expect("this one is among them"));
-        let (calls, events) = (participant.calls.clone(), participant.events.clone());
-        let part = Cow::Owned(Part { id: self.id, anchor: self.anchor_of(node), calls, events });
+        let (&decider, others) = writers.split_last().expect("this one is among them");
+        let Participant { effects, calls, events, .. } = &self.participants[&node];
+        let needs_memory =
+            self.transaction.effects_need_memory() && effects.iter().any(takes_memory);
+        let part = Cow::Owned(Part {
+            id: self.id,
+            anchor: self.anchor_of(node),
+            calls: effects.iter().chain(calls).cloned().collect(),
+            events: events.clone(),
+        });
         let verb = match node == decider {
             true => Verb::Decide {
                 part,
@@ -41,110 +105,51 @@ impl Attempt<'_, '_> {
             },
             false => Verb::Prepare { part, decider: self.anchor_of(decider) },
         };
-        Ok(self.ask(node, verb))
+        Ok(self.ask_to_run(node, &[], verb, needs_memory))
     }
 
-    /// Commits the calls of participants that hold their intents.
-    pub(super) async fn commit(&mut self) -> Result<(), Setback> {
-        let (mut writers, readers): (Vec<NodeId>, Vec<NodeId>) =
-            self.nodes().into_iter().partition(|node| !self.participants[node].calls.is_empty());
-        // A prepared part is logged twice, so one with megabytes of calls should be the decider's.
-        writers.sort_by_cached_key(|node| {
-            self.participants[node].calls.iter().map(|call| call.args().bytes()).sum::<usize>()
-                >> 20
-        });
-        let prepared = writers.split_last().map_or(&[][..], |(_, others)| others);
-        let releases = readers.iter().map(|&node| Ok(self.ask(node, Verb::Release(self.id))));
-        let prepares = prepared.iter().map(|&node| self.ask_part(node, &writers));
-        for ticket in releases.chain(prepares).collect::<Result<Vec<_>, _>>()? {
-            confirmed(self.task.response(ticket).await)?;
-        }
-        let Some(&decider) = writers.last() else { return Ok(()) };
-        let response = self.task.response(self.ask_part(decider, &writers)?).await;
-        self.finish(&writers, response).await
-    }
-
-    /// Takes the intents and commits calls that are known beforehand. Each part travels with the
-    /// request for its intent.
-    pub(super) async fn commit_in_one_pass(&mut self) -> Result<(), Setback> {
-        let nodes = self.nodes();
-        let &decider = nodes.last().expect("there is a participant");
-        for &node in &nodes {
-            self.anchor(node, self.participants[&node].keys[0].slot());
-        }
-        let link =
-            self.task.link(decider, Lane::Commands).await.map_err(|why| why.detour(decider))?;
-        self.participant(decider).link = Some(link);
-        // As it is before any part is prepared.
-        let epoch = self.task.hub().links.epoch(link).copied();
-        for &node in &nodes {
-            let epoch = epoch.filter(|_| node == decider);
-            let lock = Lock { epoch, ..self.lock_for(node, self.writes_at(node)) };
-            let asked = self.ask_lock(node, &lock).await?;
-            let part = self.ask_part(node, &nodes)?;
-            let (granted, mut response) =
-                (self.task.response(asked).await, self.task.response(part).await);
-            let granted = self.granted(node, granted);
-            if let Ok(Response::Detour(_)) = response
-                && granted?.is_none()
-            {
-                self.await_turn(Wait::Keys).await?;
-                self.lock(node, &lock).await?;
-                response = self.task.response(self.ask_part(node, &nodes)?).await;
-            }
-            if node == decider {
-                return self.finish(&nodes, response).await;
-            }
-            confirmed(response)?;
-        }
-        unreachable!("the decider is among the nodes")
-    }
-
-    /// Goes on from the decider's response. It is the last of `nodes`, and the others are prepared.
+    /// Goes on from the decider's response. It is the last of `writers`, whose others are prepared.
     pub(super) async fn finish(
         &mut self,
-        nodes: &[NodeId],
-        mut response: Result<Response, Lost>,
+        writers: &[NodeId],
+        response: Result<Response, Lost>,
     ) -> Result<(), Setback> {
-        let (&decider, prepared) = nodes.split_last().expect("there is a decider");
-        while let Ok(Response::Detour(Detour::Busy)) = response {
-            self.await_turn(Wait::Shard).await?;
-            response = self.task.response(self.ask_part(decider, nodes)?).await;
-        }
+        let (&decider, prepared) = writers.split_last().expect("there is a decider");
         let replies = match response {
             Ok(Response::Replies(replies)) => Some(replies),
             Ok(Response::Detour(detour)) => return Err(detour.into()),
             Ok(_) | Err(Lost) => self.find_decision(decider, prepared).await?,
         };
-        self.is_deciding = true;
-        replies.into_iter().for_each(|array| self.participant(decider).take_replies(&array));
-        for &node in nodes.iter().filter(|&&node| self.writes_at(node)) {
+        self.stage = Stage::Deciding;
+        if let Some(array) = replies {
+            self.participant(decider).take_replies_of_part(&array);
+        }
+        for &node in writers.iter().filter(|node| self.participants[node].writes()) {
             self.task.note_write(node, self.anchor_of(node).slot);
         }
-        let settle =
-            |node| Verb::Settle { id: self.id, anchor: self.anchor_of(node), commits: true };
-        let tickets: Vec<Ticket> = prepared.iter().map(|&it| self.ask(it, settle(it))).collect();
+        let id = self.id;
+        let settle = |anchor| Verb::Settle { id, anchor, commits: true };
+        let ask = |&node| self.task.ask(self.link(node), &[], settle(self.anchor_of(node)));
+        let tickets: Vec<Ticket> = prepared.iter().map(ask).collect();
         let mut is_delivered = true;
         for (&node, ticket) in prepared.iter().zip(tickets) {
-            let (id, anchor) = (self.id, self.anchor_of(node));
+            let anchor = self.anchor_of(node);
             let response = match self.task.response(ticket).await {
                 Ok(ended @ Response::Ended(_)) => Some(ended),
-                _ => seek(self.task, anchor, Verb::Settle { id, anchor, commits: true }).await,
+                _ => seek(self.task, anchor, settle(anchor)).await,
             };
             is_delivered &= response.is_some();
             match response {
                 Some(Response::Ended(Ended::Committed(Some(array)))) => {
-                    self.participant(node).take_replies(&array);
+                    self.participant(node).take_replies_of_part(&array);
                 }
                 // Asynchronous replication has lost the decision, and the part has asked for it.
                 Some(Response::Ended(Ended::Aborted)) => return Err(Failure::Unknown.into()),
                 _ => {}
             }
         }
-        if let Some(link) =
-            self.participants[&decider].link.filter(|_| is_delivered && !prepared.is_empty())
-        {
-            self.task.tell(link, Verb::Forget(self.id));
+        if is_delivered && !prepared.is_empty() {
+            self.task.tell(self.link(decider), Verb::Forget(id));
         }
         Ok(())
     }
@@ -155,8 +160,8 @@ impl Attempt<'_, '_> {
         &mut self,
         decider: NodeId,
         prepared: &[NodeId],
-    ) -> Result<Option<tessera_engine::wire::ByteBuf>, Setback> {
-        self.is_deciding = true;
+    ) -> Result<Option<ByteBuf>, Setback> {
+        self.stage = Stage::Deciding;
         let (id, anchor) = (self.id, self.anchor_of(decider));
         let &witness = prepared.first().ok_or(Failure::Unknown)?;
         match seek(self.task, anchor, Verb::Status { id, anchor }).await {
@@ -168,20 +173,12 @@ impl Attempt<'_, '_> {
         let anchor = self.anchor_of(witness);
         match seek(self.task, anchor, Verb::Settle { id, anchor, commits: false }).await {
             Some(Response::Ended(Ended::Aborted)) => {
-                self.is_deciding = false;
+                self.stage = Stage::Holding;
                 Err(Detour::Lost.into())
             }
             Some(Response::Ended(Ended::Committed(_))) => Ok(None),
             _ => Err(Failure::Unknown.into()),
         }
-    }
-}
-
-pub(super) fn confirmed(response: Result<Response, Lost>) -> Result<(), Detour> {
-    match response {
-        Ok(Response::Done) => Ok(()),
-        Ok(Response::Detour(detour)) => Err(detour),
-        Ok(_) | Err(Lost) => Err(lost_link()),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Calls that cannot run in steps ([`Method`]). They run on copies of their keys, under intents.
+//! Calls that run on copies of their keys, under intents ([`CopyReason`]).
 //!
 //! One participant runs them, and gives their effects. A run that has reached for further keys has
 //! changed nothing. Those keys are then held and copied too, and it runs again. Such a key is not
@@ -6,70 +6,96 @@
 //! few of those retreats the transaction holds all keys of the cluster, which cannot fail again.
 
 use super::attempt::Attempt;
-use super::plan::Plan;
-use super::{Method, Setback};
+use super::pieces::Planned;
+use super::{Setback, Transaction, Way};
 use crate::reply;
-use crate::task::{Failure, Lost, home, lost_link, name};
+use crate::task::{Failure, Lost, lost_link, name};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use tessera_engine::wire::{
-    ByteBuf, Call, Detour, Evaluation, KeyCopy, KeyEvent, Lock, Name, Response, TOO_LONG,
-    TOO_MANY_BYTES, TOO_MANY_KEYS, Verb,
+    ByteBuf, Call, Conditions, Detour, Evaluation, KeyCopy, KeyEvent, Lock, Name, Response,
+    TOO_LONG, TOO_MANY_BYTES, TOO_MANY_KEYS, Verb,
 };
-use tessera_slot::NodeId;
+use tessera_slot::{NodeId, Slot};
 
-/// The most bytes of [`Method::SmallCopies`].
+/// Steps give way to copies when they have used up the hold time in at least so many round trips.
+const MANY_ROUND_TRIPS: u64 = 16;
+/// They do so earlier, after so many round trips, if they have queued for so many milliseconds.
+/// Otherwise the clients at the end of that queue would time out.
+const QUEUED_ROUND_TRIPS: u64 = 256;
+const LONG_WAIT: u64 = 100;
+/// The most bytes of the copies that replace steps.
 const SMALL: u64 = 16 << 20;
-/// The most bytes and runs of [`Method::QuickCopies`].
-const QUICK_BYTES: u64 = 1 << 20;
-const QUICK_RUNS: u32 = 4;
 /// The time stands still for an attempt's further runs after so many.
 const FRESH_RUNS: u32 = 2;
+
+/// Why a transaction runs on copies.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum CopyReason {
+    /// A participant is of an older release, or the keys of a command cannot be listed.
+    Required,
+    /// Its steps take too many round trips. It returns to them if its values are not small.
+    ManyCalls,
+}
 
 /// The copies of an attempt.
 struct Copies {
     by_name: BTreeMap<Name, KeyCopy>,
+    /// All keys that match these patterns are among them.
+    patterns: Vec<Name>,
     /// How many more bytes may be copied.
     room: u64,
 }
 
+impl Transaction<'_> {
+    /// Whether a full participant must refuse effects that take memory. Scripts on copies do not
+    /// know of it, and get another run that does.
+    pub(super) fn effects_need_memory(&self) -> bool {
+        matches!(self.way, Way::OnCopies(_)) && self.has_script() && !self.lacks_memory
+    }
+}
+
 impl Attempt<'_, '_> {
-    pub(super) async fn run_on_copies(&mut self) -> Result<Vec<Vec<u8>>, Setback> {
+    /// Whether copies may be quicker than steps that have taken `elapsed` milliseconds so far.
+    pub(super) fn should_try_copies(&self, round_trips: u64, elapsed: u64) -> bool {
+        // The intents are a little older than the steps.
+        let is_slow = round_trips >= MANY_ROUND_TRIPS && elapsed > self.hold_time() * 9 / 10;
+        let holds_up_queue = round_trips > QUEUED_ROUND_TRIPS && self.waited > Some(LONG_WAIT);
+        self.transaction.way == Way::InPlace { has_tried_copies: false }
+            && (is_slow || holds_up_queue)
+    }
+
+    pub(super) async fn run_on_copies(
+        &mut self,
+        reason: CopyReason,
+    ) -> Result<Vec<Vec<u8>>, Setback> {
         let room = self.task.hub().config.proxy.max_copy_bytes.0;
-        if self.transaction.method == Method::Copies {
+        if reason == CopyReason::Required {
             return self.run_within(room).await;
         }
-        let is_quick = self.transaction.method == Method::QuickCopies;
-        match self.run_within(room.min(if is_quick { QUICK_BYTES } else { SMALL })).await {
+        match self.run_within(room.min(SMALL)).await {
             Err(Setback::Detour(Detour::Refused(why))) if why == TOO_MANY_BYTES => {}
-            // It has needed many runs to find its keys.
-            Err(Setback::Fatal(Failure::Refused(why))) if why == TOO_LONG => {}
+            // All participants together have too much, or it has needed many runs to find its keys.
+            // One run that takes too long is final, since steps would take even longer.
+            Err(Setback::Fatal(Failure::Refused(why)))
+                if why == TOO_MANY_BYTES || why == TOO_LONG => {}
             Err(Setback::Detour(Detour::Lost)) if self.was_too_slow() => {}
             result => return result,
         }
-        if is_quick {
-            return Err(self.fall_back(Method::Steps));
-        }
-        if !self.may_hold_longer() {
-            return Err(Failure::refused(TOO_LONG).into());
-        }
-        Err(self.fall_back(Method::LongSteps))
+        Err(self.transaction.switch_to(Way::InPlace { has_tried_copies: true }))
     }
 
     /// Runs the calls on copies of at most `room` bytes.
     async fn run_within(&mut self, room: u64) -> Result<Vec<Vec<u8>>, Setback> {
-        let limits = self.task.hub().config.proxy.clone();
-        let mut copies = Copies { by_name: BTreeMap::new(), room };
+        let mut copies = Copies { by_name: BTreeMap::new(), patterns: Vec::new(), room };
         let mut copied = self.copied_calls();
         self.hold_and_copy(&copied, &mut copies).await?;
-        let deadline = self.task.now().plus(limits.max_hold_time.into());
+        let deadline = self.task.now().plus(self.hold_time());
         // A script may make the names of its keys from random numbers, or from the time.
         let (seed, mut now, mut runs) = (self.task.shared.engine.random(), None, 0);
         loop {
             runs += 1;
-            if runs > QUICK_RUNS && self.transaction.method == Method::QuickCopies {
-                return Err(Failure::refused(TOO_LONG).into());
-            }
             if runs == FRESH_RUNS + 1 {
                 now = Some(self.task.hub().unix.0);
             }
@@ -82,37 +108,71 @@ impl Attempt<'_, '_> {
                     return self.apply(&copied, &replies, effects, events).await;
                 }
                 Response::Needs { keys, patterns, is_wide } => {
-                    let transaction = &mut *self.transaction;
-                    transaction.reached.extend(keys);
-                    transaction.patterns.extend(patterns.iter().cloned());
-                    transaction.copies_all |= is_wide;
-                    if transaction.reached.len() > limits.max_keys as usize {
+                    let undeclared = &mut self.transaction.undeclared;
+                    undeclared.extend(keys);
+                    if undeclared.len() > self.task.hub().config.proxy.max_keys as usize {
                         return Err(Failure::refused(TOO_MANY_KEYS).into());
                     }
-                    if is_wide && !std::mem::replace(&mut transaction.is_wide, true) {
-                        return Err(Detour::NeedsCopies.into());
+                    if is_wide {
+                        self.transaction.require_all_keys()?;
                     }
                     copied = self.copied_calls();
                     self.copy_more(self.copied_keys(&copied), patterns, &mut copies).await?;
+                }
+                Response::Detour(Detour::NeedsSubscribers(channels)) => {
+                    self.transaction.search.count_subscribers(self.task, channels).await;
                 }
                 _ => return Err(lost_link().into()),
             }
         }
     }
 
-    /// Takes the intents in order, with the copies that are known to be needed.
+    /// For each call, whether it runs on copies: it must, or it shares a key with one that does.
+    fn copied_calls(&self) -> Vec<bool> {
+        let calls = &self.transaction.calls;
+        if self.transaction.is_wide() {
+            return vec![true; calls.len()];
+        }
+        let keys: Vec<Vec<Name>> = calls.iter().map(Call::keys).collect();
+        let mut copied: Vec<bool> = calls.iter().map(|call| !self.has_pieces(call)).collect();
+        let mut users = BTreeMap::<&Name, Vec<usize>>::new();
+        for (at, of_call) in keys.iter().enumerate() {
+            of_call.iter().for_each(|key| users.entry(key).or_default().push(at));
+        }
+        let of_copied = keys.iter().zip(&copied).filter(|(_, is_copied)| **is_copied);
+        let mut open: Vec<&Name> = of_copied.flat_map(|(keys, _)| keys).collect();
+        open.extend(&self.transaction.undeclared);
+        while let Some(key) = open.pop() {
+            for at in users.remove(key).unwrap_or_default() {
+                if !std::mem::replace(&mut copied[at], true) {
+                    open.extend(&keys[at]);
+                }
+            }
+        }
+        copied
+    }
+
+    /// The keys of which a run of the `copied` calls needs copies.
+    fn copied_keys(&self, copied: &[bool]) -> BTreeSet<Name> {
+        let calls = self.transaction.calls.iter().zip(copied).filter(|(_, is_copied)| **is_copied);
+        let declared = calls.flat_map(|(call, _)| call.keys());
+        declared.chain(self.transaction.undeclared.iter().cloned()).collect()
+    }
+
+    /// Takes the intents, with the copies that are known to be needed.
     async fn hold_and_copy(&mut self, copied: &[bool], copies: &mut Copies) -> Result<(), Setback> {
         self.connect().await?;
         let wanted = self.copied_keys(copied);
-        for node in self.nodes() {
-            let mut lock = self.checked_lock_for(node);
-            lock.copies = lock.keys.iter().filter(|key| wanted.contains(key)).cloned().collect();
-            lock.patterns = self.transaction.patterns.iter().cloned().collect();
-            lock.copy_bytes = copies.room;
-            let granted = self.lock(node, &lock).await?;
-            self.keep(node, granted.copies, copies);
+        let copy_bytes = copies.room;
+        let found = self.hold(|attempt, node| {
+            let lock = attempt.checked_lock_for(node);
+            let copies = lock.keys.iter().filter(|key| wanted.contains(key)).cloned().collect();
+            Lock { copies, copy_bytes, ..lock }
+        });
+        for (node, copy) in found.await? {
+            self.keep_copy(node, copy, copies)?;
         }
-        if self.transaction.is_wide { self.check_coverage() } else { Ok(()) }
+        Ok(())
     }
 
     /// Holds and copies further keys, without waiting for any.
@@ -130,34 +190,47 @@ impl Attempt<'_, '_> {
             by_node.entry(node).or_default();
         }
         for (node, keys) in by_node {
-            let extends = self.participant(node).link.is_some();
+            let slot = keys.first().map_or(Slot::MIN, Name::slot);
             let lock = Lock {
+                id: self.id,
+                extends: self.add_participant(node, slot).await?,
                 keys: keys.clone(),
                 copies: keys,
                 patterns: patterns.clone(),
                 copy_bytes: copies.room,
                 is_wide: !patterns.is_empty(),
-                extends,
-                watched: 0,
-                ..self.lock_for(node, self.transaction.writes)
+                is_exclusive: self.transaction.writes,
+                ..Lock::default()
             };
-            let ticket = self.ask_lock(node, &lock).await?;
-            let response = self.task.response(ticket).await;
-            let Some(granted) = self.granted(node, response)? else {
-                return Err(self.transaction.retreat());
+            let found = match self.task.response(self.ask_lock(node, &lock)).await {
+                Ok(Response::Locked { copies, .. }) => copies,
+                Ok(Response::Detour(Detour::Busy | Detour::Queued)) => {
+                    return Err(self.transaction.retreat());
+                }
+                Ok(Response::Detour(detour)) => return Err(detour.into()),
+                Ok(_) | Err(Lost) => return Err(lost_link().into()),
             };
-            self.keep(node, granted.copies, copies);
+            found.into_iter().try_for_each(|copy| self.keep_copy(node, copy, copies))?;
         }
+        copies.patterns.extend(patterns);
         Ok(())
     }
 
-    fn keep(&mut self, node: NodeId, found: Vec<KeyCopy>, copies: &mut Copies) {
-        for copy in found {
-            copies.room = copies.room.saturating_sub(copy.payload.len() as u64);
-            self.task.count(|stats| &stats.copied_bytes, copy.payload.len() as u64);
-            self.places.insert(copy.name.clone(), node);
-            copies.by_name.insert(copy.name.clone(), copy);
+    fn keep_copy(
+        &mut self,
+        node: NodeId,
+        copy: KeyCopy,
+        copies: &mut Copies,
+    ) -> Result<(), Failure> {
+        let bytes = copy.payload.len() as u64;
+        self.task.count(|stats| &stats.copied_bytes, bytes);
+        self.places.insert(copy.name.clone(), node);
+        // A pattern may match a key that has been copied before.
+        if copies.by_name.insert(copy.name.clone(), copy).is_none() {
+            let room = copies.room.checked_sub(bytes);
+            copies.room = room.ok_or_else(|| Failure::refused(TOO_MANY_BYTES))?;
         }
+        Ok(())
     }
 
     /// Has a participant run the `copied` calls: this node's primary, if that is one.
@@ -167,23 +240,27 @@ impl Attempt<'_, '_> {
         copies: &Copies,
         (seed, now): (u64, Option<u64>),
     ) -> Result<Response, Setback> {
-        let (task, own) = (self.task, home(self.view));
-        let node = if self.participants.contains_key(&own) { own } else { self.nodes()[0] };
+        let (task, node) = (self.task, self.nearest_shard());
         let lane = task.hub().script_lane(node);
         let link = task.link(node, lane).await.map_err(|why| why.detour(node))?;
         let calls = self.transaction.calls.iter().zip(copied).filter(|(_, is_copied)| **is_copied);
         let evaluation = Evaluation {
             calls: calls.map(|(call, _)| call.clone()).collect(),
             copies: copies.by_name.values().cloned().collect(),
-            patterns: self.transaction.patterns.iter().cloned().collect(),
-            is_wide: self.transaction.is_wide && !copied.contains(&false),
+            patterns: copies.patterns.clone(),
+            is_wide: self.transaction.is_wide(),
             seed,
             now,
         };
         // The copies' reads are tracked at their owners, so this lane needs no session.
         let mut runner = task.clone();
         (runner.caller.is_kept, runner.caller.tracks) = (false, false);
-        match runner.response(runner.ask(link, &[], Verb::Evaluate(Cow::Owned(evaluation)))).await {
+        let lacks_memory = self.transaction.lacks_memory;
+        let conditions = Conditions { lacks_memory, ..self.transaction.search.conditions() };
+        let verb = Verb::Evaluate(Cow::Owned(evaluation));
+        task.count(|stats| &stats.runs_on_copies, 1);
+        match runner.response(runner.ask_under(link, &[], verb, &conditions)).await {
+            Ok(response @ Response::Detour(Detour::NeedsSubscribers(_))) => Ok(response),
             Ok(Response::Detour(detour)) => Err(self.transaction.prepare_for(node, detour).await),
             Ok(response) => Ok(response),
             Err(Lost) => Err(lost_link().into()),
@@ -206,22 +283,29 @@ impl Attempt<'_, '_> {
     ) -> Result<Vec<Vec<u8>>, Setback> {
         let last = self.last_anchored();
         // A script without keys may publish. Nobody looks for a part that is decided alone.
-        self.anchor(last, tessera_slot::Slot::MIN);
+        self.anchor(last, Slot::MIN);
         // A read can only have seen keys expire, which their owners see by themselves.
         for effect in effects.into_iter().filter(|_| self.transaction.writes).collect::<Vec<_>>() {
             let node = match effect.keys().first() {
                 Some(key) => self.place_of(key, &effect).ok_or(Detour::Lost)?,
                 None if name(&effect) == "publish" => last,
                 None => {
-                    self.participants.values_mut().for_each(|it| it.calls.push(effect.clone()));
+                    self.participants.values_mut().for_each(|it| it.effects.push(effect.clone()));
                     continue;
                 }
             };
-            self.assign(node, effect);
+            self.participant(node).effects.push(effect);
         }
-        let plan = Plan::new(self, copied);
         self.assign_events(events);
+        let mut of_copies = reply::elements(replies);
+        let mut plan = Vec::new();
+        for (call, is_copied) in Arc::clone(&self.transaction.calls).iter().zip(copied) {
+            plan.push(match is_copied {
+                true => Planned::known(of_copies.next().ok_or_else(lost_link)?.to_vec()),
+                false => self.assign_pieces(call, last),
+            });
+        }
         self.commit().await?;
-        Ok(plan.replies(self, reply::elements(replies).map(<[u8]>::to_vec).collect())?)
+        Ok(plan.iter().map(|planned| self.reply_to(planned)).collect::<Result<_, _>>()?)
     }
 }

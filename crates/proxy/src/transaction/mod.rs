@@ -1,17 +1,16 @@
 //! Commands and transactions whose keys are on several shards.
 //!
-//! An *attempt* takes an intent at each participant, in the order of their ids, so no two wait for
-//! each other. Then it commits in two phases (`commit.rs`). It gives everything back at any detour,
-//! and the next attempt has a new id. What the participants do depends on the calls:
+//! An *attempt* takes an intent at each participant (`intents.rs`), finds out what each has to do,
+//! and commits that in two phases (`commit.rs`). It gives everything back at any detour, and the
+//! next attempt has a new id.
 //!
-//! | calls | how | file |
+//! | calls | way | files |
 //! | --- | --- | --- |
-//! | of one node each, or MGET, MSET, DEL and their like | each node runs its pieces | `plan.rs` |
-//! | of a pipeline | the same, without waiting for keys | `batch.rs` |
-//! | LMOVE, SMOVE, the pops of several keys, XREADGROUP | a look, then such pieces | `guide.rs` |
-//! | scripts, and transactions with any other call | tentative steps, then their effects | `steps.rs` |
-//! | SINTER, RENAME and others that combine values | a dry run, as one of the steps | `combine.rs` |
-//! | any of the last two that cannot run in steps | a run on copies, then its effects | `copies.rs` |
+//! | with known keys | each owner runs its pieces | `known.rs`, `pieces.rs`, `combine.rs` |
+//! | scripts | each command runs tentatively at its owner | `script.rs` |
+//! | that can do neither ([`CopyReason`]) | they run on copies of their keys | `copies.rs` |
+//!
+//! The first two share `steps.rs`. The commands of a pipeline commit together in `batch.rs`.
 
 mod attempt;
 pub(crate) mod batch;
@@ -19,44 +18,64 @@ mod combine;
 mod commit;
 mod copies;
 pub(crate) mod guide;
-mod plan;
+mod intents;
+mod known;
+mod pieces;
 mod script;
 mod steps;
-mod wide;
 
 pub(crate) use commit::seek;
-pub(crate) use plan::Merge;
+pub(crate) use pieces::Merge;
 pub(crate) use script::ScriptQueue;
 
+use crate::cancellation::Wait;
 use crate::hub::Watch;
 use crate::link::Unreachable;
 use crate::search::Search;
-use crate::task::{Failure, Lost, Task, home, is_script, lost_link, writes};
+use crate::task::{Failure, Lost, Task, home, is_script, lost_link, primaries, writes};
 use crate::{everywhere, foreign, reply};
 use attempt::Attempt;
-use guide::Guide;
+use copies::CopyReason;
 use std::collections::{BTreeMap, BTreeSet};
-use tessera_engine::wire::{Call, Detour, Name, Origin, Response, TOO_LONG, TOO_MANY_KEYS, Verb};
+use std::sync::Arc;
+use tessera_engine::wire::{
+    Call, Detour, Name, OUT_OF_MEMORY, Origin, Response, TOO_LONG, TOO_MANY_KEYS, Verb,
+};
 use tessera_slot::NodeId;
 
 /// A transaction is too large if its intents run out so often. Once may be a fault of a node.
-const OVERRUNS: u32 = 3;
+const MOST_OVERRUNS: u32 = 3;
+/// After so many conflicts over undeclared keys a transaction holds all keys, which ends them.
+const MOST_CONFLICTS: u32 = 8;
 
-/// After so many retreats a transaction holds all keys, which cannot fail again.
-const RETREATS: u32 = 8;
-
-/// How a transaction runs whose calls are not just the sums of their pieces.
+/// How the calls of a transaction run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Method {
-    Steps,
-    /// A participant is of an older release, or a command cannot be a step.
-    Copies,
-    /// It has many steps, and its keys are contended. Quick copies would shorten the queue.
-    QuickCopies,
-    /// Its steps have taken too long. Copies need few round trips, and help if they are small.
-    SmallCopies,
-    /// Copies have not helped either, so the steps renew their intents.
-    LongSteps,
+enum Way {
+    /// At the owners of their keys.
+    InPlace {
+        has_tried_copies: bool,
+    },
+    OnCopies(CopyReason),
+}
+
+/// The keys that a transaction holds.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Reach {
+    /// The keys that its calls declare. If one node has them all, it needs no intents.
+    Declared,
+    /// Also those that its scripts have used. So many attempts have found a further key taken.
+    Undeclared { conflicts: u32 },
+    /// All keys of the cluster. So many attempts have not got them in time.
+    All { late_attempts: u32 },
+}
+
+/// The course of a transaction so far, for the counters.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum History {
+    OneShard,
+    SeveralShards,
+    /// It has also waited for keys, or started again.
+    Contended,
 }
 
 /// Why an attempt has ended without replies.
@@ -82,43 +101,33 @@ impl From<Failure> for Setback {
 /// Calls that take effect as one, and what their attempts have found out.
 struct Transaction<'t> {
     task: &'t Task,
-    calls: Vec<Call>,
+    calls: Arc<Vec<Call>>,
     watches: BTreeMap<Name, Watch>,
-    /// It is a MULTI, and not one command.
-    is_multi: bool,
     writes: bool,
     search: Search,
-    /// A script has reached for keys of other nodes.
-    needs_copies: bool,
-    method: Method,
-    has_tried_quick_copies: bool,
-    /// The keys and the patterns that scripts have reached for.
-    reached: BTreeSet<Name>,
-    patterns: BTreeSet<Name>,
-    /// It holds all keys of the cluster; and its runs on copies may use all.
-    is_wide: bool,
-    copies_all: bool,
-    /// How often it has had to give way for a further key.
-    retreats: u32,
+    way: Way,
+    reach: Reach,
+    history: History,
+    /// The keys that scripts have used without declaring them.
+    undeclared: BTreeSet<Name>,
+    /// A participant is full, so scripts follow the rules for a full server.
+    lacks_memory: bool,
     /// How often its intents have run out while it was at work.
     overruns: u32,
-    /// How often it has not got its intents on all keys in time.
-    late_attempts: u32,
-    /// It has taken intents; and it has waited for keys, or begun anew.
-    has_spanned: bool,
-    has_conflict: bool,
 }
 
-/// Runs one command as a transaction.
+/// Runs one command as a transaction. `has_reached`: its script has used keys of other nodes.
 pub(crate) async fn one(
     task: &Task,
     call: &Call,
     search: Search,
-    needs_copies: bool,
+    has_reached: bool,
 ) -> Result<Vec<u8>, Failure> {
     let mut transaction = Transaction::new(task, vec![call.clone()], BTreeMap::new());
-    (transaction.is_multi, transaction.search, transaction.needs_copies) =
-        (false, search, needs_copies);
+    transaction.search = search;
+    if has_reached {
+        transaction.leave_shard();
+    }
     transaction.run().await?.pop().ok_or(Failure::RepliesLost)
 }
 
@@ -133,70 +142,126 @@ pub(crate) async fn multi(
 
 impl<'t> Transaction<'t> {
     fn new(task: &'t Task, calls: Vec<Call>, watches: BTreeMap<Name, Watch>) -> Transaction<'t> {
+        let is_wide = calls.iter().any(Call::uses_all_keys);
         Transaction {
             task,
             writes: calls.iter().any(writes),
-            is_wide: calls.iter().any(Call::uses_all_keys),
-            calls,
+            calls: Arc::new(calls),
             watches,
-            is_multi: true,
             search: Search::default(),
-            needs_copies: false,
-            method: Method::Steps,
-            has_tried_quick_copies: false,
-            reached: BTreeSet::new(),
-            patterns: BTreeSet::new(),
-            copies_all: false,
-            retreats: 0,
+            way: Way::InPlace { has_tried_copies: false },
+            reach: if is_wide { Reach::All { late_attempts: 0 } } else { Reach::Declared },
+            history: History::OneShard,
+            undeclared: BTreeSet::new(),
+            lacks_memory: false,
             overruns: 0,
-            late_attempts: 0,
-            has_spanned: false,
-            has_conflict: false,
         }
+    }
+
+    fn is_wide(&self) -> bool {
+        matches!(self.reach, Reach::All { .. })
+    }
+
+    fn has_script(&self) -> bool {
+        self.calls.iter().any(is_script)
     }
 
     async fn run(mut self) -> Result<Vec<Vec<u8>>, Failure> {
         let result = loop {
-            let detour = match self.attempt().await {
+            let followed = match self.attempt_in_turn().await {
                 Ok(replies) => break Ok(replies),
-                Err(Setback::Fatal(failure)) => break Err(failure),
-                Err(Setback::Detour(detour)) => detour,
+                Err(Setback::Fatal(failure)) => Err(failure),
+                Err(Setback::Detour(detour)) => self.follow(detour).await,
             };
-            self.needs_copies |= detour == Detour::NeedsCopies;
-            self.has_conflict |= matches!(detour, Detour::Busy | Detour::Queued | Detour::Lost);
-            if self.has_lost_watch(&detour) {
-                break Err(Failure::Changed);
-            }
-            if let Err(failure) = self.search.follow(self.task, detour).await {
+            if let Err(failure) = followed {
                 break Err(failure);
             }
         };
-        self.task.count(|stats| &stats.transactions, self.has_spanned.into());
-        self.task.count(|stats| &stats.conflicts, (self.has_spanned && self.has_conflict).into());
+        self.task.count(|stats| &stats.transactions, (self.history != History::OneShard).into());
+        self.task.count(|stats| &stats.conflicts, (self.history == History::Contended).into());
         result
     }
 
-    /// Ends an attempt that has found a further key taken.
+    /// Prepares the next attempt.
+    async fn follow(&mut self, detour: Detour) -> Result<(), Failure> {
+        match &detour {
+            _ if self.has_lost_watch(&detour) => return Err(Failure::Changed),
+            Detour::Refused(why)
+                if why == OUT_OF_MEMORY && self.has_script() && !self.lacks_memory =>
+            {
+                self.lacks_memory = true;
+                return Ok(());
+            }
+            Detour::NeedsCopies => self.leave_shard(),
+            Detour::NeedsSubscribers(_) if self.search.has_counted_often() => self.leave_shard(),
+            Detour::Busy | Detour::Queued | Detour::Lost if self.history != History::OneShard => {
+                self.history = History::Contended;
+            }
+            _ => {}
+        }
+        self.search.follow(self.task, detour).await
+    }
+
+    /// One node cannot run the calls, even if it has all declared keys.
+    fn leave_shard(&mut self) {
+        if self.reach == Reach::Declared {
+            self.reach = Reach::Undeclared { conflicts: 0 };
+        }
+    }
+
+    /// Ends an attempt that has found an undeclared key taken.
     fn retreat(&mut self) -> Setback {
-        self.retreats += 1;
-        self.is_wide |= self.retreats >= RETREATS;
+        self.reach = match self.reach {
+            Reach::Declared => Reach::Undeclared { conflicts: 1 },
+            Reach::Undeclared { conflicts } if conflicts + 1 < MOST_CONFLICTS => {
+                Reach::Undeclared { conflicts: conflicts + 1 }
+            }
+            Reach::Undeclared { .. } => Reach::All { late_attempts: 0 },
+            all @ Reach::All { .. } => all,
+        };
         Detour::Lost.into()
+    }
+
+    /// Ends the attempt unless it holds all keys. The next one does.
+    fn require_all_keys(&mut self) -> Result<(), Setback> {
+        if self.is_wide() {
+            return Ok(());
+        }
+        self.reach = Reach::All { late_attempts: 0 };
+        Err(Detour::NeedsCopies.into())
+    }
+
+    /// Ends the attempt. The next one takes another way.
+    fn switch_to(&mut self, way: Way) -> Setback {
+        self.way = way;
+        Detour::NeedsCopies.into()
     }
 
     /// Whether a watched key is not where it is watched any more.
     fn has_lost_watch(&self, detour: &Detour) -> bool {
-        let mut hub = self.task.hub();
+        let hub = self.task.hub();
         self.watches.iter().any(|(name, watch)| match detour {
             Detour::Moved { slot, to } if name.slot() == *slot && *to != Some(watch.node) => true,
             Detour::Ask { keys, to } if keys.contains(name) && *to != watch.node => true,
             _ => {
-                let is_replaced = |view: &tessera_cluster::RoutingView| {
-                    !crate::task::primaries(view).any(|node| node == watch.node)
-                };
-                hub.links.epoch(watch.link).is_none()
+                let is_replaced = |view| !primaries(view).any(|node| node == watch.node);
+                hub.links.lane_of(watch.link).is_none()
                     || hub.view.as_deref().is_some_and(is_replaced)
             }
         })
+    }
+
+    /// Makes an attempt. The last one waits for other transactions that have taken too long, since
+    /// their large responses may have delayed each other.
+    async fn attempt_in_turn(&mut self) -> Result<Vec<Vec<u8>>, Setback> {
+        while self.overruns + 1 == MOST_OVERRUNS && self.task.hub().overrun_attempts > 0 {
+            self.search.pause(self.task, Wait::Keys, TOO_LONG.to_owned()).await?;
+        }
+        let has_overrun = usize::from(self.overruns > 0);
+        self.task.hub().overrun_attempts += has_overrun;
+        let result = self.attempt().await;
+        self.task.hub().overrun_attempts -= has_overrun;
+        result
     }
 
     async fn attempt(&mut self) -> Result<Vec<Vec<u8>>, Setback> {
@@ -207,36 +272,33 @@ impl<'t> Transaction<'t> {
             }
         }
         let mut names: BTreeSet<Name> = self.calls.iter().flat_map(Call::keys).collect();
-        names.extend(self.watches.keys().chain(&self.reached).cloned());
+        names.extend(self.watches.keys().chain(&self.undeclared).cloned());
         let mut places = BTreeMap::new();
         for name in names {
             let node = self.search.node(&view, &name)?;
             places.insert(name, node);
         }
         let first = places.values().next().copied().unwrap_or_else(|| home(&view));
-        if !self.is_wide && !self.needs_copies && places.values().all(|&node| node == first) {
+        if self.reach == Reach::Declared && places.values().all(|&node| node == first) {
             return self.run_at(first, &places).await;
         }
         if places.len() > self.task.hub().config.proxy.max_keys as usize {
             return Err(Failure::refused(TOO_MANY_KEYS).into());
         }
-        self.has_spanned = true;
-        let guide = self.calls.first().filter(|_| !self.is_multi).and_then(Guide::of);
-        let mut attempt = Attempt::new(self, &view, places);
-        let result = match guide {
-            Some(guide) => attempt.run_guided(guide).await,
-            None => attempt.run().await,
-        };
-        attempt.validate();
-        let is_retried = matches!(result, Err(Setback::Detour(_)));
-        debug_assert!(!(is_retried && attempt.is_deciding), "a transaction could commit twice");
-        if result.is_err() {
-            attempt.abort();
+        if self.history == History::OneShard {
+            self.history = History::SeveralShards;
         }
-        let is_lost = matches!(result, Err(Setback::Detour(Detour::Lost)));
-        let was_too_slow = is_lost && attempt.was_too_slow();
-        self.overruns += u32::from(was_too_slow);
-        if self.overruns == OVERRUNS {
+        let way = self.way;
+        let mut attempt = Attempt::new(self, &view, places);
+        let result = match way {
+            Way::InPlace { .. } => attempt.run_in_place().await,
+            Way::OnCopies(reason) => Box::pin(attempt.run_on_copies(reason)).await,
+        };
+        attempt.end(result.as_ref().err());
+        if matches!(result, Err(Setback::Detour(Detour::Lost))) && attempt.was_too_slow() {
+            self.overruns += 1;
+        }
+        if self.overruns == MOST_OVERRUNS {
             return Err(Failure::refused(TOO_LONG).into());
         }
         result
@@ -249,12 +311,13 @@ impl<'t> Transaction<'t> {
         places: &BTreeMap<Name, NodeId>,
     ) -> Result<Vec<Vec<u8>>, Setback> {
         let (task, asking) = (self.task, self.search.asking(node));
-        let is_slow = self.watches.is_empty() && self.calls.iter().any(is_script);
+        let is_slow = self.watches.is_empty() && self.has_script();
         let array = match task.link(node, task.lane(node, is_slow)).await {
             Ok(link) => {
                 let watched = self.watches.len() as u32;
                 let verb = Verb::Exec { calls: self.calls[..].into(), watched };
-                match task.response(task.ask(link, &asking, verb)).await {
+                let ticket = task.ask_under(link, &asking, verb, &self.search.conditions());
+                match task.response(ticket).await {
                     Ok(Response::Replies(array)) => array.into_vec(),
                     Ok(Response::Detour(detour)) => {
                         return Err(self.prepare_for(node, detour).await);
@@ -281,7 +344,9 @@ impl<'t> Transaction<'t> {
             && !everywhere::bring_script(self.task, node, digest).await
         {
             let names_it = |call: &&mut Call| is_script(call) && call.args().at(1) == &digest[..];
-            self.calls.iter_mut().filter(names_it).for_each(|it| it.origin = Origin::Coordinator);
+            for call in Arc::make_mut(&mut self.calls).iter_mut().filter(names_it) {
+                call.origin = Origin::Coordinator;
+            }
         }
         detour.into()
     }

@@ -60,6 +60,10 @@ impl Awaited {
             Awaited::Ping if line.starts_with(b"-ERR operation not permitted") => Ok(()),
             // A primary whose disk fails still has its data, and needs a replica to take over.
             Awaited::Ping if line.starts_with(b"-MISCONF") => Ok(()),
+            // A node at `maxclients` admits its replicas once they have shown what they are.
+            Awaited::Ping if config.node_id.is_some() && line.starts_with(b"-ERR max number") => {
+                Ok(())
+            }
             Awaited::Ping if line.starts_with(b"-LOADING") => Err(LinkFault::NotNow(text(line))),
             Awaited::Ping if !line.starts_with(b"+") => Err(LinkFault::Ping(text(line))),
             Awaited::Auth if line.starts_with(b"-") => Err(LinkFault::Auth(text(line))),

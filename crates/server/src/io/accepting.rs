@@ -81,13 +81,13 @@ impl IoThread {
         // A message of this very iteration may have left fewer of them.
         let Some(listener) = self.accepting.listeners.get(at) else { return };
         let config = &self.settings.config;
-        let places = match self.is_admin() {
+        let take_place = || match self.is_admin() {
             // At the limit, a new administrator displaces an earlier one.
-            true => (&self.server.admin_places, usize::MAX),
-            false => (&self.server.places, config.network.maxclients as usize),
+            true => self.server.admin_places.take(usize::MAX),
+            false => self.take_place(),
         };
         let keep = |new| accepted.push(new);
-        let failed = accept(listener, &self.server, config, places, ACCEPTS, keep).err();
+        let failed = accept(listener, &self.server, config, take_place, ACCEPTS, keep).err();
         for new in accepted {
             if self.is_admin() {
                 self.serve_admin(new);

@@ -125,6 +125,7 @@ impl Batch {
         } else {
             usize::MAX
         };
+        let is_screened = conn.place.is_reserved();
         self.has_listeners |= conn.session.takes_pushes();
         while self.requests.len() < BATCH && self.spans.len() < most_spans {
             if !conn.may_parse() {
@@ -143,7 +144,7 @@ impl Batch {
                     if conn.session.has_tracking() {
                         self.tracked.extend(prepared.first);
                     }
-                    if !conn.session.authenticated || conn.shares_input() {
+                    if !conn.session.authenticated || conn.shares_input() || is_screened {
                         // Requests after AUTH have other limits, and a shared buffer is not parsed.
                         return true;
                     }
@@ -223,6 +224,12 @@ impl IoThread {
             while taken < self.lists.ready.len() && self.batch.requests.len() < BATCH {
                 let index = self.lists.ready[taken];
                 taken += 1;
+                let is_screened =
+                    self.conns.get_mut(index).is_some_and(|it| it.place.is_reserved());
+                // Its last request must have run, and it may be listed twice.
+                if is_screened && (more.contains(&index) || !self.screen(index)) {
+                    continue;
+                }
                 let Some(conn) = self.conns.get_mut(index) else { continue };
                 let (is_import, spans) = (conn.session.brings_slots(), self.batch.spans.len());
                 // The source of a slot migration, or a coordinator, may have a higher limit.
@@ -289,10 +296,8 @@ impl IoThread {
         let stopwatch = self.stopwatch();
         let hooks = Hooks { others: None, stopwatch: &stopwatch };
         let (mut run, mut at, mut last) = (0, 0, 0);
-        while let Some(request) = self.batch.requests.get(at) {
-            if self.batch.row.ends_before(&request.prepared) {
-                self.next_row(&stopwatch, last, request.prepared);
-            }
+        while at < self.batch.requests.len() {
+            self.advance_row(&stopwatch, last, at);
             if self.batch.begins_pipeline(at)
                 && let count @ 1.. = self.run_pipeline(engine, &mut global, &hooks, at)
             {
@@ -306,11 +311,12 @@ impl IoThread {
             conn.begin_reply(engine, &mut self.spare);
             run += 1;
             if request.prepared.yields() && conn.session.runs_now(&request.prepared) {
-                if self.run_long(server, &mut global, at - 1, &stopwatch) {
-                    continue;
+                if !self.run_long(server, &mut global, at - 1, &stopwatch) {
+                    // Others have run meanwhile, and this batch is no more.
+                    return run;
                 }
-                // Others have run meanwhile, and this batch is no more.
-                return run;
+                self.pace_link(self.batch.requests[at - 1].conn, &mut global);
+                continue;
             }
             last = at - 1;
             let (args, session, reply) = conn.call(request, spans);
@@ -352,6 +358,17 @@ impl IoThread {
         }
         self.end_row(&stopwatch, last);
         run
+    }
+
+    /// After a request of a link: sends its responses if they are many, and stops it if they stay.
+    fn pace_link(&mut self, index: ConnId, global: &mut Option<SharedGuard<'_>>) {
+        let is_link = |conn: &&mut Conn| conn.session.is_link() && conn.may_run();
+        let Some(conn) = self.conns.get_mut(index).filter(is_link) else { return };
+        if conn.output.is_much() {
+            conn.report_buffers(&self.server.engine, &mut self.spare);
+            self.send_much(index, global);
+            self.note_held(index);
+        }
     }
 
     /// Sends what a client has been answered so far, with nothing locked. A client that has had its

@@ -36,7 +36,8 @@ pub(crate) enum State {
     Open,
     /// The client has had its share of this iteration: what follows waits for the next one.
     Resting,
-    /// Too many of its replies wait for their commit. It is not read from meanwhile.
+    /// Too many of its replies wait for their commit, or it forwards too much (`forwarding.rs`). It
+    /// is not read from meanwhile.
     Throttled,
     /// A command of this connection is about to be carried out outside the batch; what follows
     /// waits for it.
@@ -61,7 +62,7 @@ pub(crate) enum Flushed {
 /// A client's connection.
 pub(crate) struct Conn {
     socket: ClientSocket,
-    _place: Place,
+    pub(super) place: Place,
     pub(crate) session: Session,
     pub(crate) state: State,
     input: Input,
@@ -92,6 +93,8 @@ pub(crate) struct Conn {
     pub(super) has_hung_up: bool,
     /// Much of its input has piled up while a job waited for a shard.
     pub(super) has_delayed_input: bool,
+    /// Its large request waits for room in the budget.
+    pub(super) is_postponed: bool,
     /// A shutdown waits until this client of the proxy port has run all that it has sent.
     pub(super) finishes_pipeline: bool,
     /// The bytes of a link's notes, or of maintenance notifications, since the output was last
@@ -112,7 +115,7 @@ impl Conn {
         session.shared.is_wanted = !socket.is_encrypted();
         Conn {
             socket,
-            _place: place,
+            place,
             session,
             state: State::Open,
             input: Input::default(),
@@ -130,6 +133,7 @@ impl Conn {
             job: JobState::default(),
             has_hung_up: false,
             has_delayed_input: false,
+            is_postponed: false,
             finishes_pipeline: false,
             note_bytes: 0,
             sender: None,
@@ -372,9 +376,18 @@ impl Conn {
         self.input.large_size()
     }
 
-    /// Whether the unfinished request will have to wait if eviction is behind.
-    pub(super) fn is_sending_write(&self, engine: &Engine) -> bool {
-        engine.may_take_memory(self.input.unfinished())
+    /// The arguments of the unfinished request that have arrived.
+    pub(super) fn unfinished(&self) -> Args<'_> {
+        self.input.unfinished()
+    }
+
+    /// Reports the buffers of a connection that [forwards](Conn::forwards).
+    pub(super) fn report_buffers(&self, engine: &Engine, spare: &mut Spare) {
+        // The buffers that it has given up must not count as keys until they are freed.
+        spare.free_large(engine);
+        self.input.note(self.info());
+        self.output.note(self.info());
+        engine.forwarding.account(self.info());
     }
 
     /// Bytes of input which wait.

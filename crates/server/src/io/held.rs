@@ -80,7 +80,10 @@ impl IoThread {
         if !conn.output.held.is_empty() && !std::mem::replace(&mut conn.is_listed_held, true) {
             holding.conns.push(index);
         }
-        match (conn.state, conn.output.held.is_full(&holding.look().0)) {
+        let must_wait = conn.output.held.is_full(&holding.look().0)
+            || conn.is_postponed
+            || conn.is_backed_up(&self.server.engine, &self.settings.config);
+        match (conn.state, must_wait) {
             (State::Open, true) => conn.hold_up(State::Throttled),
             (State::Throttled, false) => {
                 conn.state = State::Resting;

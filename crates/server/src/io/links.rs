@@ -5,7 +5,7 @@
 //! this node is a pair of sockets, whose other end this thread serves as any client.
 
 use super::thread::{IoThread, LINKS};
-use crate::net::accept::{Accepted, Transport, keep_alive};
+use crate::net::accept::{Accepted, Place, Transport, keep_alive};
 use crate::net::outgoing::Route;
 use crate::net::socket::{ClientSocket, Received};
 use rustix::event::epoll::{self, EventData, EventFlags};
@@ -23,7 +23,7 @@ pub(super) const OWN_ADDRESS: &str = "proxy-port:0";
 
 struct Link {
     socket: ClientSocket,
-    /// At most one request of each client, of which so many bytes have left.
+    /// The requests of the clients' jobs, of which so many bytes have left.
     output: Vec<u8>,
     sent: usize,
     wants_write: bool,
@@ -51,23 +51,28 @@ pub(super) struct Links {
     /// The links that are to be flushed.
     dirty: Vec<LinkId>,
     input: Vec<u8>,
+    /// The bytes that the output buffers take.
+    pub(super) memory: usize,
 }
 
 impl Links {
     pub(super) fn queue(&mut self, id: LinkId, bytes: Vec<u8>) {
         let Some(link) = self.by_id.get_mut(&id) else { return };
+        self.memory -= link.output.capacity();
         if link.output.is_empty() {
             link.output = bytes;
-            return self.dirty.push(id);
+            self.dirty.push(id);
+        } else {
+            if link.sent > link.output.len() / 2 {
+                link.output.drain(..std::mem::take(&mut link.sent));
+            }
+            link.output.extend_from_slice(&bytes);
         }
-        if link.sent > link.output.len() / 2 {
-            link.output.drain(..std::mem::take(&mut link.sent));
-        }
-        link.output.extend_from_slice(&bytes);
+        self.memory += link.output.capacity();
     }
 
     pub(super) fn close(&mut self, id: LinkId) {
-        self.by_id.remove(&id);
+        self.memory -= self.by_id.remove(&id).map_or(0, |link| link.output.capacity());
     }
 }
 
@@ -108,7 +113,7 @@ impl IoThread {
     fn connect_to_myself(&mut self) -> io::Result<ClientSocket> {
         let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
         let (near, far) = socketpair(AddressFamily::UNIX, SocketType::STREAM, flags, None)?;
-        let place = self.server.places.take(usize::MAX).expect("there is no limit");
+        let place = Place::of_node();
         let (peer, local) = (OWN_ADDRESS.to_owned(), OWN_ADDRESS.to_owned());
         let transport = Transport::Unix;
         let served = self.serve(Accepted {
@@ -135,7 +140,7 @@ impl IoThread {
     /// A link's socket has bytes, or room, or has ended.
     pub(super) fn on_link(&mut self, id: LinkId, flags: EventFlags) {
         let Some(coordinator) = &mut self.coordinator else { return };
-        let Links { by_id, dirty, input } = &mut coordinator.links;
+        let Links { by_id, dirty, input, .. } = &mut coordinator.links;
         let Some(link) = by_id.get_mut(&id) else { return };
         // The end of a TLS handshake lets the output go too.
         if link.wants_write || !link.output.is_empty() {
@@ -147,7 +152,11 @@ impl IoThread {
         input.clear();
         input.reserve(CHUNK);
         let why = match link.socket.receive(input) {
-            Received::Bytes(_) => return coordinator.proxy.received(id, input),
+            Received::Bytes(_) => {
+                let _work = self.server.engine.forwarding.begin_work(self.index);
+                coordinator.proxy.received(id, input);
+                return coordinator.report(&self.server.engine, self.index);
+            }
             Received::Nothing => return dirty.push(id),
             Received::Faulty => link.socket.fault().map(ToString::to_string).unwrap_or_default(),
             Received::Gone => "the connection has ended".to_owned(),
@@ -160,7 +169,10 @@ impl IoThread {
             && let Some(id) = coordinator.links.dirty.pop()
         {
             let Some(link) = coordinator.links.by_id.get_mut(&id) else { continue };
-            let flushed = link.flush().and_then(|wants_write| {
+            coordinator.links.memory -= link.output.capacity();
+            let flushed = link.flush();
+            coordinator.links.memory += link.output.capacity();
+            let flushed = flushed.and_then(|wants_write| {
                 if std::mem::replace(&mut link.wants_write, wants_write) != wants_write {
                     let flags =
                         if wants_write { EventFlags::IN | EventFlags::OUT } else { EventFlags::IN };

@@ -310,7 +310,7 @@ impl Output {
     }
 
     /// Lets others see how much output waits.
-    fn note(&self, info: &ClientInfo) {
+    pub(super) fn note(&self, info: &ClientInfo) {
         info.buffers.reply_bytes.store(self.pending(), Relaxed);
         let room = self.queue_room + self.reply.buf.capacity() + self.shared.kept();
         info.buffers.reply_room.store(room, Relaxed);

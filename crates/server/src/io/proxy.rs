@@ -2,32 +2,27 @@
 //! back.
 //!
 //! A client has one job at a time. It is not read from while it has much input waiting, and its job
-//! pauses while it has much output. So neither a slow client nor a slow shard takes much memory.
+//! pauses while it has much output (`forwarding.rs`). So neither a slow client nor a slow shard
+//! takes much memory.
 //!
 //! Not here: what a job does (`tessera-proxy`), and the coordinator's sockets (`links.rs`).
 
 use super::conn::{Conn, State};
 use super::conns::ConnId;
 use super::drain::DrainStage;
+use super::forwarding::Allowance;
 use super::input::Parsed;
 use super::links::Links;
 use super::thread::IoThread;
 use crate::system::logging::limited;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use tessera_engine::{AckWait, Args, Iteration, Mode, Park, Work};
+use tessera_engine::{AckWait, Args, Engine, Iteration, Mode, Park, Work};
 use tessera_proxy::{Effect, JobResult, Proxy};
 use tessera_resp::Span;
 
-/// The most further commands of a job, and the most bytes of them.
+/// The most further commands of a job.
 const JOINED: usize = 1023;
-const JOINED_BYTES: usize = 256 << 10;
-/// A client with a job is not read from while so many bytes of its commands wait.
-const MUCH_INPUT: usize = 128 << 10;
-/// The same while the job waits for a shard. A hang-up shows only after the bytes before it.
-const MUCH_DELAYED_INPUT: usize = 16 << 20;
-/// Its job pauses while so many bytes of its replies wait.
-const MUCH_OUTPUT: usize = 1 << 20;
 
 /// A thread's coordinator.
 pub(super) struct Coordinator {
@@ -35,6 +30,19 @@ pub(super) struct Coordinator {
     pub(super) links: Links,
     effects: Vec<Effect>,
     spans: Vec<Span>,
+    /// A handle that can be used while the thread is borrowed. Cloning one in each iteration would
+    /// make all threads write to its counter.
+    engine: Option<Arc<Engine>>,
+    /// The bytes that it has last reported.
+    reported: usize,
+}
+
+impl Coordinator {
+    /// Reports its memory to the node's budget.
+    pub(super) fn report(&mut self, engine: &Engine, thread: usize) {
+        let bytes = self.proxy.memory() + self.links.memory;
+        engine.forwarding.report(thread, std::mem::replace(&mut self.reported, bytes), bytes);
+    }
 }
 
 /// The things that a client's job waits for, beside the shards.
@@ -50,8 +58,8 @@ pub(super) struct JobState {
 
 impl Conn {
     /// Whether the client's further commands can stay in the socket for now.
-    pub(super) fn has_enough_for_job(&self) -> bool {
-        let limit = if self.has_delayed_input { MUCH_DELAYED_INPUT } else { MUCH_INPUT };
+    pub(super) fn has_enough_for_job(&self, allowance: &Allowance) -> bool {
+        let limit = if self.has_delayed_input { allowance.delayed_input } else { allowance.input };
         // A client may send all its commands before it reads, and a blocked one may leave.
         matches!(self.state, State::Waiting(Park::Proxy { .. }))
             && !(self.job.is_blocked || self.job.lacks_room || self.ignores_input)
@@ -70,6 +78,8 @@ impl IoThread {
                 links: Links::default(),
                 effects: Vec::new(),
                 spans: Vec::new(),
+                engine: None,
+                reported: 0,
             })
         })
     }
@@ -84,6 +94,7 @@ impl IoThread {
         };
         if let Some(coordinator) = &mut self.coordinator {
             coordinator.proxy.advance(self.clock.steady, self.clock.now);
+            self.review_budget();
         } else if self.index == 0 && has_upkeep(self) {
             self.coordinator();
         }
@@ -91,18 +102,23 @@ impl IoThread {
 
     /// Gives the coordinator the job of a client that has been parked for it.
     pub(super) fn submit_job(&mut self, index: ConnId, park: Park) {
+        self.coordinator();
         if !park.runs_again() {
             self.join_pipeline(index, park);
         }
+        let engine = &self.server.engine;
         let Some(conn) = self.conns.get_mut(index) else { return };
         let Some(job) = self.server.engine.take_job(&mut conn.session) else { return };
         if IoThread::refuses_job(self.drain.stage, conn, &job) {
             return self.withdraw(index);
         }
-        let lacks_room = conn.output.pending() > MUCH_OUTPUT;
+        let lacks_room = !self.throttle.allowance.has_room(conn);
         let keeps_messages = matches!(job.work, Work::Listen(..));
         conn.job = JobState { is_blocked: false, lacks_room, keeps_messages };
-        self.coordinator().proxy.submit(job, !lacks_room);
+        let coordinator = self.coordinator.as_mut().expect("it was made above");
+        coordinator.proxy.submit(job, !lacks_room);
+        coordinator.report(engine, self.index);
+        conn.report_buffers(engine, &mut self.spare);
     }
 
     /// Adds the client's next commands to its job, as far as they can travel with it.
@@ -114,8 +130,9 @@ impl IoThread {
             (&mut batch.hashes, &mut batch.slots, &self.waiting.wait_budget);
         let iteration = Iteration::apart(self.index, self.clock.now, config, budget, hashes, slots);
         let (mut joined, mut bytes) = (0, 0);
+        let work = self.server.engine.forwarding.begin_work(self.index);
         while joined < JOINED
-            && bytes < JOINED_BYTES
+            && bytes < self.throttle.allowance.job
             && conn.has_more_input()
             && !conn.shares_input()
         {
@@ -133,27 +150,41 @@ impl IoThread {
             conn.executed(start + len);
             (joined, bytes) = (joined + 1, bytes + len);
         }
+        if joined > 0 {
+            self.server.engine.report_job(&conn.session);
+        }
+        drop(work);
         conn.hold_up(State::Waiting(park));
         conn.info().activity.commands.fetch_add(joined as u64, Relaxed);
         spans.clear();
-        spans.shrink_to(JOINED_BYTES / size_of::<Span>());
+        spans.shrink_to(Allowance::FULL.job / size_of::<Span>());
         self.coordinator().spans = spans;
     }
 
     /// Lets the coordinator go on, and with it the clients whose jobs are done.
     #[inline]
     pub(super) fn run_coordinator(&mut self) {
-        while let Some(coordinator) = &mut self.coordinator {
-            let mut effects = std::mem::take(&mut coordinator.effects);
-            coordinator.proxy.poll(&mut effects);
+        let Some(coordinator) = &mut self.coordinator else { return };
+        let engine = coordinator.engine.take().unwrap_or_else(|| Arc::clone(&self.server.engine));
+        loop {
+            let work = engine.forwarding.begin_work(self.index);
+            let mut effects = std::mem::take(&mut self.coordinator().effects);
+            self.coordinator().proxy.poll(&mut effects);
             let is_idle = effects.is_empty();
             effects.drain(..).for_each(|effect| self.carry_out(effect));
             self.coordinator().effects = effects;
             if is_idle {
-                return self.flush_links();
+                self.flush_links();
+            }
+            let thread = self.index;
+            self.coordinator().report(&engine, thread);
+            drop(work);
+            if is_idle {
+                break;
             }
             self.run_ready();
         }
+        self.coordinator().engine = Some(engine);
     }
 
     fn carry_out(&mut self, effect: Effect) {
@@ -177,7 +208,7 @@ impl IoThread {
             }
             Effect::Delayed(client) => {
                 self.change_job(client, |_, conn| {
-                    conn.has_delayed_input = conn.input_bytes() > MUCH_INPUT
+                    conn.has_delayed_input = conn.input_bytes() > Allowance::FULL.input
                 });
             }
             Effect::Done { client, result } => {
@@ -190,6 +221,10 @@ impl IoThread {
                     JobResult::Exec(result) => conn.session.finish_exec(result),
                 });
                 self.write_kept(index);
+                self.throttle.end_job(index);
+                if let Some(conn) = self.conns.get_mut(index) {
+                    conn.report_buffers(&self.server.engine, &mut self.spare);
+                }
             }
             Effect::Recovery(text) => limited!(info, "{text}"),
             Effect::Warn(text) => limited!(warn, "{text}"),
@@ -205,6 +240,7 @@ impl IoThread {
         let Some(index) = self.conns.of_client(client) else { return };
         let Some(conn) = self.conns.get_mut(index) else { return };
         change(&mut self.spare, conn);
+        conn.report_buffers(&self.server.engine, &mut self.spare);
         if std::mem::take(&mut conn.ignores_input) {
             self.watch(index);
         }
@@ -227,7 +263,7 @@ impl IoThread {
 
     /// A client's job is done, or the client is gone.
     pub(super) fn end_job(server: &crate::server::Server, conn: &mut Conn) {
-        conn.has_delayed_input &= conn.input_bytes() > MUCH_INPUT;
+        conn.has_delayed_input &= conn.input_bytes() > Allowance::FULL.input;
         if std::mem::take(&mut conn.job).is_blocked {
             server.blocked_at_proxy.fetch_sub(1, Relaxed);
         }
@@ -235,9 +271,13 @@ impl IoThread {
 
     /// Lets a job go on whose client has taken its replies.
     #[inline]
-    pub(super) fn resume_job(coordinator: &mut Option<Box<Coordinator>>, conn: &mut Conn) {
+    pub(super) fn resume_job(
+        coordinator: &mut Option<Box<Coordinator>>,
+        conn: &mut Conn,
+        allowance: &Allowance,
+    ) {
         if conn.job.lacks_room
-            && conn.output.pending() <= MUCH_OUTPUT
+            && allowance.has_room(conn)
             && let Some(coordinator) = coordinator
         {
             conn.job.lacks_room = false;

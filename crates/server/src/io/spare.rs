@@ -2,6 +2,7 @@
 //! which answers may leave.
 
 use super::held::Holding;
+use tessera_engine::Engine;
 use tessera_replication::Sent;
 
 /// A buffer of so many bytes that a peer does not take is put by as it is, and is freed by another
@@ -66,8 +67,11 @@ impl Spare {
         self.small.len()
     }
 
-    /// The large ones, to be freed.
-    pub(super) fn take_large(&mut self) -> Vec<Vec<u8>> {
-        std::mem::take(&mut self.large)
+    /// Has another thread free the large ones.
+    #[inline]
+    pub(super) fn free_large(&mut self, engine: &Engine) {
+        if !self.large.is_empty() {
+            engine.keyspace.discards().buffers(std::mem::take(&mut self.large));
+        }
     }
 }

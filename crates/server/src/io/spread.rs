@@ -45,6 +45,7 @@ impl Conn {
     pub(super) fn may_change_thread(&self) -> bool {
         self.state == State::Open
             && self.sender.is_none()
+            && !self.place.is_reserved()
             && !self.is_listed_held
             && !(self.dirty || self.wants_write)
             && self.output.pending() == 0

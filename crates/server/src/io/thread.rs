@@ -5,6 +5,7 @@ use super::batch::Batch;
 use super::conn::{Conn, Flushed, State};
 use super::conns::{ConnId, Conns};
 use super::drain::{Drain, DrainStage};
+use super::forwarding::Throttle;
 use super::held::Holding;
 use super::large_writes::LargeWrites;
 use super::linger::Lingering;
@@ -13,7 +14,7 @@ use super::mailbox::{Mailbox, Message};
 use super::proxy::Coordinator;
 use super::spare::{KEEP_BUFFER, Spare, UncountedTraffic};
 use super::waiting::Waiting;
-use crate::net::accept::{Accepted, Listener, Transport};
+use crate::net::accept::{Accepted, Listener, Place, PlaceKind, Transport};
 use crate::net::socket::Received;
 use crate::server::Server;
 use crate::system::logging::limited;
@@ -60,6 +61,9 @@ pub(crate) struct IoThread {
     pub(super) waiting: Waiting,
     pub(super) budget: Budget,
     pub(super) large_writes: LargeWrites,
+    pub(super) throttle: Throttle,
+    /// The connections that have places beyond `maxclients`.
+    pub(super) reserved: Vec<ConnId>,
     pub(super) batch: Batch,
     pub(super) long: LongCommands,
     /// Connections that are closed in one direction.
@@ -216,6 +220,8 @@ impl IoThread {
             spare,
             pace: Pace::default(),
             large_writes: LargeWrites::default(),
+            throttle: Throttle::default(),
+            reserved: Vec::new(),
             coordinator: None,
         };
         thread.listen(Transport::Tcp, listeners)?;
@@ -330,11 +336,17 @@ impl IoThread {
         self.flush_dirty();
         self.server.note_parked(self.index, self.parked_count());
         self.look_at_held();
+        if self.throttle.has_large_requests() {
+            self.review_large_requests();
+        }
+        if !self.reserved.is_empty() {
+            self.review_reserved();
+        }
         self.look_at_client_memory();
         if self.clock.steady >= self.pace.next_scan {
             self.scan();
         }
-        self.free_elsewhere(Vec::new());
+        self.spare.free_large(&self.server.engine);
         self.count_sent();
         if self.has_more_mail() {
             self.wake_itself();
@@ -434,7 +446,8 @@ impl IoThread {
         }
         // A writer that waits for eviction must not fill the memory with its requests instead.
         let lacks_memory = matches!(conn.state, State::Waiting(Park::Memory { .. }));
-        if conn.has_enough_for_job() || lacks_memory && !conn.ignores_input {
+        if conn.has_enough_for_job(&self.throttle.allowance) || lacks_memory && !conn.ignores_input
+        {
             conn.ignores_input = true;
             return self.watch(index);
         }
@@ -443,7 +456,10 @@ impl IoThread {
             return;
         }
         let before = conn.input_bytes();
-        let outcome = conn.read(&mut self.spare);
+        let outcome = match conn.forwards() {
+            true => conn.read_forwarded(&self.server.engine, self.index, &mut self.spare),
+            false => conn.read(&mut self.spare),
+        };
         if is_new && !conn.is_handshaking() {
             conn.greet(&self.server, &self.settings.config, self.index, self.clock.now);
         }
@@ -588,6 +604,7 @@ impl IoThread {
             // The first reply to a client that has closed must not stop the rest of its pipeline.
             accepted.socket.discard_when_broken();
         }
+        let is_applicant = accepted.place.is_reserved();
         let conn = Conn::new(accepted.socket, accepted.place, session, self.clock.steady);
         let index = self.conns.add(conn);
         info.place.store(index.place(), Relaxed);
@@ -603,6 +620,9 @@ impl IoThread {
         }
         self.server.engine.clients.add(info);
         self.server.engine.stats.thread(self.index).bump(|stats| &stats.connections, 1);
+        if is_applicant {
+            self.add_applicant(index);
+        }
         Some(index)
     }
 
@@ -644,7 +664,16 @@ impl IoThread {
             };
         }
         self.server.engine.clients.account(conn.info());
-        IoThread::resume_job(&mut self.coordinator, conn);
+        if conn.forwards() {
+            conn.report_buffers(&self.server.engine, &mut self.spare);
+            IoThread::resume_job(&mut self.coordinator, conn, &self.throttle.allowance);
+        }
+        if conn.place.kind != PlaceKind::Node
+            && self.server.cluster.is_some()
+            && conn.session.is_node()
+        {
+            conn.place = Place::of_node();
+        }
         let wants_write = flushed == Flushed::Part;
         let has_holds = !conn.output.held.is_empty() || conn.state == State::Throttled;
         if wants_write != conn.wants_write {
@@ -717,17 +746,12 @@ impl IoThread {
             self.server.note_sender_thread(self.index, !self.lists.senders.is_empty());
             conn.note_sender(&mut self.spare);
         }
-        let large = conn.take_large_buffers();
-        self.free_elsewhere(large);
+        self.reserved.retain(|&reserved| reserved != index);
+        self.throttle.forget(index);
+        conn.take_large_buffers().into_iter().for_each(|buffer| self.spare.free(buffer));
+        self.spare.free_large(&self.server.engine);
+        self.server.engine.forwarding.account_as(conn.info(), 0);
         Some(conn)
-    }
-
-    /// Has large buffers freed by another thread: these, and those that this one has spare.
-    fn free_elsewhere(&mut self, mut buffers: Vec<Vec<u8>>) {
-        buffers.append(&mut self.spare.take_large());
-        if !buffers.is_empty() {
-            self.server.engine.keyspace.discards().buffers(buffers);
-        }
     }
 }
 

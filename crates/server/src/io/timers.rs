@@ -38,7 +38,8 @@ impl IoThread {
         if let Some(due) = self.coordinator.as_ref().and_then(|it| it.proxy.next_due()) {
             wait = wait.min(due.since(now));
         }
-        if !self.lists.senders.is_empty() {
+        if !self.lists.senders.is_empty() || self.throttle.has_postponed() || self.has_applicants()
+        {
             wait = wait.min(PARKED_WAIT);
         }
         if self.server.engine.waits.cleanups.is_pending() {
@@ -71,6 +72,7 @@ impl IoThread {
             let idle = self.clock.steady.since(conn.active_at);
             let is_client = conn.info().kind() == ClientKind::Normal
                 && !conn.info().options.monitors.load(Relaxed)
+                && !conn.is_postponed
                 && !matches!(conn.state, State::Waiting(_));
             let handshake = if conn.awaits_hello() { BEFORE_HANDSHAKE } else { HANDSHAKE };
             if timeout > 0 && is_client && idle > timeout {

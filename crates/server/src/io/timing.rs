@@ -50,6 +50,15 @@ impl IoThread {
         engine.log_call(&session.info, &self.settings.config, self.clock.now, &call);
     }
 
+    /// Begins another row if the present one ends before the next request.
+    #[inline]
+    pub(super) fn advance_row(&mut self, stopwatch: &Stopwatch, last: usize, next: usize) {
+        let prepared = &self.batch.requests[next].prepared;
+        if self.batch.row.ends_before(prepared) {
+            self.next_row(stopwatch, last, *prepared);
+        }
+    }
+
     /// Ends the row whose last request is at `last`, and begins one for another command.
     pub(super) fn next_row(&mut self, stopwatch: &Stopwatch, last: usize, next: Prepared) {
         self.end_row(stopwatch, last);

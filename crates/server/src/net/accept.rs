@@ -15,6 +15,9 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use tessera_config::Config;
 
+/// The error of a client beyond `maxclients`.
+pub(crate) const TOO_MANY_CLIENTS: &str = "ERR max number of clients reached";
+
 /// How many connections of clients there are, those on their way to their threads included.
 #[derive(Default)]
 pub(crate) struct Places(AtomicUsize);
@@ -24,16 +27,51 @@ impl Places {
     pub(crate) fn take(self: &Arc<Self>, limit: usize) -> Option<Place> {
         let more = |taken: usize| (taken < limit).then_some(taken + 1);
         self.0.fetch_update(Relaxed, Relaxed, more).ok()?;
-        Some(Place(Arc::clone(self)))
+        Some(Place { pool: Some(Arc::clone(self)), kind: PlaceKind::Client })
     }
 }
 
 /// A connection's place among the `maxclients`: from when it is accepted until it is closed.
-pub(crate) struct Place(Arc<Places>);
+pub(crate) struct Place {
+    pool: Option<Arc<Places>>,
+    pub(crate) kind: PlaceKind,
+}
+
+/// Whose a place is. All but the first are beyond `maxclients` (`io/places.rs`).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum PlaceKind {
+    Client,
+    Node,
+    /// The peer has not shown yet what it is.
+    Applicant,
+    /// It has been told that there are too many clients.
+    Refused,
+    Operator,
+}
+
+impl Place {
+    /// The place of a node of the cluster. Their number has no limit.
+    pub(crate) fn of_node() -> Place {
+        Place { pool: None, kind: PlaceKind::Node }
+    }
+
+    pub(crate) fn of_kind(mut self, kind: PlaceKind) -> Place {
+        self.kind = kind;
+        self
+    }
+
+    /// Whether it is one of the few that are kept for nodes and operators.
+    #[inline]
+    pub(crate) fn is_reserved(&self) -> bool {
+        !matches!(self.kind, PlaceKind::Client | PlaceKind::Node)
+    }
+}
 
 impl Drop for Place {
     fn drop(&mut self) {
-        self.0.0.fetch_sub(1, Relaxed);
+        if let Some(pool) = &self.pool {
+            pool.0.fetch_sub(1, Relaxed);
+        }
     }
 }
 
@@ -358,8 +396,8 @@ pub(crate) fn group_id(name: &str) -> Result<nix::unistd::Gid> {
     Ok(group.with_context(|| format!("there is no group '{name}'"))?.gid)
 }
 
-/// Accepts what waits at a listener, at most `limit` connections. There are to be at most `most`
-/// that have one of the `places`.
+/// Accepts what waits at a listener, at most `limit` connections. Those for which
+/// `take_place` finds none are refused.
 ///
 /// # Errors
 /// Why there is one more that cannot be accepted.
@@ -367,7 +405,7 @@ pub(crate) fn accept(
     listener: &Listener,
     server: &Server,
     config: &Arc<Config>,
-    (places, most): (&Arc<Places>, usize),
+    take_place: impl Fn() -> Option<Place>,
     limit: usize,
     mut serve: impl FnMut(Accepted),
 ) -> Result<(), Errno> {
@@ -383,7 +421,7 @@ pub(crate) fn accept(
             Err(error) => return Err(error),
         };
         let socket = Socket::from(fd);
-        if let Some(accepted) = welcome(socket, listener, server, config, places.take(most)) {
+        if let Some(accepted) = welcome(socket, listener, server, config, take_place()) {
             serve(accepted);
         }
     }
@@ -409,7 +447,7 @@ fn welcome(
         }
     };
     let Some(place) = place else {
-        refuse(socket, "-ERR max number of clients reached\r\n");
+        refuse(socket, &format!("-{TOO_MANY_CLIENTS}\r\n"));
         return None;
     };
     if let Some(file) = &listener.unix {

@@ -363,6 +363,9 @@ fn raise_descriptor_limit(config: &mut Config, warnings: &mut Vec<String>) -> Re
     let wanted = config.network.maxclients;
     let (raised, few) = descriptors::raise(wanted, config.network.io_threads);
     raised.keep();
+    if config.cluster.enabled {
+        descriptors::raise_for_nodes();
+    }
     let Some(TooFew { clients, limit }) = few else { return Ok(()) };
     anyhow::ensure!(
         clients > 0,

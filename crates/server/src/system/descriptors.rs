@@ -61,6 +61,15 @@ pub(crate) fn raise(clients: u32, io_threads: u16) -> (Raised, Option<TooFew>) {
     (raised, (possible < clients).then_some(TooFew { clients: possible, limit }))
 }
 
+/// Raises the process' limit as far as the system allows. The connections between the nodes of a
+/// cluster do not count toward `maxclients`, and grow with its size.
+pub(crate) fn raise_for_nodes() {
+    const MOST: u64 = 1 << 20;
+    if let Ok((soft, hard)) = getrlimit(Resource::RLIMIT_NOFILE) {
+        let _ = setrlimit(Resource::RLIMIT_NOFILE, soft.max(hard.min(MOST)), hard);
+    }
+}
+
 /// How many clients so many descriptors are enough for: where they are few, a quarter of them is
 /// kept.
 fn clients_within(limit: u64, io_threads: u16) -> u32 {

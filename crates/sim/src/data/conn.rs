@@ -157,6 +157,8 @@ impl Node {
         let (bytes, must_close) = conn.release(&self.gate, ctx.now.mono);
         if let Some((_, response)) = self.request.as_mut().filter(|(of, _)| *of == link) {
             response.extend(bytes);
+        } else if let Some(replies) = self.timed_replies.get_mut(&link) {
+            replies.extend(bytes);
         } else if !bytes.is_empty() {
             ctx.out.push(Output::Send { link, bytes });
         }

@@ -46,6 +46,8 @@ pub(crate) struct Node {
     pub(crate) conns: BTreeMap<LinkId, Conn>,
     /// The connection of the operator's last request, and the reply so far.
     pub(crate) request: Option<(LinkId, Vec<u8>)>,
+    /// The replies so far of the connections whose pipelines are being timed.
+    pub(super) timed_replies: BTreeMap<LinkId, Vec<u8>>,
     pub(crate) receiver: Option<Receiver>,
     /// The snapshot under way, and the replicas that wait for the next one.
     pub(crate) job: Option<Job>,
@@ -140,6 +142,7 @@ impl Node {
             options,
             conns: BTreeMap::new(),
             request: None,
+            timed_replies: BTreeMap::new(),
             receiver: None,
             job: None,
             waiting: Vec::new(),

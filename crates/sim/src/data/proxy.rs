@@ -12,6 +12,7 @@ use crate::simulation::{Happening, Simulation};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use tessera_client::ReplyParser;
 use tessera_cluster::{Event, LinkId};
 use tessera_engine::{Args, Engine, Mail, Park};
 use tessera_proxy::{Effect, JobResult, Proxy};
@@ -95,10 +96,20 @@ impl Node {
         self.advance_coordinator(ctx);
         while let Some(coordinator) = &mut self.coordinator {
             let mut effects = Vec::new();
-            let batched = || self.engine.stats.thread(0).batched.load(Relaxed);
-            let before = batched();
+            let stats = self.engine.stats.thread(0);
+            let counts = &mut ctx.oracle.counts;
+            let counters = [
+                (&stats.batched, &mut counts.batched),
+                (&stats.conflicts, &mut counts.contended),
+                (&stats.spanning_scripts, &mut counts.scripts),
+                (&stats.dry_runs, &mut counts.dry_runs),
+                (&stats.runs_on_copies, &mut counts.runs_on_copies),
+            ];
+            let before = counters.each_ref().map(|(counter, _)| counter.load(Relaxed));
             coordinator.proxy.poll(&mut effects);
-            ctx.oracle.counts.batched += batched() - before;
+            for ((counter, count), before) in counters.into_iter().zip(before) {
+                *count += counter.load(Relaxed) - before;
+            }
             if effects.is_empty() {
                 return self.deliver_notes(ctx);
             }
@@ -196,6 +207,55 @@ impl Simulation {
         if self.is_running(host) && self.coordinator(host).is_some_and(|it| it.alarm == Some(now)) {
             self.with_node(host, |_, _| {});
         }
+    }
+
+    /// Sets `proxy-max-hold-time` on all running nodes, until they restart.
+    pub fn set_hold_time(&mut self, millis: u32) {
+        for node in self.hosts.iter().filter_map(|host| host.node()) {
+            let mut config = (*node.engine.config()).clone();
+            config.proxy.max_hold_time = millis;
+            node.engine.set_config(config);
+        }
+    }
+
+    /// Sends each pipeline over its own connection to a running host's proxy port, all at once.
+    /// Returns the milliseconds until each has had its replies, and the last of those.
+    ///
+    /// # Panics
+    /// If that takes more than a minute.
+    pub fn time_pipelines(
+        &mut self,
+        host: HostId,
+        pipelines: &[Vec<Vec<String>>],
+    ) -> Vec<(u64, tessera_client::Reply)> {
+        let mut links = Vec::new();
+        self.with_node(host, |node, ctx| {
+            for commands in pipelines {
+                let mut bytes = Vec::new();
+                commands.iter().for_each(|command| tessera_client::encode(&mut bytes, command));
+                let link = node.fresh_link();
+                node.timed_replies.insert(link, Vec::new());
+                node.accepted(link, ctx).session.be_proxied();
+                node.received(link, &bytes, ctx);
+                links.push((link, ReplyParser::default(), commands.len()));
+            }
+        });
+        let begun = self.now;
+        let mut results = vec![None; pipelines.len()];
+        while results.contains(&None) {
+            assert!(self.now - begun < 60_000, "replies are missing: {results:?}");
+            self.run_for(1);
+            let node = self.hosts[host].process.as_mut().and_then(|it| it.data.as_mut());
+            let replies = &mut node.expect("the host runs").timed_replies;
+            for ((link, parser, missing), result) in links.iter_mut().zip(&mut results) {
+                parser.feed(&replies.insert(*link, Vec::new()).unwrap_or_default());
+                while let Some(reply) = parser.next_reply().expect("a node speaks RESP") {
+                    *missing -= 1;
+                    *result = (*missing == 0).then_some((self.now - begun, reply));
+                }
+            }
+        }
+        results.into_iter().flatten().collect()
     }
 
     /// Whether a transaction holds keys at a running primary, or has left a decision there.

@@ -30,8 +30,19 @@ pub fn used_memory() -> usize {
 /// [`used_memory`], which may be below zero. Good for differences.
 #[inline]
 pub fn taken_by_thread() -> i64 {
-    let index = COUNTER.try_with(Cell::get).unwrap_or(COUNTERS - 1).min(COUNTERS - 1);
-    USED[index].load(Ordering::Relaxed)
+    taken_by(thread_counter())
+}
+
+/// The number of the counter behind [`taken_by_thread`], by which other threads can read it.
+#[inline]
+pub fn thread_counter() -> usize {
+    COUNTER.try_with(Cell::get).unwrap_or(COUNTERS - 1).min(COUNTERS - 1)
+}
+
+/// The value of the counter with this number.
+#[inline]
+pub fn taken_by(counter: usize) -> i64 {
+    USED[counter].load(Ordering::Relaxed)
 }
 
 /// The number of this thread's counter.

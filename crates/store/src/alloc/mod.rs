@@ -23,7 +23,7 @@ mod span;
 
 pub use cache::flush_thread_cache;
 pub use compact::fragmented_memory;
-pub use counters::{taken_by_thread, used_memory};
+pub use counters::{taken_by, taken_by_thread, thread_counter, used_memory};
 pub use recycled::renew_recycled;
 
 use class::{Class, LARGEST, with_room};

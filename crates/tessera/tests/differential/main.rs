@@ -97,7 +97,10 @@ fn try_seed(
     seed: u64,
     known: &BTreeMap<String, String>,
 ) -> Option<(String, String)> {
-    let sequence = Author::new(table, seed, unix_ms()).write(STEPS);
+    let mut sequence = Author::new(table, seed, unix_ms()).write(STEPS);
+    if sides.proxy_port.is_some() && seed.is_multiple_of(3) {
+        proxy::fill_memory(&mut sequence);
+    }
     let resp3 = seed.is_multiple_of(2);
     let found = run(peer, sides, resp3, &sequence)?;
     let name = agree::name(&found.request);

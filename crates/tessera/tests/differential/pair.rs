@@ -233,7 +233,8 @@ impl<'a> Pair<'a> {
         };
         agree(request, &plain(ours), &plain(theirs))
             || matches!(self.client, Subject::Proxy(_))
-                && proxy::is_of_a_copy(request, ours, theirs)
+                && (proxy::is_of_a_copy(request, ours, theirs)
+                    || proxy::is_malformed_on_full_server(request, ours, theirs))
             || on_purpose(self.kind, &Case { request, ours, theirs, used: &self.used }).is_some()
     }
 

@@ -16,6 +16,13 @@ pub(crate) fn start() -> (Cluster, u16) {
     (cluster, port)
 }
 
+/// Makes the second half of a sequence run at `maxmemory`, where nothing can be evicted.
+pub(crate) fn fill_memory(sequence: &mut Vec<Request>) {
+    let request = |line: &str| line.split(' ').map(|word| word.as_bytes().to_vec()).collect();
+    let middle = sequence.len() / 2;
+    sequence.splice(middle..middle, ["DISCARD", "CONFIG SET maxmemory 1"].map(request));
+}
+
 /// Whether the proxy port refuses a command that one server has. `docs/guides/proxy.md` names them.
 pub(crate) fn is_refused(request: &Request) -> bool {
     ["MIGRATE", "REPLICAOF", "SLAVEOF", "SWAPDB"].contains(&name(request).as_str())
@@ -26,4 +33,14 @@ pub(crate) fn is_refused(request: &Request) -> bool {
 pub(crate) fn is_of_a_copy(request: &Request, ours: &Value, theirs: &Value) -> bool {
     let is_asked = name(request) == "OBJECT" && word(request, 1) == "ENCODING";
     is_asked && matches!((ours, theirs), (Value::Bulk(..), Value::Bulk(..)))
+}
+
+/// Whether a full server has refused a command before it saw that the arguments are wrong. The
+/// proxy port needs the keys and the timeout to find the shards, so it reports the arguments.
+pub(crate) fn is_malformed_on_full_server(request: &Request, ours: &Value, theirs: &Value) -> bool {
+    const PARSED_FIRST: &str = "BLMOVE BRPOPLPUSH MSETEX ZDIFFSTORE ZINTERSTORE ZUNIONSTORE";
+    let begins = |reply: &Value, code: &[u8]| reply.is_error() && reply.bytes().starts_with(code);
+    PARSED_FIRST.split(' ').any(|it| it == name(request))
+        && begins(ours, b"ERR ")
+        && begins(theirs, b"OOM ")
 }

@@ -19,7 +19,8 @@ pub(crate) enum Subject {
 
 /// Removes what an earlier sequence has left in a real server.
 pub(crate) fn reset(server: &mut Peer) {
-    for line in ["RESET", "FLUSHALL", "SCRIPT FLUSH", "CONFIG RESETSTAT", "ACL DELUSER u"] {
+    let settings = ["CONFIG RESETSTAT", "CONFIG SET maxmemory 0", "ACL DELUSER u"];
+    for line in ["RESET", "FLUSHALL", "SCRIPT FLUSH"].into_iter().chain(settings) {
         server.command(&line.split(' ').collect::<Vec<_>>());
     }
 }

@@ -35,14 +35,25 @@ pub(super) enum Form {
     /// MGET.
     Gather,
     Multi,
-    /// MULTI with DBSIZE, which needs all shards.
-    WideMulti,
+    /// MULTI with one more command, whose reply is not checked.
+    MultiWith(Extra),
     /// EVAL with all keys declared.
     Script,
     /// EVAL that declares so many of its keys.
     Undeclared(usize),
     /// WATCH and MGET for the reads, then MSET in a transaction. Each append has such a read.
     Watch,
+}
+
+/// A command that makes its transaction take another way across the shards.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Extra {
+    /// DBSIZE needs all shards.
+    AllKeys,
+    /// LCS combines two values.
+    Combination,
+    /// SORT with a pattern runs on copies.
+    Pattern,
 }
 
 /// A request of a client. It is never sent again, unless it was redirected.
@@ -134,7 +145,7 @@ impl Request {
             commands
                 .extend(["WATCH", "MGET"].map(|it| command([it].into_iter().chain(keys.clone()))));
         }
-        if matches!(self.form, Form::Multi | Form::WideMulti | Form::Watch) {
+        if matches!(self.form, Form::Multi | Form::MultiWith(_) | Form::Watch) {
             commands.push(command(["MULTI"]));
         }
         commands
@@ -156,7 +167,7 @@ impl Request {
             Form::Pipeline | Form::Blocking => each.collect(),
             Form::Gather => vec![command(["MGET"].into_iter().chain(self.keys()))],
             Form::Multi => each.chain([command(["EXEC"])]).collect(),
-            Form::WideMulti => each.chain([command(["DBSIZE"]), command(["EXEC"])]).collect(),
+            Form::MultiWith(extra) => each.chain([self.extra(extra), command(["EXEC"])]).collect(),
             Form::Script => eval(DECLARED, self.steps.len(), 0),
             Form::Undeclared(declared) => eval(UNDECLARED, declared, self.steps.len()),
             Form::Watch => {
@@ -168,6 +179,18 @@ impl Request {
                     }
                 }
                 vec![words, command(["EXEC"])]
+            }
+        }
+    }
+
+    fn extra(&self, extra: Extra) -> Command {
+        let [first, last] = [0, self.names.len() - 1].map(|at| self.names[at].1.as_str());
+        match extra {
+            Extra::AllKeys => command(["DBSIZE"]),
+            Extra::Combination => command(["LCS", first, last, "LEN"]),
+            Extra::Pattern => {
+                let (missing, pattern) = (format!("{first}-none"), format!("{first}-none*"));
+                command(["SORT", &missing, "BY", &pattern])
             }
         }
     }

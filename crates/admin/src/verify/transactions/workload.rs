@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tessera_slot::{Slot, SlotSet};
 
-use super::request::{Form, Request};
+use super::request::{Extra, Form, Request};
 use super::{Anomaly, GROUP, KeyId, Outcome, QUEUES, Step, Transaction, Value};
 
 /// A string is replaced by a new one after so many appends, so that reads stay short.
@@ -74,8 +74,10 @@ impl Workload {
             (_, 0) => self.choose_for_queues(port, below),
             (Port::Proxy, _) => {
                 let form = match below(100) {
-                    0..30 => Form::Multi,
-                    30 => Form::WideMulti,
+                    0..24 => Form::Multi,
+                    24..29 => Form::MultiWith(Extra::Combination),
+                    29 => Form::MultiWith(Extra::Pattern),
+                    30 => Form::MultiWith(Extra::AllKeys),
                     31..45 => Form::Gather,
                     45..57 => Form::Script,
                     57..69 => Form::Undeclared(below(2)),

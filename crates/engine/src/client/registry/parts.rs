@@ -66,6 +66,10 @@ pub struct ClientBuffers {
     pub reply_room: AtomicUsize,
     /// Bytes of the log that a replica was not sent yet. All replicas share that memory.
     pub stream_bytes: AtomicUsize,
+    /// Bytes of a job that the coordinator has not taken yet.
+    pub(crate) job_bytes: AtomicUsize,
+    /// The bytes that were last reported to [`Forwarding`](crate::Forwarding).
+    pub(crate) forwarded_bytes: AtomicUsize,
 }
 
 /// The options that the client has chosen.
@@ -91,6 +95,8 @@ pub struct ClientOptions {
     pub monitors: AtomicBool,
     /// It is connected to the proxy port.
     pub(crate) is_proxied: AtomicBool,
+    /// The peer has shown with PEER that it is a node of the cluster.
+    pub(crate) is_node: AtomicBool,
 }
 
 /// A client's waiting for replicas (WAIT). Its own thread begins and ends it; CLIENT UNBLOCK, on

@@ -311,6 +311,15 @@ const SUBCOMMANDS: &[Command] = &[
         .costs(N_NODES)
         .tips(CHANGING),
     here(
+        "scripts",
+        2,
+        ADMIN,
+        transactions::scripts,
+        "7.2.0",
+        "Lists the scripts that this node has lately run across shards.",
+        "",
+    ),
+    here(
         "transactions",
         2,
         ADMIN,

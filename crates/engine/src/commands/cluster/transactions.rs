@@ -1,4 +1,4 @@
-//! CLUSTER TRANSACTIONS: the transactions across shards that are in doubt on this node.
+//! CLUSTER TRANSACTIONS and CLUSTER SCRIPTS: this node's work across shards.
 
 use super::check_enabled;
 use crate::{Args, Cx, Db, Done};
@@ -25,6 +25,27 @@ pub(super) fn transactions(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> 
         cx.reply.array(slots.len());
         for slot in slots {
             cx.reply.integer(slot.number().into());
+        }
+    }
+    Ok(())
+}
+
+/// Lists the scripts that this node has lately run across shards.
+pub(super) fn scripts(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
+    check_enabled(cx)?;
+    let scripts = cx.engine.observed.spanning_scripts.recent(cx.now);
+    cx.reply.array(scripts.len());
+    for (name, costs) in scripts {
+        cx.reply.map(5);
+        for (field, text) in [("name", &name), ("key-prefix", &costs.prefix)] {
+            cx.reply.bulk(field.as_bytes());
+            cx.reply.bulk(text);
+        }
+        let sums =
+            [("runs", costs.runs), ("round-trips", costs.round_trips), ("time-ms", costs.millis)];
+        for (field, sum) in sums {
+            cx.reply.bulk(field.as_bytes());
+            cx.reply.integer(sum.cast_signed());
         }
     }
     Ok(())

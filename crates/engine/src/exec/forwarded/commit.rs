@@ -4,6 +4,7 @@
 //! questions about it have to come again. Every response waits for the commit of the whole log.
 
 use super::placement::check_slot;
+use super::run::Memory;
 use super::{Served, Serving};
 use crate::client::remote::Ending;
 use crate::keys::db::Db;
@@ -28,8 +29,8 @@ impl Serving<'_, '_, '_> {
         if self.engine.mode().intersects(Mode::STOPPING) {
             return Err(Detour::Down(crate::wire::STOPPING.to_owned()));
         }
-        let begun = self.engine.transactions.lock().begin(part.id).map(|(it, at)| (it.clone(), at));
-        let (scope, now) = begun.ok_or(Detour::Lost)?;
+        let scope = self.engine.transactions.lock().begin(part.id).cloned().ok_or(Detour::Lost)?;
+        let now = self.time_of(part.id);
         let is_resp3 = self.protocol == Protocol::Resp3;
         self.log(Record::Prepare(Arc::new(Prepared {
             part,
@@ -49,10 +50,10 @@ impl Serving<'_, '_, '_> {
             other => other,
         })?;
         let Part { id, anchor, calls, events } = part;
-        let now = self.engine.transactions.lock().begin(id).map(|(_, granted)| granted);
+        self.engine.transactions.lock().begin(id).ok_or(Detour::Lost)?;
         let decision = Some(Decision { id, anchor, prepared });
         let ending = Ending { id, anchor, decision, events };
-        self.run_part(&calls, now.ok_or(Detour::Lost)?, ending).map(Response::Replies)
+        self.run_part(&calls, self.time_of(id), ending).map(Response::Replies)
     }
 
     fn check_part(&mut self, part: &Part) -> Result<(), Detour> {
@@ -63,7 +64,8 @@ impl Serving<'_, '_, '_> {
         }
         self.end_steps(part.id)?;
         // It has waited for eviction before taking its keys. Other parts may be prepared by now.
-        self.admit_calls(&part.calls).map(drop)
+        self.check_memory()?;
+        self.admit_calls(&part.calls, Memory::ForClientCalls).map(drop)
     }
 
     /// Makes a transaction start again during a cut. If it waited, its prepared parts would keep
@@ -214,7 +216,7 @@ impl Serving<'_, '_, '_> {
 }
 
 /// The end of a part, between its atomic batch and the table.
-pub(in crate::exec) struct PartEnd(Ending, Vec<Record>);
+pub(in crate::exec) struct PartEnd(TransactionId, Vec<Record>);
 
 /// Adds the records of a part that has run to its atomic batch. `replies` are those of its calls.
 #[cold]
@@ -227,7 +229,7 @@ pub(in crate::exec) fn record_end(
     let mut ending = session.remote.as_mut()?.ending.take()?;
     let decision = ending.decision.take();
     if decision.as_ref().is_some_and(|decision| decision.prepared.is_empty()) {
-        return Some(PartEnd(ending, Vec::new()));
+        return Some(PartEnd(ending.id, Vec::new()));
     }
     let replies = (replies.len() <= KEPT_REPLIES).then(|| replies.to_vec().into());
     let end = Record::End(ending.id, ending.anchor, Ended::Committed(replies));
@@ -235,19 +237,26 @@ pub(in crate::exec) fn record_end(
     if let Some(batch) = db.batch.as_mut().filter(|_| engine.log.is_active()) {
         batch.push(db.index, vec![b"PING".to_vec(), Record::note(&records)]);
     }
-    Some(PartEnd(ending, records))
+    Some(PartEnd(ending.id, records))
 }
 
-/// Frees the keys of a part whose batch is in the log, and sends its events. Its slots are locked.
+/// Frees the keys of a part whose batch is in the log. Its slots are locked.
 #[cold]
-pub(in crate::exec) fn end_part(engine: &Engine, config: &Config, end: PartEnd) {
+pub(in crate::exec) fn end_part(engine: &Engine, PartEnd(id, records): PartEnd) {
     // The part has run at the time of its intent, which may be long ago.
     let now = Millis(engine.host().unix_us() / 1000);
-    let PartEnd(Ending { id, events, .. }, records) = end;
     engine.with_transactions(|table| {
         records.into_iter().for_each(|record| table.apply(record, Some(now)));
         table.finish(id);
     });
+}
+
+/// Sends the keyspace events of a part's effects, which precede those of its other calls. The part
+/// is about to run, and its slots are locked.
+#[cold]
+pub(in crate::exec) fn send_events(engine: &Engine, config: &Config, session: &mut Session) {
+    let Some(ending) = session.remote.as_mut().and_then(|it| it.ending.as_mut()) else { return };
+    let events = std::mem::take(&mut ending.events);
     let notifier = Notifier::new(config.observe.notify_keyspace_events, &engine.push.events);
     for event in events {
         let Some(class) = EventClass::of_letter(event.class) else { continue };

@@ -86,7 +86,7 @@ impl<'k> Serving<'_, '_, 'k> {
         let mut used = self.used(lock.keys.iter().chain(&lock.copies))?;
         (used.is_wide, used.writes) = (lock.is_wide, lock.is_exclusive);
         engine.begin_intents();
-        let (config, now) = (self.iteration.config, self.iteration.now);
+        let config = self.iteration.config;
         let mut response = self.with_keys(&used, |db, session| {
             if let Some(epoch) = acquire(engine, db, session, lock, &used)? {
                 return Ok(Response::Stale(epoch));
@@ -110,7 +110,7 @@ impl<'k> Serving<'_, '_, 'k> {
         if let Response::Locked { looks, .. } = &mut response
             && !lock.looks.is_empty()
         {
-            *looks = self.run_held(&lock.looks, now)?;
+            *looks = self.run_held(&lock.looks, self.time_of(lock.id))?;
             self.depends = None;
         }
         Ok(response)

@@ -28,17 +28,20 @@ mod step;
 mod tentative;
 mod workspace;
 
-pub(super) use commit::{end_part, record_end};
+pub(super) use commit::{end_part, record_end, send_events};
 
 use crate::client::remote::{Link, Remote, Side};
 use crate::peer::intents::Address;
-use crate::peer::wire::{self, Caller, Detour, Frame, Request, Response, Verb};
+use crate::peer::wire::{
+    self, Caller, Conditions, Detour, Frame, Request, Response, TransactionId, Verb,
+};
 use crate::push::tracking;
 use crate::wait::blocking::Yields;
 use crate::{Args, ClientInfo, Engine, Fail, Iteration, Mode, Outcome, Session};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_resp::{Protocol, Reply};
+use tessera_slot::Millis;
 use tessera_store::SharedGuard;
 
 /// The response to a request; an error has had no effect.
@@ -66,9 +69,13 @@ pub(super) fn serve<'k>(
     args: Args<'_>,
     reply: &mut Reply,
 ) -> Outcome {
-    let request = args.get(1).filter(|_| args.len() == 2).and_then(wire::decode::<Request<'_>>);
+    // The request is copied when it is decoded, and again when its calls run as one.
+    let _copies = engine.forwarding.reserve(iteration.thread, 2 * args.bytes());
+    let _work = engine.forwarding.begin_work(iteration.thread);
+    let request = args.get(1).filter(|_| args.len() == 2).and_then(wire::decode_request);
     let is_trusted = engine.acl.of(link).is_unrestricted();
-    let Some(Request { caller, asking, verb }) = request.filter(|_| is_trusted) else {
+    let Some((Request { caller, asking, verb }, conditions)) = request.filter(|_| is_trusted)
+    else {
         let fail = Fail::text("ERR This is no request that the link may make");
         engine.refuse(link, reply, iteration, None, fail);
         return Outcome::Close;
@@ -82,6 +89,8 @@ pub(super) fn serve<'k>(
     let mut serving =
         Serving { engine, global, iteration, session: session_ref, protocol, depends: None };
     serving.remote().asking = asking.into_owned();
+    serving.remote().conditions = conditions;
+    serving.remote().uncounted.clear();
     let mut response = serving.serve_timed(&caller, verb).unwrap_or_else(Response::Detour);
     // ASK tells that keys have left.
     if let Response::Detour(Detour::Ask { .. })
@@ -100,6 +109,8 @@ pub(super) fn serve<'k>(
     let mut payload = Vec::new();
     wire::encode(&Frame::Response(response), &mut payload);
     reply.bulk(&payload);
+    link.info.buffers.reply_room.fetch_add(payload.len(), Relaxed);
+    engine.forwarding.account_growth(&link.info);
     if let Some(Side::Link(link)) = link.side.as_deref_mut() {
         match is_kept || was_kept {
             true if ends => {}
@@ -214,6 +225,16 @@ impl<'k> Serving<'_, '_, 'k> {
         self.session.remote.get_or_insert_default()
     }
 
+    fn conditions(&self) -> Option<&Conditions> {
+        self.session.remote.as_ref()?.conditions.as_ref()
+    }
+
+    /// The time at which a transaction that holds its intent runs here.
+    fn time_of(&self, id: TransactionId) -> Millis {
+        let proposed = self.conditions().and_then(|conditions| conditions.time);
+        self.engine.transactions.lock().time_of(id, proposed, self.iteration.now)
+    }
+
     fn global(&mut self) -> &mut SharedGuard<'k> {
         self.global.get_or_insert_with(|| self.engine.keyspace.enter(self.iteration.thread))
     }
@@ -249,7 +270,7 @@ impl Engine {
     /// thread, which is not under the global lock.
     pub(crate) fn forget_link(&self, thread: usize, link: &mut Session) {
         let Some(Side::Link(Link { kept, .. })) = link.side.as_deref_mut() else { return };
-        let now = tessera_slot::Millis(self.host().unix_us() / 1000);
+        let now = Millis(self.host().unix_us() / 1000);
         for mut session in std::mem::take(kept).into_values() {
             interests::forget(self, &mut self.keyspace.enter(thread), (thread, now), &mut session);
         }

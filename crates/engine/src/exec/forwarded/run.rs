@@ -6,7 +6,7 @@ use crate::exec::execute::{PROPAGATED, Refusal};
 use crate::exec::route::Route;
 use crate::exec::transaction::{Transaction, exec};
 use crate::keys::evict::{self, Room};
-use crate::peer::wire::{ByteBuf, Call, Caller, Detour, NOT_FREE, Origin, Response};
+use crate::peer::wire::{ByteBuf, Call, Caller, Detour, NOT_FREE, OUT_OF_MEMORY, Origin, Response};
 use crate::script::digest_of;
 use crate::table::command::{Command, Flags, Group, Role, ScriptBy};
 use crate::{FinishedCall, Iteration, Mode, Outcome, Park};
@@ -17,6 +17,15 @@ use tessera_slot::Millis;
 const MUCH_OUTPUT: usize = 256 << 10;
 
 type Entry = (&'static Command, u32);
+
+/// The calls that a full node refuses by their flags. The memory rules apply to a client's command
+/// as a whole, and not to the calls that follow from it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Memory {
+    ForClientCalls,
+    /// None: the client's calls were checked when the intent was granted.
+    Granted,
+}
 
 /// Whether a command could see, or take, an element that a blocked client is about to get. A push
 /// only adds one, and need not wait.
@@ -191,14 +200,14 @@ impl Serving<'_, '_, '_> {
 
     /// Fails unless calls may run now: by the client's rights, the node's state and its memory.
     pub(super) fn check_calls(&mut self, calls: &[Call]) -> Result<(), Detour> {
-        match self.admit_calls(calls)? {
+        match self.admit_calls(calls, Memory::ForClientCalls)? {
             Room::Running => Err(Detour::Busy),
             _ => Ok(()),
         }
     }
 
     /// As [`Serving::check_calls`], but only reports that eviction is behind.
-    pub(super) fn admit_calls(&mut self, calls: &[Call]) -> Result<Room, Detour> {
+    pub(super) fn admit_calls(&mut self, calls: &[Call], memory: Memory) -> Result<Room, Detour> {
         let mut room = Room::Enough;
         for call in calls {
             let (entry @ (command, _), args) = (self.entry_of(call)?, call.args());
@@ -218,16 +227,27 @@ impl Serving<'_, '_, '_> {
                 Refusal::Wait(Park::WritesPaused) => self.paused(),
                 Refusal::Wait(_) => Detour::Busy,
             })?;
+            // Older coordinators leave the memory of every call to the participant.
+            let needs_memory = self.conditions().is_none()
+                || memory == Memory::ForClientCalls && call.origin == Origin::Client;
             match evict::room_for(engine, self.global, iteration, session, command) {
                 Room::Running if flags.intersects(PROPAGATED) => room = Room::Running,
-                Room::None if flags.contains(Flags::DENYOOM) => {
-                    let text = "OOM command not allowed when used memory > 'maxmemory'.";
-                    return Err(Detour::Refused(text.to_owned()));
+                Room::None if needs_memory && flags.contains(Flags::DENYOOM) => {
+                    return Err(Detour::Refused(OUT_OF_MEMORY.to_owned()));
                 }
                 _ => {}
             }
         }
         Ok(room)
+    }
+
+    /// Fails if the coordinator says that the request needs memory, and this node is full.
+    pub(super) fn check_memory(&mut self) -> Result<(), Detour> {
+        let needs_memory = self.conditions().is_some_and(|conditions| conditions.needs_memory);
+        if needs_memory && evict::is_full(self.engine, self.global, self.iteration) {
+            return Err(Detour::Refused(OUT_OF_MEMORY.to_owned()));
+        }
+        Ok(())
     }
 
     /// Fails if a call's script is not known here.

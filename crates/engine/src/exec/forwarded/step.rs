@@ -7,6 +7,7 @@
 //! keys, so a command that combines values can run where the largest of them is.
 
 use super::placement::Used;
+use super::run::Memory;
 use super::tentative::muted;
 use super::{Served, Serving, copies, workspace};
 use crate::client::remote::Stepping;
@@ -49,6 +50,7 @@ impl Serving<'_, '_, '_> {
                 locked => drop(locked?),
             }
         }
+        self.check_memory()?;
         let mut names = step.copies.clone();
         let mut entries = Vec::with_capacity(step.calls.len());
         let mut needs_global = false;
@@ -69,10 +71,10 @@ impl Serving<'_, '_, '_> {
         }
         // The handler refuses a database that does not exist.
         names.retain(|name| (name.db as usize) < self.engine.keyspace.databases());
-        let guests = step.guests.iter().flatten().map(|copy| &copy.name);
-        let guests: BTreeSet<&Name> = guests.collect();
-        names.retain(|name| !guests.contains(name));
-        let mut used = self.used(names.iter().chain(guests))?;
+        let remote_keys = step.remote_keys.iter().flatten().map(|copy| &copy.name);
+        let remote_keys: BTreeSet<&Name> = remote_keys.collect();
+        names.retain(|name| !remote_keys.contains(name));
+        let mut used = self.used(names.iter().chain(remote_keys))?;
         used.is_wide = needs_global;
         used.writes = entries.iter().any(|((command, _), _)| command.flags.intersects(PROPAGATED));
         self.check_role(used.writes)?;
@@ -88,7 +90,7 @@ impl Serving<'_, '_, '_> {
         };
         let entry = call.entry().filter(is_undoable).ok_or(Detour::NeedsCopies)?;
         if !is_keyless || call.origin == Origin::Client {
-            self.admit_calls(std::slice::from_ref(call))?;
+            self.admit_calls(std::slice::from_ref(call), Memory::Granted)?;
         } else if call.db as usize >= self.engine.keyspace.databases() {
             return Err(Detour::Refused("ERR DB index is out of range".to_owned()));
         }
@@ -106,20 +108,21 @@ impl Serving<'_, '_, '_> {
         let engine = self.engine;
         let crate::Iteration { config, now, hooks, thread, .. } = *self.iteration;
         let slots: Vec<Slot> = used.keys.iter().map(|(_, key)| key.hash.slot()).collect();
-        let keeps = used.writes && step.guests.is_none();
+        let time = self.time_of(step.id);
+        let keeps = used.writes && step.remote_keys.is_none();
         self.with_keys(used, |db, session| {
             // The undo log is taken first, so nobody rolls it back after the intent was checked.
             let mut writes = engine.tentative.lock().remove(&step.id);
             let begun = engine.transactions.lock().begin_step(step, names, keeps, now);
-            let result = begun.ok_or(Detour::Lost).and_then(|(now, is_exclusive)| {
-                db.now = now;
+            let result = begun.ok_or(Detour::Lost).and_then(|is_exclusive| {
+                db.now = time;
                 if keeps {
                     writes.get_or_insert_default();
                 } else if !is_exclusive {
                     check_unexpired(engine, db, step.id, names)?;
                 }
                 let context =
-                    CallContext { config, now, hooks, stats: engine.stats.thread(thread) };
+                    CallContext { config, now: time, hooks, stats: engine.stats.thread(thread) };
                 let running = Running { engine, context, step, entries };
                 muted(db, &slots, |db| running.run(db, session, writes.as_mut()))
             });
@@ -155,7 +158,7 @@ impl Running<'_> {
         writes: Option<&mut Box<Undo>>,
     ) -> Result<Stepped, Detour> {
         let copies = copies::excerpts(self.engine, db, session, self.step)?;
-        let stepped = match (&self.step.guests, writes) {
+        let stepped = match (&self.step.remote_keys, writes) {
             (Some(_), _) => self.dry_run(db, session)?,
             (None, Some(undo)) => {
                 let stepped = self.run_calls(db, session, undo);
@@ -171,25 +174,26 @@ impl Running<'_> {
         Ok(Stepped { copies, ..stepped })
     }
 
-    /// Runs the calls with the guests in the keyspace, and leaves it as it was.
+    /// Runs the calls with the remote keys in the keyspace, and leaves it as it was.
     fn dry_run(&self, db: &mut Db<'_, '_>, session: &mut Session) -> Result<Stepped, Detour> {
-        let guests = self.step.guests.as_deref().unwrap_or_default();
+        let remote_keys = self.step.remote_keys.as_deref().unwrap_or_default();
         let mut displaced = Vec::new();
-        // A slot that is being imported or deleted may have a key with a guest's name.
-        for guest in guests {
-            db.index = guest.name.db as usize;
-            if let Some(found) = db.peek_due(db.place(&guest.name.key)) {
+        // A slot that is being imported or deleted may have a key with the same name.
+        for remote_key in remote_keys {
+            db.index = remote_key.name.db as usize;
+            if let Some(found) = db.peek_due(db.place(&remote_key.name.key)) {
                 let access = found.entry().access();
-                displaced.push((&guest.name, access, found.remove()));
+                displaced.push((&remote_key.name, access, found.remove()));
             }
         }
-        let loaded = guests.iter().try_for_each(|it| copies::load(db, self.context.config, it));
+        let loaded =
+            remote_keys.iter().try_for_each(|it| copies::load(db, self.context.config, it));
         let mut undo = Box::default();
         let stepped = loaded.map(|()| self.run_calls(db, session, &mut undo));
         undo.roll_back(db);
-        for guest in guests {
-            db.index = guest.name.db as usize;
-            if let Some(found) = db.peek_due(db.place(&guest.name.key)) {
+        for remote_key in remote_keys {
+            db.index = remote_key.name.db as usize;
+            if let Some(found) = db.peek_due(db.place(&remote_key.name.key)) {
                 found.delete();
             }
         }
@@ -206,12 +210,13 @@ impl Running<'_> {
         session: &mut Session,
         undo: &mut Box<Undo>,
     ) -> Stepped {
-        let Step { calls, guests, is_resp3, .. } = self.step;
+        let Step { calls, remote_keys, is_resp3, .. } = self.step;
         let mut reply = Reply::new(if *is_resp3 { Protocol::Resp3 } else { Protocol::Resp2 });
         reply.array(calls.len());
         db.batch = Some(Box::default());
         db.undo = Some(std::mem::take(undo));
-        let stepping = if guests.is_some() { Stepping::WithGuests } else { Stepping::OnOwnKeys };
+        let stepping =
+            if remote_keys.is_some() { Stepping::WithRemoteKeys } else { Stepping::OnOwnKeys };
         session.remote.get_or_insert_default().stepping = Some(stepping);
         outbox::open();
         let Hashes::Found(hashes) = db.hashes else { unreachable!("no call has run yet") };

@@ -48,6 +48,10 @@ impl Serving<'_, '_, '_> {
             let (keys, patterns) = (Vec::from_iter(missing_keys), Vec::from_iter(missing_patterns));
             return Ok(Response::Needs { keys, patterns, is_wide: needs_wide });
         }
+        let uncounted = std::mem::take(&mut self.remote().uncounted);
+        if !uncounted.is_empty() {
+            return Err(Detour::NeedsSubscribers(Vec::from_iter(uncounted)));
+        }
         if workspace.is_late {
             return Err(Detour::Refused(TOO_LONG.to_owned()));
         }
@@ -70,6 +74,7 @@ impl Serving<'_, '_, '_> {
                 positions.into_iter().map(|at| keyspace.locate(call.args().at(at))).collect()
             })
             .collect();
+        self.session.lacks_memory = self.conditions().is_some_and(|it| it.lacks_memory);
         let (engine, iteration, session) = (self.engine, &*self.iteration, &mut *self.session);
         let locks = Locks::All(AllSlots::new(keyspace.enter_exclusive()));
         let mut db = engine.db(iteration, session, engine.mode(), locks, Flags::WRITE);

@@ -8,9 +8,10 @@ use super::{Queued, Source, Transaction, scripts};
 use crate::client::acl::{Context, DeniedCall, access};
 use crate::exec::execute::{Called, Refusal};
 use crate::exec::forwarded::placement::{Used, wait_for};
-use crate::exec::forwarded::{end_part, record_end};
+use crate::exec::forwarded::{end_part, record_end, send_events};
 use crate::exec::redirect::{Call, GUARDED, Holds};
 use crate::keys::db::{Db, ExpiredKeys, Hashes, Locks};
+use crate::keys::evict;
 use crate::peer::wire::Origin;
 use crate::script::undo;
 use crate::table::args::OwnedArgs;
@@ -164,11 +165,11 @@ fn try_exec<'k>(
     transaction: &Transaction,
     reply: &mut Reply,
 ) -> Result<Ran, Refusal> {
+    session.lacks_memory = !session.is_primary
+        && transaction.flags().intersects(Flags::MAY_REPLICATE)
+        && evict::is_full(engine, global, iteration);
     let (plan, reach) = plan(engine, iteration.hashes, &transaction.queue);
-    let is_cluster = engine.mode().intersects(Mode::CLUSTER) && !session.is_primary;
-    if is_cluster
-        && session.remote.is_none()
-        && !session.brings_slots()
+    if needs_one_slot(engine, session)
         && iteration.hashes.windows(2).any(|pair| pair[0].slot() != pair[1].slot())
     {
         return Err(crate::exec::redirect::cross_slot().into());
@@ -226,6 +227,14 @@ fn try_exec<'k>(
     Ok(Ran { outcome: outcome.map_err(Fail::from)?, gaps })
 }
 
+/// Whether all keys of a client's transaction must be in one slot.
+fn needs_one_slot(engine: &Engine, session: &Session) -> bool {
+    engine.mode().intersects(Mode::CLUSTER)
+        && !session.is_primary
+        && session.remote.is_none()
+        && !session.brings_slots()
+}
+
 /// Runs the commands, and appends their writes to the log. An obstacle rolls them back instead.
 fn run_whole<'w>(
     engine: &Engine,
@@ -243,6 +252,9 @@ fn run_whole<'w>(
     if mode.intersects(Mode::IN_SYNC) {
         crate::push::outbox::open();
     }
+    if session.remote.is_some() {
+        send_events(engine, iteration.config, session);
+    }
     let (outcome, has_changed, mut after) =
         run_plan(engine, db, iteration, session, plan, reply, mode);
     if outcome.is_err() {
@@ -258,7 +270,7 @@ fn run_whole<'w>(
         batch.append_to(&engine.log);
     }
     if let Some(end) = end {
-        end_part(engine, iteration.config, end);
+        end_part(engine, end);
     }
     (outcome, has_changed, after)
 }

@@ -43,6 +43,11 @@ impl Transaction {
         Some(self.queue.iter().map(forward).collect())
     }
 
+    /// The arguments of its first command and of its last.
+    pub(in crate::exec) fn ends(&self) -> Option<[crate::Args<'_>; 2]> {
+        Some([self.queue.first()?.args(), self.queue.last()?.args()])
+    }
+
     /// Keeps a coordinator's call with these properties.
     pub(in crate::exec) fn push_forwarded(
         &mut self,

@@ -17,12 +17,11 @@ use tessera_store::Busy;
 #[derive(Clone, Copy)]
 pub(super) struct Savepoint {
     db: usize,
-    lacks_memory: bool,
 }
 
 impl Savepoint {
     pub(super) fn of(session: &Session) -> Savepoint {
-        Savepoint { db: session.db, lacks_memory: session.lacks_memory }
+        Savepoint { db: session.db }
     }
 }
 
@@ -104,7 +103,7 @@ pub(super) fn roll_back(
     after: &mut After,
 ) {
     undo::roll_back(db, session);
-    (session.db, session.lacks_memory) = (savepoint.db, savepoint.lacks_memory);
+    session.db = savepoint.db;
     session.is_shown_to_monitors = false;
     for (key, watched) in &mut session.watched {
         engine.settle_slot(db, key.hash.slot(), false, &mut after.ready);

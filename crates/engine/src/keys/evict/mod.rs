@@ -217,6 +217,21 @@ pub(crate) fn room_for<'k>(
     }
 }
 
+/// Evicts if necessary, and returns whether commands that take memory would be refused.
+pub(crate) fn is_full<'k>(
+    engine: &'k Engine,
+    global: &mut Option<SharedGuard<'k>>,
+    iteration: &Iteration<'_>,
+) -> bool {
+    let Iteration { thread, now, config, .. } = *iteration;
+    if has_known_room(engine, iteration) {
+        return false;
+    }
+    let has_time = engine.keys.eviction.thread(thread).has_time(now);
+    let global = global.get_or_insert_with(|| engine.keyspace.enter(thread));
+    enforce_limit(Cycle { engine, thread, now, config }, global, has_time) == Room::None
+}
+
 /// Evicts if necessary and if the thread `has_time`, and sets its ceiling.
 #[inline(never)]
 fn enforce_limit(cycle: Cycle<'_>, global: &mut SharedGuard<'_>, has_time: bool) -> Room {

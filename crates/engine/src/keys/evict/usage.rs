@@ -54,11 +54,15 @@ pub(super) fn of(engine: &Engine, config: &Config) -> Usage {
 }
 
 /// Bytes that `maxmemory` does not count: what the log keeps for the append-only file and for
-/// replicas that are behind, what waits for the receivers of snapshots and slot migrations, and the
-/// old values that a snapshot or a rewrite keeps or is writing.
+/// replicas that are behind, what waits for the receivers of snapshots and slot migrations, the
+/// old values that a snapshot or a rewrite keeps or is writing, what the proxy port forwards, and
+/// the buffers that connections have given up.
 pub(crate) fn uncounted_memory(engine: &Engine) -> u64 {
     let behind = if engine.log.is_active() { engine.log.bytes_beyond_backlog() } else { 0 };
     let buffers = engine.command_buffers.load(Relaxed) + engine.snapshot_buffers.load(Relaxed);
     let old_values = engine.old_values.load(Relaxed) + engine.keyspace.kept_for_snapshot();
-    behind + buffers + old_values + engine.spill.queue_memory()
+    let forwarded = engine.forwarding.uncounted() + engine.transactions.prepared_bytes();
+    // Forwarded bytes become discarded ones, so those are read later.
+    let given_up = engine.keyspace.discards().buffer_bytes();
+    behind + buffers + old_values + engine.spill.queue_memory() + forwarded as u64 + given_up
 }

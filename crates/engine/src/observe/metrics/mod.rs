@@ -223,8 +223,8 @@ impl<'a> Source<'a> {
                 let watched = client.transaction.watching.load(Relaxed) as u64;
                 let query = client.buffers.query_bytes.load(Relaxed) as u64;
                 let reply = client.buffers.reply_bytes.load(Relaxed) as u64;
-                sums.connected +=
-                    u64::from(matches!(kind, ClientKind::Normal | ClientKind::PubSub));
+                let is_client = matches!(kind, ClientKind::Normal | ClientKind::PubSub);
+                sums.connected += u64::from(is_client && !client.options.is_node.load(Relaxed));
                 sums.subscribers += u64::from(kind == ClientKind::PubSub);
                 sums.watching += u64::from(watched > 0);
                 sums.watched_keys += watched;
@@ -370,6 +370,7 @@ pub(crate) fn reset_stats(engine: &Engine) {
     tessera_slot::Slot::all().for_each(|slot| slot_use::reset_slot_usage(engine, slot));
     engine.keys.eviction.reset();
     engine.observed.defrag.reset();
+    engine.observed.spanning_scripts.reset();
     engine.keyspace.discards().reset_freed();
     engine.scripting.scripts.evicted.store(0, Relaxed);
     engine.host().reset_stats();

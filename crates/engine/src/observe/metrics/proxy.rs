@@ -41,6 +41,18 @@ pub(crate) const PROXY: Metrics = &[
         |source| sum(source, |stats| &stats.conflicts),
     )
     .exported("proxy_conflicts_total"),
+    Metric::counter("proxy_scripts", "Runs of scripts across shards.", |source| {
+        sum(source, |stats| &stats.spanning_scripts)
+    })
+    .exported("proxy_scripts_total"),
+    Metric::counter("proxy_dry_runs", "Commands that combined values across shards.", |source| {
+        sum(source, |stats| &stats.dry_runs)
+    })
+    .exported("proxy_dry_runs_total"),
+    Metric::counter("proxy_runs_on_copies", "Runs of transactions on copies of keys.", |source| {
+        sum(source, |stats| &stats.runs_on_copies)
+    })
+    .exported("proxy_runs_on_copies_total"),
     Metric::counter("proxy_copied_bytes", "Value bytes copied by transactions.", |source| {
         sum(source, |stats| &stats.copied_bytes)
     })
@@ -49,6 +61,13 @@ pub(crate) const PROXY: Metrics = &[
         sum(source, |stats| &stats.unknown_outcomes)
     })
     .exported("proxy_unknown_outcomes_total"),
+    Metric::gauge("proxy_buffered_bytes", "Forwarded requests and replies in memory.", |source| {
+        match source.config.cluster.enabled {
+            true => Whole(source.engine.forwarding.bytes() as u64),
+            false => Nothing,
+        }
+    })
+    .unit(Unit::Bytes),
     Metric::gauge(
         "proxy_transactions_in_doubt",
         "Prepared transactions awaiting a decision.",

@@ -174,7 +174,7 @@ pub(crate) const MEMORY: Metrics = &[
     }),
     Metric::bytes(
         "mem_not_counted_for_evict",
-        "Replication, snapshot and migration bytes that eviction ignores.",
+        "Bytes in transit that eviction ignores.",
         |source| Whole(source.uncounted_memory),
     )
     .exported("mem_not_counted_for_eviction_bytes"),

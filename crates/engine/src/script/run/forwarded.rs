@@ -3,14 +3,18 @@
 //! Such a script first runs on the keys of one shard, under an undo log. If it reaches for a key of
 //! another shard it is rolled back, and its coordinator runs it (`suspended.rs`). If it has to run
 //! on copies instead, it notes the keys that it lacks.
+//!
+//! PUBLISH returns the number of subscribers on all nodes, which only the coordinator can find out.
+//! A script that needs such numbers is rolled back at its end, and runs again with them.
 
 use super::Run;
 use crate::Args;
 use crate::exec::execute::PROPAGATED;
-use crate::peer::wire::{Detour, TOO_MANY_BYTES};
+use crate::peer::wire::{Conditions, Detour, TOO_MANY_BYTES};
 use crate::push::outbox;
 use crate::script::undo;
-use crate::table::command::{Command, Flags, Role};
+use crate::table::command::{Command, Flags, Group, Role};
+use tessera_resp::Reply;
 use tessera_script::Refusal;
 use tessera_slot::Slot;
 use tessera_store::Busy;
@@ -37,7 +41,10 @@ impl Run<'_, '_, '_, '_> {
             workspace.note_call(command, args, db);
             return self.place_keys(command, args);
         }
-        if command.flags.contains(Flags::WALKS) || command.uses_all_keys(args) {
+        // PUBSUB tells of the subscribers on all nodes.
+        let needs_all_nodes = command.group == Group::PubSub
+            && !matches!(command.name, "publish" | "spublish" | "help");
+        if command.flags.contains(Flags::WALKS) || command.uses_all_keys(args) || needs_all_nodes {
             return Err(self.leave(Detour::NeedsCopies));
         }
         self.place_keys(command, args)?;
@@ -62,6 +69,34 @@ impl Run<'_, '_, '_, '_> {
             return Err(self.leave(Detour::Refused(TOO_MANY_BYTES.to_owned())));
         }
         Ok(())
+    }
+
+    /// Replaces the reply to PUBLISH, which begins at `start`.
+    #[inline(never)]
+    pub(super) fn count_subscribers_of_all_nodes(
+        &mut self,
+        channel: &[u8],
+        reply: &mut Reply,
+        start: usize,
+    ) {
+        let Some(remote) = &mut self.cx.session.remote else { return };
+        let Some(Conditions { subscribers, .. }) = &remote.conditions else { return };
+        let found = subscribers.binary_search_by(|(known, _)| known[..].cmp(channel));
+        if found.is_err() {
+            remote.uncounted.insert(channel.to_vec().into());
+        }
+        reply.buf.truncate(start);
+        // A script may stop at a count of 0. With 1 it goes on, and shows its further channels.
+        reply.integer(found.map_or(1, |at| subscribers[at].1.cast_signed()));
+    }
+
+    /// Ends a run that has published without knowing all subscribers.
+    pub(super) fn ask_for_subscribers(&mut self) {
+        let Some(remote) = &mut self.cx.session.remote else { return };
+        if !remote.uncounted.is_empty() && remote.workspace.is_none() && self.ended.is_none() {
+            let channels = Vec::from_iter(std::mem::take(&mut remote.uncounted));
+            self.leave(Detour::NeedsSubscribers(channels));
+        }
     }
 
     /// Whether the messages and the undo log exceed their limit. Within the declared slots, the

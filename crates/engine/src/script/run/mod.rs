@@ -201,6 +201,9 @@ fn run<'w, 'k>(
     let mut reply = std::mem::take(run.cx.reply);
     let result = call(&mut run, &mut reply);
     *run.cx.reply = reply;
+    if run.has_published {
+        run.ask_for_subscribers();
+    }
     run.end(spare)?;
     match result {
         Ok(is_counted) => cx.error_is_counted = is_counted,
@@ -366,6 +369,9 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
         }
         if reply.buf.len() == start {
             reply.ok();
+        }
+        if command.channels == ChannelUse::Publish && !command.has_keys() {
+            self.count_subscribers_of_all_nodes(args.at(1), reply, start);
         }
         if called.has_changed {
             self.has_changed = true;
@@ -640,7 +646,7 @@ fn elsewhere(redirection: &str, command: &'static Command) -> Cow<'static, str> 
 fn rights(cx: &mut Cx<'_>, flags: Option<ScriptFlags>, read_only: bool) -> Result<Rights, Fail> {
     let mode = cx.engine.mode();
     let is_primary = cx.session.is_primary;
-    let lacks_memory = std::mem::take(&mut cx.session.lacks_memory);
+    let lacks_memory = cx.session.lacks_memory;
     let allows = |flag| flags.is_some_and(|flags| flags.contains(flag));
     let is_stale = mode.intersects(Obstacles::STALE)
         && !cx.config.replication.replica_serve_stale_data

@@ -47,6 +47,8 @@ pub enum ScriptStep {
         call: Call,
         /// The protocol of the reply.
         is_resp3: bool,
+        /// The script must not go on if an owner of the command's keys is full.
+        needs_memory: bool,
     },
     /// It has computed for a while, and lets others run.
     Pause,
@@ -59,7 +61,8 @@ pub enum ScriptStep {
 pub struct SuspendedScript(usize);
 
 impl SuspendedScript {
-    /// Prepares a call of EVAL, FCALL or their like on the thread with this number.
+    /// Prepares a call of EVAL, FCALL or their like on the thread with this number. It runs at the
+    /// time `now`. If it `lacks_memory`, it follows the rules for a full server.
     ///
     /// # Errors
     /// If the client's user is gone, or there is no memory for a stack.
@@ -68,10 +71,13 @@ impl SuspendedScript {
         thread: usize,
         caller: &wire::Caller,
         call: &Call,
+        now: Millis,
+        lacks_memory: bool,
     ) -> Result<SuspendedScript, Fail> {
         let info = ClientInfo::new(caller.client, String::new(), String::new(), -1, thread, 0);
         let mut session = Session::new(Arc::new(info), true);
         session.db = call.db as usize;
+        session.lacks_memory = lacks_memory;
         if !engine.acl.act_as(&mut session, &caller.user) {
             return Err(Fail::text("NOPERM The client's user does not exist any more"));
         }
@@ -81,7 +87,7 @@ impl SuspendedScript {
         let engine = Arc::clone(engine);
         let call = call.clone();
         let fiber = Fiber::with_stack(stack, move |yielder, start| match start {
-            Some(_) => Run::new(&engine, session, yielder, &call).run(protocol),
+            Some(_) => Run::new(&engine, session, yielder, &call, now).run(protocol),
             None => Vec::new(),
         });
         Ok(SuspendedScript(FIBERS.with_borrow_mut(|fibers| fibers.insert(fiber))))
@@ -116,11 +122,30 @@ impl Engine {
                 .is_some_and(|digest| self.scripting.scripts.get(&digest).is_none())
     }
 
+    /// The digest of the script that a call runs, or the name of its function.
+    pub fn script_name(&self, call: &Call) -> Vec<u8> {
+        let script = call.args().at(1);
+        match call.entry().map(|(command, _)| command.role) {
+            Some(Role::Script(ScriptBy::Text)) => tessera_script::hex_digest(script).to_vec(),
+            Some(Role::Script(ScriptBy::Digest)) => script.to_ascii_lowercase(),
+            _ => script.to_vec(),
+        }
+    }
+
     /// A checksum of the library that has a function, or 0 if there is none.
     pub fn library_checksum(&self, function: &[u8]) -> u64 {
         let libraries = self.scripting.functions.libraries();
         libraries.find(function).map_or(0, |(library, _)| xxhash_rust::xxh3::xxh3_64(&library.code))
     }
+}
+
+/// Whether a full server would refuse a script. Its flags decide that, or else its first write.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum MemoryUse {
+    Undecided,
+    Needed,
+    /// It may go beyond `maxmemory`.
+    Exempt,
 }
 
 /// The server as the script sees it.
@@ -135,6 +160,7 @@ struct Run<'r> {
     name: Vec<u8>,
     read_only: bool,
     has_written: bool,
+    memory: MemoryUse,
     /// The coordinator has dropped the script.
     is_ended: bool,
     /// The time stands still for a script. Unix ms.
@@ -153,6 +179,7 @@ impl<'r> Run<'r> {
         session: Session,
         yielder: &'r Yielder<Option<Vec<u8>>, ScriptStep>,
         call: &'r Call,
+        now: Millis,
     ) -> Run<'r> {
         let entry = call.entry().expect("it calls a script");
         session.info.activity.last_command.store(entry.1 as usize + 1, Relaxed);
@@ -166,8 +193,9 @@ impl<'r> Run<'r> {
             name: Vec::new(),
             read_only: entry.0.flags.contains(Flags::READONLY),
             has_written: false,
+            memory: MemoryUse::Undecided,
             is_ended: false,
-            now: engine.host().now(),
+            now,
             begun,
             resumed: begun,
             slow: None,
@@ -253,7 +281,7 @@ impl<'r> Run<'r> {
         interpreter.call(compiled, &function.name, arguments, self, reply)
     }
 
-    /// Takes the script's name and flags. The keys' owners check their own state and memory.
+    /// Takes the script's name and flags. The keys' owners check their own state.
     fn declare(&mut self, name: &[u8], flags: Option<ScriptFlags>) -> Result<(), Fail> {
         self.name = name.to_vec();
         match flags {
@@ -261,6 +289,13 @@ impl<'r> Run<'r> {
             Some(_) if self.read_only => return Err(Fail::text(super::WRITES_IN_READ_ONLY)),
             _ => {}
         }
+        let exempt = [ScriptFlags::NO_WRITES, ScriptFlags::ALLOW_OOM];
+        self.memory = match flags {
+            None => MemoryUse::Undecided,
+            Some(flags) if exempt.into_iter().any(|it| flags.contains(it)) => MemoryUse::Exempt,
+            Some(_) if self.session.lacks_memory => return Err(Fail::text(wire::OUT_OF_MEMORY)),
+            Some(_) => MemoryUse::Needed,
+        };
         Ok(())
     }
 
@@ -285,6 +320,14 @@ impl<'r> Run<'r> {
         let (command, index) = permit.check(args)?;
         if command.role == Role::Migrate {
             return Err(permit.refuse(Some(index), super::NOT_ON_PROXY_PORT.into()));
+        }
+        if self.memory == MemoryUse::Undecided && command.flags.contains(Flags::DENYOOM) {
+            if self.session.lacks_memory {
+                return Err(permit.refuse(Some(index), format!("-{}", wire::OUT_OF_MEMORY).into()));
+            }
+            self.memory = MemoryUse::Needed;
+        } else if self.memory == MemoryUse::Undecided && command.flags.contains(Flags::WRITE) {
+            self.memory = MemoryUse::Exempt;
         }
         self.has_written |= command.flags.contains(Flags::WRITE);
         match &self.slow {
@@ -334,7 +377,12 @@ impl Caller for Run<'_> {
         if self.engine.mode().intersects(Mode::MONITORED) {
             self.monitored.push((command, call.clone()));
         }
-        let step = ScriptStep::Call { call, is_resp3: reply.protocol == Protocol::Resp3 };
+        let step = ScriptStep::Call {
+            call,
+            is_resp3: reply.protocol == Protocol::Resp3,
+            needs_memory: self.memory == MemoryUse::Needed
+                && command.flags.contains(Flags::DENYOOM),
+        };
         let received = self.suspend(step).ok_or(Refusal::End(ENDED))?;
         if command.role == Role::Select && received.starts_with(b"+") {
             self.session.db = int32(args.at(1)).map_or(0, |index| index as usize);

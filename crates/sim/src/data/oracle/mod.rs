@@ -104,6 +104,14 @@ pub struct Counts {
     pub spanning: u64,
     /// Pipelined commands that have run in batches.
     pub batched: u64,
+    /// Transactions across shards that have waited for keys, or started again.
+    pub contended: u64,
+    /// Runs of scripts across shards.
+    pub scripts: u64,
+    /// Commands that have combined the values of several shards.
+    pub dry_runs: u64,
+    /// Runs of transactions on copies of their keys.
+    pub runs_on_copies: u64,
     /// Logged steps in the recovery of transactions that were in doubt.
     pub recovery_steps: u64,
     /// Operations that were refused.

@@ -1,5 +1,6 @@
 //! Transactions that need more than the default hold time.
 
+use super::distance::Far;
 use super::{begin_with, options};
 use tessera_cluster::ClusterConfig;
 use tessera_config::table::proxy::DEFAULT_HOLD_TIME;
@@ -28,6 +29,7 @@ fn copied_bytes(sim: &mut Simulation) -> String {
 /// reply and the number of copies.
 fn rename_slowly(length: usize) -> (String, usize) {
     let mut sim = idle_cluster();
+    sim.set_round_trip(4);
     let line = format!("SETRANGE a {} x", length - 1);
     let reply = sim.request(SOURCE, &line, &mut |sim| sim.run_for(1));
     assert_eq!(reply, Some(format!(":{length}\r\n")));
@@ -72,4 +74,35 @@ fn a_script_with_too_many_round_trips_runs_on_copies_of_small_values() {
         let value = sim.request(SOURCE, "GET a", &mut |sim| sim.run_for(1));
         assert_eq!(value, Some(format!("$1\r\n{count}\r\n")));
     }
+}
+
+/// A script that makes so many round trips between two changes.
+fn long_script(round_trips: u32) -> String {
+    format!(
+        "EVAL redis.call('APPEND',KEYS[1],'y')_for_i=1,{round_trips}_do\
+         _redis.call('EXISTS',KEYS[1])_end_return_redis.call('INCR',KEYS[2]) 2 0:text 1:count"
+    )
+}
+
+#[test]
+fn ten_thousand_calls_at_two_milliseconds_succeed() {
+    let mut far = Far::new(3, 2);
+    let (millis, reply) = far.run(&long_script(10_000));
+    assert_eq!(reply.integer(), Some(1), "{reply:?}");
+    assert!(millis < 2000, "{millis} ms");
+    assert_eq!(far.sim.counts().runs_on_copies, 1);
+}
+
+#[test]
+fn a_higher_hold_time_never_refuses_more() {
+    let mut far = Far::new(3, 40);
+    far.run("SETRANGE 0:text 20000000 x");
+    let mut outcomes = Vec::new();
+    for hold_time in [1000, 1500, 1501, 2000, 5000] {
+        far.sim.set_hold_time(hold_time);
+        let (_, reply) = far.run(&long_script(100));
+        outcomes.push(reply.integer().ok_or(format!("{reply:?}").contains("Error")));
+    }
+    assert_eq!(outcomes, [Err(true), Ok(1), Ok(2), Ok(3), Ok(4)]);
+    assert_eq!(far.run("STRLEN 0:text").1.integer(), Some(20_000_005));
 }

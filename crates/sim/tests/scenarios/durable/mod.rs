@@ -3,7 +3,7 @@
 //! `random.rs` has runs under random faults, `operator.rs` what an operator does meanwhile, and
 //! `anomalies.rs` a scenario for each anomaly that such protocols are known for.
 //! `coincidences.rs` scripts what random runs rarely reach.
-//! `transactions.rs` has the transactions that span shards.
+//! `transactions.rs` has the transactions that span shards, and `distance.rs` their round trips.
 //! `nemesis.rs` chooses the random faults, and `tally.rs` counts what the runs have reached.
 //! `handover.rs` scripts faults at the steps of a slot's handover.
 //! `sick_hosts.rs` has machines that stay sick, and `disks.rs` copied, old and damaged disks.
@@ -16,6 +16,7 @@ mod autopilot;
 mod coincidences;
 mod controls;
 mod disks;
+mod distance;
 mod handover;
 mod hold_time;
 mod nemesis;

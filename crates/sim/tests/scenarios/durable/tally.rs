@@ -2,6 +2,8 @@
 
 use tessera_sim::{Mark, Marks, Simulation};
 
+const WAYS: [&str; 4] = ["contended", "scripts", "dry runs", "runs on copies"];
+
 #[derive(Default)]
 pub(super) struct Tally {
     pub(super) runs: u64,
@@ -10,6 +12,8 @@ pub(super) struct Tally {
     acknowledged: u64,
     pub(super) spanning: u64,
     pub(super) batched: u64,
+    /// The ways of transactions across shards, in the order of [`WAYS`].
+    ways: [u64; WAYS.len()],
     promotions: u64,
     moves: u64,
     /// The runs in which data in transit was written to disk.
@@ -27,6 +31,8 @@ impl Tally {
         self.acknowledged += counts.acknowledged;
         self.spanning += counts.spanning;
         self.batched += counts.batched;
+        let ways = [counts.contended, counts.scripts, counts.dry_runs, counts.runs_on_copies];
+        self.ways.iter_mut().zip(ways).for_each(|(sum, count)| *sum += count);
         self.promotions += sim.marks.count(Mark::Promotion);
         self.moves += counts.claimed;
         self.spilled += u64::from(counts.spilled_bytes > 0);
@@ -47,6 +53,12 @@ impl Tally {
         for &mark in marks {
             assert!(2 * self.marks.count(mark) >= self.runs, "too few of {mark:?}: {self}");
         }
+    }
+
+    /// Only the workload of transactions uses the proxy port.
+    #[track_caller]
+    pub(super) fn must_have_taken_every_way(&self) {
+        assert!(self.ways.iter().all(|&count| count > self.runs), "a way is rare: {self}");
     }
 
     /// Only workloads with large values write enough to fill the disk.
@@ -72,6 +84,7 @@ impl std::fmt::Display for Tally {
              operations, {spanning} commits across shards, {batched} batched commands, \
              {promotions} promotions, {moves} moves; {spilled} runs have spilled, with \
              {read_back} reads and {aborted} aborted transfers\n{marks}"
-        )
+        )?;
+        self.ways.iter().zip(WAYS).try_for_each(|(count, way)| writeln!(f, "{count:>10} {way}"))
     }
 }

@@ -91,6 +91,7 @@ fn transactions_are_strictly_serializable_under_faults_and_moves() {
 fn more_seeds_under_faults() {
     let tally = run_seeds(&Vec::from_iter(FEW..DEFAULT_SEEDS));
     tally.must_have_reached_every_path();
+    tally.must_have_taken_every_way();
     assert!(tally.spanning > 20 * tally.runs);
     assert!(tally.batched > 10 * tally.runs);
 }

@@ -94,14 +94,17 @@ fn a_transaction_whose_coordinator_dies_is_all_or_nothing() {
 
 #[test]
 fn the_log_and_doctor_name_a_transaction_in_doubt() {
-    let shards = Shards::start("--cluster-node-timeout 600000");
+    let shards = Shards::start("--cluster-node-timeout 600000 --proxy-max-hold-time 60000");
     let decider = (0..3).max_by_key(|&at| id(&shards.nodes[at])).unwrap();
     let prepared = &shards.nodes[(decider + 1) % 3];
     let mut client = shards.client((decider + 1) % 3);
     run(&mut client, INCREMENT);
-    shards.nodes[decider].signal(rustix::process::Signal::STOP);
-    crate::common::await_halted(shards.nodes[decider].pid());
+    // A paused decider grants its intent, and then cannot decide.
+    shards.nodes[decider].run_all(&["CLIENT PAUSE 600000 WRITE"]);
     super::send(&mut client, INCREMENT);
+    prepared.await_info("proxy_transactions_in_doubt", "1");
+    shards.nodes[decider].signal(rustix::process::Signal::STOP);
+    prepared.run_all(&["CONFIG SET proxy-max-hold-time 1500"]);
 
     prepared.await_log("is in doubt");
     let transaction = prepared.say("CLUSTER TRANSACTIONS").array()[0].array()[1].text();
@@ -113,6 +116,7 @@ fn the_log_and_doctor_name_a_transaction_in_doubt() {
     });
 
     shards.nodes[decider].signal(rustix::process::Signal::CONT);
+    shards.nodes[decider].run_all(&["CLIENT UNPAUSE"]);
     await_reply(&mut prepared.wire(), "CLUSTER TRANSACTIONS", "[]");
 }
 

@@ -5,6 +5,7 @@ mod commands;
 mod contention;
 mod everything;
 mod faults;
+mod full;
 mod hang_ups;
 mod limits;
 mod modules;
@@ -12,6 +13,8 @@ mod monitoring;
 mod one_server;
 mod others;
 mod pipelines;
+mod places;
+mod scripts;
 mod security;
 mod settings;
 mod steps;
@@ -22,7 +25,7 @@ mod waiting;
 use crate::common::primaries::{await_well, id, join};
 use crate::common::server::Server;
 use crate::common::wire::{Reply, Wire, command};
-use crate::common::{eventually, free_ports};
+use crate::common::{TESSERA, eventually, free_ports};
 use tempfile::TempDir;
 
 /// A key of each of three shards, in their order. It serves as a hash tag too.
@@ -94,6 +97,13 @@ impl Shards {
         let before = total();
         work();
         total() - before
+    }
+
+    /// The output of `tessera cluster` against the first node's normal port.
+    fn tool(&self, subcommand: &str, rest: &str) -> String {
+        let line = format!("cluster {subcommand} 127.0.0.1:{} {rest}", self.nodes[0].port);
+        let output = std::process::Command::new(TESSERA).args(words(&line)).output().unwrap();
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
     }
 
     /// Moves whole slots, and waits until the target serves them.

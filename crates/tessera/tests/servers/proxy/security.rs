@@ -93,3 +93,35 @@ fn the_proxy_port_and_the_links_speak_tls() {
     let link = links.lines().find(|line| line.contains("flags=L")).unwrap();
     assert_has(link, &format!("laddr=127.0.0.1:{tls_port} "));
 }
+
+#[test]
+fn a_change_of_access_reaches_all_nodes_or_says_so() {
+    let mut shards = Shards::none("");
+    let common = shards.directives.clone();
+    let files = [0, 1, 2, 3].map(|node| shards.temp.path().join(format!("{node}.acl")));
+    for file in &files {
+        std::fs::write(file, "user app on >pw +@all ~*\n").unwrap();
+        shards.directives = format!("{common} --aclfile {}", file.display());
+        shards.spawn();
+    }
+    crate::common::primaries::join(&shards.all()[..3]);
+    shards.meet_last();
+    let ids: Vec<String> = shards.all().into_iter().map(crate::common::primaries::id).collect();
+    let mut admin = shards.client(0);
+
+    files[..3].iter().for_each(|file| std::fs::write(file, "").unwrap());
+    assert_has(&run(&mut admin, "ACL LOAD"), &format!("in effect on node {}.", ids[3]));
+    std::fs::write(&files[3], "").unwrap();
+    assert_eq!(run(&mut admin, "ACL LOAD"), "OK");
+    (0..4).for_each(|node| assert_has(&run(&mut shards.client(node), "AUTH app pw"), "WRONGPASS"));
+
+    assert_has(&run(&mut admin, "CONFIG SET requirepass pw hz 20"), "cannot be set together");
+    assert_eq!(run(&mut admin, "CONFIG SET requirepass pw"), "OK");
+    for node in 0..4 {
+        assert_has(&run(&mut shards.client(node), "GET a"), "NOAUTH");
+        assert_eq!(run(&mut shards.client(node), "AUTH pw; MSET a 1 b 1 c 1"), "OK");
+    }
+
+    shards.nodes[3].signal(rustix::process::Signal::KILL);
+    await_reply(&mut admin, "ACL DELUSER app", &format!("but not on node {}.", ids[3]));
+}

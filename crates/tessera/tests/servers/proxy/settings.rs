@@ -1,9 +1,9 @@
 //! Shared settings: users and directives that are set once for the whole cluster.
 
 use super::{Shards, assert_has, await_reply, read, run, send, words};
+use crate::common::free_ports;
 use crate::common::primaries::{id, join};
 use crate::common::server::{Server, run_to_end, start};
-use crate::common::{TESSERA, free_ports};
 use rustix::process::Signal;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
@@ -61,13 +61,6 @@ impl Shards {
 
     fn await_on_all(&self, lines: &str, wanted: &str) {
         self.nodes.iter().for_each(|node| await_reply(&mut node.wire(), lines, wanted));
-    }
-
-    /// The output of `tessera cluster` against the first node's normal port.
-    fn tool(&self, subcommand: &str, rest: &str) -> String {
-        let line = format!("cluster {subcommand} 127.0.0.1:{} {rest}", self.nodes[0].port);
-        let output = std::process::Command::new(TESSERA).args(words(&line)).output().unwrap();
-        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
     }
 
     fn restart_all(&mut self) {

@@ -179,7 +179,7 @@ fn a_command_that_has_reached_its_shard_gets_its_reply() {
 
 #[test]
 fn a_participant_ends_its_prepared_part_and_tells_its_links_before_it_stops() {
-    let mut shards = Shards::start("");
+    let mut shards = Shards::start("--proxy-max-hold-time 60000");
     // The node with the higher id decides.
     let [preparing, deciding] =
         if id(&shards.nodes[1]) < id(&shards.nodes[2]) { [1, 2] } else { [2, 1] };
@@ -188,14 +188,13 @@ fn a_participant_ends_its_prepared_part_and_tells_its_links_before_it_stops() {
     let mut client = shards.client(0);
     assert_eq!(run(&mut client, "MULTI; INCR a; INCR c; EXEC"), "[1 1]");
     assert_eq!(run(&mut client, "MGET a c; MULTI; INCR a; INCR c"), "QUEUED");
-    shards.nodes[deciding].signal(Signal::STOP);
-    await_halted(shards.nodes[deciding].pid());
+    shards.nodes[deciding].run_all(&["CLIENT PAUSE 600000 WRITE"]);
     send(&mut client, "EXEC");
     shards.nodes[preparing].await_info("proxy_transactions_in_doubt", "1");
 
     shards.nodes[preparing].signal(Signal::TERM);
     shards.nodes[preparing].await_log("User requested shutdown");
-    shards.nodes[deciding].signal(Signal::CONT);
+    shards.nodes[deciding].run_all(&["CLIENT UNPAUSE"]);
 
     assert_eq!(read(&mut client), "[2 2]");
     assert_eq!(read(&mut link), "CLUSTERDOWN The node is shutting down. Nothing was changed");

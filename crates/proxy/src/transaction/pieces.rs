@@ -1,10 +1,10 @@
-//! Which participant runs what, and how their replies become the client's.
+//! Calls that are the sum of pieces for one node each, and how the replies of those become one.
 
-use super::attempt::Attempt;
+use super::attempt::{Attempt, Piece};
 use super::guide::StreamArgs;
 use crate::reply;
 use crate::task::{Failure, is_script, name};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use tessera_engine::wire::{Call, Name};
 use tessera_slot::NodeId;
 
@@ -123,94 +123,38 @@ impl Attempt<'_, '_> {
         keys.iter().skip(1).any(|key| self.places[key] != self.places[&keys[0]])
     }
 
-    /// The pieces of such a call. One without keys runs at the node `keyless`.
-    pub(super) fn pieces(&self, call: &Call, keyless: NodeId) -> (Merge, Vec<(NodeId, Call)>) {
-        if let Some(merge) = Merge::of_shards(call) {
-            return (merge, self.participants.keys().map(|&node| (node, call.clone())).collect());
-        }
+    /// Assigns the pieces of such a call. One without keys runs at the node `keyless`.
+    pub(super) fn assign_pieces(&mut self, call: &Call, keyless: NodeId) -> Planned {
         let keys = call.keys();
-        if self.are_apart(&keys) {
-            return split(call, &self.places);
-        }
-        let node = keys.first().map_or(keyless, |key| self.places[key]);
-        (Merge::First, vec![(node, call.clone())])
+        let (merge, pieces) = if let Some(merge) = Merge::of_shards(call) {
+            (merge, self.participants.keys().map(|&node| (node, call.clone())).collect())
+        } else if self.are_apart(&keys) {
+            split(call, &self.places)
+        } else {
+            (
+                Merge::First,
+                vec![(keys.first().map_or(keyless, |key| self.places[key]), call.clone())],
+            )
+        };
+        let pieces = pieces.into_iter().map(|(node, call)| self.assign(node, call)).collect();
+        Planned { merge, pieces }
     }
 
-    /// For each call, whether it runs on copies: it must, or it shares a key with one that does.
-    pub(super) fn copied_calls(&self) -> Vec<bool> {
-        let calls = &self.transaction.calls;
-        let keys: Vec<Vec<Name>> = calls.iter().map(Call::keys).collect();
-        let mut copied: Vec<bool> = calls.iter().map(|call| !self.has_pieces(call)).collect();
-        if !copied.contains(&true) {
-            return copied;
-        }
-        if self.transaction.copies_all || calls.iter().any(Call::uses_all_keys) {
-            return vec![true; calls.len()];
-        }
-        let mut users = BTreeMap::<&Name, Vec<usize>>::new();
-        for (at, key) in
-            keys.iter().enumerate().flat_map(|(at, all)| all.iter().map(move |it| (at, it)))
-        {
-            users.entry(key).or_default().push(at);
-        }
-        let of_copied = keys.iter().zip(&copied).filter(|(_, is_copied)| **is_copied);
-        let mut open: Vec<&Name> = of_copied.flat_map(|(keys, _)| keys).collect();
-        open.extend(&self.transaction.reached);
-        while let Some(key) = open.pop() {
-            for at in users.remove(key).unwrap_or_default() {
-                if !std::mem::replace(&mut copied[at], true) {
-                    open.extend(&keys[at]);
-                }
-            }
-        }
-        copied
-    }
-
-    /// The keys of which a run of the `copied` calls needs copies.
-    pub(super) fn copied_keys(&self, copied: &[bool]) -> BTreeSet<Name> {
-        let calls = self.transaction.calls.iter().zip(copied).filter(|(_, is_copied)| **is_copied);
-        calls
-            .flat_map(|(call, _)| call.keys())
-            .chain(self.transaction.reached.iter().cloned())
-            .collect()
+    /// The reply to a call whose pieces have run.
+    pub(super) fn reply_to(&self, planned: &Planned) -> Result<Vec<u8>, Failure> {
+        planned.merge.reply(self.replies_of(&planned.pieces)).ok_or(Failure::RepliesLost)
     }
 }
 
-/// A participant, and the position of a call among its calls.
-type Piece = (NodeId, usize);
+/// How the reply to a call is made, and of which replies.
+pub(super) struct Planned {
+    pub(super) merge: Merge,
+    pub(super) pieces: Vec<Piece>,
+}
 
-/// For each call: how its reply is made, and of which pieces; `None`: it runs on copies.
-pub(super) struct Plan(Vec<Option<(Merge, Vec<Piece>)>>);
-
-impl Plan {
-    /// Gives the participants the pieces of the calls that are not `copied`.
-    pub(super) fn new(attempt: &mut Attempt<'_, '_>, copied: &[bool]) -> Plan {
-        let mut steps = Vec::new();
-        let last = attempt.last_anchored();
-        for at in 0..attempt.transaction.calls.len() {
-            if copied.get(at) == Some(&true) {
-                steps.push(None);
-                continue;
-            }
-            let (merge, pieces) = attempt.pieces(&attempt.transaction.calls[at], last);
-            let pieces = pieces.into_iter().map(|(node, call)| attempt.assign(node, call));
-            steps.push(Some((merge, pieces.collect())));
-        }
-        Plan(steps)
-    }
-
-    /// The reply to each call. `of_copies` has those of the calls that have run on copies.
-    pub(super) fn replies(
-        &self,
-        attempt: &Attempt<'_, '_>,
-        of_copies: Vec<Vec<u8>>,
-    ) -> Result<Vec<Vec<u8>>, Failure> {
-        let mut of_copies = of_copies.into_iter();
-        let replies = self.0.iter().map(|step| match step {
-            Some((merge, pieces)) => merge.reply(attempt.replies_of(pieces)),
-            None => of_copies.next(),
-        });
-        replies.collect::<Option<_>>().ok_or(Failure::RepliesLost)
+impl Planned {
+    pub(super) fn known(reply: Vec<u8>) -> Planned {
+        Planned { merge: Merge::Known(reply), pieces: Vec::new() }
     }
 }
 
