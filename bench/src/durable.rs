@@ -12,10 +12,10 @@ use crate::server::{Program, Server, eventually};
 use crate::workload::{Workload, set_all};
 
 /// The arguments that turn the mode on.
-const DURABLE: [&str; 2] = ["--target-sync-replicas", "-1"];
+pub(crate) const DURABLE: [&str; 2] = ["--target-sync-replicas", "-1"];
 
 /// The arguments that spare a replica the wait for its first synchronisation.
-const SYNC_AT_ONCE: [&str; 2] = ["--repl-diskless-sync-delay", "0"];
+pub(crate) const SYNC_AT_ONCE: [&str; 2] = ["--repl-diskless-sync-delay", "0"];
 
 /// The options of a measurement.
 #[derive(Clone, Debug)]
@@ -71,7 +71,7 @@ pub fn run(plan: &Plan) -> Result<()> {
     Ok(())
 }
 
-fn with(program: &Program, arguments: &[&str]) -> Program {
+pub(crate) fn with(program: &Program, arguments: &[&str]) -> Program {
     let mut program = program.clone();
     program.extra.extend(arguments.iter().map(|word| (*word).to_owned()));
     program
@@ -91,7 +91,7 @@ fn start_shard(plan: &Plan, program: &Program, is_durable: bool) -> Result<Shard
     Ok(Shard { name, primary, _replica: replica })
 }
 
-fn await_durable(primary: &Server) -> Result<()> {
+pub(crate) fn await_durable(primary: &Server) -> Result<()> {
     primary.await_info("sync_replicas", "1")?;
     primary.await_info("durable_writes", "yes")
 }

@@ -10,7 +10,7 @@ use tessera_bench::server::{self, Program};
 use tessera_bench::workload::Workload;
 use tessera_bench::{
     appendfsync, applying, bus, cache, compare, durable, families, growth, loading, matrix, moving,
-    proxy, proxy_sizes, saving, scaling, staleness,
+    proxy, proxy_distance, proxy_sizes, saving, scaling, staleness,
 };
 
 #[derive(Parser)]
@@ -292,6 +292,9 @@ struct ProxyArgs {
     /// The program of twemproxy (nutcracker), which is measured before three of the peer.
     #[arg(long)]
     twemproxy: Option<PathBuf>,
+    /// Count round trips instead, on six durable shards that are so many milliseconds apart.
+    #[arg(long, value_name = "MS", conflicts_with = "twemproxy")]
+    delay: Option<f64>,
 }
 
 #[derive(Args)]
@@ -412,6 +415,9 @@ fn main() -> Result<()> {
         }),
         Command::Applying(args) => run_applying(args),
         Command::Durable(args) => durable::run(&cluster_plan(&args)?),
+        Command::Proxy(ProxyArgs { load, delay: Some(millis), .. }) => {
+            proxy_distance::run(&cluster_plan(&load)?, seconds(millis / 1000.0)?)
+        }
         Command::Proxy(args) => proxy::run(&cluster_plan(&args.load)?, args.twemproxy.as_deref()),
         Command::ProxySizes(args) => proxy_sizes::run(&proxy_sizes::Plan {
             core: args.servers.pin()?,
