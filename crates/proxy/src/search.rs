@@ -208,6 +208,11 @@ impl Search {
         task.check_wanted()
     }
 
+    /// Whether the last wait has ended because a participant announced the request's turn.
+    pub(crate) fn was_woken(&self) -> bool {
+        self.pause == 0
+    }
+
     /// Waits a little, or fails with `why` if the command's time is up.
     pub(crate) async fn pause(
         &mut self,

@@ -98,10 +98,14 @@ impl Attempt<'_, '_> {
                     Ok(_) | Err(Lost) => return Err(lost_link().into()),
                 }
             }
-            // A request that polls is likely to fail again, and must not disturb the others.
-            end = if obstacle == Some(Detour::Busy) { held + 1 } else { locks.len() };
+            end = locks.len();
             if let Some(obstacle) = obstacle {
                 self.await_turn(obstacle, Wait::Keys).await?;
+                // Unless its turn was announced, the request is likely to fail again. It must not
+                // disturb the other participants then.
+                if !self.transaction.search.was_woken() {
+                    end = held + 1;
+                }
             }
         }
         self.stage = Stage::Holding;
