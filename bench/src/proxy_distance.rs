@@ -29,7 +29,7 @@ fn cases() -> Vec<Case> {
         let keys: String = (0..SHARDS).map(|shard| format!(" {}{rest}", tag(shard))).collect();
         vec![format!("{command}{keys}")]
     };
-    let increments = [1, 2].map(|shard| format!("INCR hot{}", tag(shard)));
+    let increments = [1, 2].map(|shard| format!("INCR hot{}{{x1}}", tag(shard)));
     let multi = [&["MULTI".to_owned()][..], &increments, &["EXEC".to_owned()]].concat();
     vec![
         ("SET on another shard", vec![format!("SET {}{{n}} x", tag(1))], 1, 1),
