@@ -43,6 +43,8 @@ pub enum Extent {
     Members(ByteBuf),
     /// All of it.
     Whole,
+    /// As [`Extent::Sample`], and a value is also small up to so many bytes of memory.
+    SampleUpTo(u64),
 }
 
 /// A copy of at least the needed part of a key.

@@ -32,7 +32,7 @@ pub const BATCH_VERSION: u32 = 3;
 pub const RENEW_TICKET: u64 = 15_000;
 /// The first version with [`Verb::Step`] and [`Verb::Library`].
 pub const STEPS_VERSION: u32 = 3;
-/// The first version in which [`Conditions`] follow each request.
+/// The first version with [`Extent::SampleUpTo`], and in which [`Conditions`] follow each request.
 pub const CONDITIONS_VERSION: u32 = 4;
 /// The versions that this release speaks. A link uses the highest that both nodes do.
 pub const VERSIONS: std::ops::RangeInclusive<u32> = 1..=VERSION;

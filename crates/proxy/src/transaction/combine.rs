@@ -9,13 +9,20 @@ use crate::reply;
 use crate::task::{Failure, lost_link, name};
 use std::collections::{BTreeMap, BTreeSet};
 use tessera_engine::wire::{
-    Call, Excerpt, Extent, KeyCopy, MEMORY_PER_BYTE, Name, Step, Stepped, TOO_MANY_BYTES,
+    CONDITIONS_VERSION, Call, Excerpt, Extent, KeyCopy, MEMORY_PER_BYTE, Name, Step, Stepped,
+    TOO_MANY_BYTES,
 };
 use tessera_slot::NodeId;
 
 /// Each full megabyte of the combined values adds so many milliseconds to the hold time. The sum
 /// is at most half of that for each megabyte of `proxy-max-copy-bytes`.
 const TIME_PER_MEGABYTE: u64 = 200;
+/// About so many bytes of values are copied in a millisecond.
+const BYTES_PER_MILLISECOND: u64 = 32 << 10;
+/// Samples and dry runs share a round trip up to so many bytes of values.
+const ROUND_TRIP_BYTES: u64 = 1 << 20;
+/// Large samples may take this part of what `proxy-max-copy-bytes` still allows.
+const SAMPLES_PART: u64 = 256;
 
 type Excerpts = BTreeMap<Name, Excerpt>;
 
@@ -49,13 +56,87 @@ fn pivot<'n>(call: &Call, sources: &'n [Name], excerpts: &Excerpts) -> Option<&'
 }
 
 impl Steps<'_, '_, '_> {
-    /// Assigns the effects of a command, and returns its reply.
-    pub(super) async fn combine(&mut self, call: &Call) -> Result<Vec<u8>, Setback> {
-        let keys = BTreeSet::from_iter(call.keys());
-        let mut excerpts = self.fetch(keys.iter(), Extent::Sample).await?;
+    /// Runs the assigned calls, and then has a dry run of each of these independent commands.
+    /// `is_final_read`: the transaction only reads, and ends with them.
+    pub(super) async fn run_dry(
+        &mut self,
+        calls: &[&Call],
+        is_final_read: bool,
+    ) -> Result<Vec<Stepped>, Setback> {
+        let keys = BTreeSet::from_iter(calls.iter().flat_map(|call| call.keys()));
+        let samples = self.fetch(keys.iter(), self.extent_of_samples(calls, &keys)).await?;
+        let mut results = Vec::with_capacity(calls.len());
+        while let rest @ [_, ..] = &calls[results.len()..] {
+            let mut steps = Vec::new();
+            let mut sent = Vec::new();
+            let mut bytes = 0;
+            while steps.len() < rest.len() && bytes < ROUND_TRIP_BYTES {
+                let call = rest[steps.len()];
+                let (host, remote_keys, memory) = self.gather(call, &samples).await?;
+                let payloads: usize = remote_keys.iter().map(|copy| copy.payload.len()).sum();
+                bytes += memory + payloads as u64;
+                sent.push(payloads);
+                let remote_keys = Some(remote_keys);
+                steps.push((
+                    host,
+                    Step { calls: vec![call.clone()], remote_keys, ..self.new_step() },
+                ));
+            }
+            self.is_final_read = is_final_read && steps.len() == rest.len();
+            let stepped = self.exchange(steps).await?;
+            for ((call, sent), (host, mut result)) in rest.iter().zip(sent).zip(stepped) {
+                if !self.attempt.transaction.writes {
+                    result.effects.clear();
+                }
+                self.count_dry_run(call, host, sent, &result.effects)?;
+                results.push(result);
+            }
+        }
+        Ok(results)
+    }
+
+    /// Assigns the effects of a dry run, and returns its reply.
+    pub(super) fn assign_effects(&mut self, result: Stepped) -> Result<Vec<u8>, Setback> {
+        self.attempt.assign_events(result.events);
+        for effect in result.effects {
+            if !self.is_scripted {
+                self.count_effect(&effect)?;
+            }
+            self.attempt.assign(self.owner_of(&effect)?, effect);
+        }
+        Ok(reply::body(&result.replies).to_vec())
+    }
+
+    /// Where round trips take long, sources are copied whole if that is quicker than asking again.
+    fn extent_of_samples(&self, calls: &[&Call], keys: &BTreeSet<Name>) -> Extent {
+        let links = &self.attempt.task.hub().links;
+        let used = keys.iter().map(|key| self.attempt.link(self.attempt.places[key]));
+        let millis = used.clone().map(|link| links.round_trip(link)).max().unwrap_or(0);
+        if millis == 0
+            || calls.iter().all(|call| sources(call).len() < 2)
+            || used.clone().any(|link| links.version(link) < Some(CONDITIONS_VERSION))
+        {
+            return Extent::Sample;
+        }
+        let bytes = (millis * BYTES_PER_MILLISECOND).min(ROUND_TRIP_BYTES);
+        let uses: usize = calls.iter().map(|call| call.keys().len()).sum();
+        Extent::SampleUpTo(bytes.min(self.room / SAMPLES_PART) / uses as u64)
+    }
+
+    /// Returns the node for a command's dry run, the copies that it needs, and the memory of the
+    /// values that it combines.
+    async fn gather(
+        &mut self,
+        call: &Call,
+        samples: &Excerpts,
+    ) -> Result<(NodeId, Vec<KeyCopy>, u64), Setback> {
+        let mut excerpts = Excerpts::new();
+        for key in call.keys() {
+            excerpts.entry(key).or_insert_with_key(|key| samples[key].clone());
+        }
         let sources = sources(call);
         let largest = sources.iter().max_by_key(|name| excerpts[name].memory);
-        let host = self.attempt.places[largest.or(keys.first()).expect("it has keys")];
+        let host = self.attempt.places[largest.or(excerpts.keys().next()).expect("it has keys")];
         let pivot = pivot(call, &sources, &excerpts);
         let memory = match pivot {
             Some(pivot) => excerpts[pivot].memory,
@@ -68,32 +149,29 @@ impl Steps<'_, '_, '_> {
         self.allow_time_for(memory);
         self.complete(&sources, pivot, host, &mut excerpts).await?;
         excerpts.retain(|name, _| self.attempt.places[name] != host);
-        let remote_keys: Vec<KeyCopy> = excerpts.into_values().map(|it| it.copy).collect();
-        let sent: usize = remote_keys.iter().map(|copy| copy.payload.len()).sum();
-        let calls = vec![call.clone()];
-        let step = Step { calls, remote_keys: Some(remote_keys), ..self.new_step() };
-        let Stepped { replies, mut effects, events, .. } = self.exchange_one(host, step).await?;
-        self.attempt.task.count(|stats| &stats.dry_runs, 1);
-        if !self.attempt.transaction.writes {
-            effects.clear();
-        }
+        Ok((host, excerpts.into_values().map(|it| it.copy).collect(), memory))
+    }
+
+    /// Counts the bytes that were `sent` for a dry run, and those that its effects send back.
+    fn count_dry_run(
+        &mut self,
+        call: &Call,
+        host: NodeId,
+        sent: usize,
+        effects: &[Call],
+    ) -> Result<(), Setback> {
+        let has_sources = !sources(call).is_empty();
         let mut returned = 0;
-        for effect in &effects {
-            if !sources.is_empty() && self.owner_of(effect)? != host {
+        for effect in effects {
+            if has_sources && self.owner_of(effect)? != host {
                 returned += effect.args().bytes();
             }
         }
+        self.attempt.task.count(|stats| &stats.dry_runs, 1);
         self.attempt.task.count(|stats| &stats.copied_bytes, (sent + returned) as u64);
         let room = self.room.checked_sub(sent.max(returned) as u64);
         self.room = room.ok_or_else(|| Failure::refused(TOO_MANY_BYTES))?;
-        self.attempt.assign_events(events);
-        for effect in effects {
-            if !self.is_scripted {
-                self.count_effect(&effect)?;
-            }
-            self.attempt.assign(self.owner_of(&effect)?, effect);
-        }
-        Ok(reply::body(&replies).to_vec())
+        Ok(())
     }
 
     fn owner_of(&self, effect: &Call) -> Result<NodeId, Setback> {

@@ -2,17 +2,27 @@
 //!
 //! A call becomes pieces for the owners of its keys, which run when the transaction commits. Some
 //! calls must look at their keys first. The pieces before them then run earlier, as steps, in the
-//! round trip of that look. So no number of round trips depends on the number of shards.
+//! round trip of that look. Later calls look in the same round trip, unless they depend on a write
+//! in between. So no number of round trips depends on the number of shards.
 
-use super::attempt::{Attempt, Stage};
+use super::attempt::{Attempt, Piece, Stage};
 use super::guide::Guide;
 use super::pieces::Planned;
 use super::steps::Steps;
 use super::{CopyReason, Reach, Setback, Way};
-use crate::task::{is_script, lost_link, name};
+use crate::task::{is_script, lost_link, name, writes};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use tessera_engine::wire::Call;
 use tessera_slot::{Millis, NodeId};
+
+/// The work that remains for a call after the looks and the dry runs.
+enum Pending {
+    Nothing(Planned),
+    Pieces,
+    Acts(Guide, Vec<Piece>),
+    Effects,
+}
 
 impl Attempt<'_, '_> {
     /// Runs the calls at the owners of their keys, and returns their replies.
@@ -29,13 +39,11 @@ impl Attempt<'_, '_> {
         }
         let mut steps = Steps::new(self);
         let mut plan = Vec::with_capacity(calls.len());
-        for call in calls.iter() {
-            let is_last = plan.len() + 1 == calls.len();
-            steps.is_final_read = is_last && !is_script(call) && !steps.attempt.transaction.writes;
-            plan.push(match is_script(call) {
-                true => Planned::known(Box::pin(steps.run_script(call)).await?),
-                false => steps.plan(call, steps.attempt.last_anchored()).await?,
-            });
+        while let rest @ [call, ..] = &calls[plan.len()..] {
+            match is_script(call) {
+                true => plan.push(Planned::known(Box::pin(steps.run_script(call)).await?)),
+                false => plan.extend(steps.plan(rest, steps.attempt.last_anchored()).await?),
+            }
         }
         steps.finish();
         if self.stage == Stage::Acquiring {
@@ -44,35 +52,100 @@ impl Attempt<'_, '_> {
         self.commit().await?;
         Ok(plan.iter().map(|planned| self.reply_to(planned)).collect::<Result<_, _>>()?)
     }
+
+    /// The number of first calls that can look at their keys before any of them has run.
+    fn count_independent(&self, calls: &[Call]) -> usize {
+        let mut written = BTreeSet::new();
+        for (at, call) in calls.iter().enumerate() {
+            let keys = call.keys();
+            if call.uses_all_keys()
+                || is_script(call)
+                || !self.has_pieces(call) && keys.iter().any(|key| written.contains(key))
+            {
+                return at;
+            }
+            if writes(call) {
+                written.extend(keys);
+            }
+        }
+        calls.len()
+    }
+
+    /// Assigns calls of one key each.
+    fn assign_to_owners(&mut self, calls: Vec<Call>) -> Vec<Piece> {
+        calls.into_iter().map(|call| self.assign(self.places[&call.keys()[0]], call)).collect()
+    }
 }
 
 impl Steps<'_, '_, '_> {
-    /// Assigns the pieces that a call amounts to. One without keys runs at the node `keyless`.
-    pub(super) async fn plan(&mut self, call: &Call, keyless: NodeId) -> Result<Planned, Setback> {
+    /// Assigns the pieces that the first call amounts to, and those of the next calls that can
+    /// share its round trips. One without keys runs at the node `keyless`.
+    pub(super) async fn plan(
+        &mut self,
+        calls: &[Call],
+        keyless: NodeId,
+    ) -> Result<Vec<Planned>, Setback> {
+        let call = &calls[0];
         if self.attempt.has_pieces(call) {
-            return Ok(self.attempt.assign_pieces(call, keyless));
+            return Ok(vec![self.attempt.assign_pieces(call, keyless)]);
         }
         if name(call) == "scan" {
-            return Ok(Planned::known(Box::pin(self.scan(call)).await?));
+            return Ok(vec![Planned::known(Box::pin(self.scan(call)).await?)]);
         }
-        if call.uses_all_keys() || is_script(call) {
-            return Err(self.attempt.transaction.switch_to(Way::OnCopies(CopyReason::Required)));
-        }
-        match Guide::of(call).filter(|_| !has_bad_timeout(call)) {
-            Some(guide) => Box::pin(self.look_and_plan(call, guide)).await,
-            None => Ok(Planned::known(Box::pin(self.combine(call)).await?)),
+        match self.attempt.count_independent(calls) {
+            0 => Err(self.attempt.transaction.switch_to(Way::OnCopies(CopyReason::Required))),
+            count => {
+                let are_last = count == calls.len() && !self.is_scripted;
+                Box::pin(self.plan_together(&calls[..count], keyless, are_last)).await
+            }
         }
     }
 
-    async fn look_and_plan(&mut self, call: &Call, guide: Guide) -> Result<Planned, Setback> {
-        let assign = |attempt: &mut Attempt<'_, '_>, calls: Vec<Call>| -> Vec<_> {
-            calls.into_iter().map(|it| attempt.assign(attempt.places[&it.keys()[0]], it)).collect()
-        };
-        let looks = assign(self.attempt, guide.looks(call));
-        self.run_assigned(Vec::new()).await?;
-        let seen = self.attempt.replies_of(&looks).ok_or_else(lost_link)?;
-        let (acts, merge) = guide.acts(call, &seen, self.is_resp3);
-        Ok(Planned { merge, pieces: assign(self.attempt, acts) })
+    /// Plans independent calls. They `are_last` if the commit follows them.
+    async fn plan_together(
+        &mut self,
+        calls: &[Call],
+        keyless: NodeId,
+        are_last: bool,
+    ) -> Result<Vec<Planned>, Setback> {
+        let only_reads = !self.attempt.transaction.writes;
+        let mut pending = Vec::with_capacity(calls.len());
+        let mut combining = Vec::new();
+        for call in calls {
+            let attempt = &mut *self.attempt;
+            pending.push(if attempt.has_pieces(call) && only_reads {
+                Pending::Nothing(attempt.assign_pieces(call, keyless))
+            } else if attempt.has_pieces(call) {
+                Pending::Pieces
+            } else if let Some(guide) = Guide::of(call).filter(|_| !has_bad_timeout(call)) {
+                Pending::Acts(guide, attempt.assign_to_owners(guide.looks(call)))
+            } else {
+                combining.push(call);
+                Pending::Effects
+            });
+        }
+        let mut results = self.run_dry(&combining, are_last && only_reads).await?.into_iter();
+        let mut plan = Vec::with_capacity(calls.len());
+        for (call, pending) in calls.iter().zip(pending) {
+            plan.push(match pending {
+                Pending::Nothing(planned) => planned,
+                Pending::Pieces => self.attempt.assign_pieces(call, keyless),
+                Pending::Acts(guide, looks) => {
+                    let seen = self.attempt.replies_of(&looks).ok_or_else(lost_link)?;
+                    let (acts, merge) = guide.acts(call, &seen, self.is_resp3);
+                    Planned { merge, pieces: self.attempt.assign_to_owners(acts) }
+                }
+                Pending::Effects => {
+                    let result = results.next().expect("each has had a dry run");
+                    // The keyspace events of earlier calls must come first.
+                    if !result.events.is_empty() && !only_reads && !plan.is_empty() {
+                        self.run_assigned(Vec::new()).await?;
+                    }
+                    Planned::known(self.assign_effects(result)?)
+                }
+            });
+        }
+        Ok(plan)
     }
 }
 

@@ -190,7 +190,8 @@ impl Steps<'_, '_, '_> {
                 return Ok(reply::body(&stepped.replies).to_vec());
             }
         }
-        let planned = self.plan(call, self.attempt.nearest_shard()).await?;
+        let calls = std::slice::from_ref(call);
+        let planned = self.plan(calls, self.attempt.nearest_shard()).await?.remove(0);
         self.run_assigned(Vec::new()).await?;
         let reply = self.attempt.reply_to(&planned).map_err(|_| lost_link())?;
         for &(node, position) in &planned.pieces {

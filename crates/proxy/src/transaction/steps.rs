@@ -25,8 +25,8 @@ pub(super) struct Steps<'s, 'a, 't> {
     /// The protocol of the next replies, and whether a script has made the calls.
     pub(super) is_resp3: bool,
     pub(super) is_scripted: bool,
-    /// The current call is the last of a transaction that only reads. Its dry run needs nothing
-    /// more from the other participants, so they confirm their intents meanwhile.
+    /// The next steps are the last of a transaction that only reads, so the participants confirm
+    /// their intents in the same round trip.
     pub(super) is_final_read: bool,
     /// Whether the script's current command needs memory, and the nodes that have had enough.
     pub(super) needs_memory: bool,
@@ -211,14 +211,14 @@ impl<'s, 'a, 't> Steps<'s, 'a, 't> {
             step.extra_time = self.extra_time;
             tickets.push(self.send(*node, step)?);
         }
-        if self.is_final_read && steps.iter().any(|(_, step)| step.remote_keys.is_some()) {
+        if self.is_final_read {
             self.attempt.first_phase = Some(self.attempt.prepare(&[])?);
         }
         let mut results = Vec::with_capacity(steps.len());
         let mut repeated = BTreeSet::new();
         for ((node, step), ticket) in steps.iter().zip(tickets) {
             let mut stepped = self.receive(step, ticket).await;
-            // A node's second step only copies, and has come too early if its first was repeated.
+            // A node's later steps change nothing, and came too early if its first is repeated.
             if repeated.contains(node) {
                 stepped = Ok(None);
             }

@@ -39,13 +39,18 @@ pub(super) fn excerpts(
         _ => Members::new(),
     };
     // The coordinator counts only the samples that it uses.
-    let mut room = if step.extent == Extent::Sample { u64::MAX } else { step.copy_bytes };
+    let (mut room, whole_up_to) = match step.extent {
+        Extent::Sample => (u64::MAX, SMALL),
+        Extent::SampleUpTo(memory) => (u64::MAX, memory.max(SMALL)),
+        Extent::Members(_) => (step.copy_bytes, SMALL),
+        Extent::Whole => (step.copy_bytes, u64::MAX),
+    };
     let mut excerpts = Vec::new();
     for name in step.copies.iter().filter(|name| (name.db as usize) < engine.keyspace.databases()) {
         db.index = name.db as usize;
         let found = db.peek_hiding(db.place(&name.key));
         let memory = found.map_or(0, |found| found.entry().memory(SAMPLES) as u64);
-        let is_whole = step.extent == Extent::Whole || memory <= SMALL;
+        let is_whole = memory <= whole_up_to;
         let only = if is_whole { None } else { Some(&members) };
         let copy = copy(engine, db, session, name, only, &mut room)?;
         excerpts.push(Excerpt { copy, is_whole, memory });

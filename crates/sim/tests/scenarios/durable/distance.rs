@@ -30,13 +30,13 @@ impl Far {
     }
 
     /// A host for which every primary is far away.
-    fn replica(&self) -> HostId {
+    pub(super) fn replica(&self) -> HostId {
         self.setup.nodes() - 1
     }
 
     /// The commands between semicolons. A word such as `2:name` is a key of that shard, and one
     /// such as `*:name=value` stands for a key of each shard, with a value if there is one.
-    fn commands(&self, lines: &str) -> Vec<Vec<String>> {
+    pub(super) fn commands(&self, lines: &str) -> Vec<Vec<String>> {
         let key = |shard: usize, name: &str| {
             let slot = Slot::new(self.setup.slots_of(shard).0 as u16 + 7).unwrap();
             format!("{{{}}}{name}", slot.tag())
@@ -76,6 +76,8 @@ const READS: &[&str] = &[
     "MULTI; MGET *:text; SCARD 1:set; EXEC",
     "MULTI; GET 0:text; SDIFF *:set; GET 1:text; EXEC",
     "DBSIZE",
+    "MULTI; SUNION *:set; GET 0:text; SINTER *:set; LCS 0:text 1:text; SDIFF *:set; EXEC",
+    "SINTER *:large",
 ];
 const WRITES: &[&str] = &[
     "MSET *:text=2",
@@ -88,6 +90,9 @@ const WRITES: &[&str] = &[
     "MULTI; MSET *:text=3; INCR 0:count; GET 1:text; EXEC",
     "MULTI; DEL *:old; SADD 0:new a; RENAME 0:new 1:set; EXPIRE 1:set 1000; EXEC",
     "MULTI; INCR 1:count; LMOVE 0:list 1:list LEFT LEFT; MSET *:text=4; EXEC",
+    "SUNIONSTORE 0:union *:large",
+    "MULTI; RENAME 0:union 1:union; EXPIRE 1:union 1000; COPY 1:text 0:copy; \
+     LMOVE 0:list 1:list LEFT LEFT; SMOVE 1:set 0:old a; SINTERSTORE 0:all *:large; EXEC",
 ];
 
 #[test]
@@ -95,7 +100,10 @@ fn the_round_trips_of_known_keys_do_not_depend_on_the_number_of_shards() {
     for shards in [2, 6, 12] {
         let mut far = Far::new(shards, ROUND_TRIP);
         far.run("MSET *:text=1; RPUSH 0:list a b c");
-        (0..shards).for_each(|shard| drop(far.run(&format!("SADD {shard}:set a b{shard}"))));
+        let members: String = (0..500).map(|number| format!(" member{number}")).collect();
+        for shard in 0..shards {
+            far.run(&format!("SADD {shard}:set a b{shard}; SADD {shard}:large {members}"));
+        }
         let cases = READS.iter().map(|it| (it, 3)).chain(WRITES.iter().map(|it| (it, 8)));
         for (lines, most) in cases {
             let (millis, reply) = far.run(lines);
@@ -103,6 +111,22 @@ fn the_round_trips_of_known_keys_do_not_depend_on_the_number_of_shards() {
             assert!(millis <= most * ROUND_TRIP, "{lines} on {shards} shards takes {millis} ms");
         }
     }
+}
+
+#[test]
+fn commands_that_share_round_trips_see_the_writes_before_them() {
+    let mut far = Far::new(3, ROUND_TRIP);
+    far.run("RPUSH 0:list a b; SADD 0:set x; SET 1:text old");
+    let (_, replies) = far.run(
+        "MULTI; SUNION 0:set 1:set; SMOVE 0:set 1:set x; LMOVE 0:list 1:list LEFT LEFT; \
+         SET 1:text new; RENAME 1:text 2:text; LMOVE 0:list 1:list LEFT LEFT; SCARD 0:set; \
+         GET 2:text; SUNIONSTORE 2:set 1:set 2:set; EXEC",
+    );
+    let replies = replies.array().unwrap();
+    assert_eq!(replies[0].array().map(<[_]>::len), Some(1));
+    let texts = [2, 5, 7].map(|at| replies[at].text().unwrap());
+    assert_eq!(texts, ["a", "b", "new"]);
+    assert_eq!([1, 6, 8].map(|at| replies[at].integer().unwrap()), [1, 0, 1]);
 }
 
 #[test]

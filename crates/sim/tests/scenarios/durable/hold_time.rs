@@ -2,8 +2,10 @@
 
 use super::distance::Far;
 use super::{begin_with, options};
+use tessera_client::Reply;
 use tessera_cluster::ClusterConfig;
 use tessera_config::table::proxy::DEFAULT_HOLD_TIME;
+use tessera_engine::wire::TOO_LONG;
 use tessera_sim::{DataOptions, HostId, Setup, Simulation, Workload};
 
 /// The key `a` belongs to host 2, and `b` to host 0.
@@ -105,4 +107,18 @@ fn a_higher_hold_time_never_refuses_more() {
     }
     assert_eq!(outcomes, [Err(true), Ok(1), Ok(2), Ok(3), Ok(4)]);
     assert_eq!(far.run("STRLEN 0:text").1.integer(), Some(20_000_005));
+}
+
+#[test]
+fn the_last_attempts_of_slow_transactions_run_one_at_a_time() {
+    let mut far = Far::new(3, 200);
+    far.sim.set_hold_time(20);
+    let pipelines = vec![far.commands("MGET *:text"); 5];
+    let mut ends = Vec::new();
+    for (millis, reply) in far.sim.time_pipelines(far.replica(), &pipelines) {
+        assert!(matches!(&reply, Reply::Error(why) if *why == TOO_LONG.as_bytes()), "{reply:?}");
+        ends.push(millis);
+    }
+    ends.sort_unstable();
+    assert!(ends.windows(2).all(|pair| pair[1] - pair[0] >= 2 * 200), "{ends:?}");
 }

@@ -1,6 +1,6 @@
 //! Scripts and combining commands on large values, and their tentative writes.
 
-use super::{Shards, assert_has, await_reply, counter, read, run, send, show, words};
+use super::{KEYS, Shards, assert_has, await_reply, counter, read, run, send, show, words};
 use crate::common::server::{Server, start};
 use crate::common::wire::{Wire, command};
 use crate::common::{TEST_TIMEOUT, eventually};
@@ -62,6 +62,48 @@ fn only_the_data_that_a_result_needs_travels() {
             let bytes = traffic(&shards) - before;
             assert!(bytes < 10_000, "{bytes} bytes for {line}");
         }
+    }
+}
+
+/// Commands of which some use the keys that others write.
+const MIXED: &str = "LMOVE {a}list {b}list LEFT LEFT; RENAME {b}list {c}list; RPUSH {a}list z;
+    SMOVE {a}set {c}set x; SUNIONSTORE {b}set {a}set {c}set; SINTERCARD 2 {b}set {c}set;
+    COPY {b}text {a}text; APPEND {b}text more";
+
+/// The keyspace events up to those of the keys `end`, for each shard in their order.
+fn events_by_shard(listener: &mut Wire) -> Vec<String> {
+    let mut events = Vec::new();
+    let mut ends = 0;
+    while ends < KEYS.len() {
+        let event = read(listener);
+        ends += usize::from(event.contains("}end "));
+        events.push(event);
+    }
+    events.sort_by_key(|event| KEYS.iter().position(|tag| event.contains(&format!("{{{tag}}}"))));
+    events
+}
+
+#[test]
+fn commands_of_a_multi_that_share_round_trips_keep_their_order() {
+    let shards = Shards::start("--notify-keyspace-events KA --proxy-max-hold-time 60000");
+    let (_temp, single) = start(&["--notify-keyspace-events", "KA"]);
+    let mut sides = [(shards.client(1), shards.client(1)), (single.wire(), single.wire())];
+    for (_, listener) in &mut sides {
+        run(listener, "PSUBSCRIBE __keyspace*");
+    }
+    let commands: Vec<&str> = MIXED.split(';').collect();
+    let count = commands.len();
+    for number in 0..count.pow(3) {
+        let chosen = [number, number / count, number / count / count];
+        let multi = format!("MULTI; {}; EXEC", chosen.map(|at| commands[at % count]).join(";"));
+        let [ours, wanted] = sides.each_mut().map(|(client, listener)| {
+            run(client, "FLUSHALL; RPUSH {a}list 1 2; SADD {a}set x y; SET {b}text t");
+            let replies = run(client, &multi);
+            let values = "MULTI; LRANGE {a}list 0 -1; LRANGE {b}list 0 -1; LRANGE {c}list 0 -1;
+                SCARD {b}set; SCARD {c}set; GET {a}text; MSET {a}end 1 {b}end 1 {c}end 1; EXEC";
+            (replies, run(client, values), events_by_shard(listener))
+        });
+        assert_eq!(ours, wanted, "{multi}");
     }
 }
 
