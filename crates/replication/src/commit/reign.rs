@@ -109,8 +109,9 @@ pub(super) struct Reign {
     keeps_late: bool,
     /// The recent time in which they have, or have been late in turn, in milliseconds.
     stuck_for: u64,
-    /// The separate stalls in that time.
+    /// The separate stalls in that time, and when the last one began.
     stalls: u32,
+    stalled_at: Option<Millis>,
     /// The replica that was last removed for being late.
     last_late: Option<NodeId>,
     /// Until when stopped members stay; `None`: there are none.
@@ -135,6 +136,7 @@ impl Reign {
             keeps_late: false,
             stuck_for: 0,
             stalls: 0,
+            stalled_at: None,
             last_late: None,
             stopped_until: None,
         }
@@ -361,7 +363,9 @@ impl Reign {
         let admitted = self.admit(local, shard, needed, most.saturating_sub(prompt));
         let joining = usize::from(admitted.is_some());
         let keeps_late = late > 0 && prompt + joining < local.config.least_replicas;
-        self.stalls += u32::from(keeps_late && !self.keeps_late);
+        if keeps_late && !self.keeps_late {
+            self.note_stall(local);
+        }
         self.keeps_late = keeps_late;
         let until = self.stopped_until.unwrap_or(local.now.plus(STOPPED_STAYS));
         self.stopped_until = (stopped > 0).then_some(until);
@@ -390,9 +394,19 @@ impl Reign {
             self.stuck_for = self.stuck_for.saturating_sub(forgotten);
             if self.stuck_for == 0 {
                 self.stalls = 0;
+                self.stalled_at = None;
             }
         }
         self.watched.1 = local.now;
+    }
+
+    /// Counts a stall, unless it continues the last one. A replica whose lag is close to the
+    /// timeout is late and prompt in quick succession.
+    fn note_stall(&mut self, local: &Local) {
+        if self.stalled_at.is_none_or(|at| local.now.since(at) >= local.config.timeout) {
+            self.stalls += 1;
+            self.stalled_at = Some(local.now);
+        }
     }
 
     /// Keeps at most `room` members, the prompt ones first, and adds the `admitted` one.
@@ -431,7 +445,7 @@ impl Reign {
         self.probation.note_removal(node, local.now);
         let is_another = self.last_late.replace(node).is_some_and(|last| last != node);
         if is_another && local.config.least_replicas > 0 {
-            self.stalls += 1;
+            self.note_stall(local);
             self.stuck_for =
                 (self.stuck_for + local.config.timeout).min(local.config.longest_hold());
         }

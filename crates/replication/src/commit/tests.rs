@@ -106,8 +106,13 @@ impl Primary {
 
     /// A replica acknowledges, and echoes the present time.
     fn ack(&mut self, replica: u8, offset: u64) -> Vec<SyncRequest> {
+        self.ack_with_lag(replica, offset, 0)
+    }
+
+    /// The same with a time that is so many milliseconds old.
+    fn ack_with_lag(&mut self, replica: u8, offset: u64, lag: u64) -> Vec<SyncRequest> {
         let DataCopy { node, incarnation } = copy(replica);
-        let (offset, stamp) = (Offset(offset), Some(self.local.now));
+        let (offset, stamp) = (Offset(offset), Some(Millis(self.local.now.0 - lag)));
         let run = Some(RunToken(replica.into()));
         let ack = Acknowledgement {
             incarnation,
@@ -395,6 +400,23 @@ fn a_primary_is_impaired_if_its_replicas_are_late_in_turn_but_not_if_one_always_
         primary.pass_with(16_000, &[1, 2]);
         assert_eq!(primary.health, CommitHealth::default());
     }
+}
+
+#[test]
+fn a_lag_that_hovers_around_the_timeout_for_a_moment_is_one_stall() {
+    let mut primary = Primary::with_minimum(1, &[1, 2]);
+    primary.pass(2000);
+    for _ in 0..5 {
+        primary.ack_with_lag(1, 100, 1950);
+        primary.pass(200);
+        assert_eq!(primary.health, CommitHealth::default());
+    }
+    // A lag that lasts still impairs it.
+    for _ in 0..20 {
+        primary.ack_with_lag(1, 100, 1950);
+        primary.pass(200);
+    }
+    assert_eq!(primary.health.impairment, Some(Impairment::FewReplicas));
 }
 
 #[test]
