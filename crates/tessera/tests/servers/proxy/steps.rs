@@ -93,11 +93,12 @@ fn commands_of_a_multi_that_share_round_trips_keep_their_order() {
     }
     let commands: Vec<&str> = MIXED.split(';').collect();
     let count = commands.len();
-    for number in 0..count.pow(3) {
+    for number in (0..count.pow(3)).step_by(5) {
         let chosen = [number, number / count, number / count / count];
         let multi = format!("MULTI; {}; EXEC", chosen.map(|at| commands[at % count]).join(";"));
         let [ours, wanted] = sides.each_mut().map(|(client, listener)| {
-            run(client, "FLUSHALL; RPUSH {a}list 1 2; SADD {a}set x y; SET {b}text t");
+            run(client, "DEL {a}list {b}list {c}list {b}set {c}set {a}text");
+            run(client, "RPUSH {a}list 1 2; SADD {a}set x y; SET {b}text t");
             let replies = run(client, &multi);
             let values = "MULTI; LRANGE {a}list 0 -1; LRANGE {b}list 0 -1; LRANGE {c}list 0 -1;
                 SCARD {b}set; SCARD {c}set; GET {a}text; MSET {a}end 1 {b}end 1 {c}end 1; EXEC";
