@@ -1,5 +1,6 @@
 //! The keys of a run, the choice of its requests, and its history.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tessera_slot::{Slot, SlotSet};
@@ -40,6 +41,9 @@ pub struct Workload {
     /// The acknowledged pushes to the first group.
     circling: usize,
     history: Vec<Transaction>,
+    /// By position in the history: the keys of each request with an unknown outcome. Its steps lack
+    /// the reads, but any key's slot may hold its decision.
+    keys_of_unknown: BTreeMap<usize, Vec<KeyId>>,
 }
 
 impl Workload {
@@ -56,6 +60,7 @@ impl Workload {
             last_value: 0,
             circling: 0,
             history: Vec::new(),
+            keys_of_unknown: BTreeMap::new(),
         };
         workload.strings =
             (0..2 * workload.slots.len()).map(|at| workload.new_string(at)).collect();
@@ -169,6 +174,10 @@ impl Workload {
             let one = Transaction { node, begin, end, is_pipelined: at > 0, steps, outcome };
             let circles = matches!(one.steps[..], [Step::Push(key, _)] if key < GROUP);
             self.circling += usize::from(circles && one.is_done());
+            if one.outcome == Outcome::Unknown && one.steps.len() > 1 {
+                let keys = request.names.iter().map(|(key, _)| *key).collect();
+                self.keys_of_unknown.insert(self.history.len(), keys);
+            }
             self.history.push(one);
         }
         self.history[first..].iter().all(Transaction::is_done)
@@ -182,10 +191,10 @@ impl Workload {
         for group in is_lost[..QUEUES].chunks_mut(GROUP) {
             group.fill(group.contains(&true));
         }
-        for mut one in std::mem::take(&mut self.history) {
-            let count = one.steps.len();
+        let keys_of_unknown = std::mem::take(&mut self.keys_of_unknown);
+        for (at, mut one) in std::mem::take(&mut self.history).into_iter().enumerate() {
             one.steps.retain(|step| !is_lost[step.keys()[0]]);
-            if one.outcome == Outcome::Unknown && (2..count).contains(&one.steps.len()) {
+            if keys_of_unknown.get(&at).is_some_and(|keys| keys.iter().any(|&key| is_lost[key])) {
                 // The decision may have been lost when only some of the other shards knew it.
                 for step in std::mem::take(&mut one.steps) {
                     self.history.push(Transaction { steps: vec![step], ..one.clone() });
