@@ -46,6 +46,7 @@ fuzz!(
     json_paths,
     aof_files,
     aof_manifests,
+    journal_edits,
     backup_files,
     lua_sources,
     script_inputs,

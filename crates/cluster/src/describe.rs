@@ -36,7 +36,11 @@ impl Register<'_> {
         };
         let mut line = format!("{} {ip}:{port}@{}", node.id, node.address.bus_port);
         push_names(&mut line, node, reader);
-        let shown = |moment: Option<Millis>| moment.map_or(0, |at| self.now.unix_of(at).0);
+        // A reader of the file only asks whether a time is 0, and the line should rarely change.
+        let shown = |moment: Option<Millis>| match reader {
+            Reader::Client(_) => moment.map_or(0, |at| self.now.unix_of(at).0),
+            Reader::File => moment.is_some().into(),
+        };
         let primary = node.primary().map_or_else(|| "-".to_owned(), |id| id.to_string());
         let linked = is_me || self.links.to(node).is_some();
         push(&mut line, format_args!(" {} {primary}", node.flag_names(is_me)));

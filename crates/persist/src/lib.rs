@@ -15,6 +15,7 @@
 mod aof;
 mod data_file;
 mod disk;
+pub mod edits;
 pub mod simulated;
 
 pub use aof::{

@@ -129,3 +129,12 @@ pub fn aof_manifests(bytes: &[u8]) {
         }
     }
 }
+
+/// The edits in the journal of nodes.conf: any bytes give a text within the limit or none, and the
+/// edits between two texts lead from one to the other.
+pub fn journal_edits(bytes: &[u8]) {
+    use tessera_persist::edits::{apply, between};
+    let (old, other) = bytes.split_at(bytes.len() / 2);
+    assert!(apply(old, other, 1000).is_none_or(|text| text.len() <= 1000));
+    assert_eq!(apply(old, &between(old, bytes), usize::MAX).as_deref(), Some(bytes));
+}

@@ -26,7 +26,7 @@ mod sockets;
 mod tls;
 mod users;
 
-pub use aof::{aof_files, aof_manifests};
+pub use aof::{aof_files, aof_manifests, journal_edits};
 pub use backup::backup_files;
 pub use bloom::bloom_headers;
 pub use bus::{bus_packets, compact_bus_packets};

@@ -130,7 +130,7 @@ impl NodesFile {
     /// Empties the journal. A journal that cannot be written is removed.
     fn empty_journal(&mut self) -> std::io::Result<()> {
         let journal = self.journal.as_mut().filter(|journal| journal.has_text());
-        if journal.is_some_and(|journal| journal.write("").is_err()) {
+        if journal.is_some_and(|journal| journal.empty().is_err()) {
             match std::fs::remove_file(sibling_path(&self.path, JOURNAL)) {
                 Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
                 _ => self.sync_directory()?,

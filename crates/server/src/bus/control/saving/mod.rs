@@ -17,6 +17,9 @@ use tessera_slot::Millis;
 
 /// nodes.conf is written at leisure at most this often, milliseconds.
 const LEISURE: u64 = 1000;
+/// It is written at no more than this rate, in bytes per millisecond. A file that is too long for
+/// that pace gets all its promises through the journal.
+const LEISURE_RATE: u64 = 16;
 /// nodes.conf follows its journal after so many milliseconds. A cutover has mostly ended by then
 /// (`tessera-bench moving --hand-overs 200`).
 const BEHIND_JOURNAL: u64 = 20;
@@ -148,7 +151,9 @@ impl Control {
         saving.collect(Duration::MAX);
         let delay = match conf.way {
             SaveWay::File => None,
-            _ if self.server.commits.has_slow_disk() => Some(LEISURE),
+            _ if leisure(&conf) > LEISURE || self.server.commits.has_slow_disk() => {
+                Some(leisure(&conf))
+            }
             SaveWay::Journal => Some(BEHIND_JOURNAL),
             SaveWay::Either if saving.replacements.admit(time::monotonic()).is_none() => {
                 Some(REPLACED_EVERY)
@@ -188,7 +193,7 @@ impl Control {
         if self.saving.due().is_none_or(|due| now < due) {
             return;
         }
-        self.saving.save_at = now.plus(LEISURE);
+        self.saving.save_at = now.plus(self.saving.unsaved.as_ref().map_or(LEISURE, leisure));
         // A replica whose ballot waits for a slow disk could lose the election to a stale one.
         let suspects = self.server.cluster.as_ref().is_some_and(|it| it.suspects_primary());
         let suspected = std::mem::replace(&mut self.saving.suspected_primary, suspects);
@@ -210,6 +215,11 @@ impl Control {
             self.saving.write(&conf.text, false);
         }
     }
+}
+
+/// The milliseconds between two writes of a content at leisure.
+fn leisure(conf: &NodesConf) -> u64 {
+    LEISURE.max(conf.text.len() as u64 / LEISURE_RATE)
 }
 
 /// The nodes.conf that is to be on disk before any of the work is done. A file holds all the
