@@ -71,6 +71,11 @@ pub enum PrimaryLink {
 /// Everything that can happen to a cluster node.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Event {
+    /// The peer's host has accepted a link, which now needs a TLS handshake or the bus secret.
+    LinkOpening {
+        /// The link.
+        link: LinkId,
+    },
     /// A link asked for by [`Effect::OpenLink`](crate::Effect::OpenLink) is established.
     LinkConnected {
         /// The link.

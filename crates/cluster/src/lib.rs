@@ -18,6 +18,7 @@
 
 mod attention;
 mod autopilot;
+mod backoff;
 pub mod bus;
 mod client_address;
 mod config;

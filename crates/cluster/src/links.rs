@@ -1,5 +1,6 @@
 //! Connections of the bus: which node each leads to, when it is opened again, what its end says.
 
+use crate::backoff::{RETRY, STALLED_AFTER};
 use crate::bus::MessageType;
 use crate::bus::compact::Codec;
 use crate::context::Context;
@@ -14,8 +15,6 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use tessera_slot::{Millis, NodeId};
 
-/// The pause between two attempts to connect, in milliseconds.
-const RETRY: u64 = 100;
 /// A link in the other direction is tried at every so many refusals.
 const PROBE_EVERY: u32 = 10;
 
@@ -29,6 +28,8 @@ pub(crate) struct Link {
     /// The creation time as Unix time, for display.
     pub(crate) since: Millis,
     pub(crate) up: bool,
+    /// The peer's host has accepted it, and a handshake with TLS or the secret has begun.
+    pub(crate) has_handshake: bool,
     /// The driver knows that the node is known.
     trusted: bool,
     pub(crate) peer: Option<IpAddr>,
@@ -41,6 +42,13 @@ pub(crate) struct Link {
     challenge: Option<(LinkId, u64)>,
     /// `None` until its other end has shown that it takes compact packets.
     compact: Option<Box<Compact>>,
+}
+
+impl Link {
+    /// Whether a link that this node has opened has used both nodes' time in vain.
+    pub(crate) fn has_stalled(&self, now: Millis) -> bool {
+        self.has_handshake && self.pongs == 0 && now.since(self.created) >= STALLED_AFTER
+    }
 }
 
 /// The state of a link with compact packets.
@@ -200,6 +208,7 @@ impl Links {
             created: now,
             since: context.clocks().unix,
             up: false,
+            has_handshake: false,
             trusted: false,
             pings: 0,
             pongs: 0,
@@ -259,6 +268,8 @@ impl Links {
         let older = node.links.inbound.replace(link);
         node.handshake.returned_at = node.handshake.met_at.take().map(|_| context.now());
         node.links.hung_up = false;
+        // It runs, so a long pause would only delay the link in return.
+        node.links.retry_at = node.links.retry_at.min(context.now().plus(RETRY));
         if let Some(known) = self.table.get_mut(&link) {
             known.node = Some(id);
         }
@@ -292,6 +303,26 @@ impl Links {
         }
     }
 
+    pub(crate) fn note_opening(&mut self, link: LinkId) {
+        self.table.entry(link).and_modify(|known| known.has_handshake = true);
+    }
+
+    /// Replaces a node's link that does not work: at once, unless its handshake has stalled.
+    pub(crate) fn reconnect(&mut self, nodes: &mut Nodes, context: &mut Context, id: NodeId) {
+        let Some(link) = nodes.get(id).and_then(|node| node.links.outbound) else { return };
+        let now = context.now();
+        let has_stalled = self.get(link).is_some_and(|known| known.has_stalled(now));
+        self.close(nodes, context, link);
+        let pair = [nodes.my_id(), id];
+        match nodes.get_mut(id).filter(|_| has_stalled) {
+            Some(node) => {
+                let pause = node.links.backoff.fail(true, pair, context.config().node_timeout);
+                node.links.retry_at = now.plus(pause);
+            }
+            None => self.open(nodes, context, id),
+        }
+    }
+
     /// A link that this node has opened is up. Gives the node that it leads to.
     pub(crate) fn connected(&mut self, link: LinkId, local: SocketAddr) -> Option<NodeId> {
         let known = self.table.get_mut(&link)?;
@@ -307,6 +338,7 @@ impl Links {
             created: now.mono,
             since: now.unix,
             up: true,
+            has_handshake: false,
             trusted: false,
             pings: 0,
             pongs: 0,
@@ -331,6 +363,7 @@ impl Links {
         let Some(id) = known.node else { return End::Plain };
         let now = context.now();
         let fast = context.config().fast_failover;
+        let pair = [nodes.my_id(), id];
         let Some(node) = nodes.get_mut(id) else { return End::Plain };
         if known.up && reason == LinkDownReason::Eof {
             node.links.hung_up = true;
@@ -341,8 +374,12 @@ impl Links {
             return End::Plain;
         };
         let was_up_for = if known.up { now.since(known.created) } else { 0 };
+        let has_stalled = known.has_stalled(now);
+        let pause = node.links.backoff.fail(has_stalled, pair, context.config().node_timeout);
         match reason {
-            LinkDownReason::Eof | LinkDownReason::Reset if fast && was_up_for >= RETRY => {
+            LinkDownReason::Eof | LinkDownReason::Reset
+                if fast && was_up_for >= RETRY && !has_stalled =>
+            {
                 // The process may be gone: its host knows, so ask it at once.
                 node.links.retry_at = now;
                 self.open(nodes, context, id);
@@ -352,7 +389,7 @@ impl Links {
                 let refusals = node.links.refusals.get_or_insert(Refusals { since: now, count: 0 });
                 refusals.count = refusals.count.saturating_add(1);
                 let is_probed = refusals.count % PROBE_EVERY == 1;
-                node.links.retry_at = now.plus(RETRY);
+                node.links.retry_at = now.plus(pause);
                 self.refused.insert(id);
                 if node.is_gone(now) {
                     return End::Gone(id);
@@ -361,7 +398,7 @@ impl Links {
             }
             _ => {
                 node.links.refusals = None;
-                node.links.retry_at = node.links.retry_at.max(now.plus(RETRY));
+                node.links.retry_at = node.links.retry_at.max(now.plus(pause));
                 End::Plain
             }
         }

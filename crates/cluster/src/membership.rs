@@ -144,6 +144,7 @@ impl Membership<'_> {
             self.context.want(Step::Settings);
             let is_unverified = node.handshake.source.is_some();
             node.role = Role::from_flags(header.flags);
+            node.handshake.is_unconfirmed = node.has_durable_writes();
             self.forgotten.lift(header.sender);
             self.rename(id, header.sender);
             self.nodes.prove(header.sender);
@@ -225,6 +226,7 @@ impl Membership<'_> {
             node.heard(heard);
             node.heartbeat.ping_sent = None;
             node.links.reached = true;
+            node.links.backoff = Default::default();
             node.links.hung_up = false;
         }
         self.nodes.prove(id);

@@ -1,5 +1,6 @@
 //! A member of the cluster, this node included, as this node knows it.
 
+use crate::backoff::Backoff;
 use crate::bus::{Header, MessageFlags, NodeFlags};
 use crate::context::Context;
 use crate::progress::OffsetSamples;
@@ -179,6 +180,8 @@ pub(crate) struct Handshake {
     /// When it opened that link, as long as it has sent only one packet over it. Its side of the
     /// handshake may not have ended yet.
     pub(crate) returned_at: Option<Millis>,
+    /// This process has met it, and has not seen yet that it knows this node in turn.
+    pub(crate) is_unconfirmed: bool,
 }
 
 /// The names and addresses that the member announces for clients and operators.
@@ -307,6 +310,7 @@ pub(crate) struct Links {
     pub(crate) inbound: Option<LinkId>,
     /// When to try to connect again, while there is no link.
     pub(crate) retry_at: Millis,
+    pub(crate) backoff: Backoff,
     pub(crate) refusals: Option<Refusals>,
     /// A link of it has ended by end-of-file, and it has not spoken over a new one since. Its own
     /// host says that, for a firewall that refuses can only reset. (A new link may still come about
@@ -344,6 +348,7 @@ impl Node {
                 created: now,
                 met_at: None,
                 returned_at: None,
+                is_unconfirmed: false,
             },
             role: Role::Unknown,
             health: Health::Ok,
@@ -372,6 +377,7 @@ impl Node {
                 is_outbound_up: false,
                 inbound: None,
                 retry_at: now,
+                backoff: Backoff::default(),
                 refusals: None,
                 hung_up: false,
                 hung_up_at: None,

@@ -123,7 +123,7 @@ impl NewNodes for Creation<'_> {
         }
         if self.has_joined {
             self.cx.step("Waiting until all nodes know each other");
-            await_agreement(self.cx, self.cluster, &mut |_| Ok(()))?;
+            await_agreement(self.cx, self.cluster, &mut repeat_meet(self.cx))?;
         }
         Ok(())
     }
@@ -156,10 +156,29 @@ pub(super) fn meet(cx: &Context<'_>, node: &Node) -> Result<Vec<String>, Error> 
     Ok(words)
 }
 
+/// Sends MEET again to the nodes that know no other. A node gives up a handshake that takes long.
+fn repeat_meet(cx: &Context<'_>) -> impl FnMut(&mut Cluster) -> Result<(), Error> {
+    const MEET_EVERY: Duration = Duration::from_secs(5);
+    let mut met_at = Instant::now();
+    move |cluster| {
+        if met_at.elapsed() < MEET_EVERY {
+            return Ok(());
+        }
+        met_at = Instant::now();
+        let meet = meet(cx, &cluster.nodes[0])?;
+        for node in &mut cluster.nodes[1..] {
+            if node.view()?.len() == 1 {
+                node.ask(&meet)?;
+            }
+        }
+        Ok(())
+    }
+}
+
 /// Waits until new nodes are known to all.
 pub(super) fn await_join(cx: &Context<'_>, cluster: &mut Cluster) -> Result<(), Error> {
     cx.detail("Waiting for the cluster to join\n");
-    if !await_agreement(cx, cluster, &mut |_| Ok(()))? {
+    if !await_agreement(cx, cluster, &mut repeat_meet(cx))? {
         cx.detail("\n");
     }
     Ok(())

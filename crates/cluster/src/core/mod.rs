@@ -190,6 +190,7 @@ impl Cluster {
     pub fn handle(&mut self, now: Now, event: Event) {
         self.context.set_now(now);
         match event {
+            Event::LinkOpening { link } => self.links.note_opening(link),
             Event::LinkConnected { link, local } => self.link_connected(link, local),
             Event::LinkAccepted { link, peer, local } => {
                 self.links.accepted(link, peer, local, now);

@@ -1,7 +1,7 @@
 //! Packets in: the sender is identified, then one handler per type.
 
 use super::Cluster;
-use crate::autopilot::message::Message;
+use crate::autopilot::message::{Message, Regard};
 use crate::bus::{
     self, Body, DecodeError, Extension, Gossip, Header, MessageFlags, NodeFlags, Packet, PingKind,
     compact,
@@ -257,6 +257,9 @@ impl Cluster {
         }
         self.note_process(link, header, kind, status.as_ref());
         let sender = self.take_sender(link, header);
+        if let Some((sender, status)) = sender.zip(status.as_ref()) {
+            self.confirm_handshake(sender, status, message.as_ref());
+        }
         // Such a reply has none of the extensions for members, which would count as withdrawn.
         let is_refusal = status.as_ref().is_some_and(|it| self.lacked_own_token(it));
         if let Some(sender) = sender.filter(|_| !is_refusal) {
@@ -288,6 +291,19 @@ impl Cluster {
             self.take_extensions(header.sender, extensions);
         }
         self.exchange_verdicts(link, header, kind);
+    }
+
+    /// Repeats MEET until a node that this one has met knows it too, or has been told to forget it.
+    fn confirm_handshake(&mut self, sender: NodeId, status: &Status, message: Option<&Message>) {
+        let Some(node) = self.nodes.get_mut(sender).filter(|it| it.handshake.is_unconfirmed) else {
+            return;
+        };
+        if status.refusal.is_some() && message.is_some_and(|it| it.regard == Regard::Stranger) {
+            node.handshake.met_at.get_or_insert(self.context.now());
+        } else {
+            node.handshake.is_unconfirmed = false;
+            node.handshake.met_at = None;
+        }
     }
 
     /// A new node that wants its primary's place may have become a replica a moment ago. Then this

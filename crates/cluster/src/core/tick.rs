@@ -15,6 +15,11 @@ const RANDOM_PING_EVERY: u64 = 1000;
 const RANDOM_PING_CHOICE: usize = 5;
 /// A failed node that has restarted is pinged this often, in milliseconds. A pong clears FAIL.
 const RESTARTED_PING_EVERY: u64 = 200;
+/// A new node whose host has accepted the link gets so many times the usual time to reply.
+const SLOW_HANDSHAKE: u64 = 4;
+/// A node that may not know this one yet is pinged this often, in milliseconds. Until its reply, a
+/// CLUSTER RESET there would look like a lost MEET.
+const UNCONFIRMED_PING_EVERY: u64 = 200;
 /// A named voter pings each primary this often, in milliseconds...
 const VOTER_PING_EVERY: u64 = 250;
 /// ...or after this many for each node of a large cluster.
@@ -86,6 +91,7 @@ impl Cluster {
                 || node.has_failed()
                 || node.heartbeat.ping_sent.is_some()
                 || node.handshake.met_at.is_some()
+                || node.handshake.is_unconfirmed
         };
         self.nodes.others().filter(is_due).map(|node| node.id).collect()
     }
@@ -120,7 +126,9 @@ impl Cluster {
     fn keep_connected(&mut self, id: NodeId) {
         let now = self.context.now();
         let Some(node) = self.nodes.get(id) else { return };
-        let timeout = handshake_timeout(self.context.config());
+        let link = node.links.outbound.and_then(|link| self.links.get(link));
+        let patience = if link.is_some_and(|it| it.has_stalled(now)) { SLOW_HANDSHAKE } else { 1 };
+        let timeout = handshake_timeout(self.context.config()).saturating_mul(patience);
         if node.in_handshake() && now.since(node.handshake.created) > timeout {
             self.remove_node(id);
         } else if node.links.outbound.is_none() && now >= node.links.retry_at {
@@ -164,6 +172,9 @@ impl Cluster {
     fn ping_interval(&self, node: &Node) -> u64 {
         if may_be_restarting(node, self.context.now()) {
             return RESTARTED_PING_EVERY;
+        }
+        if node.handshake.is_unconfirmed {
+            return UNCONFIRMED_PING_EVERY.min(self.shortest_ping_interval());
         }
         if node.serves_slots() && self.context.config().fast_failover {
             return self.shortest_ping_interval();
@@ -214,12 +225,7 @@ impl Cluster {
         let link = node.links.outbound.and_then(|link| self.links.get(link));
         match silence_of(node, link, &self.attention, (now, timeout)) {
             Silence::No => {}
-            Silence::Reconnect => {
-                if let Some(link) = node.links.outbound {
-                    self.close_link(link);
-                    self.open_link(id);
-                }
-            }
+            Silence::Reconnect => self.links.reconnect(&mut self.nodes, &mut self.context, id),
             Silence::Suspect => self.suspect(id, false),
         }
     }

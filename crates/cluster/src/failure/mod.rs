@@ -251,7 +251,8 @@ pub(crate) fn silence_of(
         return Silence::Suspect;
     }
     let Some(link) = link else { return Silence::No };
-    let age = now.since(link.created);
+    let patience = if link.has_stalled(now) { node.links.backoff.patience() } else { 1 };
+    let age = now.since(link.created) / patience;
     let never_connected = !link.up && age > (timeout / 2).max(MIN_CONNECT);
     let broken = silent_for > timeout / 2 && age > timeout;
     // The peer speaks over its own link, yet does not answer over ours.

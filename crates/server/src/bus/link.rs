@@ -8,7 +8,7 @@ use crate::net::outgoing::Route;
 use crate::system::logging::limited;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tessera_cluster::bus::{FrameError, Framer};
@@ -27,8 +27,11 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 const QUEUE_BYTES: usize = 64 << 20;
 /// How long a long packet waits for its node to become known.
 const INTRODUCTION: Duration = Duration::from_secs(1);
-/// How long a TLS handshake may take.
-const HANDSHAKE: Duration = Duration::from_secs(5);
+/// How long a peer that owes a handshake may send nothing at all.
+const FIRST_BYTE: Duration = Duration::from_secs(5);
+/// How long a handshake may take. A host that is short of processor time needs long, and needs
+/// longer still if it has to begin again.
+pub(super) const HANDSHAKE: Duration = Duration::from_secs(30);
 /// The time between the beginnings of two handshakes with nodes that connect. One costs up to a
 /// millisecond of the control thread, and a stranger could ask for any number.
 const HANDSHAKE_PERIOD: Duration = Duration::from_millis(4);
@@ -81,6 +84,7 @@ pub(super) struct Link {
     waiting: Arc<AtomicUsize>,
     /// Whether the node at the other end is known.
     known: watch::Sender<bool>,
+    has_spoken: Arc<AtomicBool>,
     task: JoinHandle<()>,
 }
 
@@ -91,6 +95,11 @@ impl Link {
         let waiting = self.waiting.fetch_add(bytes.len(), Ordering::Relaxed);
         let limit = usize::try_from(limit).ok().filter(|&limit| limit > 0).unwrap_or(QUEUE_BYTES);
         waiting < limit.min(QUEUE_BYTES) && self.queue.send(bytes).is_ok()
+    }
+
+    /// Whether the peer of an accepted link has sent anything.
+    pub(super) fn has_spoken(&self) -> bool {
+        self.has_spoken.load(Ordering::Relaxed)
     }
 
     /// Packets may be of any length from now on.
@@ -140,8 +149,14 @@ where
     let (queue, to_send) = mpsc::unbounded_channel();
     let waiting = Arc::new(AtomicUsize::new(0));
     let (known, is_known) = watch::channel(false);
-    let outgoing = Outgoing { to_send, waiting: Arc::clone(&waiting), is_known };
-    Link { admission, queue, waiting, known, task: tokio::spawn(serve(outgoing)) }
+    let has_spoken = Arc::new(AtomicBool::new(false));
+    let outgoing = Outgoing {
+        to_send,
+        waiting: Arc::clone(&waiting),
+        is_known,
+        has_spoken: Arc::clone(&has_spoken),
+    };
+    Link { admission, queue, waiting, known, has_spoken, task: tokio::spawn(serve(outgoing)) }
 }
 
 /// The task's end of a [`Link`].
@@ -149,6 +164,7 @@ struct Outgoing {
     to_send: mpsc::UnboundedReceiver<Arc<[u8]>>,
     waiting: Arc<AtomicUsize>,
     is_known: watch::Receiver<bool>,
+    has_spoken: Arc<AtomicBool>,
 }
 
 /// Connects to a peer, with TLS if `tls` is there, and then serves the link.
@@ -171,6 +187,9 @@ pub(super) fn open(
                 return inbox.report(Event::LinkDown { link: id, reason: reason(&error) }).await;
             }
         };
+        if tls.is_some() || greeting.is_some() {
+            inbox.report(Event::LinkOpening { link: id }).await;
+        }
         let connected = Event::LinkConnected { link: id, local };
         let Some(tls) = tls else {
             let halves = socket.into_split();
@@ -261,6 +280,14 @@ pub(super) fn accepted(
 ) -> Link {
     link(Admission::of(peer.ip(), greeting.as_ref()), move |outgoing| async move {
         let _ = socket.set_nodelay(true);
+        if handshake.is_some() || greeting.is_some() {
+            // A silent peer takes no turn of the others.
+            if tokio::time::timeout(FIRST_BYTE, socket.peek(&mut [0])).await.is_err() {
+                let reason = LinkDownReason::TimedOut;
+                return inbox.report(Event::LinkDown { link: id, reason }).await;
+            }
+            outgoing.has_spoken.store(true, Ordering::Relaxed);
+        }
         let Some((tls, turnstile)) = handshake else {
             return be_greeted(id, peer, socket.into_split(), greeting, outgoing, inbox).await;
         };
@@ -300,7 +327,7 @@ async fn serve(
     outgoing: Outgoing,
     inbox: Inbox,
 ) {
-    let Outgoing { mut to_send, waiting, mut is_known } = outgoing;
+    let Outgoing { mut to_send, waiting, mut is_known, .. } = outgoing;
     let own_places = Arc::new(Semaphore::new(PACKETS_OF_ONE));
     let write = async {
         while let Some(bytes) = to_send.recv().await {

@@ -12,15 +12,12 @@
 use crate::server::random_bytes;
 use std::io::{Error, ErrorKind, Result};
 use std::net::IpAddr;
-use std::time::Duration;
 use tessera_cluster::bus::seal::{End, LinkKeys, NONCE_LEN, PROOF_LEN, Seal};
 use tessera_config::Config;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 /// The first bytes of a link with a secret. Those of other links are `RCmb`.
 const HELLO: [u8; 8] = *b"TSRbus\x00\x01";
-/// How long the handshake may take.
-const HANDSHAKE: Duration = Duration::from_secs(5);
 
 /// How a link with a peer is to begin.
 pub(super) struct Greeting {
@@ -115,7 +112,7 @@ impl Admission {
 }
 
 async fn in_time(shaking: impl Future<Output = Result<Seals>>) -> Result<Seals> {
-    match tokio::time::timeout(HANDSHAKE, shaking).await {
+    match tokio::time::timeout(super::link::HANDSHAKE, shaking).await {
         Ok(shaken) => shaken,
         Err(_) => Err(Error::new(ErrorKind::TimedOut, "it has not proved in time who it is")),
     }

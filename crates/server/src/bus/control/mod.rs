@@ -260,9 +260,11 @@ impl Control {
         cluster.unsent.add(link, &accepted);
         self.links.insert(link, accepted);
         cluster.event(Event::LinkAccepted { link, peer, local });
-        if let Some(oldest) = self.strangers.add(link) {
-            self.links.remove(&oldest);
-            cluster.event(Event::LinkDown { link: oldest, reason: LinkDownReason::Other });
+        let known_nodes = cluster.routing().map_or(0, |view| view.nodes.len().saturating_sub(1));
+        let has_spoken = |link| self.links.get(&link).is_some_and(Link::has_spoken);
+        if let Some(link) = self.strangers.add(link, time::monotonic(), known_nodes, has_spoken) {
+            self.links.remove(&link);
+            cluster.event(Event::LinkDown { link, reason: LinkDownReason::Other });
         }
     }
 
