@@ -70,6 +70,7 @@ pub use keys::expire::{ExpireCursor, Expired, expire_cycle};
 pub use keys::replica_keys::ReplicaKeys;
 pub use keys::typed::FoundAs;
 pub use migration::Migrations;
+pub use migration::atomic::Login as MigrationLogin;
 pub use migration::atomic::task::{end_task, source_of};
 pub use migration::atomic::{
     DISCONNECTED, ExportHost, ExportLimits, ExportNews, ImportTask, NoSource, Operation, Outbox,
@@ -85,6 +86,7 @@ pub use mode::Mode;
 pub use observe::metrics::families::expose;
 pub use observe::metrics::{Exposition, Metric, MetricKind, MetricValue, Metrics, Unit, metrics};
 pub use observe::peak::RecentPeak;
+pub use observe::slot_figures::SlotSurveyor;
 pub use observe::slot_use::{Metered, SlotCall, SlotUse};
 pub use observe::spanning::ScriptRun;
 pub use observe::stats::{CommandStats, Runs, Stats, ThreadStats};

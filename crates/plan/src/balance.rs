@@ -24,6 +24,40 @@ pub(super) struct Side {
     pub(super) part: f64,
     pub(super) gives: bool,
     pub(super) takes: bool,
+    /// The bytes that it may take.
+    pub(super) room: u64,
+}
+
+impl Side {
+    /// A side that gives and takes without a limit.
+    pub(super) fn new(slots: SlotSet, part: f64) -> Side {
+        Side { slots, part, gives: true, takes: part > 0.0, room: u64::MAX }
+    }
+}
+
+/// The rules by which slots are spread. Levels are weights for each unit of a side's part.
+#[derive(Clone, Copy)]
+pub(super) struct Terms<'a> {
+    pub(super) weights: &'a [f64],
+    /// The bytes of each slot, which count against [`Side::room`]. Empty: they are not known.
+    pub(super) bytes: &'a [u64],
+    /// A side takes slots up to this level...
+    pub(super) level: f64,
+    /// ...and gives slots away down to this one.
+    pub(super) ceiling: f64,
+}
+
+impl<'a> Terms<'a> {
+    /// Each side gets exactly its share.
+    pub(super) fn even(sides: &[Side], weights: &'a [f64]) -> Terms<'a> {
+        let all: f64 = sides.iter().map(|side| weigh(&side.slots, weights)).sum();
+        let level = all / sides.iter().map(|side| side.part).sum::<f64>();
+        Terms { weights, bytes: &[], level, ceiling: level }
+    }
+
+    pub(super) fn bytes_of(self, slot: Slot) -> u64 {
+        self.bytes.get(slot.index()).copied().unwrap_or(0)
+    }
 }
 
 /// Slots that move from one node to another; nodes by their places among the sides.
@@ -31,7 +65,7 @@ pub(super) struct Side {
 pub(super) struct Move {
     pub(super) from: usize,
     pub(super) to: usize,
-    pub(super) slots: SlotSet,
+    pub(super) slots: Box<SlotSet>,
 }
 
 /// The weight of some slots.
@@ -39,16 +73,19 @@ pub fn weigh(slots: &SlotSet, weights: &[f64]) -> f64 {
     slots.iter().map(|slot| weights[slot.index()]).sum()
 }
 
-/// How far each side is above its share. `weights`: one for each slot.
-pub(super) fn surplus(sides: &[Side], weights: &[f64]) -> Vec<f64> {
-    let has: Vec<f64> = sides.iter().map(|side| weigh(&side.slots, weights)).collect();
-    let (all, parts) = (has.iter().sum::<f64>(), sides.iter().map(|side| side.part).sum::<f64>());
-    sides.iter().zip(has).map(|(side, has)| has - all * side.part / parts).collect()
+/// How far each side is above its share.
+pub(super) fn surplus(sides: &[Side], terms: Terms<'_>) -> Vec<f64> {
+    sides.iter().map(|side| weigh(&side.slots, terms.weights) - terms.level * side.part).collect()
 }
 
 /// Chooses the moves. At least one side must have a part.
 pub(super) fn spread(sides: &[Side], weights: &[f64]) -> Vec<Move> {
-    let mut spread = Spread::new(sides, weights);
+    spread_around(sides, Terms::even(sides, weights), &SlotSet::EMPTY)
+}
+
+/// The same on other terms, and without the `pinned` slots.
+pub(super) fn spread_around(sides: &[Side], terms: Terms<'_>, pinned: &SlotSet) -> Vec<Move> {
+    let mut spread = Spread::new(sides, terms, pinned);
     spread.move_runs();
     while let Some((slot, from, to)) = spread.best_single() {
         spread.give(slot, from, to);
@@ -58,25 +95,56 @@ pub(super) fn spread(sides: &[Side], weights: &[f64]) -> Vec<Move> {
     moves.map(|((from, to), slots)| Move { from, to, slots }).collect()
 }
 
+/// Carries the moves out.
+pub(super) fn apply(sides: &mut [Side], moves: &[Move]) {
+    for Move { from, to, slots } in moves {
+        sides[*from].slots = sides[*from].slots.combined(slots, |own, gone| own & !gone);
+        sides[*to].slots = sides[*to].slots.combined(slots, |own, new| own | new);
+    }
+}
+
+/// The moves that lead from one state of the sides to another.
+pub(super) fn difference(before: &[Side], after: &[Side]) -> Vec<Move> {
+    let mut owners = vec![0; SLOT_COUNT];
+    for (at, side) in after.iter().enumerate() {
+        side.slots.iter().for_each(|slot| owners[slot.index()] = at);
+    }
+    let mut moves = BTreeMap::new();
+    for (from, side) in before.iter().enumerate() {
+        for slot in side.slots.iter().filter(|slot| owners[slot.index()] != from) {
+            let slots: &mut Box<SlotSet> = moves.entry((from, owners[slot.index()])).or_default();
+            slots.insert(slot);
+        }
+    }
+    moves.into_iter().map(|((from, to), slots)| Move { from, to, slots }).collect()
+}
+
 struct Spread<'a> {
     sides: &'a [Side],
-    weights: &'a [f64],
+    terms: Terms<'a>,
     /// How far each side is above its share.
     surplus: Vec<f64>,
     /// The original slots that each side still owns.
     left: Vec<SlotSet>,
+    /// The bytes that each side may still take.
+    room: Vec<u64>,
+    /// The least weight among `left` of each side, apart from 0, or less than that.
+    lightest: Vec<f64>,
+    /// A slot above this weight moves first.
+    heavy: f64,
     givers: Vec<usize>,
     takers: Vec<usize>,
     /// A surplus as small as that stays.
     slack: f64,
     /// Sums of weights are not exact beyond that.
     rounding: f64,
-    moves: BTreeMap<(usize, usize), SlotSet>,
+    moves: BTreeMap<(usize, usize), Box<SlotSet>>,
 }
 
 impl<'a> Spread<'a> {
-    fn new(sides: &'a [Side], weights: &'a [f64]) -> Spread<'a> {
-        let surplus = surplus(sides, weights);
+    fn new(sides: &'a [Side], terms: Terms<'a>, pinned: &SlotSet) -> Spread<'a> {
+        let weights = terms.weights;
+        let surplus = surplus(sides, terms);
         let all: f64 = sides.iter().map(|side| weigh(&side.slots, weights)).sum();
         let heaviest = weights.iter().copied().fold(0.0, f64::max);
         let those = |wanted: fn(&Side, f64) -> bool| {
@@ -84,8 +152,11 @@ impl<'a> Spread<'a> {
         };
         Spread {
             sides,
-            weights,
-            left: sides.iter().map(|side| side.slots.clone()).collect(),
+            terms,
+            left: sides.iter().map(|side| side.slots.combined(pinned, |a, b| a & !b)).collect(),
+            lightest: vec![0.0; sides.len()],
+            room: sides.iter().map(|side| side.room).collect(),
+            heavy: HEAVY * weights.iter().sum::<f64>() / SLOT_COUNT as f64,
             givers: those(|side, surplus| side.gives && surplus > 0.0),
             takers: those(|side, surplus| side.takes && surplus < 0.0),
             surplus,
@@ -96,19 +167,30 @@ impl<'a> Spread<'a> {
     }
 
     fn weight(&self, slot: Slot) -> f64 {
-        self.weights[slot.index()]
+        self.terms.weights[slot.index()]
+    }
+
+    /// The surplus that a side may keep.
+    fn allowance(&self, side: usize) -> f64 {
+        (self.terms.ceiling - self.terms.level) * self.sides[side].part
+    }
+
+    fn has_room(&self, side: usize, slot: Slot) -> bool {
+        self.terms.bytes_of(slot) <= self.room[side]
     }
 
     fn give(&mut self, slot: Slot, from: usize, to: usize) {
         self.left[from].remove(slot);
         self.surplus[from] -= self.weight(slot);
         self.surplus[to] += self.weight(slot);
-        self.moves.entry((from, to)).or_insert(SlotSet::EMPTY).insert(slot);
+        self.room[to] = self.room[to].saturating_sub(self.terms.bytes_of(slot));
+        self.moves.entry((from, to)).or_default().insert(slot);
     }
 
     /// The slots that a side can give away: heavy slots first, then the others in slot order.
     fn on_offer(&self, from: usize) -> Vec<Slot> {
-        let heavy = HEAVY * self.weights.iter().sum::<f64>() / SLOT_COUNT as f64;
+        // With a ceiling the heavy slots have been placed, and the rest should stay in ranges.
+        let heavy = if self.terms.ceiling > self.terms.level { f64::MAX } else { self.heavy };
         let weighty = self.left[from].iter().filter(|slot| self.weight(*slot) > 0.0);
         let (mut first, others): (Vec<Slot>, Vec<Slot>) =
             weighty.partition(|slot| self.weight(*slot) > heavy);
@@ -125,16 +207,23 @@ impl<'a> Spread<'a> {
         let (mut givers, mut takers) =
             (givers.into_iter().peekable(), takers.into_iter().peekable());
         while let (Some(&from), Some(&to)) = (givers.peek(), takers.peek()) {
-            let (surplus, room) = (self.surplus[from], -self.surplus[to]);
+            let surplus = self.surplus[from] - self.allowance(from);
+            let room = -self.surplus[to];
             let mut wanted = surplus.min(room);
+            let mut is_full = false;
             for slot in self.on_offer(from) {
                 let weight = self.weight(slot);
-                if wanted > self.slack && weight <= wanted + self.rounding {
+                if wanted <= self.slack || weight > wanted + self.rounding {
+                    continue;
+                }
+                if self.has_room(to, slot) {
                     self.give(slot, from, to);
                     wanted -= weight;
+                } else {
+                    is_full = true;
                 }
             }
-            if surplus <= room {
+            if surplus <= room && !is_full {
                 givers.next();
             } else {
                 takers.next();
@@ -144,24 +233,29 @@ impl<'a> Spread<'a> {
 
     /// The slot whose move to the side with least helps most. None does if each weighs more than
     /// what lies between the two sides.
-    fn best_single(&self) -> Option<(Slot, usize, usize)> {
-        let by_surplus =
-            |one: &usize, other: &usize| self.surplus[*one].total_cmp(&self.surplus[*other]);
-        let to = self.takers.iter().copied().min_by(by_surplus)?;
-        let mut givers = self.givers.clone();
-        givers.sort_by(|one, other| by_surplus(other, one));
-        let is_even = |from: usize| self.surplus[from].max(-self.surplus[to]) <= self.slack;
-        givers.into_iter().filter(|&from| !is_even(from)).find_map(|from| {
-            let gap = self.surplus[from] - self.surplus[to];
-            let fits = |slot: &Slot| {
-                let weight = self.weight(*slot);
-                weight > 0.0 && weight + self.rounding < gap
+    fn best_single(&mut self) -> Option<(Slot, usize, usize)> {
+        let by_surplus = |surplus: &[f64], a: usize, b: usize| surplus[a].total_cmp(&surplus[b]);
+        let to = self.takers.iter().copied().min_by(|a, b| by_surplus(&self.surplus, *a, *b))?;
+        loop {
+            let gap = |from: usize| self.surplus[from] - self.surplus[to];
+            let is_even = |from: usize| match self.allowance(from) {
+                0.0 => self.surplus[from].max(-self.surplus[to]) <= self.slack,
+                allowance => self.surplus[from] <= allowance + self.slack,
             };
+            let may_help =
+                |&it: &usize| self.lightest[it] + self.rounding < gap(it) && !is_even(it);
+            let givers = self.givers.iter().copied().filter(may_help);
+            let from = givers.min_by(|a, b| by_surplus(&self.surplus, *b, *a))?;
+            let gap = gap(from);
+            let is_movable = |slot: &Slot| self.weight(*slot) > 0.0 && self.has_room(to, *slot);
+            let slots = || self.left[from].iter().filter(is_movable);
             let distance = |slot: &Slot| (self.weight(*slot) - gap / 2.0).abs();
-            let slots = self.left[from].iter().filter(fits);
-            let best = slots.min_by(|one, other| distance(one).total_cmp(&distance(other)));
-            best.map(|slot| (slot, from, to))
-        })
+            let fitting = slots().filter(|slot| self.weight(*slot) + self.rounding < gap);
+            if let Some(best) = fitting.min_by(|a, b| distance(a).total_cmp(&distance(b))) {
+                return Some((best, from, to));
+            }
+            self.lightest[from] = slots().map(|it| self.weight(it)).fold(f64::INFINITY, f64::min);
+        }
     }
 
     /// Sides without a part give the rest, too: what weighs too much or nothing.
@@ -202,7 +296,7 @@ mod tests {
         let mut next = |(&end, &part): (&usize, &f64)| {
             let slots = Slot::all().skip(start).take(end - start).collect();
             start = end;
-            Side { slots, part, gives: true, takes: true }
+            Side { takes: true, ..Side::new(slots, part) }
         };
         ends.iter().zip(parts).map(&mut next).collect()
     }
@@ -290,11 +384,11 @@ mod tests {
             let moves = spread(&before, &weights);
             let after = apply(&before, &moves);
             let heaviest = weights.iter().copied().fold(0.0, f64::max);
-            for surplus in surplus(&after, &weights) {
+            for surplus in surplus(&after, Terms::even(&after, &weights)) {
                 prop_assert!(surplus <= heaviest * 1.000_001, "{surplus} above, {heaviest}");
             }
             // Nothing is moved in vain: no slot without weight, nothing twice.
-            let before = surplus(&before, &weights);
+            let before = surplus(&before, Terms::even(&before, &weights));
             for one in &moves {
                 prop_assert!(before[one.from] > 0.0 && before[one.to] < 0.0);
                 prop_assert!(one.slots.iter().all(|slot| weights[slot.index()] > 0.0));

@@ -3,6 +3,7 @@
 //! Primaries and replicas are spread over the zones and then over the hosts, so that the loss of
 //! one takes no shard with it, as far as that is possible.
 
+use std::collections::BTreeMap;
 use tessera_slot::{SLOT_COUNT, Slot, SlotSet};
 
 use super::{Member, Step};
@@ -38,11 +39,33 @@ impl Overlap {
     }
 }
 
-pub(crate) fn share_host(one: &Member, other: &Member) -> bool {
+/// The zone and the host of a member, as small numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Site {
+    pub(crate) zone: usize,
+    pub(crate) host: usize,
+}
+
+impl Site {
+    /// The site of each member. The numbers are below the number of members.
+    pub(crate) fn of_all(members: &[Member]) -> Vec<Site> {
+        let mut zones = BTreeMap::new();
+        let mut hosts = BTreeMap::new();
+        let mut sites = Vec::new();
+        for (at, member) in members.iter().enumerate() {
+            let zone = (&member.zone, member.zone.is_empty().then_some(&member.host));
+            let zone = *zones.entry(zone).or_insert(at);
+            sites.push(Site { zone, host: *hosts.entry(&member.host).or_insert(at) });
+        }
+        sites
+    }
+}
+
+fn share_host(one: &Member, other: &Member) -> bool {
     one.host == other.host
 }
 
-pub(crate) fn share_zone(one: &Member, other: &Member) -> bool {
+fn share_zone(one: &Member, other: &Member) -> bool {
     one.zone == other.zone && (!one.zone.is_empty() || share_host(one, other))
 }
 
@@ -76,7 +99,11 @@ impl Layout {
             .enumerate()
             .map(|(number, &replica)| (replica, primaries[number % primaries.len()]))
             .collect();
-        exchange(members, &mut replicas, |replicas| Overlap::of(members, replicas));
+        let cost = |replicas: &[(usize, usize)]| {
+            let overlap = Overlap::of(members, replicas);
+            [overlap.primary_zone, overlap.primary_host, overlap.replica_zone, overlap.replica_host]
+        };
+        exchange(&Site::of_all(members), &mut replicas, |primary| primary, cost);
         Layout {
             primaries: primaries
                 .iter()
@@ -125,30 +152,58 @@ pub fn even_share(number: usize, count: usize) -> SlotSet {
     Slot::all().skip(edge(number)).take(edge(number + 1) - edge(number)).collect()
 }
 
-/// Exchanges the places of two replicas as long as that lowers the cost.
-pub(crate) fn exchange<C: Ord + Default>(
-    members: &[Member],
+/// The most exchanges that are tried. Where copies must share a zone, none of them helps.
+const MOST_ATTEMPTS: usize = 20_000;
+
+/// The flaws of a shard's replicas. Earlier numbers matter more.
+type Cost = [usize; 4];
+
+/// Exchanges the places of two replicas as long as that lowers the cost. Each replica is given with
+/// its place, `shard_of` names a place's shard, and `cost` judges the replicas of one shard.
+pub(crate) fn exchange(
+    sites: &[Site],
     replicas: &mut [(usize, usize)],
-    cost: impl Fn(&[(usize, usize)]) -> C,
+    shard_of: impl Fn(usize) -> usize,
+    cost: impl Fn(&[(usize, usize)]) -> Cost,
 ) {
-    let mut best = cost(replicas);
+    let mut shards: BTreeMap<usize, Vec<(usize, usize)>> = BTreeMap::new();
+    for &replica in &*replicas {
+        shards.entry(shard_of(replica.1)).or_default().push(replica);
+    }
+    let numbers: Vec<usize> = shards.keys().copied().collect();
+    let mut shards: Vec<Vec<(usize, usize)>> = shards.into_values().collect();
+    let mut costs: Vec<Cost> = shards.iter().map(|shard| cost(shard)).collect();
+    let mut homes: Vec<usize> =
+        replicas.iter().map(|it| numbers.partition_point(|&at| at < shard_of(it.1))).collect();
+    let sum = |one: Cost, other: Cost| -> Cost { std::array::from_fn(|at| one[at] + other[at]) };
+    let mut attempts = 0;
     let mut has_changed = true;
-    while has_changed && best > C::default() {
-        has_changed = false;
+    while std::mem::take(&mut has_changed) && costs.iter().any(|it| *it > Cost::default()) {
         for first in 0..replicas.len() {
             for second in first + 1..replicas.len() {
-                let one = &members[replicas[first].0];
-                let other = &members[replicas[second].0];
-                if best == C::default() || share_host(one, other) && share_zone(one, other) {
+                let (one, other) = (homes[first], homes[second]);
+                let (a, b) = (replicas[first].0, replicas[second].0);
+                let is_flawless = costs[one] == Cost::default() && costs[other] == Cost::default();
+                if is_flawless || one == other || sites[a] == sites[b] {
                     continue;
                 }
-                let before = (replicas[first].1, replicas[second].1);
-                (replicas[first].1, replicas[second].1) = (before.1, before.0);
-                let now = cost(replicas);
-                if now < best {
-                    (best, has_changed) = (now, true);
-                } else {
-                    (replicas[first].1, replicas[second].1) = before;
+                attempts += 1;
+                if attempts > MOST_ATTEMPTS {
+                    return;
+                }
+                let with = |shard: usize, old: usize, new: usize| -> Vec<(usize, usize)> {
+                    let swap = |&(node, place)| (if node == old { new } else { node }, place);
+                    shards[shard].iter().map(swap).collect()
+                };
+                let changed = [with(one, a, b), with(other, b, a)];
+                let now = [cost(&changed[0]), cost(&changed[1])];
+                if sum(now[0], now[1]) < sum(costs[one], costs[other]) {
+                    [shards[one], shards[other]] = changed;
+                    [costs[one], costs[other]] = now;
+                    (replicas[first].1, replicas[second].1) =
+                        (replicas[second].1, replicas[first].1);
+                    homes.swap(first, second);
+                    has_changed = true;
                 }
             }
         }

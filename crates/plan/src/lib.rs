@@ -2,17 +2,20 @@
 //!
 //! [`plan`] gives all steps towards a goal that names nodes, for the tools and the dashboard.
 //! [`shape::next_steps`] chooses the nodes itself, for autopilot. Both place copies by `layout.rs`
-//! and slots by `balance.rs`.
+//! and slots by `balance.rs`. `shares.rs` weighs the slots' bytes and load for that.
 //!
 //! Deliberately not here: observing a cluster, and carrying steps out.
 
 mod balance;
+mod heavy;
 mod layout;
 mod memory;
 pub mod shape;
+mod shares;
 mod steps;
 
 pub use balance::weigh;
 pub use layout::{Layout, Overlap, even_share};
 pub use memory::Memory;
+pub use shares::SlotUsage;
 pub use steps::{Goal, Member, PlanError, Step, after, imbalance, plan, uncovered};

@@ -4,7 +4,7 @@
 
 use tessera_slot::{SLOT_COUNT, SlotSet};
 
-use super::balance::{Move, Side, spread, surplus};
+use super::balance::{Move, Side, Terms, spread, surplus};
 use super::layout::{Layout, Overlap};
 
 /// A node, as far as planning needs to know it. Nodes are named by their indexes in a list.
@@ -136,7 +136,7 @@ fn moves(moves: Vec<Move>, nodes: &[usize]) -> impl Iterator<Item = Step> {
     moves.into_iter().map(move |Move { from, to, slots }| Step::Move {
         from: nodes[from],
         to: nodes[to],
-        slots: Box::new(slots),
+        slots,
     })
 }
 
@@ -201,7 +201,7 @@ fn grow(
     let nodes: Vec<usize> = others.chain(primaries.iter().copied()).collect();
     let side = |&node: &usize| {
         let takes = primaries.contains(&node);
-        Side { slots: members[node].slots.clone(), part: 1.0, gives: !takes, takes }
+        Side { gives: !takes, takes, ..Side::new(members[node].slots.clone(), 1.0) }
     };
     let sides: Vec<Side> = nodes.iter().map(side).collect();
     steps.extend(moves(spread(&sides, weights), &nodes));
@@ -219,7 +219,7 @@ fn shrink(members: &[Member], leaving: &[usize], weights: &[f64]) -> Result<Vec<
     let side = |&node: &usize| {
         let takes = stays(&node);
         let part = if takes { 1.0 } else { 0.0 };
-        Side { slots: members[node].slots.clone(), part, gives: !takes, takes }
+        Side { gives: !takes, ..Side::new(members[node].slots.clone(), part) }
     };
     let sides: Vec<Side> = nodes.iter().map(side).collect();
     let mut steps: Vec<Step> = moves(spread(&sides, weights), &nodes).collect();
@@ -248,12 +248,7 @@ fn rebalance(members: &[Member], parts: &[(usize, f64)], weights: &[f64]) -> Vec
 }
 
 fn sides(members: &[Member], parts: &[(usize, f64)]) -> Vec<Side> {
-    let side = |&(node, part): &(usize, f64)| Side {
-        slots: members[node].slots.clone(),
-        part,
-        gives: true,
-        takes: part > 0.0,
-    };
+    let side = |&(node, part): &(usize, f64)| Side::new(members[node].slots.clone(), part);
     parts.iter().map(side).collect()
 }
 
@@ -262,7 +257,7 @@ pub fn imbalance(members: &[Member], parts: &[(usize, f64)], weights: &[f64]) ->
     let sides = sides(members, parts);
     let all: f64 = sides.iter().map(|side| super::balance::weigh(&side.slots, weights)).sum();
     let sum: f64 = parts.iter().map(|(_, part)| part).sum();
-    let surplus = surplus(&sides, weights).into_iter().zip(parts);
+    let surplus = surplus(&sides, Terms::even(&sides, weights)).into_iter().zip(parts);
     let percent = |(surplus, (_, part)): (f64, &(usize, f64))| match all * part / sum {
         0.0 if surplus == 0.0 => 0.0,
         share => 100.0 * surplus.abs() / share,
@@ -318,32 +313,32 @@ fn replace(members: &[Member], old: usize, new: usize) -> Result<Vec<Step>, Plan
 /// The members as they are after these steps. Those that leave have nothing.
 pub fn after(members: &[Member], steps: &[Step]) -> Vec<Member> {
     let mut after = members.to_vec();
-    for step in steps {
-        match step {
-            Step::Serve { node, slots } => {
-                after[*node].slots = after[*node].slots.iter().chain(slots.iter()).collect();
-            }
-            Step::Join { node, .. } => after[*node].is_new = false,
-            Step::Replicate { node, primary } => after[*node].replica_of = Some(*primary),
-            Step::Move { from, to, slots } => {
-                for slot in slots.iter() {
-                    after[*from].slots.remove(slot);
-                    after[*to].slots.insert(slot);
-                }
-            }
-            Step::TakeOver { node, from } => {
-                after[*node].slots = std::mem::take(&mut after[*from].slots);
-                after[*node].replica_of = None;
-                after[*from].replica_of = Some(*node);
-                let new_replicas = after.iter_mut().filter(|one| one.replica_of == Some(*from));
-                new_replicas.for_each(|one| one.replica_of = Some(*node));
-            }
-            Step::Leave { node } => {
-                after[*node] = Member { is_new: true, ..Member::default() };
+    steps.iter().for_each(|step| take(&mut after, step));
+    after
+}
+
+pub(crate) fn take(members: &mut [Member], step: &Step) {
+    match step {
+        Step::Serve { node, slots } => {
+            members[*node].slots = members[*node].slots.iter().chain(slots.iter()).collect();
+        }
+        Step::Join { node, .. } => members[*node].is_new = false,
+        Step::Replicate { node, primary } => members[*node].replica_of = Some(*primary),
+        Step::Move { from, to, slots } => {
+            for slot in slots.iter() {
+                members[*from].slots.remove(slot);
+                members[*to].slots.insert(slot);
             }
         }
+        Step::TakeOver { node, from } => {
+            members[*node].slots = std::mem::take(&mut members[*from].slots);
+            members[*node].replica_of = None;
+            members[*from].replica_of = Some(*node);
+            let new_replicas = members.iter_mut().filter(|one| one.replica_of == Some(*from));
+            new_replicas.for_each(|one| one.replica_of = Some(*node));
+        }
+        Step::Leave { node } => members[*node] = Member { is_new: true, ..Member::default() },
     }
-    after
 }
 
 /// Why nothing can be planned: a slot has no owner that replies. `None`: all is well.

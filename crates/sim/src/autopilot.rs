@@ -4,7 +4,8 @@ use crate::net::{BUS_PORT, HostId, ip_of};
 use crate::simulation::{Happening, Simulation};
 use crate::{DataOptions, Parties, Setup};
 use std::net::SocketAddr;
-use tessera_cluster::{ClusterConfig, DataStatus, Event, Memory};
+use tessera_cluster::{ClusterConfig, DataStatus, Event, Memory, SlotUsage};
+use tessera_slot::Slot;
 
 impl Simulation {
     /// The `cluster-seeds` that name these hosts.
@@ -63,11 +64,38 @@ impl Simulation {
         {
             self.note_move(&export.slots, Parties { source: host, target });
         }
+        let wants_usage = request.as_ref().is_some_and(|it| it.usage_age.is_some());
         let mut status = Some(DataStatus { has_keys: Some(false), ..DataStatus::default() });
         self.with_node(host, |node, _| status = node.planned.step(&node.engine, 0, request));
         if let Some(status) = status {
-            // The allocator counts for all simulated nodes together.
-            self.deliver(host, Event::Data(DataStatus { memory: Memory::default(), ..status }));
+            let usage = self.usage_of(host);
+            let data = usage.iter().map(|(_, usage)| usage.bytes).sum();
+            let limit = self.hosts[host].memory_limit;
+            let memory = Memory { used: data, data, limit, evicts: false };
+            let load = usage.iter().map(|(_, usage)| usage.load).sum();
+            let usage = wants_usage.then_some(usage);
+            self.deliver(host, Event::Data(DataStatus { memory, load, usage, ..status }));
         }
+    }
+
+    /// Gives a slot bytes and load. They are made up, since the allocator counts for all simulated
+    /// nodes together, and the clients use only a few keys.
+    pub fn set_usage(&mut self, slot: Slot, usage: SlotUsage) {
+        self.usage.insert(slot, usage);
+    }
+
+    /// Sets a host's `maxmemory`, as far as autopilot sees it.
+    pub fn set_memory_limit(&mut self, host: HostId, bytes: u64) {
+        self.hosts[host].memory_limit = bytes;
+    }
+
+    /// The figures of the slots that a host owns.
+    pub fn usage_of(&self, host: HostId) -> Vec<(Slot, SlotUsage)> {
+        let Some(cluster) = self.cluster(host).filter(|_| !self.usage.is_empty()) else {
+            return Vec::new();
+        };
+        let ranges = cluster.claims().slots.ranges();
+        let owned = ranges.flat_map(|range| self.usage.range(range.start..=range.end));
+        owned.map(|(slot, usage)| (*slot, *usage)).collect()
     }
 }

@@ -63,6 +63,8 @@ pub(crate) struct Host {
     /// The node sends full packets only, as Redis and Valkey do.
     pub(crate) has_full_packets: bool,
     pub(crate) power_cuts: u64,
+    /// The limit that the node reports to autopilot; 0 if it has none.
+    pub(crate) memory_limit: u64,
     /// A process has ended here without saving its data.
     pub(crate) has_crashed: bool,
     /// A later process than the first has found no data here.

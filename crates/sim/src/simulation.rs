@@ -9,10 +9,10 @@ use crate::rng::Rng;
 use crate::settings::SettingsOracle;
 use crate::steps::{Fault, Parties, Trigger};
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BTreeMap, BinaryHeap};
 use tessera_cluster::{
     Cluster, ClusterConfig, CommandContext, Event, Keyspace, LinkDownReason, Now, PrimaryLink,
-    Snapshot,
+    SlotUsage, Snapshot,
 };
 use tessera_resp::Value;
 use tessera_slot::{Millis, NodeId, Offset, Slot, SlotSet};
@@ -97,6 +97,8 @@ pub struct Simulation {
     /// The data, if the run has any.
     pub(crate) data: Option<Data>,
     pub(crate) traffic: Traffic,
+    /// The figures that the owners of these slots report to autopilot.
+    pub(crate) usage: BTreeMap<Slot, SlotUsage>,
     queue: BinaryHeap<Reverse<Entry>>,
     happenings: std::collections::HashMap<u64, Happening>,
     sequence: u64,
@@ -152,6 +154,7 @@ impl Simulation {
             settings: SettingsOracle::default(),
             data: None,
             traffic: Traffic::default(),
+            usage: BTreeMap::new(),
             queue: BinaryHeap::new(),
             happenings: std::collections::HashMap::new(),
             sequence: 0,

@@ -37,6 +37,7 @@ mod snapshot;
 mod staging;
 mod tracked;
 mod traffic;
+mod usage;
 mod wait_budget;
 
 pub use access::{Lfu, idle_seconds, last_use};
@@ -66,4 +67,5 @@ pub use snapshot::{LargeHead, Shown, Snapshot, SnapshotBusy, SnapshotSink};
 pub use tessera_collections::table::prefetch_whole;
 pub use tessera_collections::{SharedBytes, canonical_integer};
 pub use tracked::{ChangedKey, ReaderId, Tracking};
+pub use usage::SlotCounts;
 pub use wait_budget::{Busy, WaitBudget};

@@ -9,6 +9,7 @@ use crate::tracked::Tracked;
 use crate::traffic::Traffic;
 use crate::wait_budget::{Busy, WAIT, WaitBudget};
 use parking_lot::{Mutex, MutexGuard};
+use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicPtr, AtomicU32, Ordering};
 use std::time::Duration;
@@ -50,6 +51,8 @@ pub(crate) struct SlotData {
     state: Option<Arc<SlotState>>,
     /// The last snapshot that has written this slot as a whole.
     pub(crate) walked: u8,
+    /// The lookups since they were last taken (`usage.rs`). The cache line has room for this.
+    pub(crate) accesses: Cell<u32>,
 }
 
 /// The parts that most slots do not have, apart from the slot so that it fits its cache line.
@@ -227,6 +230,16 @@ impl SlotData {
         self.state = (state != SlotState::Served).then(|| keyspace.share_state(state));
     }
 
+    #[inline(always)]
+    fn count_access(&self) {
+        self.accesses.set(self.accesses.get().wrapping_add(1));
+    }
+
+    /// Whether commands run here as on the slot's owner.
+    pub(crate) fn is_owned(&self) -> bool {
+        self.state.as_deref().is_none_or(|state| matches!(state, SlotState::Migrating { .. }))
+    }
+
     #[inline]
     pub(crate) fn table(&self, db: usize) -> Option<&Table<Entry>> {
         if db == 0 { Some(&self.first) } else { self.rare.as_ref()?.others.get(db - 1) }
@@ -400,7 +413,11 @@ impl<'k> SlotGuard<'k> {
 
     /// Whoever has a slot locked gives it the state that is wanted of it.
     #[inline(always)]
-    fn of(keyspace: &'k Keyspace, slot: Slot, mut data: MutexGuard<'k, SlotData>) -> SlotGuard<'k> {
+    pub(crate) fn of(
+        keyspace: &'k Keyspace,
+        slot: Slot,
+        mut data: MutexGuard<'k, SlotData>,
+    ) -> SlotGuard<'k> {
         keyspace.counts().invalidate(slot);
         if keyspace.wanted_states().any() {
             data.take_wanted_state(keyspace, slot);
@@ -471,6 +488,7 @@ impl<'k> SlotGuard<'k> {
         hash: KeyHash,
     ) -> Lookup<'g, 'k, 'key> {
         debug_assert_eq!(hash.slot, self.slot(), "the key belongs to the locked slot");
+        self.data.count_access();
         let place = self.data.table(db).and_then(|table| table.find(key, hash.code));
         Lookup::new(self, db, key, hash, place)
     }
@@ -480,6 +498,7 @@ impl<'k> SlotGuard<'k> {
     #[inline]
     pub fn entry(&self, db: usize, key: &[u8], hash: KeyHash) -> Option<Ref<'_, Entry>> {
         debug_assert_eq!(hash.slot, self.slot(), "the key belongs to the locked slot");
+        self.data.count_access();
         self.data.table(db)?.get(key, hash.code)
     }
 

@@ -26,6 +26,7 @@ fn key() -> SettingsKey {
 
 fn start(nodes_conf: &str) -> Cluster {
     let autopilot = Some(AutopilotConfig {
+        balances: true,
         shards: Some(2),
         replicas: None,
         replace_after: 0,

@@ -1,8 +1,8 @@
 //! Autopilot's exchange with the driver, which knows the keys and moves them.
 
 use serde::{Deserialize, Serialize};
-use tessera_plan::Memory;
-use tessera_slot::{NodeId, SlotSet};
+use tessera_plan::{Memory, SlotUsage};
+use tessera_slot::{NodeId, Slot, SlotSet};
 
 /// A migration that autopilot has ordered. The driver sends the first of these slots.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -22,6 +22,8 @@ pub struct Export {
 pub struct DataRequest {
     /// Whether [`DataStatus::has_keys`] is wanted.
     pub counts_keys: bool,
+    /// [`DataStatus::usage`] is wanted, with bytes that are at most so many milliseconds old.
+    pub usage_age: Option<u64>,
     /// The migration that should run. An earlier one is to be cancelled.
     pub export: Option<Export>,
 }
@@ -47,6 +49,12 @@ pub struct DataStatus {
     pub has_keys: Option<bool>,
     /// The node's memory.
     pub memory: Memory,
+    /// The key accesses in a second, in the last few seconds.
+    pub load: u64,
+    /// The figures of the slots that have keys or load, once they are as new as requested.
+    pub usage: Option<Vec<(Slot, SlotUsage)>>,
+    /// A backup is reading the node, or has just asked for a cut.
+    pub is_backing_up: bool,
     /// Slots are moving from or to this node, or their keys are being deleted.
     pub is_migrating: bool,
     /// An operator has moved whole slots within [`OPERATOR_PAUSE`](crate::OPERATOR_PAUSE).

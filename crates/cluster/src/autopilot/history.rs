@@ -109,6 +109,13 @@ impl History {
 
     /// The members that are down or not stable, those that have been down longest first.
     pub(crate) fn troubles(&self, nodes: &Nodes, now: Millis) -> Vec<Trouble> {
+        let mut troubles = self.all_troubles(nodes, now);
+        troubles.truncate(MOST_TROUBLES);
+        troubles
+    }
+
+    /// The same without the limit of a report.
+    pub(crate) fn all_troubles(&self, nodes: &Nodes, now: Millis) -> Vec<Trouble> {
         let mut troubles = Vec::new();
         for (&id, outages) in &self.others {
             let Some(node) = nodes.get(id) else { continue };
@@ -130,7 +137,6 @@ impl History {
             }
         }
         troubles.sort_by_key(|trouble| Reverse(trouble.down_for));
-        troubles.truncate(MOST_TROUBLES);
         troubles
     }
 }

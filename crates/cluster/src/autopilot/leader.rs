@@ -2,9 +2,10 @@
 
 use super::clocks::Clocks;
 use super::message::{Report, Task};
+use super::unsynced::Unsynced;
 use super::{SlowTransfer, Summary, VALID_FOR};
 use std::collections::BTreeMap;
-use tessera_plan::shape::Obstacle;
+use tessera_plan::shape::{Obstacle, SlotMoves};
 use tessera_slot::{Millis, NodeId};
 
 /// An order is repeated after this many milliseconds, and then after twice as many each time...
@@ -29,6 +30,8 @@ struct Attempt {
 pub(crate) struct Leader {
     pub(crate) reports: BTreeMap<NodeId, Report>,
     pub(crate) clocks: Clocks,
+    pub(crate) unsynced: Unsynced,
+    pub(crate) moves: SlotMoves,
     pub(crate) poll_at: Millis,
     /// The time of the last step, or of taking the lead. Earlier polls do not show its effect.
     pub(crate) stepped_at: Millis,

@@ -12,6 +12,12 @@ const SLOW_TRANSFERS: u32 = 1;
 const UNIX_TIME: u32 = 2;
 /// The tag of [`Poll::cluster_time`].
 const CLUSTER_TIME: u32 = 3;
+/// The tag of [`Report::activity`].
+const ACTIVITY: u32 = 4;
+/// The tag of [`Report::usage`].
+const USAGE: u32 = 5;
+/// The tag of [`Poll::usage_age`].
+const USAGE_AGE: u32 = 6;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Message {
@@ -33,6 +39,15 @@ impl Message {
         if let Some(time) = self.poll.as_ref().and_then(|poll| poll.cluster_time) {
             fields.push(CLUSTER_TIME, &time);
         }
+        if let Some(activity) = self.report.as_ref().and_then(|report| report.activity) {
+            fields.push(ACTIVITY, &activity);
+        }
+        if let Some(usage) = self.report.as_ref().and_then(|report| report.usage.as_ref()) {
+            fields.push(USAGE, usage);
+        }
+        if let Some(age) = self.poll.as_ref().and_then(|poll| poll.usage_age) {
+            fields.push(USAGE_AGE, &age);
+        }
         Extension::Autopilot(versioned::encode_with_fields(self, &fields))
     }
 
@@ -41,9 +56,12 @@ impl Message {
         if let Some(report) = &mut message.report {
             report.slow_transfers = fields.get(SLOW_TRANSFERS).unwrap_or_default();
             report.unix_time = fields.get(UNIX_TIME);
+            report.activity = fields.get(ACTIVITY);
+            report.usage = fields.get(USAGE);
         }
         if let Some(poll) = &mut message.poll {
             poll.cluster_time = fields.get(CLUSTER_TIME);
+            poll.usage_age = fields.get(USAGE_AGE);
         }
         Ok(message)
     }
@@ -113,6 +131,10 @@ pub(crate) struct Poll {
     /// The Unix time of most hosts, in milliseconds. A tagged field.
     #[serde(skip)]
     pub(crate) cluster_time: Option<u64>,
+    /// The figures of the slots are wanted, with bytes that are at most so many milliseconds old.
+    /// A tagged field.
+    #[serde(skip)]
+    pub(crate) usage_age: Option<u64>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -195,6 +217,22 @@ pub(crate) struct Report {
     /// The sender's wall clock, in milliseconds. A tagged field.
     #[serde(skip)]
     pub(crate) unix_time: Option<u64>,
+    /// A tagged field, which only releases that measure their slots have.
+    #[serde(skip)]
+    pub(crate) activity: Option<Activity>,
+    /// The bytes and the load of each slot that has any, if they were asked for. A tagged field.
+    #[serde(skip)]
+    pub(crate) usage: Option<Vec<(Slot, u64, u64)>>,
+}
+
+/// The part of a report on which balancing rests.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Activity {
+    /// Its `cluster-balance`.
+    pub(crate) balances: bool,
+    pub(crate) evicts: bool,
+    pub(crate) is_backing_up: bool,
+    pub(crate) load: u64,
 }
 
 /// A member that is down or not stable. Times are in milliseconds.

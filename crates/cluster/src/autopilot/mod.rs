@@ -15,6 +15,7 @@ pub(crate) mod message;
 mod record;
 mod seeds;
 mod status;
+mod unsynced;
 
 use crate::Unreadable;
 pub use data::{DataRequest, DataStatus, Export, SlowTransfer};
@@ -43,6 +44,8 @@ pub struct AutopilotConfig {
     pub replicas: Option<u8>,
     /// `cluster-replace-after`, in milliseconds.
     pub replace_after: u64,
+    /// `cluster-balance`.
+    pub balances: bool,
     /// The replicas without which a primary refuses writes.
     pub least_replicas: u8,
     /// The most replicas in an in-sync set.
@@ -84,6 +87,8 @@ pub(crate) struct Autopilot {
     pub(crate) poll: Option<Poll>,
     /// The stamp of the poll in the ping that is being answered.
     pub(crate) polled: Option<u64>,
+    /// The leader wants the figures of the slots, with bytes that were measured after this time.
+    pub(crate) usage_wanted: Option<Millis>,
     /// When this node last took an order. An order that rests on an earlier report is void.
     pub(crate) ordered_at: Millis,
     /// Why that order has failed.

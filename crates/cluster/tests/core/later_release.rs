@@ -11,6 +11,7 @@ fn key() -> SettingsKey {
 /// Node 1 with autopilot, and its link to node 2.
 fn start() -> (Node, LinkId) {
     let autopilot = Some(AutopilotConfig {
+        balances: false,
         shards: None,
         replicas: None,
         replace_after: 60_000,

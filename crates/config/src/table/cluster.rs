@@ -92,6 +92,9 @@ family! {
         replicas: i64 = -1, "cluster-replicas", integer(-1, 30).takes(Effect::Cluster);
         /// Seconds after which autopilot replaces a failed node by a spare.
         replace_after: u32 = 300, "cluster-replace-after", COUNT.takes(Effect::Cluster);
+        /// Lets autopilot move slots away from a shard that nears its memory limit, or has much
+        /// more load than the others.
+        balance: bool = false, "cluster-balance", FLAG.takes(Effect::Cluster);
         /// Port of the cluster bus; 0: the port plus 10,000.
         port: u16 = 0, "cluster-port", PORT.immutable().effective();
         /// Shared secret that authenticates cluster nodes. Empty: anyone who can reach the bus is

@@ -30,6 +30,12 @@ choices! {
 }
 
 impl MaxmemoryPolicy {
+    /// Whether it evicts keys that have no expiry.
+    pub fn evicts_any_key(self) -> bool {
+        use MaxmemoryPolicy::{AllkeysLfu, AllkeysLrm, AllkeysLru, AllkeysRandom};
+        matches!(self, AllkeysLru | AllkeysLfu | AllkeysRandom | AllkeysLrm)
+    }
+
     /// Whether a read counts as a use of its key.
     #[inline]
     pub fn counts_reads(self) -> bool {

@@ -44,6 +44,7 @@ const OURS_ONLY: &[&str] = &[
     "cluster-arbiter",
     "cluster-autopilot",
     "cluster-host-id",
+    "cluster-balance",
     "cluster-replace-after",
     "cluster-replicas",
     "cluster-shards",

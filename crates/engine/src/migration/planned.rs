@@ -5,18 +5,16 @@ use super::transfers::Transfer;
 use crate::keys::evict::uncounted_memory;
 use crate::{Engine, Mode};
 use std::sync::Arc;
-use tessera_cluster::{DataRequest, DataStatus, Export, Memory, OPERATOR_PAUSE, SlowTransfer};
+use tessera_cluster::{
+    DataRequest, DataStatus, Export, Memory, OPERATOR_PAUSE, SlotUsage, SlowTransfer,
+};
 use tessera_slot::{NodeId, Slot, SlotSet, TransferKind, TransferState};
-use tessera_store::{SharedGuard, SlotGuard, used_memory};
+use tessera_store::used_memory;
 
-/// One migration takes slots until it has about this many bytes, so a failure loses little work...
+/// One migration takes slots until it has about this many bytes, so a failure loses little work.
 const PART_BYTES: u64 = 64 << 20;
-/// ...or this many keys, all of which may have to be measured.
-const PART_KEYS: u64 = 200_000;
-/// A slot with more keys than this is measured by a sample of about this size.
-const SAMPLED_KEYS: usize = 1024;
-/// The elements by which a collection's size is estimated.
-const SAMPLED_ELEMENTS: usize = 5;
+/// A backup counts as running for this many milliseconds after it has asked for a cut.
+const BACKUP_LINGERS: u64 = 10_000;
 
 /// Answers the cluster core's [`DataRequest`]s.
 #[derive(Default)]
@@ -39,9 +37,9 @@ impl PlannedMoves {
         if let Some(job) = self.job.take_if(|job| export.is_none_or(|it| it.name != job.name)) {
             job.cancel_export("Autopilot has stopped", engine.host().now());
         }
-        let counts_keys = request.as_ref()?.counts_keys;
-        let global = engine.keyspace.try_enter(thread)?;
-        let ended = export.and_then(|it| Some((it.name, self.advance(engine, &global, it)?)));
+        let DataRequest { counts_keys, usage_age, .. } = *request.as_ref()?;
+        let _global = engine.keyspace.try_enter(thread)?;
+        let ended = export.and_then(|it| Some((it.name, self.advance(engine, it)?)));
         let migrations = &engine.migration.slots;
         let now = engine.host().now();
         let is_operators = |job: &Arc<SlotMigration>| {
@@ -49,16 +47,21 @@ impl PlannedMoves {
             let is_ordered = job.operation == Operation::Export && !job.is_planned;
             is_ordered && (!job.phase().is_over() || is_recent())
         };
-        let used = (used_memory() as u64).saturating_sub(uncounted_memory(engine));
-        let buffers = engine.log.bytes() + engine.clients.memory() as u64;
-        let data = (used_memory() as u64).saturating_sub(engine.memory.startup + buffers).min(used);
+        let figures = &engine.observed.slots;
+        let has_usage = usage_age.is_some_and(|age| figures.request(age, now));
+        let usage = || figures.all().into_iter().map(|(slot, _, usage)| (slot, usage)).collect();
+        let transfers = engine.transfers.all();
         Some(DataStatus {
             has_keys: counts_keys.then(|| Slot::all().any(|it| engine.keyspace.peek_len(it) > 0)),
-            memory: Memory { used, data, limit: engine.config().memory.maxmemory.0 },
+            memory: memory(engine),
+            load: figures.load(),
+            usage: has_usage.then(usage),
+            is_backing_up: engine.waits.cut.is_recent(now, BACKUP_LINGERS)
+                || transfers.iter().any(|transfer| transfer.kind == TransferKind::Backup),
             is_migrating: migrations.active_count() > 0 || !migrations.dropping().is_empty(),
             is_operated: migrations.all().iter().any(is_operators),
             is_failing: engine.mode().intersects(Mode::DISK_ERROR),
-            slow_transfers: engine.transfers.all().iter().filter_map(slow_transfer).collect(),
+            slow_transfers: transfers.iter().filter_map(slow_transfer).collect(),
             ended,
         })
     }
@@ -72,12 +75,7 @@ impl PlannedMoves {
     }
 
     /// The outcome of a migration; `None` while it runs.
-    fn advance(
-        &mut self,
-        engine: &Engine,
-        global: &SharedGuard<'_>,
-        export: &Export,
-    ) -> Option<Result<(), String>> {
+    fn advance(&mut self, engine: &Engine, export: &Export) -> Option<Result<(), String>> {
         if let Some(job) = &self.job {
             let status = job.status();
             return match status.phase {
@@ -86,12 +84,23 @@ impl PlannedMoves {
                 phase => phase.is_over().then_some(Err(status.message)),
             };
         }
-        match begin(engine, global, export) {
+        match begin(engine, export) {
             Ok(job) => self.job = Some(job),
             Err(why) => return Some(Err(why)),
         }
         None
     }
+}
+
+/// This node's memory, as the planner sees it.
+pub(crate) fn memory(engine: &Engine) -> Memory {
+    let config = &engine.config().memory;
+    let used = (used_memory() as u64).saturating_sub(uncounted_memory(engine));
+    let buffers = engine.log.bytes() + engine.clients.memory() as u64;
+    let data = (used_memory() as u64).saturating_sub(engine.memory.startup + buffers).min(used);
+    let limit = config.maxmemory.0;
+    let evicts = limit > 0 && config.maxmemory_policy.evicts_any_key();
+    Memory { used, data, limit, evicts }
 }
 
 /// A transfer to another node, if that does not keep up.
@@ -106,36 +115,13 @@ fn slow_transfer(transfer: &Transfer) -> Option<SlowTransfer> {
     })
 }
 
-fn begin(
-    engine: &Engine,
-    global: &SharedGuard<'_>,
-    export: &Export,
-) -> Result<Arc<SlotMigration>, String> {
+fn begin(engine: &Engine, export: &Export) -> Result<Arc<SlotMigration>, String> {
     let view = engine.host().routing().ok_or("the cluster is down")?;
     let is_served = |slot| view.is_surely_mine(slot) && !view.undecided.contains(slot);
     if engine.migration.slots.active_count() > 0 || !export.slots.iter().all(is_served) {
         return Err("the slots are moving already".to_owned());
     }
-    let mut slots = SlotSet::EMPTY;
-    let mut keys = 0;
-    let mut bytes = 0;
-    for slot in export.slots.iter() {
-        slots.insert(slot);
-        // A slot that a command has locked is taken to be of average size.
-        let average = (keys / slots.len() as u64, bytes / slots.len() as u64);
-        let size = global.try_lock(slot).map_or(average, |guard| size_of(&guard));
-        keys += size.0;
-        bytes += size.1;
-        if keys >= PART_KEYS || bytes >= PART_BYTES {
-            break;
-        }
-    }
-    if bytes > export.room {
-        let size = bytes.div_ceil(1 << 20);
-        return Err(format!(
-            "about {size} MiB would not fit into the memory of the target's shard"
-        ));
-    }
+    let (slots, keys) = first_part(export, &engine.observed.slots.all())?;
     let now = engine.host().now();
     let nodes = (view.myself().id, export.target);
     let mut job = SlotMigration::new(export.name, Operation::Export, slots, nodes, now);
@@ -159,34 +145,48 @@ pub(crate) fn begin_export(
     Ok(job)
 }
 
-/// The keys of a slot, and about how many bytes they take.
-fn size_of(slot: &SlotGuard<'_>) -> (u64, u64) {
+/// The slots that one migration takes, and their keys. `figures` are sorted by slot.
+fn first_part(
+    export: &Export,
+    figures: &[(Slot, u64, SlotUsage)],
+) -> Result<(SlotSet, u64), String> {
+    let mut slots = SlotSet::EMPTY;
     let mut keys = 0;
-    let mut bytes = slot.table_memory();
-    for db in 0..slot.databases() {
-        let mut seen = 0;
-        let mut sum = 0;
-        let mut measure = |entry: &tessera_store::Entry| {
-            seen += 1;
-            sum += entry.allocated(SAMPLED_ELEMENTS);
-        };
-        if slot.len(db) <= SAMPLED_KEYS {
-            slot.for_each(db, measure);
-        } else {
-            for number in 0..SAMPLED_KEYS as u64 {
-                slot.random_entry(db, number.wrapping_mul(0x9E37_79B9_7F4A_7C15), &mut measure);
+    let mut bytes = 0;
+    let mut smallest_left = u64::MAX;
+    for slot in export.slots.iter() {
+        let found = figures.binary_search_by_key(&slot, |it| it.0).ok().map(|at| figures[at]);
+        let (_, count, usage) = found.unwrap_or((slot, 0, SlotUsage::default()));
+        if bytes + usage.bytes > export.room {
+            smallest_left = smallest_left.min(usage.bytes);
+            // Skipping it would scatter the slots that follow.
+            if bytes > 0 {
+                break;
             }
+            continue;
         }
-        keys += slot.len(db);
-        bytes += sum / seen.max(1) * slot.len(db);
+        slots.insert(slot);
+        keys += count;
+        bytes += usage.bytes;
+        if bytes >= PART_BYTES {
+            break;
+        }
     }
-    (keys as u64, bytes as u64)
+    if slots.is_empty() {
+        let size = smallest_left.div_ceil(1 << 20);
+        return Err(format!(
+            "about {size} MiB would not fit into the memory of the target's shard"
+        ));
+    }
+    Ok((slots, keys))
 }
 
 /// The payload of FUNCTION RESTORE for a new shard to which autopilot sends its first slots.
+/// Without functions there is none, since FUNCTION may have been renamed away.
 pub fn functions_for_target(engine: &Engine, job: &SlotMigration) -> Option<Vec<u8>> {
     let view = engine.host().routing()?;
     let is_targets = |slot| view.owner(slot).is_some_and(|owner| owner.id == job.target);
     let is_new = job.is_planned && !Slot::all().any(is_targets);
-    is_new.then(|| tessera_rdb::dump_functions(&engine.scripting.functions.codes()))
+    let codes = engine.scripting.functions.codes();
+    (is_new && !codes.is_empty()).then(|| tessera_rdb::dump_functions(&codes))
 }

@@ -24,6 +24,7 @@ pub(crate) mod metrics;
 pub(crate) mod monitor;
 pub(crate) mod overhead;
 pub(crate) mod peak;
+pub(crate) mod slot_figures;
 pub(crate) mod slot_use;
 pub(crate) mod spanning;
 pub(crate) mod stats;
@@ -54,6 +55,7 @@ pub struct Observed {
     pub(crate) key_overhead: overhead::KeyOverhead,
     pub(crate) spanning_scripts: spanning::SpanningScripts,
     pub(crate) ttls: ttl::Ttls,
+    pub(crate) slots: slot_figures::SlotFigures,
     /// The statistics of active defragmentation.
     pub defrag: defrag::DefragStats,
 }

@@ -76,6 +76,11 @@ impl Cut {
         self.announced.store(now.0, Relaxed);
     }
 
+    /// Whether a backup has asked for a cut within so many milliseconds.
+    pub(crate) fn is_recent(&self, now: Millis, millis: u64) -> bool {
+        [&self.announced, &self.until].iter().any(|at| now.0.abs_diff(at.load(Relaxed)) < millis)
+    }
+
     /// Whether a backup waits for the snapshot thread. Automatic snapshots let it go first.
     pub fn is_announced(&self, now: Millis) -> bool {
         now.0.abs_diff(self.announced.load(Relaxed)) < DEFERS

@@ -3,6 +3,7 @@
 use super::placement::{Admission, Vacancies, Vacancy};
 use super::{Action, Decision, Obstacle, Planner, Purpose, Shard, Steps, without};
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 /// With fewer live nodes, a dead one is more useful as a voter that may return.
 const FEWEST_VOTERS: usize = 3;
@@ -21,7 +22,7 @@ impl Planner<'_> {
         self.syncing(shard).is_none() && self.awaited(shard).is_empty()
     }
 
-    fn vacancies(&self) -> Vacancies {
+    pub(super) fn find_vacancies(&self) -> Vacancies {
         let mut vacancies = Vacancies::default();
         for shard in &self.serving {
             let primary = shard.primary;
@@ -40,15 +41,17 @@ impl Planner<'_> {
     }
 
     pub(super) fn add_copies(&self, decision: &mut Decision) -> Steps {
-        let mut vacancies = self.vacancies();
+        let mut vacancies = self.vacancies.clone();
         let pairs = self.fill(&mut vacancies, &mut decision.spares);
         let mut actions = Vec::new();
         let mut crowded = Vec::new();
         for shard in &self.serving {
+            decision.obstacles.extend(self.syncing(shard));
             // A primary sends one copy at a time.
-            if let Some(syncing) = self.syncing(shard) {
-                decision.obstacles.push(syncing);
-            } else if let Some(&(node, primary)) = pairs.iter().find(|it| it.1 == shard.primary) {
+            if self.is_copying(shard) {
+                continue;
+            }
+            if let Some(&(node, primary)) = pairs.iter().find(|it| it.1 == shard.primary) {
                 let lacks_copy = shard.nodes.len() < self.copies();
                 if lacks_copy || self.neighbours(node, &self.staying(shard)) == (0, 0) {
                     actions.push(Action::Replicate { node, primary });
@@ -63,7 +66,46 @@ impl Planner<'_> {
         if !actions.is_empty() {
             return Some((Purpose::AddCopy, actions));
         }
-        crowded.into_iter().find_map(|(spare, shard)| self.add_successor(spare, shard, decision))
+        let mut crowded = crowded.into_iter();
+        let steps = crowded.find_map(|(spare, shard)| self.add_successor(spare, shard, decision));
+        steps.or_else(|| self.replace_unsynced(decision))
+    }
+
+    /// Whether a replica of the shard is catching up, and has not taken too long yet.
+    fn is_copying(&self, shard: &Shard) -> bool {
+        shard.replicas().iter().any(|&node| {
+            let condition = &self.conditions[node];
+            !condition.is_ready && !condition.cannot_sync && !self.is_leaving(node)
+        })
+    }
+
+    /// Lets a spare try beside each replica that cannot sync. A shard gets only one such node,
+    /// since the fault may be its primary's.
+    fn replace_unsynced(&self, decision: &mut Decision) -> Steps {
+        let mut actions = Vec::new();
+        for shard in &self.serving {
+            let staying = self.staying(shard);
+            let is_stuck = |&&node: &&usize| self.conditions[node].cannot_sync;
+            let Some(&stuck) = staying.iter().find(is_stuck) else { continue };
+            if staying.len() > self.copies() || self.is_copying(shard) {
+                continue;
+            }
+            let others = without(&staying, stuck);
+            let untried = decision.spares.iter().copied().filter(|&spare| {
+                let condition = &self.conditions[spare];
+                !condition.has_failed_to_sync
+                    && condition.is_eligible
+                    && self.can_copy(spare, shard.primary)
+            });
+            let rank = |&spare: &usize| {
+                (self.neighbours(spare, &others), self.neighbours(spare, &[stuck]))
+            };
+            if let Some(node) = untried.min_by_key(rank) {
+                decision.spares.retain(|&spare| spare != node);
+                actions.push(Action::Replicate { node, primary: shard.primary });
+            }
+        }
+        (!actions.is_empty()).then_some((Purpose::Replace, actions))
     }
 
     /// Fills the place of a leaving node, for which `spare` would share a zone or a host.
@@ -104,16 +146,22 @@ impl Planner<'_> {
 
     /// Whether a serving shard would take a node as soon as it is a spare.
     pub(super) fn is_needed(&self, node: usize) -> bool {
-        self.vacancies().open.iter().any(|vacancy| {
+        self.vacancies.open.iter().any(|vacancy| {
             vacancy.held_for.is_none()
                 && self.can_copy(node, vacancy.primary)
                 && (self.conditions[node].is_eligible || !vacancy.needs_eligible)
-                && self.shard_of(vacancy.primary).is_some_and(|it| self.syncing(it).is_none())
+                && self.shard_of(vacancy.primary).is_some_and(|it| !self.is_copying(it))
         })
     }
 
     fn purpose_of_leaving(&self, node: usize) -> Purpose {
-        if self.conditions[node].is_draining { Purpose::Drain } else { Purpose::Spread }
+        if self.conditions[node].is_draining {
+            Purpose::Drain
+        } else if self.conditions[node].cannot_sync {
+            Purpose::Replace
+        } else {
+            Purpose::Spread
+        }
     }
 
     pub(super) fn hand_over_leaving(&self, _: &mut Decision) -> Steps {
@@ -133,33 +181,40 @@ impl Planner<'_> {
     }
 
     pub(super) fn remove_copies(&self, decision: &mut Decision) -> Steps {
-        for shard in &self.serving {
-            let Some(node) = self.least_useful(shard) else { continue };
-            let others = without(&self.staying(shard), node);
-            if self.count_ready(&others) < self.copies() {
-                continue;
-            }
-            if self.is_leaving(node) {
-                return Some((self.purpose_of_leaving(node), self.dismiss(shard, node)));
-            }
-            if self.wanted.keeps_surplus {
-                continue;
-            }
-            match others.iter().find(|&&other| !self.conditions[other].is_stable) {
-                Some(&other) if self.conditions[node].is_stable => {
-                    decision.obstacles.push(Obstacle::Unstable(self.place(other)));
-                }
-                _ => return Some((Purpose::RemoveCopy, self.dismiss(shard, node))),
-            }
+        let quiet = self.serving.iter().filter(|shard| self.is_quiet(shard));
+        let all: Vec<_> = quiet.filter_map(|shard| self.remove_copy(shard, decision)).collect();
+        let Some(&(purpose, _)) = all.first() else { return self.share_copy() };
+        Some((purpose, all.into_iter().filter(|it| it.0 == purpose).map(|it| it.1).collect()))
+    }
+
+    fn remove_copy(&self, shard: &Shard, decision: &mut Decision) -> Option<(Purpose, Action)> {
+        let node = self.least_useful(shard)?;
+        let others = without(&self.staying(shard), node);
+        if self.count_ready(&others) < self.copies() {
+            return None;
         }
-        self.share_copy()
+        if self.is_leaving(node) {
+            return Some((self.purpose_of_leaving(node), self.dismiss(shard, node)));
+        }
+        if self.wanted.keeps_surplus {
+            return None;
+        }
+        match others.iter().find(|&&other| !self.conditions[other].is_stable) {
+            Some(&other) if self.conditions[node].is_stable => {
+                decision.obstacles.push(Obstacle::Unstable(self.place(other)));
+                None
+            }
+            _ => Some((Purpose::RemoveCopy, self.dismiss(shard, node))),
+        }
     }
 
     /// Without a spare, a shard with several replicas gives one to a shard that has none.
     fn share_copy(&self) -> Steps {
         let is_alone = |shard: &&Shard| shard.nodes.len() == 1 && self.awaited(shard).is_empty();
         let alone = self.serving.iter().find(is_alone)?;
-        if self.wanted.replicas == 0 || !self.slotless.is_empty() {
+        // A busy node may be the spare that the last such step has freed.
+        let is_any_busy = self.live().any(|node| self.conditions[node].is_busy);
+        if self.wanted.replicas == 0 || !self.slotless.is_empty() || is_any_busy {
             return None;
         }
         self.serving.iter().find_map(|shard| {
@@ -169,13 +224,12 @@ impl Planner<'_> {
                 && !self.is_leaving(node)
                 && !self.is_leaving(alone.primary)
                 && self.can_copy(node, alone.primary);
-            can_go.then(|| (Purpose::ShareCopy, self.dismiss(shard, node)))
+            can_go.then(|| (Purpose::ShareCopy, vec![self.dismiss(shard, node)]))
         })
     }
 
     fn least_useful(&self, shard: &Shard) -> Option<usize> {
         let staying = self.staying(shard);
-        let occupied = if staying.len() > 2 { self.occupied() } else { Vec::new() };
         shard.replicas().iter().copied().min_by_key(|&node| {
             let condition = &self.conditions[node];
             (
@@ -183,15 +237,15 @@ impl Planner<'_> {
                 condition.is_eligible,
                 Reverse(self.neighbours(node, &staying)),
                 [condition.is_ready, !condition.is_out_of_sync, condition.is_stable],
-                Reverse(self.neighbours(node, &occupied)),
+                Reverse(self.occupied.neighbours(node)),
             )
         })
     }
 
-    fn dismiss(&self, shard: &Shard, node: usize) -> Vec<Action> {
+    fn dismiss(&self, shard: &Shard, node: usize) -> Action {
         let mut remaining = without(shard.replicas(), node);
         remaining.retain(|&other| self.can_take_over(other));
-        vec![Action::Dismiss { node, primary: shard.primary, remaining }]
+        Action::Dismiss { node, primary: shard.primary, remaining }
     }
 
     /// Frees the nodes of shards that have neither slots nor a working primary.
@@ -200,8 +254,8 @@ impl Planner<'_> {
             let member = &self.members[node];
             let condition = &self.conditions[node];
             let is_idle = member.replica_of.is_none() && condition.is_ready;
-            let mut shards = self.serving.iter().chain(&self.slotless);
-            if is_idle || member.is_arbiter || shards.any(|shard| shard.nodes.contains(&node)) {
+            let is_placed = || self.slotless.iter().any(|shard| shard.nodes.contains(&node));
+            if is_idle || member.is_arbiter || self.homes[node].is_some() || is_placed() {
                 continue;
             }
             if !condition.is_stable {
@@ -221,10 +275,11 @@ impl Planner<'_> {
 
     pub(super) fn forget_dead(&self, decision: &mut Decision) -> Steps {
         let mut nodes = Vec::new();
+        let incomplete = self.serving.iter().filter(|it| !self.is_whole(it) || !self.is_quiet(it));
+        let needed: BTreeSet<usize> = incomplete.flat_map(|it| &it.absent).copied().collect();
         for node in (0..self.members.len()).filter(|&node| self.members[node].is_down) {
             let condition = &self.conditions[node];
-            let shard = self.serving.iter().find(|shard| shard.absent.contains(&node));
-            if !condition.absence.is_dead || shard.is_some_and(|shard| !self.is_whole(shard)) {
+            if !condition.absence.is_dead || needed.contains(&node) {
                 continue;
             }
             if !condition.is_witness {

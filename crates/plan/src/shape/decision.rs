@@ -1,5 +1,6 @@
 //! The planner's result: steps and their purpose, or what they wait for.
 
+use super::Pressure;
 use std::fmt;
 use tessera_slot::SlotSet;
 
@@ -31,7 +32,7 @@ pub enum Action {
     /// A node of a shard without slots becomes a spare.
     Empty { node: usize },
     /// Some of these slots move, with at most `room` bytes.
-    Move { from: usize, to: usize, slots: Box<SlotSet>, room: u64 },
+    Move { from: usize, to: usize, slots: Box<SlotSet>, room: u64, may_evict: bool },
     /// All nodes forget these dead ones.
     Forget { nodes: Vec<usize> },
     /// Sets [`Wanted::relocation`](super::Wanted::relocation).
@@ -53,6 +54,8 @@ pub enum Purpose {
     Forget,
     Spread,
     Resize(usize),
+    Replace,
+    Balance(Pressure),
 }
 
 impl fmt::Display for Purpose {
@@ -66,6 +69,9 @@ impl fmt::Display for Purpose {
             Purpose::Dissolve => "Dissolving a shard without slots",
             Purpose::Forget => "Removing dead nodes that no shard needs",
             Purpose::Spread => "Improving the spread over zones and hosts",
+            Purpose::Replace => "Replacing a replica that cannot sync",
+            Purpose::Balance(Pressure::Memory) => "Balancing memory",
+            Purpose::Balance(Pressure::Load) => "Balancing load",
             Purpose::Resize(1) => "Resizing to 1 shard",
             Purpose::Resize(shards) => return write!(f, "Resizing to {shards} shards"),
         })
@@ -105,6 +111,8 @@ pub enum Obstacle {
         bytes.div_ceil(1 << 20)
     )]
     NoRoom { node: String, bytes: u64 },
+    #[error("Waiting for the primaries to measure their slots")]
+    Measuring,
     #[error("Waiting for {0} to be stable")]
     Unstable(String),
     #[error("Waiting for other voters to take the place of {0}")]

@@ -1,19 +1,27 @@
 //! The next steps towards a wanted shape.
 //!
 //! The priorities are: missing copies, nodes that leave, dead nodes, copies that share a host, the
-//! number of shards, and the spread of primaries. A copy is added before one is removed. Only the
-//! steps that can be taken now are returned, so the caller looks again after them.
+//! number of shards, the balance of memory and load, and the spread of primaries. A copy is added
+//! before one is removed. Only the steps that can be taken now are returned, so the caller looks
+//! again after them. Each shard takes one step at a time, and different shards act in parallel.
 
+mod balancing;
 mod copies;
 mod decision;
+mod moves;
 mod placement;
 mod resize;
 mod spread;
 #[cfg(test)]
 mod tests;
 
+use crate::layout::Site;
 use crate::{Member, Memory};
+pub use balancing::{Pressure, ShardUse, pressures};
 pub use decision::{Action, Decision, Obstacle, Purpose};
+pub use moves::{SlotMoves, Usage};
+use placement::{Tally, Vacancies};
+use std::collections::BTreeMap;
 use tessera_slot::{NodeId, SLOT_COUNT};
 
 /// The shape that a cluster should have, and the work that has been begun.
@@ -33,6 +41,8 @@ pub struct Wanted {
     pub resizing_to: Option<usize>,
     /// A node, and the spare that is taking its place.
     pub relocation: Option<(usize, usize)>,
+    /// Whether slots move to even out memory and load.
+    pub balances: bool,
 }
 
 /// How long a node has been down.
@@ -73,6 +83,16 @@ pub struct Condition {
     pub is_witness: bool,
     /// Its memory.
     pub memory: Memory,
+    /// The load of all its slots in the last few seconds.
+    pub load: u64,
+    /// The figures of its slots, if [`SlotMoves::wanted_age`] has asked for them.
+    pub usage: Usage,
+    /// A backup is reading it, or has just done so.
+    pub is_backing_up: bool,
+    /// It is a replica that has failed to catch up for too long.
+    pub cannot_sync: bool,
+    /// It has been such a replica not long ago.
+    pub has_failed_to_sync: bool,
 }
 
 /// A primary that replies, and the other nodes of its shard.
@@ -102,42 +122,77 @@ struct Planner<'a> {
     serving: Vec<Shard>,
     /// The primaries that have replicas but no slots.
     slotless: Vec<Shard>,
+    sites: Vec<Site>,
+    /// For each node, the index of its shard in `serving`.
+    homes: Vec<Option<usize>>,
+    /// The nodes that have a place in a shard.
+    occupied: Tally,
+    /// The places that serving shards have open.
+    vacancies: Vacancies,
 }
 
-/// Decides what to do next. `conditions` has an entry for each member.
-pub fn next_steps(wanted: &Wanted, members: &[Member], conditions: &[Condition]) -> Decision {
+/// Decides what to do next. `conditions` has an entry for each member, and `now` is a monotonic
+/// time in milliseconds.
+pub fn next_steps(
+    wanted: &Wanted,
+    members: &[Member],
+    conditions: &[Condition],
+    moves: &mut SlotMoves,
+    now: u64,
+) -> Decision {
     assert_eq!(members.len(), conditions.len(), "each member has a condition");
     let planner = Planner::new(wanted, members, conditions);
     let spares = planner.live().filter(|&node| planner.is_spare(node)).collect();
     let mut decision = Decision { spares, ..Decision::default() };
-    decision.steps = planner.choose(&mut decision);
+    moves.begin_round(now);
+    planner.watch_pressures(moves);
+    decision.steps = planner.choose(&mut decision, moves);
     decision
 }
 
 impl<'a> Planner<'a> {
     fn new(wanted: &'a Wanted, members: &'a [Member], conditions: &'a [Condition]) -> Planner<'a> {
-        let mut planner =
-            Planner { wanted, members, conditions, serving: Vec::new(), slotless: Vec::new() };
+        let mut planner = Planner {
+            wanted,
+            members,
+            conditions,
+            serving: Vec::new(),
+            slotless: Vec::new(),
+            sites: Site::of_all(members),
+            homes: vec![None; members.len()],
+            occupied: Tally::default(),
+            vacancies: Vacancies::default(),
+        };
+        let mut replicas = vec![Vec::new(); members.len()];
+        let mut by_shard: BTreeMap<NodeId, Vec<usize>> = BTreeMap::new();
+        for (node, member) in members.iter().enumerate() {
+            by_shard.entry(conditions[node].shard).or_default().push(node);
+            if let Some(primary) = member.replica_of.filter(|_| !member.is_down) {
+                replicas[primary].push(node);
+            }
+        }
         let leads = |&node: &usize| members[node].replica_of.is_none() && conditions[node].is_ready;
         for primary in planner.live().filter(leads) {
-            let mut shard = Shard { primary, nodes: vec![primary], absent: Vec::new() };
-            for (node, member) in members.iter().enumerate().filter(|it| it.0 != primary) {
-                if !member.is_down && member.replica_of == Some(primary) {
-                    shard.nodes.push(node);
-                } else if conditions[node].shard == conditions[primary].shard {
-                    shard.absent.push(node);
-                }
-            }
+            let nodes = [&[primary], &replicas[primary][..]].concat();
+            let mut absent = by_shard[&conditions[primary].shard].clone();
+            absent.retain(|node| !nodes.contains(node));
+            let shard = Shard { primary, nodes, absent };
             if !members[primary].slots.is_empty() {
+                for &node in &shard.nodes {
+                    planner.homes[node] = Some(planner.serving.len());
+                }
                 planner.serving.push(shard);
             } else if shard.nodes.len() > 1 {
                 planner.slotless.push(shard);
             }
         }
+        let shards = planner.serving.iter().chain(&planner.slotless);
+        planner.occupied = planner.tally(shards.flat_map(|shard| planner.staying(shard)));
+        planner.vacancies = planner.find_vacancies();
         planner
     }
 
-    fn choose(&self, decision: &mut Decision) -> Steps {
+    fn choose(&self, decision: &mut Decision, moves: &mut SlotMoves) -> Steps {
         let outage = self.outage();
         decision.obstacles.extend(outage.clone());
         let copies = self.add_copies(decision);
@@ -147,19 +202,34 @@ impl<'a> Planner<'a> {
         }
         if let Some(node) = self.live().find(|&node| self.conditions[node].is_busy) {
             decision.obstacles.insert(0, Obstacle::Busy(self.place(node)));
-            return None;
+            return self.steps_beside_busy(decision, moves);
         }
-        let priorities = [
+        let healing = [
             Planner::continue_relocation,
             Planner::hand_over_leaving,
             Planner::remove_copies,
             Planner::empty_leftovers,
             Planner::forget_dead,
             Planner::separate_copies,
-            Planner::resize,
-            Planner::spread_primaries,
         ];
-        priorities.into_iter().find_map(|steps| steps(self, decision))
+        let steps = healing.into_iter().find_map(|steps| steps(self, decision));
+        let steps = steps.or_else(|| self.resize(decision, moves));
+        let steps = steps.or_else(|| self.balance(moves));
+        if steps.is_some() || decision.obstacles.contains(&Obstacle::Measuring) {
+            return steps;
+        }
+        self.spread_primaries(decision)
+    }
+
+    /// The steps of the shards that take no part in a running failover or move.
+    fn steps_beside_busy(&self, decision: &mut Decision, moves: &mut SlotMoves) -> Steps {
+        moves.note_progress();
+        let steps = self.remove_copies(decision).or_else(|| self.forget_dead(decision));
+        // A failover needs a quiet cluster, so further moves must not keep it busy.
+        if steps.is_some() || self.hand_over_leaving(decision).is_some() {
+            return steps;
+        }
+        self.continue_moves(moves)
     }
 
     fn outage(&self) -> Option<Obstacle> {
@@ -167,9 +237,8 @@ impl<'a> Planner<'a> {
         if served == SLOT_COUNT || !self.wanted.is_formed {
             return None;
         }
-        let is_unserved = |&node: &usize| {
-            !self.members[node].slots.is_empty() && self.serving.iter().all(|it| it.primary != node)
-        };
+        let is_unserved =
+            |&node: &usize| self.homes[node].is_none() && !self.members[node].slots.is_empty();
         Some(match (0..self.members.len()).find(is_unserved) {
             Some(node) if self.members[node].is_down => Obstacle::PrimaryDown(self.place(node)),
             Some(node) if self.conditions[node].is_busy => Obstacle::Busy(self.place(node)),
@@ -206,7 +275,7 @@ impl<'a> Planner<'a> {
             && !member.is_arbiter
             && member.replica_of.is_none()
             && member.slots.is_empty()
-            && self.slotless.iter().all(|shard| shard.primary != node)
+            && self.slotless.binary_search_by_key(&node, |shard| shard.primary).is_err()
     }
 
     /// Whether a node is to leave its shard. A relocated one stays until its successor is there.
@@ -214,11 +283,26 @@ impl<'a> Planner<'a> {
         let is_relocated = self.wanted.relocation.is_some_and(|(old, new)| {
             old == node && self.shard_of(old).is_some_and(|shard| shard.nodes.contains(&new))
         });
-        self.conditions[node].is_draining || is_relocated
+        self.conditions[node].is_draining || is_relocated || self.is_superseded(node)
+    }
+
+    /// Whether a replica cannot sync, and its shard has enough other nodes.
+    fn is_superseded(&self, node: usize) -> bool {
+        let is_useful = |&&other: &&usize| {
+            !self.conditions[other].cannot_sync && !self.conditions[other].is_draining
+        };
+        let has_enough =
+            |shard: &Shard| shard.nodes.iter().filter(is_useful).count() >= self.copies();
+        self.conditions[node].cannot_sync && self.shard_of(node).is_some_and(has_enough)
+    }
+
+    /// Whether no node of a shard takes part in a failover or a move.
+    fn is_quiet(&self, shard: &Shard) -> bool {
+        shard.nodes.iter().chain(&shard.absent).all(|&node| !self.conditions[node].is_busy)
     }
 
     fn shard_of(&self, node: usize) -> Option<&Shard> {
-        self.serving.iter().find(|shard| shard.nodes.contains(&node))
+        self.homes[node].map(|at| &self.serving[at])
     }
 
     fn staying(&self, shard: &Shard) -> Vec<usize> {
@@ -230,7 +314,8 @@ impl<'a> Planner<'a> {
     }
 
     fn is_whole(&self, shard: &Shard) -> bool {
-        self.count_ready(&self.staying(shard)) >= self.copies()
+        let counts = |&&node: &&usize| self.conditions[node].is_ready && !self.is_leaving(node);
+        shard.nodes.iter().filter(counts).count() >= self.copies()
     }
 
     /// Names a replica of the shard that has yet to catch up.

@@ -1,14 +1,48 @@
 //! Chooses the spares that fill vacancies in shards.
 
 use super::{Planner, Shard, without};
-use crate::layout::{exchange, share_host, share_zone};
-use std::collections::BTreeMap;
+use crate::layout::{Site, exchange};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap};
 
 /// A number of nodes in a zone, and on a host.
 pub(super) type Neighbours = (usize, usize);
 
+/// A set of nodes, counted by zone and by host.
+#[derive(Clone, Default)]
+pub(super) struct Tally {
+    sites: Vec<Site>,
+    has: Vec<bool>,
+    zones: Vec<usize>,
+    hosts: Vec<usize>,
+}
+
+impl Tally {
+    pub(super) fn set(&mut self, node: usize, is_member: bool) {
+        let was_member = usize::from(std::mem::replace(&mut self.has[node], is_member));
+        let Site { zone, host } = self.sites[node];
+        self.zones[zone] = self.zones[zone] + usize::from(is_member) - was_member;
+        self.hosts[host] = self.hosts[host] + usize::from(is_member) - was_member;
+    }
+
+    pub(super) fn contains(&self, node: usize) -> bool {
+        self.has[node]
+    }
+
+    /// How many other nodes of the set would fail together with this one.
+    pub(super) fn neighbours(&self, node: usize) -> Neighbours {
+        let Site { zone, host } = self.sites[node];
+        let own = usize::from(self.has[node]);
+        (self.zones[zone] - own, self.hosts[host] - own)
+    }
+}
+
+/// The fitness of a spare for a vacancy; less is better. It has the shard's size, the spare's
+/// flaws, and its neighbors in the shard.
+type Rank = (usize, [bool; 2], Neighbours);
+
 /// Shards that need further nodes.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Vacancies {
     /// The nodes that stay, by their primary.
     pub(super) staying: BTreeMap<usize, Vec<usize>>,
@@ -37,17 +71,27 @@ pub(super) enum Admission {
 impl Planner<'_> {
     /// How many of the other nodes would fail together with this one.
     pub(super) fn neighbours(&self, node: usize, others: &[usize]) -> Neighbours {
-        let member = &self.members[node];
-        let others = || others.iter().filter(|&&it| it != node).map(|&it| &self.members[it]);
-        (
-            others().filter(|other| share_zone(member, other)).count(),
-            others().filter(|other| share_host(member, other)).count(),
-        )
+        let site = self.sites[node];
+        let mut found = (0, 0);
+        for &other in others {
+            if other != node {
+                found.0 += usize::from(self.sites[other].zone == site.zone);
+                found.1 += usize::from(self.sites[other].host == site.host);
+            }
+        }
+        found
     }
 
-    /// The nodes that have a place in a shard.
-    pub(super) fn occupied(&self) -> Vec<usize> {
-        self.serving.iter().chain(&self.slotless).flat_map(|shard| self.staying(shard)).collect()
+    pub(super) fn tally(&self, nodes: impl IntoIterator<Item = usize>) -> Tally {
+        let count = self.sites.len();
+        let mut tally = Tally {
+            sites: self.sites.clone(),
+            has: vec![false; count],
+            zones: vec![0; count],
+            hosts: vec![0; count],
+        };
+        nodes.into_iter().for_each(|node| tally.set(node, true));
+        tally
     }
 
     fn suits(&self, spare: usize, vacancy: Vacancy) -> bool {
@@ -68,32 +112,47 @@ impl Planner<'_> {
         spares: &mut Vec<usize>,
     ) -> Vec<(usize, usize)> {
         let mut planned = vacancies.staying.clone();
-        let mut occupied = self.occupied();
-        occupied.extend(planned.keys().filter(|&&primary| self.is_spare(primary)));
+        let mut occupied = self.occupied.clone();
+        planned.keys().filter(|&&it| self.is_spare(it)).for_each(|&it| occupied.set(it, true));
+        let mut open: Vec<Option<Vacancy>> = vacancies.open.drain(..).map(Some).collect();
+        // A vacancy's best rank only gets worse, so it is looked at again when its turn comes.
+        let mut queue: BinaryHeap<Reverse<(Rank, usize)>> = BinaryHeap::new();
+        for (at, vacancy) in open.iter().flatten().enumerate() {
+            queue.push(Reverse(((planned[&vacancy.primary].len(), [false; 2], (0, 0)), at)));
+        }
         let mut filled = Vec::new();
         let mut pairs = Vec::new();
-        while let Some((spare, at)) = self.best_match(&vacancies.open, spares, &planned, &occupied)
-        {
-            let vacancy = vacancies.open.remove(at);
-            *spares = without(spares, spare);
-            occupied.push(spare);
-            planned.entry(vacancy.primary).or_default().push(spare);
+        while let Some(Reverse((expected, at))) = queue.pop() {
+            let Some(vacancy) = open[at] else { continue };
+            let nodes = planned.entry(vacancy.primary).or_default();
+            let Some((rank, spare)) = self.best_spare(vacancy, nodes, spares, &occupied) else {
+                continue;
+            };
+            if rank > expected && queue.peek().is_some_and(|next| next.0.0 < rank) {
+                queue.push(Reverse((rank, at)));
+                continue;
+            }
+            open[at] = None;
+            spares.retain(|&other| other != spare);
+            occupied.set(spare, true);
+            nodes.push(spare);
             pairs.push((spare, filled.len()));
             filled.push(vacancy);
         }
-        exchange(self.members, &mut pairs, |pairs| {
-            let mut shards = vacancies.staying.clone();
-            let mut cost = [0; 3];
+        vacancies.open = open.into_iter().flatten().collect();
+        let cost = |pairs: &[(usize, usize)]| {
+            let mut nodes = vacancies.staying[&filled[pairs[0].1].primary].clone();
+            let mut cost = [0; 4];
             for &(spare, at) in pairs {
-                let nodes = shards.entry(filled[at].primary).or_default();
-                let (in_zone, on_host) = self.neighbours(spare, nodes);
+                let (in_zone, on_host) = self.neighbours(spare, &nodes);
                 cost[0] += usize::from(!self.suits(spare, filled[at]));
                 cost[1] += in_zone;
                 cost[2] += on_host;
                 nodes.push(spare);
             }
             cost
-        });
+        };
+        exchange(&self.sites, &mut pairs, |at| filled[at].primary, cost);
         pairs.into_iter().map(|(spare, at)| (spare, filled[at].primary)).collect()
     }
 
@@ -110,11 +169,12 @@ impl Planner<'_> {
         };
         // A shard without slots is dissolved when one of its nodes is needed.
         let mut slotless = self.slotless.iter().flat_map(|shard| &shard.nodes);
-        let is_freed_soon = slotless.any(|&node| is_better(node) && self.is_needed(node));
+        let is_freed_soon = !self.vacancies.open.is_empty()
+            && slotless.any(|&node| is_better(node) && self.is_needed(node));
         if is_freed_soon || self.wanted.relocation.is_some() {
             return Admission::Later;
         }
-        if overlap == (0, 0) {
+        if overlap == (0, 0) || self.serving.is_empty() {
             return Admission::Now;
         }
         let mut better = self.exchangeable(spare);
@@ -139,11 +199,11 @@ impl Planner<'_> {
         let mut loose: Vec<usize> = self.live().filter(|&node| self.is_spare(node)).collect();
         let shards = self.serving.iter().chain(&self.slotless).map(|shard| self.staying(shard));
         loose.extend(shards.filter(|nodes| nodes.len() < self.copies()).flatten());
-        let loose = without(&loose, spare);
+        let loose = self.tally(without(&loose, spare));
         let mut found = Vec::new();
         for shard in &self.serving {
             let nodes = shard.nodes.iter().rev().copied().filter(|&node| {
-                self.neighbours(node, &loose) < self.neighbours(spare, &loose)
+                loose.neighbours(node) < loose.neighbours(spare)
                     && self.suits_place(shard, node, spare)
             });
             found.extend(nodes.map(|node| (shard, node)));
@@ -151,27 +211,24 @@ impl Planner<'_> {
         found
     }
 
-    /// A spare, and the index of its vacancy.
-    fn best_match(
+    /// The best spare for a vacancy beside these nodes.
+    fn best_spare(
         &self,
-        open: &[Vacancy],
+        vacancy: Vacancy,
+        nodes: &[usize],
         spares: &[usize],
-        planned: &BTreeMap<usize, Vec<usize>>,
-        occupied: &[usize],
-    ) -> Option<(usize, usize)> {
-        let mut matches = Vec::new();
+        occupied: &Tally,
+    ) -> Option<(Rank, usize)> {
+        let mut best = None;
         for &spare in spares {
             let condition = &self.conditions[spare];
-            let suitable = (0..open.len()).filter(|&at| self.suits(spare, open[at]));
-            let ranked = suitable.map(|at| {
-                let nodes = &planned[&open[at].primary];
-                ((nodes.len(), !condition.is_eligible, self.neighbours(spare, nodes)), at)
-            });
-            if let Some((rank, at)) = ranked.min() {
-                let load = self.neighbours(spare, occupied);
-                matches.push((rank, load, !condition.is_stable, spare, at));
+            let flaws = [condition.has_failed_to_sync, !condition.is_eligible];
+            let rank = (nodes.len(), flaws, self.neighbours(spare, nodes));
+            let key = (rank, occupied.neighbours(spare), !condition.is_stable, spare);
+            if best.is_none_or(|best| key < best) && self.suits(spare, vacancy) {
+                best = Some(key);
             }
         }
-        matches.into_iter().min().map(|(.., spare, at)| (spare, at))
+        best.map(|(rank, .., spare)| (rank, spare))
     }
 }

@@ -3,25 +3,31 @@
 //! A new shard gets its replicas first, and then slots. A surplus shard gives its slots away first.
 
 use super::placement::{Admission, Vacancies, Vacancy};
-use super::{Action, Decision, Obstacle, Planner, Purpose, Shard, Steps, without};
-use crate::{Goal, Memory, Step, plan};
+use super::{Action, Decision, Obstacle, Planner, Purpose, Shard, SlotMoves, Steps};
+use crate::balance::{Move, weigh};
+use crate::shares::{self, Holder};
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
-use tessera_slot::SLOT_COUNT;
+
+/// A smaller spare joins a new shard if it can take this fraction of an even share.
+const SMALLEST_SHARE: u64 = 10;
+/// Shards count as equally large from this part of the largest one on.
+const SAME_SIZE: f64 = 0.9;
 
 impl Planner<'_> {
-    pub(super) fn resize(&self, decision: &mut Decision) -> Steps {
+    pub(super) fn resize(&self, decision: &mut Decision, moves: &mut SlotMoves) -> Steps {
         let count = self.wanted.shards.or(self.wanted.resizing_to).unwrap_or(self.serving.len());
         let purpose = if self.wanted.is_formed { Purpose::Resize(count) } else { Purpose::Form };
         let mut spares = self.large_spares(count, decision);
         let new = self.new_shards(count, &mut spares, decision);
-        if let Some(node) = self.surplus_node(&new) {
-            return Some((Purpose::Dissolve, vec![Action::Empty { node }]));
+        let surplus = self.surplus_nodes(&new, &spares);
+        if !surplus.is_empty() {
+            return Some((Purpose::Dissolve, surplus));
         }
         if !self.wanted.is_formed && new.len() < count {
             return None;
         }
-        decision.spares.retain(|&spare| new.iter().all(|shard| shard.primary != spare));
+        let primaries = self.tally(new.iter().map(|shard| shard.primary));
+        decision.spares.retain(|&spare| !primaries.contains(spare));
         let actions = self.complete(&new, spares, decision);
         if !actions.is_empty() {
             return Some((purpose, actions));
@@ -31,27 +37,29 @@ impl Planner<'_> {
             decision.obstacles.push(self.syncing(shard).unwrap_or_else(lacks_spare));
             return None;
         }
-        let action = match self.wanted.is_formed {
-            true => self.move_slots(count, &new, decision)?,
-            false => Action::Serve { primaries: new.iter().map(|it| it.primary).collect() },
-        };
-        Some((purpose, vec![action]))
+        if !self.wanted.is_formed {
+            let primaries = new.iter().map(|shard| shard.primary).collect();
+            return Some((purpose, vec![Action::Serve { primaries }]));
+        }
+        Some((purpose, self.move_slots(count, &new, decision, moves)?))
     }
 
-    /// The spares with room for one of `count` shards.
+    /// The spares with room for one of `count` shards. Smaller ones count if those are too few.
     fn large_spares(&self, count: usize, decision: &mut Decision) -> Vec<usize> {
         let memories = || self.serving.iter().map(|shard| self.conditions[shard.primary].memory);
         let total = memories().fold(0, |sum: u64, memory| sum.saturating_add(memory.data));
-        let bytes = total / count.max(1) as u64;
+        let share = total / count.max(1) as u64;
         let fullest = memories().max_by_key(|memory| memory.used).unwrap_or_default();
-        let fits = |spare: &usize| bytes <= self.conditions[*spare].memory.room_to_relieve(fullest);
+        let room = |spare: usize| self.conditions[spare].memory.room_to_relieve(fullest);
+        let needed = count.saturating_sub(self.serving.len() + self.slotless.len()) * self.copies();
+        let has_enough = decision.spares.iter().filter(|&&it| room(it) >= share).count() >= needed;
+        let bytes = if has_enough { share } else { share / SMALLEST_SHARE };
         let (large, small): (Vec<usize>, Vec<usize>) =
-            decision.spares.iter().copied().partition(fits);
-        let missing = count.saturating_sub(self.serving.len() + self.slotless.len());
+            decision.spares.iter().partition(|&&spare| room(spare) >= bytes);
         if let Some(&spare) = small.first()
-            && large.len() < missing * self.copies()
+            && large.len() < needed
         {
-            decision.obstacles.push(Obstacle::NoRoom { node: self.place(spare), bytes });
+            decision.obstacles.push(Obstacle::NoRoom { node: self.place(spare), bytes: share });
         }
         large
     }
@@ -72,15 +80,15 @@ impl Planner<'_> {
         let nodes = spares.len() + new.iter().map(|shard| shard.nodes.len()).sum::<usize>();
         let affordable = wanted.min(nodes / self.copies());
         new.truncate(affordable);
+        let mut primaries = self.tally(self.serving.iter().chain(&new).map(|it| it.primary));
+        let mut unused = self.tally(spares.iter().copied());
         while new.len() < affordable {
-            let primaries: Vec<usize> =
-                self.serving.iter().chain(&new).map(|shard| shard.primary).collect();
             let eligible = spares.iter().copied().filter(|&it| self.conditions[it].is_eligible);
-            let rank = |&spare: &usize| {
-                (self.neighbours(spare, &primaries), Reverse(self.neighbours(spare, spares)))
-            };
+            let rank = |&it: &usize| (primaries.neighbours(it), Reverse(unused.neighbours(it)));
             let Some(primary) = eligible.min_by_key(rank) else { break };
-            *spares = without(spares, primary);
+            spares.retain(|&spare| spare != primary);
+            primaries.set(primary, true);
+            unused.set(primary, false);
             new.push(Shard { primary, nodes: vec![primary], absent: Vec::new() });
         }
         if new.len() < wanted {
@@ -90,12 +98,19 @@ impl Planner<'_> {
         new
     }
 
-    /// A replica without slots that none of the `new` shards needs.
-    fn surplus_node(&self, new: &[Shard]) -> Option<usize> {
-        self.slotless.iter().find_map(|shard| {
-            let is_new = new.iter().any(|it| it.primary == shard.primary);
-            shard.nodes.get(if is_new { self.copies() } else { 1 }).copied()
-        })
+    /// Frees the replicas without slots that none of the `new` shards needs, or that cannot sync
+    /// where a spare may.
+    fn surplus_nodes(&self, new: &[Shard], spares: &[usize]) -> Vec<Action> {
+        let primaries = self.tally(new.iter().map(|shard| shard.primary));
+        let has_untried = spares.iter().any(|&it| !self.conditions[it].has_failed_to_sync);
+        let surplus = self.slotless.iter().filter_map(|shard| {
+            let is_stuck = |&&node: &&usize| has_untried && self.conditions[node].cannot_sync;
+            let kept = if primaries.contains(shard.primary) { self.copies() } else { 1 };
+            shard.replicas().iter().find(is_stuck).or(shard.nodes.get(kept))
+        });
+        // One node may be all that a serving shard needs.
+        let most = if self.vacancies.open.is_empty() { usize::MAX } else { 1 };
+        surplus.take(most).map(|&node| Action::Empty { node }).collect()
     }
 
     /// The steps that give new shards their replicas.
@@ -112,7 +127,8 @@ impl Planner<'_> {
             vacancies.staying.insert(shard.primary, shard.nodes.clone());
         }
         let pairs = self.fill(&mut vacancies, &mut spares);
-        decision.spares.retain(|&spare| pairs.iter().all(|pair| pair.0 != spare));
+        let taken = self.tally(pairs.iter().map(|pair| pair.0));
+        decision.spares.retain(|&spare| !taken.contains(spare));
         let mut planned = vacancies.staying;
         for &(spare, primary) in &pairs {
             let nodes = planned.entry(primary).or_default();
@@ -125,56 +141,80 @@ impl Planner<'_> {
         pairs.into_iter().map(|(node, primary)| Action::Replicate { node, primary }).collect()
     }
 
-    /// Each primary's part of the slots. A shard that has begun to give its slots away goes on.
-    fn parts(&self, count: usize, new: &[Shard]) -> Vec<(usize, f64)> {
-        let most = self.serving.iter().map(|shard| self.slot_count(shard)).max().unwrap_or(0);
-        let mut shards: Vec<&Shard> = self.serving.iter().chain(new).collect();
-        shards.sort_by_cached_key(|shard| {
-            let slots = self.slot_count(shard).min(most.saturating_sub(1));
-            Reverse((slots, self.staying(shard).len(), self.conditions[shard.primary].shard))
+    /// Divides the slots among `count` of the shards. Those with the most memory stay, and then
+    /// those with the most data. So a shard that has begun to give its slots away goes on.
+    fn divide(&self, count: usize, shards: &[&Shard], bytes: &[u64]) -> Vec<Move> {
+        let memories: Vec<_> = shards.iter().map(|shard| self.smallest_memory(shard)).collect();
+        let capacities = shares::capacities(&memories);
+        let weights = shares::weights_by_bytes(bytes);
+        let slots = |at: usize| &self.members[shards[at].primary].slots;
+        let size = |at: usize| match memories[at].is_full_cache() {
+            true => weigh(slots(at), &weights).max(capacities[at]),
+            false => weigh(slots(at), &weights),
+        };
+        let large = (0..shards.len()).map(size).fold(0.0, f64::max) * SAME_SIZE;
+        let many = (0..shards.len()).map(|at| slots(at).len()).max().unwrap_or(0).saturating_sub(1);
+        let mut order: Vec<usize> = (0..shards.len()).collect();
+        order.sort_by_cached_key(|&at| {
+            let sizes =
+                [capacities[at] as usize, size(at).min(large) as usize, slots(at).len().min(many)];
+            let shard = shards[at];
+            Reverse((sizes, self.staying(shard).len(), self.conditions[shard.primary].shard))
         });
-        let part = |at: usize| if at < count { 1.0 } else { 0.0 };
-        shards.iter().enumerate().map(|(at, shard)| (shard.primary, part(at))).collect()
+        let holder = |at: usize| Holder { slots: slots(at), memory: memories[at], stays: false };
+        let mut holders: Vec<Holder<'_>> = (0..shards.len()).map(holder).collect();
+        order.into_iter().take(count).for_each(|at| holders[at].stays = true);
+        shares::resize(&holders, bytes)
     }
 
-    fn move_slots(&self, count: usize, new: &[Shard], decision: &mut Decision) -> Option<Action> {
+    fn move_slots(
+        &self,
+        count: usize,
+        new: &[Shard],
+        decision: &mut Decision,
+        moves: &mut SlotMoves,
+    ) -> Option<Vec<Action>> {
         let resizing_to = self.wanted.resizing_to;
+        let purpose = Purpose::Resize(count);
         if resizing_to.is_none() && new.is_empty() && self.serving.len() <= count {
+            moves.end_resize();
             return None;
         }
-        let goal = Goal::Rebalance(self.parts(count, new));
-        let steps = plan(self.members, &goal, &vec![1.0; SLOT_COUNT]).ok()?;
-        if steps.is_empty() {
-            return Some(Action::Resize(None));
-        }
-        let mut coming: BTreeMap<usize, u64> = BTreeMap::new();
-        let mut next = None;
-        for step in steps {
-            let Step::Move { from, to, slots } = step else { continue };
-            let source = self.conditions[from].memory;
-            let target = self.serving.iter().chain(new).find(|shard| shard.primary == to)?;
-            let per_slot = source.data / self.members[from].slots.len() as u64;
-            let bytes = coming.entry(to).or_default();
-            *bytes = bytes.saturating_add(per_slot * slots.len() as u64);
-            let (room, node) = self.room_of(target, source);
-            if *bytes > room {
-                if self.serving.len() > count {
-                    // The shrink would free nodes for the draining ones, so memory is the cause.
-                    decision.obstacles.retain(|it| !matches!(it, Obstacle::NoSuccessor(_)));
+        let shards: Vec<&Shard> = self.serving.iter().chain(new).collect();
+        if !self.is_scheduled(purpose, &shards, moves) || moves.is_stalled() {
+            match self.measured(moves) {
+                Some(usage) => {
+                    let bytes: Vec<u64> = usage.iter().map(|usage| usage.bytes).collect();
+                    let chosen = self.divide(count, &shards, &bytes);
+                    self.schedule(purpose, &shards, chosen, bytes, moves);
                 }
-                decision.obstacles.push(Obstacle::NoRoom { node: self.place(node), bytes: *bytes });
-                return None;
-            }
-            if self.is_settled(target) || self.is_whole(target) {
-                next.get_or_insert(Action::Move { from, to, slots, room });
+                None if self.is_scheduled(purpose, &shards, moves) => {}
+                None => {
+                    decision.obstacles.push(Obstacle::Measuring);
+                    return None;
+                }
             }
         }
-        if resizing_to == Some(count) { next } else { Some(Action::Resize(Some(count))) }
-    }
-
-    /// The bytes that all nodes of a shard can take, and the node that limits them.
-    fn room_of(&self, shard: &Shard, source: Memory) -> (u64, usize) {
-        let room = |&node: &usize| (self.conditions[node].memory.room_to_relieve(source), node);
-        shard.nodes.iter().map(room).min().expect("a shard has a primary")
+        let round = self.next_moves(&shards, moves);
+        // A shrink that cannot end does not start. Growth moves what fits.
+        let is_shrinking = self.serving.len() > count;
+        let is_stuck = round.actions.is_empty() && !round.is_waiting;
+        if let Some(obstacle) = round.no_room
+            && (is_shrinking && (round.overflows || is_stuck) || is_stuck && !new.is_empty())
+        {
+            if is_shrinking {
+                // The shrink would free nodes for the draining ones, so memory is the cause.
+                decision.obstacles.retain(|it| !matches!(it, Obstacle::NoSuccessor(_)));
+            }
+            decision.obstacles.push(obstacle);
+            return None;
+        }
+        if is_stuck {
+            return Some(vec![Action::Resize(None)]);
+        }
+        if resizing_to != Some(count) {
+            return Some(vec![Action::Resize(Some(count))]);
+        }
+        (!round.actions.is_empty()).then_some(round.actions)
     }
 }

@@ -1,5 +1,6 @@
 //! Spreads the copies of each shard, and the primaries, over zones and hosts.
 
+use super::placement::Tally;
 use super::{Action, Decision, Obstacle, Planner, Purpose, Shard, Steps, without};
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -30,16 +31,22 @@ impl Planner<'_> {
 
     /// Whether a shard would be no worse off with `spare` in the place of `node`.
     pub(super) fn suits_place(&self, shard: &Shard, node: usize, spare: usize) -> bool {
-        let others = without(&shard.nodes, node);
+        let (in_zone, on_host) = self.neighbours(spare, &shard.nodes);
+        let (same_zone, same_host) = self.neighbours(spare, &[node]);
         self.conditions[spare].is_eligible
-            && self.neighbours(spare, &others) <= self.neighbours(node, &others)
+            && !self.conditions[spare].has_failed_to_sync
+            && (in_zone - same_zone, on_host - same_host) <= self.neighbours(node, &shard.nodes)
             && self.can_copy(spare, shard.primary)
     }
 
     /// Whether `spare` suits that place, and can take it now.
     pub(super) fn can_replace(&self, shard: &Shard, node: usize, spare: usize) -> bool {
+        self.suits_place(shard, node, spare) && self.can_change(shard)
+    }
+
+    /// Whether a node of a shard can be relocated now.
+    fn can_change(&self, shard: &Shard) -> bool {
         self.wanted.relocation.is_none()
-            && self.suits_place(shard, node, spare)
             && self.is_whole(shard)
             && (self.wanted.keeps_surplus || shard.nodes.len() == self.copies())
     }
@@ -53,22 +60,34 @@ impl Planner<'_> {
         None
     }
 
-    /// Pairs each replica with the candidates that would be further from the rest of its shard.
+    /// Pairs each candidate with a replica in whose place it would be further from that shard.
     fn better_places(&self, candidates: &[usize]) -> Vec<(usize, usize)> {
+        let mut unpaired = candidates.to_vec();
         let mut pairs = Vec::new();
-        for shard in &self.serving {
+        // Replicas with the same surroundings have the same candidates.
+        let mut seen = BTreeSet::new();
+        for shard in self.serving.iter().filter(|shard| self.can_change(shard)) {
             for &node in shard.replicas() {
                 let others = without(&shard.nodes, node);
                 let overlap = self.neighbours(node, &others);
-                if overlap == (0, 0) {
+                let zones: Vec<usize> = others.iter().map(|&it| self.sites[it].zone).collect();
+                let is_about_zones = overlap.1 == 0;
+                if overlap == (0, 0) || is_about_zones && seen.contains(&(overlap, zones.clone())) {
                     continue;
                 }
-                let better = candidates.iter().filter(|&&candidate| {
-                    !shard.nodes.contains(&candidate)
-                        && self.neighbours(candidate, &others) < overlap
-                        && self.can_replace(shard, node, candidate)
+                let mut is_any_better = false;
+                unpaired.retain(|&candidate| {
+                    let is_better = self.neighbours(candidate, &others) < overlap;
+                    let suits = is_better
+                        && !shard.nodes.contains(&candidate)
+                        && self.suits_place(shard, node, candidate);
+                    is_any_better |= is_better;
+                    pairs.extend(suits.then_some((node, candidate)));
+                    !suits
                 });
-                pairs.extend(better.map(|&candidate| (node, candidate)));
+                if is_about_zones && !is_any_better {
+                    seen.insert((overlap, zones));
+                }
             }
         }
         pairs
@@ -78,11 +97,15 @@ impl Planner<'_> {
         let mut pairs = self.better_places(&decision.spares);
         if pairs.is_empty() && !decision.spares.is_empty() && self.slotless.is_empty() {
             // A spare in the wrong place can free a node of another shard that is in a better one.
-            let wanted = self.better_places(&self.occupied()).into_iter().map(|pair| pair.1);
+            let occupied: Vec<usize> =
+                self.live().filter(|&it| self.occupied.contains(it)).collect();
+            let wanted = self.better_places(&occupied).into_iter().map(|pair| pair.1);
             for node in BTreeSet::from_iter(wanted) {
                 let Some(shard) = self.shard_of(node) else { continue };
                 let fit = decision.spares.iter().filter(|&&it| self.can_replace(shard, node, it));
-                pairs.extend(fit.map(|&spare| (node, spare)));
+                pairs.extend(
+                    fit.min_by_key(|&&it| !self.conditions[it].is_stable).map(|&it| (node, it)),
+                );
             }
             // Freeing a replica takes no failover.
             pairs.sort_by_key(|&(node, _)| self.members[node].replica_of.is_none());
@@ -139,7 +162,7 @@ impl Planner<'_> {
         counts: &PrimaryCounts,
         is_fit: impl Fn(usize) -> bool,
     ) -> Option<(usize, usize)> {
-        let host = |node: usize| (&self.members[node].zone, &self.members[node].host);
+        let host = |node: usize| self.sites[node];
         let mut failovers_to: BTreeMap<_, Vec<(usize, usize)>> = BTreeMap::new();
         for shard in &self.serving {
             for &node in shard.replicas() {
@@ -157,7 +180,8 @@ impl Planner<'_> {
         while let Some((last @ (end, _), start)) = chains.pop_front() {
             match counts.compare(self, start, end) {
                 Ordering::Less => return Some(last),
-                Ordering::Equal if seen.insert((host(start), host(end))) => {
+                // Ends that are equally crowded have the same chains.
+                Ordering::Equal if seen.insert((host(start), host(end).zone, counts.at(end))) => {
                     let earlier = failovers_to.get(&host(start)).into_iter().flatten();
                     chains.extend(earlier.map(|&(_, from)| (last, from)));
                 }
@@ -169,19 +193,21 @@ impl Planner<'_> {
 }
 
 /// For each node, the other primaries in its zone and on its host.
-struct PrimaryCounts(Vec<(usize, usize)>);
+struct PrimaryCounts(Tally);
 
 impl PrimaryCounts {
     fn of(planner: &Planner<'_>) -> PrimaryCounts {
-        let primaries: Vec<usize> = planner.serving.iter().map(|shard| shard.primary).collect();
-        let nodes = 0..planner.members.len();
-        PrimaryCounts(nodes.map(|node| planner.neighbours(node, &primaries)).collect())
+        PrimaryCounts(planner.tally(planner.serving.iter().map(|shard| shard.primary)))
+    }
+
+    fn at(&self, node: usize) -> (usize, usize) {
+        self.0.neighbours(node)
     }
 
     /// How crowded the place of `to` would be for the primary `from`, compared with its own.
     fn compare(&self, planner: &Planner<'_>, from: usize, to: usize) -> Ordering {
         let (same_zone, same_host) = planner.neighbours(to, &[from]);
-        let (in_zone, on_host) = self.0[to];
-        (in_zone - same_zone, on_host - same_host).cmp(&self.0[from])
+        let (in_zone, on_host) = self.at(to);
+        (in_zone - same_zone, on_host - same_host).cmp(&self.at(from))
     }
 }

@@ -1,12 +1,13 @@
 //! The thread that removes keys whose time has come, or for which there is no room, and fits values
-//! which have come to rest. On its way it takes the samples for INFO's rates.
+//! which have come to rest. On its way it takes the samples for INFO's rates, and measures the
+//! slots of a cluster.
 
 use crate::server::Server;
 use crate::system::time;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 use tessera_config::Config;
-use tessera_engine::{ExpireCursor, Expired, Room};
+use tessera_engine::{ExpireCursor, Expired, Mode, Room, SlotSurveyor};
 
 /// The share of its period that a walk may take, in percent; `active-expire-effort` adds to it as
 /// in Redis.
@@ -22,6 +23,12 @@ const FITTING_SHARE: u64 = 20;
 /// The longest pause after a walk which found nothing to remove, milliseconds, unless `hz` asks for
 /// a longer one.
 const IDLE_PAUSE_MAX: u64 = 1000;
+
+/// The part of the time in which slots are measured, and the same while a reader waits for that.
+const SURVEY_SHARE: f64 = 0.005;
+const AWAITED_SURVEY_SHARE: f64 = 0.3;
+/// The longest time for that in one turn, which delays expiry and eviction.
+const LONGEST_SURVEY: Duration = Duration::from_millis(30);
 
 /// If nothing expires, all slots are walked through once in this many milliseconds, or when a key
 /// gets an expiry: a walk costs an idle server more than all else that it does.
@@ -91,6 +98,8 @@ pub(crate) fn run(server: &Server, thread: usize) {
     let mut pause = Pace::of(&server.engine.config()).period;
     let mut purged = 0;
     let mut rounds = Rounds::default();
+    let mut surveyor = SlotSurveyor::default();
+    let mut surveyed_at = Instant::now();
     while !server.stop.wait_for(pause) {
         let pace = Pace::of(&server.engine.config());
         let started = Instant::now();
@@ -118,6 +127,13 @@ pub(crate) fn run(server: &Server, thread: usize) {
         let is_growing =
             server.engine.keyspace.fit_rested(thread, || fitting.elapsed() < pace.fitting);
         let room = make_room(server, thread, Duration::from_millis(pace.period));
+        let is_awaited = surveyor.is_awaited(&server.engine);
+        if server.engine.mode().intersects(Mode::CLUSTER) {
+            let share = if is_awaited { AWAITED_SURVEY_SHARE } else { SURVEY_SHARE };
+            let end = Instant::now() + surveyed_at.elapsed().mul_f64(share).min(LONGEST_SURVEY);
+            surveyor.step(&server.engine, thread, || Instant::now() < end);
+            surveyed_at = Instant::now();
+        }
         server.purge.take_part(&mut purged);
         tessera_store::flush_thread_cache();
         let has_timed = server.engine.serve_timed(thread, time::unix());
@@ -129,7 +145,7 @@ pub(crate) fn run(server: &Server, thread: usize) {
         pause = match room {
             Room::Running => 0,
             _ if is_behind => pace.period.div_ceil(HURRY),
-            _ if is_idle => pace.idle,
+            _ if is_idle && !is_awaited => pace.idle,
             _ => pace.period,
         };
     }

@@ -76,6 +76,7 @@ fn autopilot_config(config: &Config) -> AutopilotConfig {
         shards: Some(config.cluster.shards).filter(|shards| *shards > 0),
         replicas: config.cluster.replicas.try_into().ok(),
         replace_after: u64::from(config.cluster.replace_after) * 1000,
+        balances: config.cluster.balance,
         least_replicas: in_sync
             .max(replication.min_replicas_to_write)
             .try_into()

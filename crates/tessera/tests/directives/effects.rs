@@ -320,6 +320,13 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     ("cluster-shards", By(IN_AUTOPILOT, "the_cluster_follows_the_wanted_shape")),
     ("cluster-replicas", By(IN_AUTOPILOT, "the_cluster_follows_the_wanted_shape")),
     ("cluster-replace-after", By(IN_AUTOPILOT, "a_dead_node_is_replaced_in_time_and_may_return")),
+    (
+        "cluster-balance",
+        By(
+            "crates/sim/tests/scenarios/autopilot/skew.rs",
+            "a_full_shard_and_a_busy_shard_are_relieved_once",
+        ),
+    ),
     ("cluster-arbiter", By(IN_OUTAGES, "two_machines_and_an_arbiter_survive_the_loss_of_any_one")),
     (
         "cluster-shared-settings",

@@ -158,12 +158,16 @@ impl Cluster {
         let (state, text) = match (decision.obstacles.first(), seen.disputed, undrained.first()) {
             (Some(obstacle @ Obstacle::Syncing { .. }), ..) if waited >= SLOW_SYNC => {
                 waiting(format!(
-                    "{obstacle}, which is taking long. If its log shows a fault, fix that or drain it"
+                    "{obstacle}, which is taking long. If its log shows a fault, fix that, or \
+                     start a spare"
                 ))
             }
-            (Some(obstacle @ (Obstacle::Busy(_) | Obstacle::Syncing { .. })), ..) => {
-                (AutopilotState::Working, obstacle.to_string())
-            }
+            (
+                Some(
+                    obstacle @ (Obstacle::Busy(_) | Obstacle::Syncing { .. } | Obstacle::Measuring),
+                ),
+                ..,
+            ) => (AutopilotState::Working, obstacle.to_string()),
             (Some(obstacle), ..) => waiting(obstacle.to_string()),
             (None, Some(directive), _) => waiting(format!(
                 "Waiting for all nodes to have the same {directive}. Set it with `tessera cluster \
@@ -261,8 +265,10 @@ impl Observation {
                 format!("{} leaves the shard of {}", place(node), place(primary))
             }
             Action::Empty { node } => format!("{} becomes a spare", place(node)),
-            Action::Move { from, to, slots, .. } => {
-                format!("{} more slots move from {} to {}", slots.len(), place(from), place(to))
+            Action::Move { from, to, slots, may_evict, .. } => {
+                let (from, to) = (place(from), place(to));
+                let eviction = if *may_evict { ", which may evict keys for them" } else { "" };
+                format!("{} more slots move from {from} to {to}{eviction}", slots.len())
             }
             Action::Forget { nodes } => format!("forgetting {}", places(nodes)),
             Action::Relocate(Some((old, new))) => {
@@ -270,7 +276,9 @@ impl Observation {
             }
             Action::Relocate(None) => "the replacement has ended".to_owned(),
             Action::Resize(Some(_)) => "slots begin to move".to_owned(),
-            Action::Resize(None) => "the slots are spread evenly".to_owned(),
+            Action::Resize(None) => {
+                "the slots are spread as evenly as their data allows".to_owned()
+            }
         }
     }
 }

@@ -1,12 +1,12 @@
 //! The leader polls the members, asks the planner, and orders its steps.
 
 use super::observe::Observation;
-use crate::autopilot::message::{Order, Poll, Task};
+use crate::autopilot::message::{Order, Poll, Report, Task};
 use crate::autopilot::{Leader, Record, Summary, VALID_FOR};
 use crate::core::Cluster;
 use crate::node::Node;
 use crate::{AutopilotState, LogLevel, VoterRule};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use tessera_plan::shape::{Action, Decision, Obstacle, Purpose, next_steps};
 use tessera_slot::{Millis, NodeId};
 
@@ -19,8 +19,8 @@ const CONFIRMED_FOR: u64 = 500;
 
 impl Cluster {
     pub(super) fn poll_interval(&self, is_busy: bool) -> u64 {
-        let shortest = if is_busy { BUSY_POLL } else { IDLE_POLL };
-        shortest.max(50 * self.nodes.pace())
+        let pace = self.nodes.pace();
+        if is_busy { BUSY_POLL.max(10 * pace) } else { IDLE_POLL.max(50 * pace) }
     }
 
     fn is_autopilot_leader(&self) -> bool {
@@ -52,12 +52,16 @@ impl Cluster {
         }
         let summary = self.leader().summary.clone();
         let is_busy = !self.is_formed()
+            || self.leader().moves.wanted_age(now.0).is_some()
             || summary.as_ref().is_none_or(|summary| summary.state == AutopilotState::Working);
         let poll_at = now.plus(self.poll_interval(is_busy));
+        // The reports of a large cluster take a while, and an order must rest on a recent one.
+        let plan_at = now.plus(4 * self.nodes.pace());
         let leader = self.leader();
+        leader.poll_at = leader.poll_at.min(poll_at);
         if now >= leader.poll_at || leader.stepped_at == now || summary != before {
             leader.poll_at = poll_at;
-            leader.plan_at = now;
+            leader.plan_at = plan_at;
             self.poll(summary, orders);
         }
     }
@@ -67,8 +71,9 @@ impl Cluster {
         let now = self.context.now();
         let interval = self.poll_interval(false);
         let members = self.nodes.members().map(|node| node.id);
-        let reached: Vec<NodeId> = members.filter(|id| self.reaches(*id)).collect();
-        let own = self.report(now.0).map(|report| (self.id(), report));
+        let reached: BTreeSet<NodeId> = members.filter(|id| self.reaches(*id)).collect();
+        let troubles = self.autopilot.history.all_troubles(&self.nodes, now);
+        let own = self.report(now.0).map(|report| (self.id(), Report { troubles, ..report }));
         let leader = self.leader();
         leader.expire(now, interval);
         leader.reports.extend(own);
@@ -84,11 +89,14 @@ impl Cluster {
         }
         let register = self.voters.register.name();
         let stamp = self.context.now().0;
+        let usage_age = self.leader().moves.wanted_age(stamp);
+        self.want_usage(usage_age);
         for id in self.nodes.other_ids() {
             if self.reaches(id) {
                 let order = orders.remove(&id);
+                let summary = summary.clone();
                 self.autopilot.poll =
-                    Some(Poll { register, stamp, summary: summary.clone(), order, cluster_time });
+                    Some(Poll { register, stamp, summary, order, cluster_time, usage_age });
                 self.ping(id);
             }
         }
@@ -114,8 +122,12 @@ impl Cluster {
         {
             return Some(self.own_summary(AutopilotState::Forming, text));
         }
-        let reports = &self.autopilot.leader.as_ref()?.reports;
-        if let Some((&id, _)) = reports.iter().find(|(_, report)| report.is_operated) {
+        let now = self.context.now();
+        let replace_after = self.context.config().autopilot?.replace_after;
+        let leader = self.leader();
+        leader.unsynced.note(&leader.reports, replace_after, now);
+        if let Some((&id, _)) = leader.reports.iter().find(|(_, report)| report.is_operated) {
+            leader.moves.discard();
             let text = format!("An operator is changing slots or roles on {}", self.place_of(id));
             return Some(self.own_summary(AutopilotState::Paused, text));
         }
@@ -126,8 +138,9 @@ impl Cluster {
         if !self.settings.is_current() || self.settings.is_changing() {
             return None;
         }
-        let seen = self.observe(reports);
-        let mut decision = next_steps(&seen.wanted, &seen.members, &seen.conditions);
+        let seen = self.observe(&self.autopilot.leader.as_ref()?.reports);
+        let moves = &mut self.leader().moves;
+        let mut decision = next_steps(&seen.wanted, &seen.members, &seen.conditions, moves, now.0);
         let replicas = Some(seen.wanted.replicas as u8);
         if seen.wanted.is_formed && self.autopilot.record.replicas != replicas {
             self.change_record(|record| record.replicas = replicas);
@@ -137,7 +150,6 @@ impl Cluster {
             decision = Decision::default();
         }
         self.leader().retiring = decision.retiring.iter().map(|&node| seen.ids[node]).collect();
-        let now = self.context.now();
         let waited = self.leader().note_obstacle(decision.obstacles.first(), now);
         let mut summary = self.summarize(&seen, &decision, waited);
         if let Some((purpose, actions)) = &decision.steps {
@@ -225,7 +237,7 @@ impl Cluster {
                 }
             }
             Action::Empty { node } => (id(node), Task::Leave { primary: None }),
-            Action::Move { from, to, slots, room } => {
+            Action::Move { from, to, slots, room, .. } => {
                 let ranges = slots.ranges().map(|range| (range.start, range.end)).collect();
                 (id(from), Task::Move { target: id(to), ranges, room: *room })
             }

@@ -22,6 +22,7 @@ use crate::bus::{Extension, PingKind};
 use crate::node::{Node, ShardId, Support};
 use crate::settings::OWN_TICKET;
 use crate::{LogLevel, Unreadable, VoterRule};
+use std::collections::BTreeSet;
 use tessera_slot::{Millis, NodeId};
 
 /// The shape of a new cluster whose directives give none.
@@ -92,7 +93,8 @@ impl Cluster {
         if let Some((leader, report)) = self.autopilot.leader.as_mut().zip(message.report) {
             leader.take_report(sender, report, now);
         }
-        let Some(Poll { register, stamp, summary, order, cluster_time }) = message.poll else {
+        let Some(Poll { register, stamp, summary, order, cluster_time, usage_age }) = message.poll
+        else {
             return;
         };
         if kind != PingKind::Ping || register != self.voters.register.name() {
@@ -107,6 +109,7 @@ impl Cluster {
         if let Some(order) = order {
             self.take_order(sender, order);
         }
+        self.want_usage(usage_age);
         self.autopilot.polled = Some(stamp);
     }
 
@@ -176,7 +179,7 @@ impl Cluster {
         };
         let record = &self.autopilot.record;
         let emptied = record.draining.iter().filter(has_no_data);
-        let leaving: Vec<NodeId> =
+        let leaving: BTreeSet<NodeId> =
             emptied.chain(retiring).chain(&record.retired).copied().collect();
         for node in self.nodes.iter_mut() {
             node.failover.is_leaving = leaving.contains(&node.id);

@@ -5,12 +5,14 @@ use crate::autopilot::message::{Report, Trouble};
 use crate::core::Cluster;
 use crate::node::Node;
 use std::collections::{BTreeMap, BTreeSet};
-use tessera_plan::shape::{Absence, Condition, Wanted};
-use tessera_plan::{Member, Memory};
+use tessera_plan::shape::{Absence, Condition, Usage, Wanted};
+use tessera_plan::{Member, Memory, SlotUsage};
 use tessera_slot::NodeId;
 
 /// A draining node is dead after at most this many milliseconds as failed.
 const DRAINED_DEAD_AFTER: u64 = 10_000;
+/// No figure of a report counts for more than this, so that sums cannot overflow.
+const LARGEST_FIGURE: u64 = 1 << 48;
 
 type Reports = BTreeMap<NodeId, Report>;
 
@@ -45,22 +47,31 @@ impl Cluster {
         let serving: Vec<&Report> = reports.values().filter(|report| report.slots > 0).collect();
         let is_durable = serving.iter().any(|report| report.is_durable);
         let now = self.context.now();
+        let counted: Option<Vec<&Vec<NodeId>>> =
+            serving.iter().map(|it| it.counted.as_ref()).collect();
+        let counted: Option<BTreeSet<NodeId>> =
+            counted.map(|lists| lists.into_iter().flatten().copied().collect());
+        let targets: BTreeSet<NodeId> = reports.values().filter_map(|it| it.exports_to).collect();
+        let primaries = self.nodes.iter().filter(|node| node.serves_slots());
+        let shards: BTreeSet<NodeId> = primaries.map(|node| node.shard.0).collect();
+        let unsynced = self.autopilot.leader.as_ref().map(|leader| &leader.unsynced);
         let mut conditions = Vec::new();
         for &id in &ids {
             let troubles = troubles.get(&id).map_or(&[][..], Vec::as_slice);
             let mut condition = match self.nodes.get(id).zip(reports.get(&id)) {
                 Some((node, report)) => live_condition(node, report, is_durable),
-                None => self.absent_condition(id, troubles),
+                None => self.absent_condition(id, troubles, &shards),
             };
-            let counts = |it: &&Report| it.counted.as_ref().is_none_or(|all| all.contains(&id));
             condition.is_witness = self.electorate().names(id)
                 || self.settings.has_witness(id)
-                || serving.iter().any(counts);
+                || counted.as_ref().is_none_or(|all| all.contains(&id));
             condition.is_stable &= troubles.len() < (reports.len() / 2).max(1);
             let history = &self.autopilot.history;
             condition.is_on_sick_host =
                 self.nodes.get(id).is_some_and(|node| history.is_on_sick_host(node, now));
-            condition.is_busy |= reports.values().any(|report| report.exports_to == Some(id));
+            condition.is_busy |= targets.contains(&id);
+            condition.cannot_sync = unsynced.is_some_and(|it| it.cannot_sync(id));
+            condition.has_failed_to_sync = unsynced.is_some_and(|it| it.has_failed(id));
             condition.is_draining = self.is_draining(id);
             conditions.push(condition);
         }
@@ -92,7 +103,13 @@ impl Cluster {
     }
 
     /// Each member has seen a part of the absence, since it may have restarted or joined meanwhile.
-    fn absent_condition(&self, id: NodeId, troubles: &[Trouble]) -> Condition {
+    /// `serving` are the shards that have slots.
+    fn absent_condition(
+        &self,
+        id: NodeId,
+        troubles: &[Trouble],
+        serving: &BTreeSet<NodeId>,
+    ) -> Condition {
         let is_superseded = troubles.iter().any(|trouble| trouble.is_superseded);
         let down_for = troubles.iter().filter_map(|trouble| trouble.down_for).max();
         let failed_for = troubles.iter().filter_map(|trouble| trouble.failed_for).max();
@@ -109,8 +126,7 @@ impl Cluster {
         // A node makes up the shard of a member that it has never reached.
         let own = self.nodes.get(id).map(|node| node.shard.0);
         let mut shards = own.into_iter().chain(troubles.iter().map(|trouble| trouble.shard));
-        let serves =
-            |shard: &NodeId| self.nodes.iter().any(|it| it.shard.0 == *shard && it.serves_slots());
+        let serves = |shard: &NodeId| serving.contains(shard);
         Condition { shard: shards.find(serves).unwrap_or(id), absence, ..Condition::default() }
     }
 
@@ -136,6 +152,10 @@ impl Cluster {
             is_formed,
             resizing_to: record.resizing_to.map(usize::from),
             relocation: record.relocation.and_then(|(old, new)| index(old).zip(index(new))),
+            balances: reports
+                .iter()
+                .filter(|it| has_say(*it.0))
+                .all(|(_, report)| report.activity.is_some_and(|activity| activity.balances)),
         };
         (wanted, disputed)
     }
@@ -164,7 +184,16 @@ impl Cluster {
 }
 
 fn live_condition(node: &Node, report: &Report, is_durable: bool) -> Condition {
-    let [used, data, limit] = report.memory;
+    let [used, data, limit] = report.memory.map(|bytes| bytes.min(LARGEST_FIGURE));
+    let activity = report.activity.unwrap_or_default();
+    let figures = |&(slot, bytes, load): &(_, u64, u64)| {
+        (slot, SlotUsage { bytes: bytes.min(LARGEST_FIGURE), load: load.min(LARGEST_FIGURE) })
+    };
+    let usage = match &report.usage {
+        Some(usage) => Usage::Known(usage.iter().map(figures).collect()),
+        None if report.activity.is_some() => Usage::Pending,
+        None => Usage::Unknown,
+    };
     // The table has news that the report lacks, or the reverse.
     let has_changed = usize::from(report.slots) != node.slots.len()
         || report.is_ready && report.primary != node.primary();
@@ -178,7 +207,10 @@ fn live_condition(node: &Node, report: &Report, is_durable: bool) -> Condition {
         is_out_of_sync: node.reported.is_out_of_sync,
         is_empty: report.is_empty,
         is_busy: report.is_busy || has_changed,
-        memory: Memory { used, data, limit },
+        memory: Memory { used, data, limit, evicts: activity.evicts },
+        load: activity.load.min(LARGEST_FIGURE),
+        usage,
+        is_backing_up: activity.is_backing_up,
         ..Condition::default()
     }
 }

@@ -1,11 +1,11 @@
 //! This node's own state, from the driver and for the leader.
 
-use crate::autopilot::message::Report;
+use crate::autopilot::message::{Activity, Report};
 use crate::core::Cluster;
 use crate::node::Node;
 use crate::ownership::entry::Owner;
 use crate::{DataRequest, DataStatus, OPERATOR_PAUSE};
-use tessera_slot::SLOT_COUNT;
+use tessera_slot::{Millis, SLOT_COUNT};
 
 impl Cluster {
     /// Autopilot's wishes; `None` if it is off. The reply is [`Event::Data`](crate::Event::Data).
@@ -13,8 +13,19 @@ impl Cluster {
     pub fn data_request(&self) -> Option<DataRequest> {
         self.is_autopilot_on().then(|| DataRequest {
             counts_keys: self.gets_no_keys() && !self.is_empty_primary(),
+            usage_age: self.autopilot.usage_wanted.map(|at| self.context.now().since(at)),
             export: self.autopilot.export.clone(),
         })
+    }
+
+    /// Takes the leader's wish for the figures of the slots.
+    pub(super) fn want_usage(&mut self, max_age: Option<u64>) {
+        let now = self.context.now();
+        let max_age = max_age.filter(|_| self.nodes.me().serves_slots());
+        self.autopilot.usage_wanted = max_age.map(|age| Millis(now.0.saturating_sub(age)));
+        if max_age.is_none() {
+            self.autopilot.data.usage = None;
+        }
     }
 
     pub(in crate::core) fn take_data_status(&mut self, mut status: DataStatus) {
@@ -156,6 +167,15 @@ impl Cluster {
             troubles: autopilot.history.troubles(&self.nodes, now),
             unix_time: Some(self.context.clocks().unix.0),
             slow_transfers: autopilot.data.slow_transfers.clone(),
+            activity: Some(Activity {
+                balances: config.balances,
+                evicts: memory.evicts,
+                is_backing_up: autopilot.data.is_backing_up,
+                load: autopilot.data.load,
+            }),
+            usage: autopilot.data.usage.as_ref().map(|usage| {
+                usage.iter().map(|(slot, usage)| (*slot, usage.bytes, usage.load)).collect()
+            }),
         })
     }
 }

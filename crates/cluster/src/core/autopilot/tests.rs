@@ -11,6 +11,7 @@ fn replica(vars: &str) -> Cluster {
         shards: None,
         replicas: None,
         replace_after: 0,
+        balances: false,
         least_replicas: 0,
         most_in_sync: usize::MAX,
         is_sync_eligible: true,
@@ -21,7 +22,8 @@ fn replica(vars: &str) -> Cluster {
 /// The leader's poll, which says that this node's clock is ahead by so many milliseconds.
 fn poll(cluster: &mut Cluster, register: NodeId, ahead: u64) {
     let cluster_time = Some(cluster.context.clocks().unix.0 - ahead);
-    let poll = Poll { register, stamp: 1, summary: None, order: None, cluster_time };
+    let poll =
+        Poll { register, stamp: 1, summary: None, order: None, cluster_time, usage_age: None };
     let standing = cluster.standing();
     let message = Message { standing, regard: Regard::Member, poll: Some(poll), report: None };
     cluster.take_autopilot(id(2), PingKind::Ping, message);

@@ -57,6 +57,7 @@ static TEXT: &[(&str, &str)] = &[
         "SLOT-STATS (SLOTSRANGE <start> <end>|ORDERBY <metric> [LIMIT <count>] [ASC|DESC])",
         "Keys, processor time and bytes of slots of this node's shard.",
     ),
+    ("SLOT-USAGE [MAXAGE <ms>] [LIMIT <count>]", "Bytes and load of slots of this node's shard."),
     ("SLOTS", "The slot ranges with the nodes that serve them."),
     ("TRANSACTIONS", "The transactions across shards that are in doubt on this node."),
     ("HELP", "This text."),

@@ -2,7 +2,7 @@
 //! nodes send, SYNCSLOTS.
 
 use super::{check_enabled, slots::slot};
-use crate::migration::atomic::{CatchUp, GRANT_LASTS, Operation, Phase, SlotMigration};
+use crate::migration::atomic::{CatchUp, GRANT_LASTS, Login, Operation, Phase, SlotMigration};
 use crate::{Args, Cx, Db, Done, Fail, Level, Outcome, Park, Promise, SILENT};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -72,8 +72,8 @@ pub(super) fn check_no_migration(cx: &Cx<'_>) -> Done {
     Ok(())
 }
 
-/// `SLOTSRANGE start end [start end ...] NODE id [SLOTSRANGE ... NODE ...]`. A node that was asked
-/// to get the slots sends `NAME name` behind it, and is answered how many keys they have.
+/// `SLOTSRANGE start end [start end ...] NODE id [AUTH user password]`, once or more. A node that
+/// was asked to get the slots sends `NAME name` behind it, and is told their number of keys.
 pub(super) fn migrateslots(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     check_enabled(cx)?;
     let view = routing(cx)?;
@@ -113,8 +113,13 @@ pub(super) fn migrateslots(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) 
         if !slots.iter().all(|slot| all.insert(slot)) {
             return Err(Fail::text("ERR Slot ranges in migrations overlap"));
         }
-        orders.push((slots, target));
         at = end + 2;
+        let mut login = None;
+        if args.is(at, "auth") && at + 3 <= last {
+            login = Some([args.at(at + 1).to_vec(), args.at(at + 2).to_vec()]);
+            at += 3;
+        }
+        orders.push((slots, target, login));
     }
     if let Some(slot) = cx.engine.migration.slots.busy_slot(Operation::Export, &all) {
         return Err(Fail::text(format!("ERR I am already migrating slot {slot}.")));
@@ -122,15 +127,17 @@ pub(super) fn migrateslots(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) 
     let me = view.myself().id;
     if let Some(at) = named {
         let name = NodeId::from_hex(args.at(at + 1)).map_err(|_| Fail::Syntax)?;
-        let Ok([(slots, target)]) = <[_; 1]>::try_from(orders) else { return Err(Fail::Syntax) };
-        let keys = begin_export(cx, name, slots, (me, target))?;
+        let Ok([(slots, target, login)]) = <[_; 1]>::try_from(orders) else {
+            return Err(Fail::Syntax);
+        };
+        let keys = begin_export(cx, name, slots, (me, target), login)?;
         cx.reply.integer(keys as i64);
         return Ok(());
     }
-    for (slots, target) in orders {
+    for (slots, target, login) in orders {
         let mut name = NodeId::default();
         cx.engine.host().fill_random(&mut name.0)?;
-        begin_export(cx, name, slots, (me, target))?;
+        begin_export(cx, name, slots, (me, target), login)?;
     }
     cx.reply.ok();
     Ok(())
@@ -142,9 +149,11 @@ fn begin_export(
     name: NodeId,
     slots: SlotSet,
     nodes: (NodeId, NodeId),
+    login: Option<[Vec<u8>; 2]>,
 ) -> Result<u64, Fail> {
     let keys = slots.iter().map(|slot| cx.engine.keyspace.peek_len(slot) as u64).sum();
-    let job = SlotMigration::new(name, Operation::Export, slots, nodes, cx.now);
+    let mut job = SlotMigration::new(name, Operation::Export, slots, nodes, cx.now);
+    job.login = login.map(Login);
     crate::migration::planned::begin_export(cx.engine, job, keys)?;
     Ok(keys)
 }

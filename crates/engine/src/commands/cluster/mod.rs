@@ -8,6 +8,7 @@ mod migrations;
 mod slots;
 mod tasks;
 mod transactions;
+mod usage;
 
 use crate::table::command::{Categories, Command, Flags, Group, Role};
 use crate::table::container::container;
@@ -224,8 +225,9 @@ const SUBCOMMANDS: &[Command] = &[
         migrations::migrateslots,
         "9.0.0",
         "Moves slots with all their keys to another node.",
-        "<SLOTSRANGE start-slot end-slot [start-slot end-slot ...] NODE node-id>...",
+        "<SLOTSRANGE start-slot end-slot [start-slot end-slot ...] NODE node-id [AUTH username password]>...",
     )
+    .hides_if(|args, at| (at.saturating_sub(2)..at).any(|before| args.is(before, "auth")))
     .costs(N_SLOTS),
     here(
         "migration",
@@ -297,6 +299,17 @@ const SUBCOMMANDS: &[Command] = &[
         "<<SLOTSRANGE start-slot end-slot>|<ORDERBY metric [LIMIT limit] [ASC|DESC]>>",
     )
     .costs("O(N) for N slots; O(N*log(N)) with ORDERBY")
+    .tips(&["nondeterministic_output", "request_policy:all_shards"]),
+    here(
+        "slot-usage",
+        -2,
+        SHOW,
+        usage::slot_usage,
+        "7.2.0",
+        "Returns the bytes and the load of this shard's slots.",
+        "[MAXAGE milliseconds] [LIMIT count]",
+    )
+    .costs(N_SLOTS)
     .tips(&["nondeterministic_output", "request_policy:all_shards"]),
     here(
         "syncslots",

@@ -149,12 +149,23 @@ pub struct SlotMigration {
     pub(super) is_of_task: bool,
     /// Autopilot has ordered this export.
     pub(crate) is_planned: bool,
+    /// The login at the target, if the order has given one in place of `primaryauth`.
+    pub login: Option<Login>,
     /// How many replicas the target had when the import began.
     pub(crate) replicas: usize,
     /// The target's wait for its replicas, from the end of the snapshot on. A leaf.
     pub(crate) catch_up: Mutex<Option<super::CatchUp>>,
     /// A leaf, but for [`SlotMigration::claim`].
     status: Mutex<Status>,
+}
+
+/// A user's name and password.
+pub struct Login(pub [Vec<u8>; 2]);
+
+impl std::fmt::Debug for Login {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Login(..)")
+    }
 }
 
 impl SlotMigration {
@@ -192,6 +203,7 @@ impl SlotMigration {
             client: None,
             is_of_task: false,
             is_planned: false,
+            login: None,
             replicas: 0,
             catch_up: Mutex::default(),
             status: Mutex::new(status),

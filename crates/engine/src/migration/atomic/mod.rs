@@ -26,7 +26,7 @@ pub(crate) mod task;
 pub(crate) use catch_up::CatchUp;
 pub use export::{DISCONNECTED, ExportHost, ExportLimits, ExportNews, Outbox, SlotExport};
 pub use hold::SlotHold;
-pub use job::{Operation, Phase, SlotMigration, Status};
+pub use job::{Login, Operation, Phase, SlotMigration, Status};
 pub use source::{SourceEnd, TargetWord};
 pub use task::{ImportTask, NoSource};
 

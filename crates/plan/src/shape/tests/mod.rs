@@ -1,6 +1,10 @@
+mod large;
+mod uneven;
+
 use super::*;
-use crate::{Step, after, even_share};
+use crate::{SlotUsage, Step, even_share};
 use proptest::prelude::*;
+use tessera_slot::SlotSet;
 
 /// A cluster in which every step succeeds at once.
 #[derive(Debug, Default)]
@@ -9,6 +13,11 @@ struct Model {
     members: Vec<Member>,
     conditions: Vec<Condition>,
     shard_ids: u32,
+    moves: SlotMoves,
+    now: u64,
+    /// The figures of each slot, from which those of the nodes follow. Empty: tests set them.
+    usage: Vec<SlotUsage>,
+    moved_bytes: u64,
 }
 
 impl Model {
@@ -44,7 +53,7 @@ impl Model {
     }
 
     fn take(&mut self, step: Step) {
-        self.members = after(&self.members, &[step]);
+        crate::steps::take(&mut self.members, &step);
     }
 
     fn perform(&mut self, action: Action) {
@@ -66,7 +75,9 @@ impl Model {
             }
             Action::Empty { node } => self.empty(node),
             Action::Move { from, to, slots, .. } => {
-                let slots = Box::new(slots.iter().take(2000).collect());
+                let slots: Box<SlotSet> = Box::new(slots.iter().take(2000).collect());
+                let usage = slots.iter().filter_map(|slot| self.usage.get(slot.index()));
+                self.moved_bytes += usage.map(|usage| usage.bytes).sum::<u64>();
                 self.take(Step::Move { from, to, slots });
             }
             Action::Forget { nodes } => {
@@ -80,14 +91,30 @@ impl Model {
         }
     }
 
-    fn decide(&self) -> Decision {
-        next_steps(&self.wanted, &self.members, &self.conditions)
+    fn measure(&mut self) {
+        for (node, member) in self.members.iter().enumerate() {
+            let slots = &self.members[member.replica_of.unwrap_or(node)].slots;
+            let known: Vec<_> = slots.iter().map(|slot| (slot, self.usage[slot.index()])).collect();
+            let condition = &mut self.conditions[node];
+            condition.memory.data = known.iter().map(|it| it.1.bytes).sum();
+            condition.memory.used = condition.memory.data;
+            condition.load = known.iter().map(|it| it.1.load).sum();
+            condition.usage = Usage::Known(known);
+        }
+    }
+
+    fn decide(&mut self) -> Decision {
+        if !self.usage.is_empty() {
+            self.measure();
+        }
+        self.now += 100;
+        next_steps(&self.wanted, &self.members, &self.conditions, &mut self.moves, self.now)
     }
 
     /// Takes the next steps, if there are any.
     fn step(&mut self) {
-        let actions = self.decide().steps.into_iter().flat_map(|(_, actions)| actions);
-        actions.for_each(|action| self.perform(action));
+        let steps = self.decide().steps;
+        steps.into_iter().flat_map(|(_, actions)| actions).for_each(|action| self.perform(action));
     }
 
     fn settle(&mut self) -> Vec<Obstacle> {
@@ -264,7 +291,7 @@ fn a_relocation_ends_when_another_node_of_its_shard_drains() {
 #[test]
 fn a_shrink_that_would_not_fit_is_not_begun_but_a_full_cluster_heals_and_grows() {
     let mut model = Model::formed(&THREE_HOSTS, 3, 1);
-    let full = Memory { used: 100 << 20, data: 99 << 20, limit: 100 << 20 };
+    let full = Memory { used: 100 << 20, data: 99 << 20, limit: 100 << 20, evicts: false };
     model.conditions.iter_mut().for_each(|it| it.memory = full);
     model.wanted.shards = Some(2);
     assert_eq!(model.decide().steps, None);
@@ -379,5 +406,25 @@ proptest! {
             }
             model.conditions[draining].is_draining = false;
         }
+    }
+}
+
+#[test]
+fn a_spare_tries_beside_a_replica_that_cannot_sync_and_the_first_to_catch_up_stays() {
+    for does_spare_sync in [true, false] {
+        let mut model = Model::placed(&["01"], false);
+        let spare = model.add(2);
+        let other_spare = model.add(3);
+        model.conditions[1].is_ready = false;
+        assert!(matches!(model.settle()[..], [Obstacle::Syncing { .. }]));
+        model.conditions[1].cannot_sync = true;
+        model.conditions[1].has_failed_to_sync = true;
+        model.step();
+        assert_eq!(model.shards()[0].nodes, [0, 1, spare]);
+        model.conditions[spare].is_ready = does_spare_sync;
+        model.conditions[spare].cannot_sync = !does_spare_sync;
+        model.step();
+        assert_eq!(model.members[1].replica_of.is_none(), does_spare_sync);
+        assert_eq!(model.members[other_spare].replica_of, None, "the fault may be the primary's");
     }
 }

@@ -10,7 +10,9 @@ use crate::system::time;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use tessera_engine::{DISCONNECTED, Outbox, SILENT, SlotMigration, SourceEnd, TargetWord};
+use tessera_engine::{
+    DISCONNECTED, MigrationLogin, Outbox, SILENT, SlotMigration, SourceEnd, TargetWord,
+};
 use tessera_log::encode_command;
 
 /// The beginning of the message about a refused AUTH.
@@ -69,7 +71,10 @@ fn attempt(server: &Arc<Server>, job: &Arc<SlotMigration>) -> Result<Connection,
     let news = Arc::new(Mailbox::new().map_err(|error| lost(&error))?);
     let mut link = Connection { wire, outbox: Outbox::default(), news };
     let replication = &config.replication;
-    if let Some(password) = replication.masterauth.reveal() {
+    if let Some(MigrationLogin([user, password])) = &job.login {
+        link.say(&[b"AUTH", user, password]);
+        await_consent(&mut link, job, AUTH_FAILED)?;
+    } else if let Some(password) = replication.masterauth.reveal() {
         let user = Some(replication.masteruser.as_bytes()).filter(|user| !user.is_empty());
         let words: Vec<&[u8]> = [&b"AUTH"[..]].into_iter().chain(user).chain([password]).collect();
         link.say(&words);

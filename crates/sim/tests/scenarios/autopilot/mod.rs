@@ -3,6 +3,7 @@
 mod founding;
 mod later_release;
 mod shape;
+pub(crate) mod skew;
 
 use crate::durable::{fail, hosts};
 use crate::voters::settings_key;
@@ -22,6 +23,7 @@ fn directives(shape: Option<Setup>, replace_after: u64) -> AutopilotConfig {
         shards: shape.map(|it| it.shards as u16),
         replicas: shape.map(|it| it.replicas as u8),
         replace_after,
+        balances: true,
         least_replicas: 0,
         most_in_sync: usize::MAX,
         is_sync_eligible: true,
@@ -79,10 +81,12 @@ pub(crate) fn flaw(sim: &Simulation, shape: Setup) -> Option<String> {
         }
     }
     let primaries = primaries(sim);
+    let has_usage = primaries.iter().any(|&host| !sim.usage_of(host).is_empty());
     for &host in &primaries {
         let slots = sim.cluster(host)?.claims().slots.len();
         let replicas = replicas(sim, host);
-        if slots.abs_diff(SLOT_COUNT / shape.shards) > 2 || replicas.len() != shape.replicas {
+        let is_even = slots.abs_diff(SLOT_COUNT / shape.shards) <= 2 || has_usage;
+        if !is_even || primaries.len() != shape.shards || replicas.len() != shape.replicas {
             return Some(format!("host {host} has {slots} slots and the replicas {replicas:?}"));
         }
     }

@@ -2,10 +2,12 @@
 
 use super::nemesis::Nemesis;
 use super::{WHOLE_WITHIN, fail, hosts, must_be_safe, must_end_well, options, pick, sweep};
+use crate::autopilot::skew::{LIMIT, add_tenants, peak};
 use crate::autopilot::{MACHINES, config, flaw, must_settle, must_stand_still, settle};
 use crate::autopilot::{start_all, status, want};
 use crate::night::{are_few, number, seeds};
 use std::collections::{BTreeMap, BTreeSet};
+use tessera_cluster::SlotUsage;
 use tessera_config::table::persistence::AppendFsync;
 use tessera_resp::Value;
 use tessera_sim::{DataOptions, HostId, Rng, Setup, Simulation, Workload};
@@ -16,12 +18,16 @@ const CHANGES: usize = 3;
 const FAULTS_FOR: u64 = 3000;
 /// A cluster that has its shape is watched for longer than a node takes to be stable.
 const WATCHED_FOR: u64 = 17_000;
+/// Balancing for load waits longer after each round.
+const BALANCES_WITHIN: u64 = 300_000;
 
 struct Run {
     shape: Setup,
     /// The names of the nodes whose disks were replaced.
     destroyed: BTreeSet<String>,
     has_drained: bool,
+    /// The slots have uneven bytes and load.
+    is_skewed: bool,
     is_durable: bool,
 }
 
@@ -157,6 +163,9 @@ impl Run {
             }
             fail(sim, &format!("the cluster does not reach {:?}: {flaw}", self.shape));
         }
+        if self.is_skewed {
+            must_balance(sim, self.shape);
+        }
         // The last summary may be a second old.
         sim.idle_for(1500);
         must_settle(sim, self.shape);
@@ -176,7 +185,23 @@ impl Run {
     }
 }
 
-fn suffer(seed: u64, is_durable: bool) -> (Simulation, bool) {
+/// Runs until no shard is beyond the thresholds of balancing.
+fn must_balance(sim: &mut Simulation, shape: Setup) {
+    let is_balanced = |sim: &Simulation| {
+        let (load, average) = peak(sim, |usage| usage.load);
+        shape.shards == 1
+            || peak(sim, |usage| usage.bytes).0 < LIMIT / 10 * 7 && 2 * load <= 3 * average
+    };
+    let deadline = sim.now + BALANCES_WITHIN;
+    while !is_balanced(sim) || flaw(sim, shape).is_some() {
+        if sim.now > deadline {
+            fail(sim, "the cluster stays uneven");
+        }
+        sim.idle_for(1000);
+    }
+}
+
+fn suffer(seed: u64, is_durable: bool, is_skewed: bool) -> (Simulation, bool) {
     let rng = &mut Rng::new(!seed);
     let nodes = pick(rng, &[5, 6, 7, 7, 9]);
     let shape = random_shape(rng, nodes);
@@ -204,8 +229,16 @@ fn suffer(seed: u64, is_durable: bool) -> (Simulation, bool) {
     sim.stalls_batches = rng.below(3) > 0;
     let every = pick(rng, &[300, 800, 2000]);
     let mut nemesis = Nemesis::new(rng, every, true, false);
-    let mut run = Run { shape, destroyed: BTreeSet::new(), has_drained: false, is_durable };
-    run.reshape(&mut sim);
+    let destroyed = BTreeSet::new();
+    let mut run = Run { shape, destroyed, has_drained: false, is_skewed, is_durable };
+    if is_skewed {
+        // All data fits into one shard, so that every shape can be reached.
+        let total = SlotUsage { bytes: LIMIT / 10 * 8, load: pick(rng, &[0, 0, 50_000]) };
+        add_tenants(&mut sim, 4000, total);
+    }
+    if !is_skewed || rng.below(2) == 0 {
+        run.reshape(&mut sim);
+    }
     for _ in 0..CHANGES {
         if sim.rng.below(3) == 0 {
             sim.heal();
@@ -232,11 +265,17 @@ fn run_seeds(seeds: &[u64], run_seed: fn(u64) -> (Simulation, bool)) {
 #[test]
 #[ignore = "full tier: long"]
 fn autopilot_loses_no_write_and_reaches_its_shape() {
-    run_seeds(&seeds(12), |seed| suffer(seed, true));
+    run_seeds(&seeds(12), |seed| suffer(seed, true, false));
 }
 
 #[test]
 #[ignore = "full tier: long"]
 fn an_asynchronous_cluster_reaches_its_shape() {
-    run_seeds(&seeds(6), |seed| suffer(seed, false));
+    run_seeds(&seeds(6), |seed| suffer(seed, false, false));
+}
+
+#[test]
+#[ignore = "full tier: long"]
+fn a_skewed_cluster_becomes_even_and_stays_still() {
+    run_seeds(&seeds(6), |seed| suffer(seed, true, true));
 }

@@ -1,0 +1,71 @@
+//! CLUSTER SLOT-USAGE: the figures by which autopilot and the tools divide slots.
+
+use super::{check_enabled, integer};
+use crate::migration::planned;
+use crate::{Args, Cx, Db, Done, Fail};
+use std::cmp::Reverse;
+use tessera_slot::SlotSet;
+
+pub(super) fn slot_usage(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
+    check_enabled(cx)?;
+    let mut max_age = None;
+    let mut limit = None;
+    for at in (2..args.len()).step_by(2) {
+        let value = integer(args.get(at + 1).ok_or(Fail::Syntax)?)?;
+        let value = u64::try_from(value).map_err(|_| Fail::text("ERR value must be positive"))?;
+        if args.is(at, "maxage") {
+            max_age = Some(value);
+        } else if args.is(at, "limit") {
+            limit = Some(value as usize);
+        } else {
+            return Err(Fail::Syntax);
+        }
+    }
+    let figures = &cx.engine.observed.slots;
+    if max_age.is_some_and(|age| !figures.request(age, cx.engine.host().now())) {
+        return Err(Fail::text("TRYAGAIN The slots are being measured"));
+    }
+    let mut slots = figures.all();
+    let routing = cx.engine.host().routing();
+    slots.retain(|it| routing.as_ref().is_some_and(|view| view.is_of_my_shard(it.0)));
+    let bytes = slots.iter().map(|it| it.2.bytes).sum();
+    if let Some(limit) = limit {
+        slots.sort_by_key(|it| Reverse(it.2.bytes));
+        let mut kept: SlotSet = slots.iter().take(limit).map(|it| it.0).collect();
+        slots.sort_by_key(|it| Reverse(it.2.load));
+        kept = kept.iter().chain(slots.iter().take(limit).map(|it| it.0)).collect();
+        slots.retain(|it| kept.contains(it.0));
+    }
+    let memory = planned::memory(cx.engine);
+    let totals = [
+        ("bytes", bytes),
+        ("load", figures.load()),
+        ("used-memory", memory.used),
+        ("data-memory", memory.data),
+        ("maxmemory", memory.limit),
+        ("evicts", memory.evicts.into()),
+    ];
+    let reply = &mut *cx.reply;
+    reply.map(totals.len() + 1);
+    for (name, figure) in totals {
+        reply.bulk(name.as_bytes());
+        reply.integer(figure as i64);
+    }
+    reply.bulk(b"slots");
+    reply.array(slots.len());
+    for (slot, keys, usage) in slots {
+        reply.array(5);
+        for figure in [slot.number().into(), keys, usage.bytes, usage.load] {
+            reply.integer(figure as i64);
+        }
+        let largest = if limit.is_some() { figures.largest_keys(slot) } else { Vec::new() };
+        reply.array(largest.len());
+        for key in largest {
+            reply.array(3);
+            reply.bulk(&key.name);
+            reply.integer(key.db as i64);
+            reply.integer(key.bytes as i64);
+        }
+    }
+    Ok(())
+}
