@@ -74,6 +74,11 @@ pub(crate) struct SpanningScript {
 }
 
 impl Checkup {
+    /// The seconds since the last backup. `Some(None)`: the node knows of none.
+    pub fn backup_age(&self) -> Option<Option<u64>> {
+        self.backup.map(|backup| backup.age)
+    }
+
     /// Asks the node that has reported this status.
     pub fn ask<Q: Query>(session: &mut Q, status: &NodeStatus) -> Result<Checkup, Q::Error> {
         let info = session.ask(&["INFO", "tls"])?.text().unwrap_or_default();

@@ -10,6 +10,7 @@
 
 pub mod autopilot;
 pub mod checkup;
+mod concurrent;
 pub mod create;
 pub mod doctor;
 pub mod durability;
@@ -25,6 +26,7 @@ pub mod storage;
 pub mod survey;
 pub mod survival;
 pub mod transfer;
+pub mod usage;
 pub mod verify;
 pub mod view;
 pub mod voting;

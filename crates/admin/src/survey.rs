@@ -22,6 +22,8 @@ pub struct NodeStatus {
     pub place: String,
     /// The host of that address.
     pub host: String,
+    /// Its `cluster-announce-hostname`; empty if it has none.
+    pub hostname: String,
     /// Its node id.
     pub id: String,
     /// Its primary's id; `None`: it is one.
@@ -70,6 +72,9 @@ pub struct NodeStatus {
     pub unreached: Vec<String>,
     /// Why it refuses writes; `None`: it takes them. Only `status` and `doctor` ask.
     pub refusal: Option<String>,
+    /// Its totals and its heaviest slots; `None`: it does not measure them, or has no slots. Only
+    /// `status` and `doctor` ask.
+    pub usage: Option<crate::usage::NodeUsage>,
     /// Whether it writes an append-only file.
     pub has_append_only_file: bool,
     /// Whether its last write to that file, or its last snapshot, has failed.
@@ -230,6 +235,7 @@ pub fn ask<Q: Query>(
     }
     if let Some(own) = seen.iter().find(|node| node.myself) {
         status.id = own.id.clone();
+        status.hostname = own.hostname.clone();
         status.replica_of = own.primary.clone();
         status.slots = own.slots();
         status.never_fails_over = own.flags.iter().any(|flag| flag == "nofailover");

@@ -2,7 +2,7 @@
 //!
 //! Nodes that do not reply count as lost already.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
@@ -32,7 +32,7 @@ impl Domain {
     }
 
     /// The name of a node's domain; empty if it is not known.
-    pub(crate) fn of(self, node: &NodeStatus) -> &str {
+    pub fn of(self, node: &NodeStatus) -> &str {
         match self {
             Domain::Host if node.voting.host.is_empty() => &node.host,
             Domain::Host => &node.voting.host,
@@ -102,10 +102,12 @@ fn problems(survey: &Survey, electorates: &[Electorate], left: &[&NodeStatus]) -
     }
     let replying = survey.nodes.iter().map(|node| (&node.id, &node.slots, Some(node)));
     let missing = survey.missing.iter().map(|node| (&node.id, &node.slots, None));
+    let mut shards: BTreeMap<&str, Vec<&NodeStatus>> = BTreeMap::new();
+    left.iter().for_each(|node| shards.entry(node.primary_id()).or_default().push(node));
     let mut without_copy = Vec::new();
     let mut below_minimum = Vec::new();
     for (id, _, primary) in replying.chain(missing).filter(|(_, slots, _)| !slots.is_empty()) {
-        let shard: Vec<_> = left.iter().filter(|node| node.primary_id() == id).collect();
+        let shard = shards.remove(id.as_str()).unwrap_or_default();
         match shard.iter().find(|node| node.id == *id || is_electable(node, primary)) {
             None => without_copy.push(id),
             Some(leader) if shard.len() <= required_replicas(leader) => below_minimum.push(id),

@@ -17,6 +17,8 @@ replicas: 1
 minSyncReplicas: 0
 # A spare replaces a pod whose machine is down, and lets autopilot separate copies that share one.
 spares: 1
+# Moves slots away from a shard that is much fuller or busier than the others. Set it for production.
+balance: false
 
 # maxmemory follows the memory limit. io-threads follows the CPU limit, or else the CPU request.
 resources:

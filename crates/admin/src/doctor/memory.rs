@@ -38,9 +38,13 @@ pub(super) fn examine(survey: &Survey, find: &mut Find<'_>) {
 }
 
 fn nearly_full(survey: &Survey, find: &mut Find<'_>) {
+    let explained = super::balance::examine(survey, find);
     let full = survey.nodes.iter().filter(|node| {
         let is_tight = node.memory as f64 > node.memory_limit as f64 * 0.9;
-        node.memory_limit > 0 && is_tight && node.policy == "noeviction"
+        node.memory_limit > 0
+            && is_tight
+            && node.policy == "noeviction"
+            && !explained.contains(&node.primary_id())
     });
     let full = places(full);
     if !full.is_empty() {

@@ -2,6 +2,7 @@
 
 mod autopilot;
 mod backup;
+mod balance;
 mod checkup;
 mod durable;
 mod handover;

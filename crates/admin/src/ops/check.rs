@@ -94,14 +94,9 @@ pub fn check(
 
 /// Whether all nodes say the same about who serves which slots.
 pub(super) fn agree(cluster: &mut Cluster) -> Result<bool, Error> {
-    let mut first = None;
-    for node in &mut cluster.nodes {
-        let view = Some(who_serves_what(node)?);
-        if *first.get_or_insert_with(|| view.clone()) != view {
-            return Ok(false);
-        }
-    }
-    Ok(true)
+    let views = crate::concurrent::each(&mut cluster.nodes, who_serves_what);
+    let views: Vec<Owners> = views.into_iter().collect::<Result<_, _>>()?;
+    Ok(views.windows(2).all(|pair| pair[0] == pair[1]))
 }
 
 /// Nodes that have slots: their ids, and the first and last slots of their ranges.

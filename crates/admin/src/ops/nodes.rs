@@ -3,16 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use tessera_client::cluster::{Link, LinkError};
+use tessera_client::cluster::{Connector, Link, LinkError};
 use tessera_client::{Reply, info_field};
 use tessera_slot::{Slot, SlotSet};
 
 use super::{Context, Error, Finding, Obstacle, Place, text};
-use crate::Refusal;
 use crate::handover::Handover;
 use crate::survey::{self, Missing, NodeStatus, Survey};
+use crate::usage::NodeUsage;
 use crate::view::{SeenNode, show_slots};
 use crate::voting::Voting;
+use crate::{Refusal, concurrent};
 
 /// Flags of nodes that take no part.
 const ABSENT: [&str; 3] = ["noaddr", "disconnected", "fail"];
@@ -82,8 +83,8 @@ impl Node {
         host: &str,
         port: u16,
     ) -> Result<(Node, Vec<SeenNode>), Error> {
-        let opened = match Node::open(cx, host, port) {
-            Err(Absence::Proxy(host, port)) => Node::open(cx, &host, port),
+        let opened = match Node::open(&cx.connector, host, port) {
+            Err(Absence::Proxy(host, port)) => Node::open(&cx.connector, &host, port),
             opened => opened,
         };
         let unusable = |why| Obstacle::Unusable { host: host.to_owned(), port, why }.into();
@@ -95,8 +96,12 @@ impl Node {
         })
     }
 
-    fn open(cx: &Context<'_>, host: &str, port: u16) -> Result<(Node, Vec<SeenNode>), Absence> {
-        let mut link = cx.connector.open(host, port)?;
+    fn open(
+        connector: &Connector,
+        host: &str,
+        port: u16,
+    ) -> Result<(Node, Vec<SeenNode>), Absence> {
+        let mut link = connector.open(host, port)?;
         let refused = |why: &[u8]| Err(Absence::Refusal(text(why)));
         let info = link.call(&["INFO", "cluster"])?.text().unwrap_or_default();
         if let Some((host, port)) = node_behind_proxy(&info, host) {
@@ -164,6 +169,7 @@ impl Node {
         }
         if !status.slots.is_empty() {
             status.refusal = survey::write_refusal(link)?;
+            status.usage = NodeUsage::ask_for_doctor(link, &status)?;
         }
         if status.durability.is_some() {
             status.sync_settings = survey::sync_settings(link)?;
@@ -328,6 +334,16 @@ impl Node {
     }
 }
 
+fn is_absent(node: &SeenNode) -> bool {
+    node.flags.iter().any(|flag| ABSENT.contains(&flag.as_str()))
+}
+
+/// The host of a node; empty if the cluster has lost it.
+fn host_of<'a>(node: &'a SeenNode, first_host: &'a str) -> &'a str {
+    let has_address = !node.flags.iter().any(|flag| flag == "noaddr");
+    if has_address && node.host.is_empty() { first_host } else { &node.host }
+}
+
 /// The nodes of a cluster that can be reached.
 pub struct Cluster {
     /// The first is the one that was named.
@@ -339,11 +355,21 @@ pub struct Cluster {
 impl Cluster {
     /// Asks a node for the others, and each for itself.
     pub fn load(cx: &Context<'_>, (host, port): &Place) -> Result<Cluster, Error> {
-        let (first, others) = Node::connect(cx, host, *port)?;
+        let (first, mut others) = Node::connect(cx, host, *port)?;
         let mut cluster = Cluster { nodes: vec![first], missing: Vec::new() };
-        for other in others {
-            cx.check_stop()?;
-            cluster.add(cx, other, host);
+        let Context { connector, asks_failed_nodes, .. } = cx;
+        // A handshake that is absent is only an address that was given to CLUSTER MEET.
+        others.retain(|other| !(*asks_failed_nodes && other.handshake && is_absent(other)));
+        cx.check_stop()?;
+        let opened = concurrent::each(&others, |other| {
+            let host = host_of(other, host);
+            let is_asked =
+                !host.is_empty() && other.port != 0 && (!is_absent(other) || *asks_failed_nodes);
+            is_asked.then(|| Node::open(connector, host, other.port).map(|(node, _)| node))
+        });
+        cx.check_stop()?;
+        for (other, opened) in others.into_iter().zip(opened) {
+            cluster.add(cx, other, host, opened);
         }
         for node in &cluster.nodes {
             if let Some(primary) = &node.primary
@@ -359,34 +385,32 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Connects to a node that the first one knows, or notes it as missing.
-    fn add(&mut self, cx: &Context<'_>, other: SeenNode, first_host: &str) {
-        let is_absent = other.flags.iter().any(|flag| ABSENT.contains(&flag.as_str()));
-        if cx.asks_failed_nodes && other.handshake && is_absent {
-            // It is only an address that was given to CLUSTER MEET.
-            return;
-        }
-        let has_address = !other.flags.iter().any(|flag| flag == "noaddr");
-        let host = if has_address && other.host.is_empty() { first_host } else { &other.host };
+    /// Adds a node that the first one knows, or notes it as missing. `None`: it was not asked.
+    fn add(
+        &mut self,
+        cx: &Context<'_>,
+        other: SeenNode,
+        first_host: &str,
+        opened: Option<Result<Node, Absence>>,
+    ) {
+        let host = host_of(&other, first_host);
         let place = match (host, other.port) {
             // Another node has taken its address, and a port alone would not identify it.
             ("", 1..) => other.id.clone(),
             _ => format!("{host}:{}", other.port),
         };
         let mut refusal = None;
-        if !host.is_empty() && other.port != 0 && (!is_absent || cx.asks_failed_nodes) {
-            match Node::open(cx, host, other.port) {
+        if let Some(opened) = opened {
+            match opened {
                 // A node in a handshake has a provisional id, and may be a known one.
-                Ok((node, _)) if node.id == other.id || other.handshake => {
+                Ok(node) if node.id == other.id || other.handshake => {
                     if self.find(&node.id).is_none() {
                         self.nodes.push(node);
                     }
                     return;
                 }
-                Ok((node, _)) => {
-                    cx.aside(&format!("{place} is node {} now, not {}", node.id, other.id))
-                }
-                Err(Absence::Silence(_)) if is_absent => {}
+                Ok(node) => cx.aside(&format!("{place} is node {} now, not {}", node.id, other.id)),
+                Err(Absence::Silence(_)) if is_absent(&other) => {}
                 Err(Absence::Silence(why @ LinkError::Unreachable(..))) => {
                     cx.aside(&why.to_string())
                 }
@@ -418,7 +442,7 @@ impl Cluster {
 
     /// Asks all nodes about themselves again.
     pub(super) fn look_again(&mut self) -> Result<(), Error> {
-        self.nodes.iter_mut().try_for_each(Node::look_again)
+        concurrent::each(&mut self.nodes, Node::look_again).into_iter().collect()
     }
 
     /// Reads the slots of all nodes again. A missing node gets the unserved slots that any node
@@ -444,20 +468,22 @@ impl Cluster {
     /// Asks each node for its status.
     pub fn survey(&mut self) -> Result<Survey, Error> {
         let agrees = super::check::agree(self)?;
-        let nodes = self.nodes.iter_mut().map(Node::status).collect::<Result<_, _>>()?;
+        let nodes = concurrent::each(&mut self.nodes, Node::status)
+            .into_iter()
+            .collect::<Result<_, _>>()?;
         Ok(Survey::of(nodes, self.missing.clone(), agrees))
     }
 
     /// Asks each node a question. Any but the first counts as missing if its connection fails, as
     /// on a host that loses packets.
-    pub(super) fn ask_each<T>(
+    pub(super) fn ask_each<T: Send>(
         &mut self,
         cx: &Context<'_>,
-        ask: impl Fn(&mut Node) -> Result<T, Error>,
+        ask: impl Fn(&mut Node) -> Result<T, Error> + Sync,
     ) -> Result<Vec<T>, Error> {
         let mut answers = Vec::new();
-        while let Some(node) = self.nodes.get_mut(answers.len()) {
-            match ask(node) {
+        for answer in concurrent::each(&mut self.nodes, ask) {
+            match answer {
                 Err(Error::Link(why @ LinkError::Broken(_))) if !answers.is_empty() => {
                     let node = self.nodes.remove(answers.len());
                     let place = node.place();

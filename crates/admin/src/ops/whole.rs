@@ -99,12 +99,45 @@ pub(super) fn migrate(
     slots: &SlotSet,
     on_progress: &mut dyn FnMut(u8),
 ) -> Result<(), Error> {
+    migrate_as(cx, cluster, (source, target), slots, &[], on_progress)
+}
+
+/// Moves slots with the operator's login at the target. False if the source does not take a login,
+/// or if that does not help.
+pub(super) fn migrate_with_login(
+    cx: &Context<'_>,
+    cluster: &mut Cluster,
+    ends: (usize, usize),
+    slots: &SlotSet,
+) -> Result<bool, Error> {
+    let Some(password) = cx.connector.password.as_deref() else { return Ok(false) };
+    let login = [b"AUTH", cx.connector.user.as_deref().unwrap_or(b"default"), password];
+    match migrate_as(cx, cluster, ends, slots, &login, &mut |_| {}) {
+        Ok(()) => Ok(true),
+        Err(Error::Link(LinkError::Refused(_))) => Ok(false),
+        Err(failure) => {
+            let why = refused_access(&mut cluster.nodes[ends.1], slots, &failure)?;
+            why.map(|_| false).ok_or(failure)
+        }
+    }
+}
+
+fn migrate_as(
+    cx: &Context<'_>,
+    cluster: &mut Cluster,
+    (source, target): (usize, usize),
+    slots: &SlotSet,
+    login: &[&[u8]],
+    on_progress: &mut dyn FnMut(u8),
+) -> Result<(), Error> {
     let id = cluster.nodes[target].id.clone();
     let mut words = ["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE"].map(str::to_owned).to_vec();
     for range in slots.ranges() {
         words.extend([range.start.to_string(), range.end.to_string()]);
     }
     words.extend(["NODE".to_owned(), id]);
+    let words: Vec<&[u8]> =
+        words.iter().map(String::as_bytes).chain(login.iter().copied()).collect();
     begin(&mut cluster.nodes[source], &words)?;
     await_end(cx, &mut cluster.nodes[source], slots, on_progress)?;
     for slot in slots.iter() {
@@ -116,7 +149,7 @@ pub(super) fn migrate(
 
 /// Sends the order. A target that has just joined is in CLUSTER NODES a tick before the source
 /// takes it as a target.
-fn begin(source: &mut Node, order: &[String]) -> Result<(), Error> {
+fn begin(source: &mut Node, order: &[&[u8]]) -> Result<(), Error> {
     let deadline = Instant::now() + JOINING;
     loop {
         match source.link().ask(order)? {

@@ -169,6 +169,8 @@ pub(crate) enum UsageError {
     OutOfRange { option: &'static str, range: RangeInclusive<usize> },
     #[error("--cluster-by takes slots, keys, bytes or load.")]
     UnknownShare,
+    #[error("--at-once takes node, host or zone.")]
+    UnknownUnit,
     #[error("--cluster-simulate needs --cluster.")]
     NothingToSimulate,
     #[error("--open-loop needs a rate: --rps <requests>.")]

@@ -28,6 +28,7 @@ pub(super) fn common(layout: &Layout, password: &str, bus_secret: &str) -> Strin
 # The lines that all nodes have. A value set with `tessera cluster config` outranks them.
 cluster-enabled yes
 cluster-autopilot yes
+cluster-balance yes
 cluster-shards {shards}
 cluster-replicas {replicas}
 cluster-node-timeout 5000

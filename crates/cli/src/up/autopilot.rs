@@ -24,6 +24,7 @@ pub(super) fn configure(directory: &Directory, plan: &Plan) -> Result<(), UpErro
     let seed = |port| format!("127.0.0.1:{port}@{}", ports::bus_port(port, &directory.node(port)));
     let lines = [
         ("cluster-autopilot", "yes".to_owned()),
+        ("cluster-balance", "yes".to_owned()),
         ("cluster-seeds", plan.ports().take(SEEDS).map(seed).collect::<Vec<_>>().join(" ")),
         ("cluster-shards", plan.masters.to_string()),
         ("cluster-replicas", plan.replicas.to_string()),

@@ -38,6 +38,9 @@ cluster-seeds {{ $nodes }}:6379 {{ include "tessera.name" . }}-0.{{ $nodes }}:63
 {{ $fixed }}
 tls-auth-clients no
 tls-auto-reload-interval 10
+{{- if .Values.balance }}
+cluster-balance yes
+{{- end }}
 # The certificate has the pods' names, but not their addresses.
 cluster-preferred-endpoint-type hostname
 cluster-databases 16

@@ -21,7 +21,7 @@ use crate::autopilot::State;
 pub use drain::{Member, await_drained, set_draining};
 use patience::Patience;
 pub use resize::{Shape, resize};
-pub use restart::{Tally, Target, restart};
+pub use restart::{Tally, Target, Unit, restart};
 use roster::{Picture, Roster};
 pub use spare::Reason;
 

@@ -1,5 +1,7 @@
-//! Restarts all nodes, one at a time. It needs no autopilot, and works on older nodes too.
+//! Restarts all nodes, a node, a host or a zone at a time. It needs no autopilot, and works on
+//! older nodes too.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::time::{Duration, Instant};
 
@@ -36,43 +38,84 @@ pub struct Tally {
     pub remaining: Vec<String>,
 }
 
-/// Calls `restart_node` for each member while the cluster can spare it, and waits until the node is
-/// back and in sync. Primaries come last. Stops at the first failure.
+/// The nodes that are restarted together.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Unit {
+    /// One node.
+    #[default]
+    Node,
+    /// All nodes of a host.
+    Host,
+    /// All nodes of a zone, or of a host if they have no zone.
+    Zone,
+}
+
+impl Unit {
+    fn name_of(self, node: &NodeStatus) -> &str {
+        match self {
+            Unit::Node => &node.place,
+            Unit::Zone if !node.zone.is_empty() => &node.zone,
+            Unit::Host | Unit::Zone if !node.voting.host.is_empty() => &node.voting.host,
+            Unit::Host | Unit::Zone => &node.host,
+        }
+    }
+}
+
+/// Calls `restart_nodes` for the members of each unit while the cluster can spare them, and waits
+/// until they are back and in sync. It returns an outcome for each node. Units with primaries come
+/// last. Stops at the first failure.
 pub fn restart(
     cluster: &mut Maintenance<'_>,
+    unit: Unit,
     tally: &mut Tally,
-    restart_node: &mut dyn FnMut(&Target) -> io::Result<()>,
+    restart_nodes: &mut dyn FnMut(&[Target]) -> Vec<io::Result<()>>,
 ) -> Result<(), Error> {
     let mut roll = Roll { cluster, replaced: Vec::new() };
     let mut picture = roll.await_calm()?;
-    let mut pending = picture.survey.nodes.clone();
-    pending.sort_by_key(|node| node.place.clone());
-    for node in &pending {
-        check_spare(&picture, node, When::AtBest)
-            .map_err(|why| Error::Indispensable(node.place.clone(), why))?;
+    let places: BTreeMap<String, String> =
+        picture.survey.nodes.iter().map(|node| (node.id.clone(), node.place.clone())).collect();
+    let mut groups: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for node in &picture.survey.nodes {
+        groups.entry(unit.name_of(node)).or_default().push(node.id.clone());
     }
-    tally.remaining = pending.iter().map(|it| it.place.clone()).collect();
-    while !pending.is_empty() {
-        // Roles may have changed since the last node.
-        pending.sort_by_key(|node| picture.node(&node.id).is_some_and(|it| !it.slots.is_empty()));
-        let NodeStatus { id, place, .. } = pending.remove(0);
-        let Some((target, before)) = roll.release(&id, &place)? else {
-            tally.remaining.retain(|other| *other != place);
-            roll.cluster.report(Step::Skipped(place));
-            continue;
-        };
-        restart_node(&target).map_err(|error| Error::Restart(place.clone(), error))?;
-        let (new_id, _) = roll.cluster.until(|now| check_return(&before, now, &id))?;
-        if new_id != id {
-            roll.replaced.push(id);
+    let mut pending: Vec<Vec<String>> = groups.into_values().collect();
+    for group in &pending {
+        for node in group.iter().filter_map(|id| picture.node(id)) {
+            check_spare(&picture, node, group, When::AtBest)
+                .map_err(|why| Error::Indispensable(node.place.clone(), why))?;
         }
-        tally.remaining.retain(|other| *other != place);
-        tally.restarted.push(place.clone());
-        roll.cluster.report(Step::Restarted(place));
+    }
+    tally.remaining = pending.iter().flatten().map(|id| places[id].clone()).collect();
+    while !pending.is_empty() {
+        // Roles may have changed since the last turn.
+        let serves = |id: &&String| picture.node(id).is_some_and(|it| !it.slots.is_empty());
+        pending.sort_by_cached_key(|group| group.iter().filter(serves).count());
+        let group = pending.remove(0);
+        let (targets, before) = roll.release(&group)?;
+        for id in group.iter().filter(|id| targets.iter().all(|target| target.id != **id)) {
+            tally.remaining.retain(|other| *other != places[id]);
+            roll.cluster.report(Step::Skipped(places[id].clone()));
+        }
+        for (target, outcome) in targets.iter().zip(restart_nodes(&targets)) {
+            outcome.map_err(|error| Error::Restart(places[&target.id].clone(), error))?;
+        }
+        let all_back =
+            |now: &Picture| targets.iter().map(|it| check_return(&before, now, &it.id)).collect();
+        let (new_ids, _): (Vec<String>, _) = roll.cluster.until(all_back)?;
+        for (Target { id, .. }, new_id) in targets.iter().zip(&new_ids) {
+            if new_id != id {
+                roll.replaced.push(id.clone());
+            }
+            tally.remaining.retain(|other| *other != places[id]);
+            tally.restarted.push(places[id].clone());
+            roll.cluster.report(Step::Restarted(places[id].clone()));
+        }
         picture = roll.await_calm()?;
-        if target.role == "primary" && picture.survey.autopilot().is_none() {
-            roll.fail_back(&picture, &new_id)?;
-            picture = roll.await_calm()?;
+        for (target, new_id) in targets.iter().zip(&new_ids) {
+            if target.role == "primary" && picture.survey.autopilot().is_none() {
+                roll.fail_back(&picture, new_id)?;
+                picture = roll.await_calm()?;
+            }
         }
     }
     Ok(())
@@ -89,36 +132,35 @@ impl Roll<'_, '_> {
         Ok(self.cluster.until(|picture| check_whole(picture, &self.replaced))?.1)
     }
 
-    /// Waits until the cluster can spare a node, and fails it over if it is a primary. `None`: it
-    /// has left, or is drained and would come back as a new member.
-    fn release(&mut self, id: &String, place: &str) -> Result<Option<(Target, Picture)>, Error> {
-        let mut failovers = 0;
+    /// Waits until the cluster can spare these nodes, and fails the primaries among them over. It
+    /// leaves out those that are gone, or are drained and would come back as new members.
+    fn release(&mut self, group: &[String]) -> Result<(Vec<Target>, Picture), Error> {
+        let mut failovers: BTreeMap<String, usize> = BTreeMap::new();
         loop {
             let (heir, picture) = self.cluster.until(|picture| {
                 check_whole(picture, &self.replaced)?;
-                let Some(node) = picture.node(id) else { return Ok(None) };
-                Ok(check_spare(picture, node, When::Now)?.cloned())
+                let mut first = None;
+                for node in group.iter().filter_map(|id| picture.node(id)) {
+                    first = first.or(check_spare(picture, node, group, When::Now)?);
+                }
+                Ok(first.cloned())
             })?;
-            let Some(node) = picture.node(id) else { return Ok(None) };
-            if picture.survey.autopilot().is_some_and(|report| report.drained.contains(id)) {
-                return Ok(None);
-            }
             let Some(heir) = heir else {
-                let role = match node.replica_of {
-                    _ if failovers > 0 => "primary",
-                    Some(_) => "replica",
-                    None if node.is_arbiter() => "arbiter",
-                    None => "spare",
-                };
-                let port = picture.details[id].port;
-                let target = Target { host: node.host.clone(), port, id: id.clone(), role };
-                return Ok(Some((target, picture)));
+                let drained =
+                    picture.survey.autopilot().map(|it| it.drained.clone()).unwrap_or_default();
+                let nodes = group
+                    .iter()
+                    .filter(|id| !drained.contains(id))
+                    .filter_map(|id| picture.node(id));
+                let targets = nodes.map(|it| target(&picture, it, failovers.contains_key(&it.id)));
+                return Ok((targets.collect(), picture));
             };
-            if failovers == FAILOVERS_MAX {
-                return Err(Error::Failover(place.to_owned()));
+            let count = failovers.entry(heir.primary_id().to_owned()).or_default();
+            if *count == FAILOVERS_MAX {
+                return Err(Error::Failover(picture.survey.place_of(heir.primary_id()).to_owned()));
             }
+            *count += 1;
             self.promote(&picture, &heir)?;
-            failovers += 1;
         }
     }
 
@@ -147,6 +189,17 @@ impl Roll<'_, '_> {
     }
 }
 
+fn target(picture: &Picture, node: &NodeStatus, was_primary: bool) -> Target {
+    let role = match node.replica_of {
+        _ if was_primary => "primary",
+        Some(_) => "replica",
+        None if node.is_arbiter() => "arbiter",
+        None => "spare",
+    };
+    let port = picture.details[&node.id].port;
+    Target { host: node.host.clone(), port, id: node.id.clone(), role }
+}
+
 /// Any absent member stops the roll, because a new version may crash some time after its start.
 fn check_whole(picture: &Picture, replaced: &[String]) -> Result<(), Reason> {
     match picture.absent.iter().find(|(id, _)| !replaced.contains(id)) {
@@ -158,7 +211,10 @@ fn check_whole(picture: &Picture, replaced: &[String]) -> Result<(), Reason> {
 /// Checks that a node has restarted and is in sync. Returns the id that it has now.
 fn check_return(before: &Picture, now: &Picture, id: &str) -> Result<String, Reason> {
     let place = before.survey.place_of(id).to_owned();
-    let newcomer = || now.survey.nodes.iter().find(|node| !before.is_member(&node.id));
+    let newcomer = || {
+        let newcomers = now.survey.nodes.iter().filter(|node| !before.is_member(&node.id));
+        newcomers.min_by_key(|node| node.place != place)
+    };
     let Some(node) = now.node(id).or_else(newcomer) else {
         return Err(now.absent.get(id).cloned().unwrap_or(Reason::NotJoined(place)));
     };

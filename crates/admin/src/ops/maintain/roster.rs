@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tessera_client::cluster::{Addresses, ClusterClient, Connector, LinkError, Refusal, SeenNode};
+use tessera_client::cluster::{Connector, Link, LinkError, Refusal, SeenNode};
 use tessera_client::{Reply, info_field};
 
 use super::Reason;
+use crate::concurrent;
 use crate::migration::{self, Migration};
 use crate::survey::{self, Missing, NodeStatus, Survey};
 use crate::view::show_slots;
@@ -67,7 +68,9 @@ impl Picture {
 
 /// The last known members, with links to them.
 pub(super) struct Roster {
-    client: ClusterClient,
+    connector: Connector,
+    /// The links that work, by host and port.
+    links: BTreeMap<(String, u16), Link>,
     /// The node whose view this is comes first.
     members: Vec<SeenNode>,
 }
@@ -76,8 +79,7 @@ impl Roster {
     pub(super) fn open(connector: &Connector, host: &str, port: u16) -> Result<Roster, LinkError> {
         let connector = connector.with_timeout(REPLY_TIMEOUT);
         let view = connector.open(host, port)?.view()?;
-        let client = ClusterClient::new(connector, Addresses::default());
-        let mut roster = Roster { client, members: Vec::new() };
+        let mut roster = Roster { connector, links: BTreeMap::new(), members: Vec::new() };
         roster.learn(view, host);
         Ok(roster)
     }
@@ -89,31 +91,68 @@ impl Roster {
         node: &NodeStatus,
         words: &[&str],
     ) -> Result<(), LinkError> {
-        let number = self.client.addresses.number(&node.host, picture.details[&node.id].port);
-        match self.client.ask(number, words)? {
+        let place = (node.host.clone(), picture.details[&node.id].port);
+        let mut replies = self.ask_each(&[place], |_, link| link.ask(words));
+        match replies.remove(0)? {
             Reply::Error(why) => Err(Refusal::new(node.place.clone(), &why).into()),
             _ => Ok(()),
         }
     }
 
+    /// Asks the nodes at these places at the same time. `ask` gets the index of each. A link that
+    /// fails is closed, since a late reply would pass for the next one.
+    fn ask_each<T: Send>(
+        &mut self,
+        places: &[(String, u16)],
+        ask: impl Fn(usize, &mut Link) -> Result<T, LinkError> + Sync,
+    ) -> Vec<Result<T, LinkError>> {
+        let Roster { connector, links, .. } = self;
+        let taken: Vec<Option<Link>> = places.iter().map(|place| links.remove(place)).collect();
+        let outcomes = concurrent::each(taken.into_iter().enumerate(), |(at, link)| {
+            let (host, port) = &places[at];
+            let mut link = link.map_or_else(|| connector.open(host, *port), Ok)?;
+            Ok((ask(at, &mut link)?, link))
+        });
+        let keep = |(outcome, place): (Result<(T, Link), LinkError>, &(String, u16))| {
+            let (answer, link) = outcome?;
+            links.insert(place.clone(), link);
+            Ok(answer)
+        };
+        outcomes.into_iter().zip(places).map(keep).collect()
+    }
+
     /// Asks every member about itself.
     pub(super) fn look(&mut self) -> Picture {
         self.refresh();
-        let mut members = self.members.clone();
+        let (reachable, mut missing): (Vec<_>, Vec<_>) =
+            self.members.iter().cloned().partition(has_address);
         // With the primaries first, writes during the look do not count as lag.
-        members.sort_by_key(|member| member.primary.is_some());
+        let (primaries, replicas): (Vec<_>, Vec<_>) =
+            reachable.into_iter().partition(|member| member.primary.is_none());
         let mut picture = Picture::default();
-        for member in members {
-            let place = format!("{}:{}", member.host, member.port);
-            if has_address(&member) {
-                let number = self.client.addresses.number(&member.host, member.port);
-                let outcome = self.ask(number, &member, &mut picture).unwrap_or_else(|error| {
-                    self.client.disconnect(number);
-                    Some(Reason::Silent(place.clone(), error.to_string().replace('\n', " ")))
+        for members in [primaries, replicas] {
+            let answers = self.ask_each(&places(&members), |at, link| {
+                let mut part = Picture::default();
+                Ok((describe(link, &members[at], &mut part)?, part))
+            });
+            for (member, answer) in members.into_iter().zip(answers) {
+                let (absence, part) = answer.unwrap_or_else(|error| {
+                    let place = format!("{}:{}", member.host, member.port);
+                    let why = error.to_string().replace('\n', " ");
+                    (Some(Reason::Silent(place, why)), Picture::default())
                 });
-                let Some(reason) = outcome else { continue };
-                picture.absent.insert(member.id.clone(), reason);
+                picture.survey.nodes.extend(part.survey.nodes);
+                picture.details.extend(part.details);
+                picture.is_busy |= part.is_busy;
+                picture.progress.extend(part.progress);
+                if let Some(reason) = absence {
+                    picture.absent.insert(member.id.clone(), reason);
+                    missing.push(member);
+                }
             }
+        }
+        for member in missing {
+            let place = format!("{}:{}", member.host, member.port);
             let slots = member.slots();
             let SeenNode { host, id, primary, .. } = member;
             picture.survey.missing.push(Missing { place, host, id, primary, slots, refusal: None });
@@ -123,14 +162,17 @@ impl Roster {
 
     /// Takes the members from the first node that still is the one that was known there.
     fn refresh(&mut self) {
-        for member in self.members.clone().into_iter().filter(has_address) {
-            let number = self.client.addresses.number(&member.host, member.port);
-            let view = self.client.link(number).and_then(|link| link.view()).unwrap_or_default();
-            if view.len() > 1 && view.iter().any(|node| node.myself && node.id == member.id) {
-                self.learn(view, &member.host);
-                return;
+        let known: Vec<SeenNode> =
+            self.members.iter().filter(|it| has_address(it)).cloned().collect();
+        let (first, others) = known.split_at(known.len().min(1));
+        for members in [first, others] {
+            let views = self.ask_each(&places(members), |_, link| link.view());
+            for (member, view) in members.iter().zip(views) {
+                let view = view.unwrap_or_default();
+                if view.len() > 1 && view.iter().any(|node| node.myself && node.id == member.id) {
+                    return self.learn(view, &member.host);
+                }
             }
-            self.client.disconnect(number);
         }
     }
 
@@ -142,62 +184,62 @@ impl Roster {
         }
         self.members = view;
     }
+}
 
-    /// Adds a member to the picture, or returns why it is absent.
-    fn ask(
-        &mut self,
-        number: usize,
-        member: &SeenNode,
-        picture: &mut Picture,
-    ) -> Result<Option<Reason>, LinkError> {
-        let link = self.client.link(number)?;
-        let info = link.call(&["INFO"])?.text().unwrap_or_default();
-        let is_set = |name| info_field(&info, name) == Some("1");
-        picture.is_busy |= is_set("loading") || is_set("master_sync_in_progress");
-        let count = |name| info_field(&info, name).and_then(|it| it.parse().ok()).unwrap_or(0);
-        for name in ["loading_loaded_bytes", "master_sync_read_bytes"] {
-            picture.progress.push((format!("{} {name}", member.id), count(name)));
-        }
-        if is_set("loading") {
-            return Ok(Some(Reason::Loading(link.place())));
-        }
-        let (mut status, seen) = survey::ask(link, &member.host, member.port)?;
-        if status.id != member.id {
-            return Ok(Some(Reason::NotJoined(link.place())));
-        }
-        // A user who may not read the limits must not pass for a node without them.
-        let name = "min-replicas-to-write";
-        let minimum = link.call(&["CONFIG", "GET", name])?.field(name).and_then(Reply::text);
-        status.sync_settings = survey::sync_settings(link)?;
-        let cluster = link.call(&["CLUSTER", "INFO"])?.text().unwrap_or_default();
-        let exports = migration::exports(link)?.unwrap_or_default();
-        let is_exporting = exports.iter().any(Migration::is_active);
-        picture.is_busy |= is_exporting;
-        for export in exports.iter().filter(|export| export.is_active()) {
-            let name = format!("{} {}", member.id, show_slots(&export.slots));
-            picture.progress.push((name, count("slot_migration_sent_bytes")));
-        }
-        for transfer in status.transfers.iter().filter(|it| it.kind != "backup") {
-            picture.is_busy = true;
-            if transfer.is_ok() {
-                picture
-                    .progress
-                    .push((format!("{} {}", transfer.node, transfer.kind), transfer.sent));
-            }
-        }
-        let details = Details {
-            port: member.port,
-            run_id: info_field(&info, "run_id").unwrap_or_default().to_owned(),
-            says_down: info_field(&cluster, "cluster_state") != Some("ok"),
-            moves_slots: is_exporting || status.has_open_slots,
-            min_replicas_to_write: minimum.and_then(|count| count.parse().ok()).unwrap_or(0),
-            ranges: seen.iter().filter(|it| it.myself).flat_map(|it| it.ranges.clone()).collect(),
-            seen,
-        };
-        picture.details.insert(status.id.clone(), details);
-        picture.survey.nodes.push(status);
-        Ok(None)
+/// Adds a member to the picture, or returns why it is absent.
+fn describe(
+    link: &mut Link,
+    member: &SeenNode,
+    picture: &mut Picture,
+) -> Result<Option<Reason>, LinkError> {
+    let info = link.call(&["INFO"])?.text().unwrap_or_default();
+    let is_set = |name| info_field(&info, name) == Some("1");
+    picture.is_busy |= is_set("loading") || is_set("master_sync_in_progress");
+    let count = |name| info_field(&info, name).and_then(|it| it.parse().ok()).unwrap_or(0);
+    for name in ["loading_loaded_bytes", "master_sync_read_bytes"] {
+        picture.progress.push((format!("{} {name}", member.id), count(name)));
     }
+    if is_set("loading") {
+        return Ok(Some(Reason::Loading(link.place())));
+    }
+    let (mut status, seen) = survey::ask(link, &member.host, member.port)?;
+    if status.id != member.id {
+        return Ok(Some(Reason::NotJoined(link.place())));
+    }
+    // A user who may not read the limits must not pass for a node without them.
+    let name = "min-replicas-to-write";
+    let minimum = link.call(&["CONFIG", "GET", name])?.field(name).and_then(Reply::text);
+    status.sync_settings = survey::sync_settings(link)?;
+    let cluster = link.call(&["CLUSTER", "INFO"])?.text().unwrap_or_default();
+    let exports = migration::exports(link)?.unwrap_or_default();
+    let is_exporting = exports.iter().any(Migration::is_active);
+    picture.is_busy |= is_exporting;
+    for export in exports.iter().filter(|export| export.is_active()) {
+        let name = format!("{} {}", member.id, show_slots(&export.slots));
+        picture.progress.push((name, count("slot_migration_sent_bytes")));
+    }
+    for transfer in status.transfers.iter().filter(|it| it.kind != "backup") {
+        picture.is_busy = true;
+        if transfer.is_ok() {
+            picture.progress.push((format!("{} {}", transfer.node, transfer.kind), transfer.sent));
+        }
+    }
+    let details = Details {
+        port: member.port,
+        run_id: info_field(&info, "run_id").unwrap_or_default().to_owned(),
+        says_down: info_field(&cluster, "cluster_state") != Some("ok"),
+        moves_slots: is_exporting || status.has_open_slots,
+        min_replicas_to_write: minimum.and_then(|count| count.parse().ok()).unwrap_or(0),
+        ranges: seen.iter().filter(|it| it.myself).flat_map(|it| it.ranges.clone()).collect(),
+        seen,
+    };
+    picture.details.insert(status.id.clone(), details);
+    picture.survey.nodes.push(status);
+    Ok(None)
+}
+
+fn places(members: &[SeenNode]) -> Vec<(String, u16)> {
+    members.iter().map(|member| (member.host.clone(), member.port)).collect()
 }
 
 fn has_address(member: &SeenNode) -> bool {

@@ -1,5 +1,7 @@
 //! Decides whether the cluster can spare a node. These are pure functions of one look.
 
+use std::collections::BTreeMap;
+
 use super::roster::Picture;
 use crate::autopilot::Autopilot;
 use crate::durability::Durability;
@@ -91,8 +93,9 @@ pub(super) fn check_calm(picture: &Picture) -> Result<(), Reason> {
         if details.moves_slots {
             return Err(Reason::MovingSlots(node.place.clone()));
         }
+        let view: BTreeMap<_, _> = details.seen.iter().map(|seen| (&seen.id, seen)).collect();
         for other in &picture.survey.nodes {
-            let seen = details.seen.iter().find(|seen| seen.id == other.id);
+            let seen = view.get(&other.id);
             let ranges = &picture.details[&other.id].ranges;
             if !seen.is_some_and(|it| it.linked && !it.failing && it.ranges == *ranges) {
                 return Err(Reason::StaleView(node.place.clone(), other.place.clone()));
@@ -106,18 +109,19 @@ pub(super) fn check_calm(picture: &Picture) -> Result<(), Reason> {
     Ok(())
 }
 
-/// Checks that the node's shard and the voters can spare it. For a primary, returns the replica
-/// that must take over first.
+/// Checks that the node's shard and the voters can spare it together with the other nodes of
+/// `group`, which are given by id. For a primary, returns the replica that must take over first.
 pub(super) fn check_spare<'a>(
     picture: &'a Picture,
     node: &NodeStatus,
+    group: &[String],
     when: When,
 ) -> Result<Option<&'a NodeStatus>, Reason> {
-    let heir = check_shard(picture, node, when)?;
+    let heir = check_shard(picture, node, group, when)?;
     let survey = &picture.survey;
     for electorate in survey.voting().electorates(survey) {
         // A primary's vote passes to its heir, unless the voters are named.
-        let stays = |other: &&NodeStatus| other.id != node.id || !electorate.is_named;
+        let stays = |other: &&NodeStatus| !electorate.is_named || !group.contains(&other.id);
         let left = electorate.count(survey.nodes.iter().filter(stays));
         if !electorate.is_majority(left) {
             return Err(Reason::NoMajority(left, electorate.ids.len()));
@@ -129,6 +133,7 @@ pub(super) fn check_spare<'a>(
 fn check_shard<'a>(
     picture: &'a Picture,
     node: &NodeStatus,
+    group: &[String],
     when: When,
 ) -> Result<Option<&'a NodeStatus>, Reason> {
     let Some(primary) = picture.node(node.primary_id()) else {
@@ -141,15 +146,17 @@ fn check_shard<'a>(
         return Err(Reason::NotInSync(primary.place.clone()));
     }
     let mut linked: Vec<&NodeStatus> = replicas(picture, primary).collect();
-    linked.retain(|it| it.id != node.id && (when == When::AtBest || has_caught_up(it, primary)));
+    linked.retain(|it| {
+        !group.contains(&it.id) && (when == When::AtBest || has_caught_up(it, primary))
+    });
     let mut in_sync = linked.clone();
     if durable(primary).is_some() {
         in_sync.retain(|it| is_eligible(it) && (when == When::AtBest || is_member(it, primary)));
     }
     let mut heir = None;
-    if node.id == primary.id {
+    if group.contains(&primary.id) {
         let best = in_sync.iter().filter(|it| !it.never_fails_over).max_by_key(|it| it.offset);
-        heir = Some(*best.ok_or_else(|| Reason::NoHeir(node.place.clone()))?);
+        heir = Some(*best.ok_or_else(|| Reason::NoHeir(primary.place.clone()))?);
     }
     let leader = heir.unwrap_or(primary);
     let promoted = usize::from(heir.is_some());
@@ -166,7 +173,7 @@ fn check_shard<'a>(
         let room = usize::try_from(settings.target - 1).unwrap_or(usize::MAX);
         require("min-sync-replicas", settings.minimum, (in_sync.len() - promoted).min(room))?;
     }
-    Ok(heir)
+    Ok(heir.filter(|_| node.id == primary.id))
 }
 
 /// Whether a node has all the data that its role calls for.
@@ -256,7 +263,8 @@ mod tests {
             change(&mut survey);
             let details = survey.nodes.iter().map(|it| (it.id.clone(), Default::default()));
             let picture = Picture { details: details.collect(), survey, ..Picture::default() };
-            let check = |when| check_spare(&picture, &picture.survey.nodes[0], when);
+            let check =
+                |when| check_spare(&picture, &picture.survey.nodes[0], &["0".to_owned()], when);
             match check(When::Now) {
                 Ok(heir) => assert!(expected.is_empty() && heir.is_some_and(|it| it.id == "3")),
                 Err(why) => assert!(!expected.is_empty() && why.to_string().contains(expected)),

@@ -204,6 +204,7 @@ impl<'a> Work<'a> {
         if knows(ends.0)? && knows(ends.1)? {
             let Some(why) = self.move_whole(ends, slots)? else { return Ok(()) };
             self.cx.warn(&format!("The slots move key by key, not as a whole: {why}"));
+            self.hand_over_empty(ends, slots)?;
         }
         for slot in slots.iter() {
             if self.cluster.nodes[ends.1].slots.contains(slot) {
@@ -212,6 +213,19 @@ impl<'a> Work<'a> {
             move_slot(self.cx, &mut self.cluster, ends, slot, MoveMode::Quiet)?;
             self.progress.add(self.cx, self.sizes[slot.index()]);
             self.cx.check_stop()?;
+        }
+        Ok(())
+    }
+
+    /// Moves the empty ones of these slots together, if the nodes allow it.
+    fn hand_over_empty(&mut self, ends: (usize, usize), slots: &SlotSet) -> Result<(), Error> {
+        let source = &self.cluster.nodes[ends.0];
+        let is_empty =
+            |slot: &Slot| self.sizes[slot.index()].keys == 0 && source.slots.contains(*slot);
+        let empty: SlotSet = slots.iter().filter(is_empty).collect();
+        if !empty.is_empty() && whole::migrate_with_login(self.cx, &mut self.cluster, ends, &empty)?
+        {
+            self.progress.add(self.cx, sum(&empty, self.sizes));
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Measures the size of each slot and the processor time of its commands.
+//! Collects the size and the load of each slot. Nodes that do not measure them are sampled.
 
 use std::thread::sleep;
 use std::time::Duration;
@@ -7,8 +7,10 @@ use tessera_client::Reply;
 use tessera_slot::{SLOT_COUNT, Slot, SlotSet};
 
 use super::super::nodes::{Cluster, Node};
+use crate::concurrent;
 use crate::ops::Error;
 use crate::size::{Size, slot_times};
+use crate::usage::NodeUsage;
 
 /// How many keys of a slot are asked for their size. The others are taken for as large.
 const SAMPLE: usize = 4;
@@ -23,20 +25,29 @@ fn request(words: &[&str]) -> Vec<Vec<u8>> {
 /// The size of each slot. Only those in `wanted` are measured.
 pub(crate) fn sizes(cluster: &mut Cluster, wanted: &SlotSet) -> Result<Vec<Size>, Error> {
     let mut sizes = vec![Size { slots: 1, ..Size::default() }; SLOT_COUNT];
-    for at in cluster.primaries() {
-        let node = &mut cluster.nodes[at];
-        let slots: Vec<Slot> = node.slots.iter().filter(|slot| wanted.contains(*slot)).collect();
-        let count = |slot: &Slot| request(&["CLUSTER", "COUNTKEYSINSLOT", &slot.to_string()]);
-        let counts = node.ask_all(&slots.iter().map(count).collect::<Vec<_>>())?;
-        let counts = counts.iter().map(|count| count.integer().unwrap_or(0).max(0) as u64);
-        let filled: Vec<(Slot, u64)> =
-            slots.into_iter().zip(counts).filter(|(_, keys)| *keys > 0).collect();
-        for ((slot, keys), size) in filled.iter().zip(key_sizes(node, &filled)?) {
-            let bytes = (size * *keys as f64) as u64;
-            sizes[slot.index()] = Size { slots: 1, keys: *keys, bytes };
+    let owners =
+        cluster.nodes.iter_mut().filter(|node| node.slots.iter().any(|it| wanted.contains(it)));
+    for found in concurrent::each(owners, |node| sizes_on(node, wanted)) {
+        for (slot, keys, bytes) in found? {
+            sizes[slot.index()] = Size { slots: 1, keys, bytes };
         }
     }
     Ok(sizes)
+}
+
+/// The keys and the bytes of a node's wanted slots that are not empty.
+fn sizes_on(node: &mut Node, wanted: &SlotSet) -> Result<Vec<(Slot, u64, u64)>, Error> {
+    let own = node.slots.combined(wanted, |own, wanted| own & wanted);
+    if let Some(usage) = NodeUsage::measure(node.link())? {
+        let slots = usage.slots.iter().filter(|figures| own.contains(figures.slot));
+        return Ok(slots.map(|it| (it.slot, it.keys, it.usage.bytes)).collect());
+    }
+    let count = |slot: Slot| request(&["CLUSTER", "COUNTKEYSINSLOT", &slot.to_string()]);
+    let counts = node.ask_all(&own.iter().map(count).collect::<Vec<_>>())?;
+    let counts = counts.iter().map(|count| count.integer().unwrap_or(0).max(0) as u64);
+    let filled: Vec<(Slot, u64)> = own.iter().zip(counts).filter(|(_, keys)| *keys > 0).collect();
+    let sizes = filled.iter().zip(key_sizes(node, &filled)?);
+    Ok(sizes.map(|(&(slot, keys), size)| (slot, keys, (size * keys as f64) as u64)).collect())
 }
 
 /// About how many bytes a key of each of these slots takes.
@@ -60,8 +71,28 @@ fn key_sizes(node: &mut Node, slots: &[(Slot, u64)]) -> Result<Vec<f64>, Error> 
     Ok(keys.into_iter().map(mean).collect())
 }
 
-/// The current load of each slot, in microseconds of processor time.
+/// The current load of each slot: its key accesses in a second, or its processor time if some
+/// primary does not count those.
 pub(super) fn load(cluster: &mut Cluster) -> Result<Vec<f64>, Error> {
+    let ask_all = |cluster: &mut Cluster, limit| -> Result<Option<Vec<NodeUsage>>, Error> {
+        let owners = cluster.nodes.iter_mut().filter(|node| !node.slots.is_empty());
+        let replies = concurrent::each(owners, |node| NodeUsage::ask(node.link(), limit));
+        Ok(replies.into_iter().collect::<Result<_, _>>()?)
+    };
+    if ask_all(cluster, Some(0))?.is_none() {
+        return processor_time(cluster);
+    }
+    // The load may have begun just now.
+    sleep(MEASURED);
+    let mut load = vec![0.0; SLOT_COUNT];
+    for figures in ask_all(cluster, None)?.iter().flatten().flat_map(|usage| &usage.slots) {
+        load[figures.slot.index()] += figures.usage.load as f64;
+    }
+    Ok(load)
+}
+
+/// The microseconds that the commands of each slot take in [`MEASURED`].
+fn processor_time(cluster: &mut Cluster) -> Result<Vec<f64>, Error> {
     let mut load = vec![0.0; SLOT_COUNT];
     for sign in [-1.0, 1.0] {
         for at in cluster.primaries() {

@@ -1,7 +1,7 @@
 //! `restart`, `resize` and `drain`: planned work on a cluster that keeps serving.
 
 use std::io;
-use std::process::Command;
+use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
 use tessera_admin::ops::Operator as _;
@@ -25,8 +25,13 @@ pub(super) fn restart(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Fa
         return Err(Failure::Blocked(why.to_owned()));
     };
     let mut tally = Tally::default();
-    let restart_node = &mut |target: &Target| execute(manager, program, target);
-    let outcome = maintain::restart(&mut open(manager, words)?, &mut tally, restart_node);
+    let restart_nodes = &mut |targets: &[Target]| {
+        let started: Vec<_> =
+            targets.iter().map(|target| start(manager, program, target)).collect();
+        started.into_iter().map(|child| finish(program, child?)).collect()
+    };
+    let unit = manager.options.unit;
+    let outcome = maintain::restart(&mut open(manager, words)?, unit, &mut tally, restart_nodes);
     let list = |all: &[String]| if all.is_empty() { "none".to_owned() } else { all.join(", ") };
     let Tally { restarted, remaining } = &tally;
     manager.report.borrow_mut().note("restarted", restarted.clone().into());
@@ -118,8 +123,8 @@ impl From<Error> for Failure {
     }
 }
 
-/// Runs the operator's program for one node, without a shell.
-fn execute(manager: &Manager, program: &str, target: &Target) -> io::Result<()> {
+/// Starts the operator's program for one node, without a shell.
+fn start(manager: &Manager, program: &str, target: &Target) -> io::Result<Child> {
     let Target { host, port, id, role } = target;
     // The host comes from the cluster, and a program such as ssh would take it for an option.
     if host.starts_with('-') {
@@ -135,9 +140,12 @@ fn execute(manager: &Manager, program: &str, target: &Target) -> io::Result<()> 
     if manager.wants_json() {
         command.stdout(io::stderr());
     }
-    match command.status() {
-        Ok(status) if status.success() => Ok(()),
-        Ok(status) => Err(io::Error::other(format!("{program} has ended with {status}"))),
-        Err(error) => Err(io::Error::other(format!("cannot run {program}: {error}"))),
+    command.spawn().map_err(|error| io::Error::other(format!("cannot run {program}: {error}")))
+}
+
+fn finish(program: &str, mut child: Child) -> io::Result<()> {
+    match child.wait()? {
+        status if status.success() => Ok(()),
+        status => Err(io::Error::other(format!("{program} has ended with {status}"))),
     }
 }

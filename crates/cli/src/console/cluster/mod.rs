@@ -211,7 +211,7 @@ static SUBCOMMANDS: &[Subcommand] = &[
         arity: 1,
         words: NODE,
         help: "Restart or upgrade all nodes through your program, one at a time, while the cluster \
-               can spare each. --exec, --cluster-timeout",
+               can spare each. --exec, --at-once, --cluster-timeout",
         run: maintain::restart,
     },
     Subcommand {

@@ -3,6 +3,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use tessera_admin::ops::maintain::Unit;
 use tessera_admin::ops::verify::CLIENTS_MAX;
 use tessera_admin::ops::{self, Share};
 use tessera_slot::SLOT_COUNT;
@@ -51,6 +52,8 @@ pub(crate) struct ClusterOptions {
     pub(crate) only_replicas: bool,
     /// The program that restarts one node.
     pub(crate) program: Option<String>,
+    /// The nodes that are restarted together.
+    pub(crate) unit: Unit,
     /// `drain` withdraws its request.
     pub(crate) cancels: bool,
     /// Ask nothing.
@@ -257,6 +260,20 @@ pub(crate) static CLUSTER: &[Choice] = &[
         "program",
         "restart: restarts the node whose host and port it gets as arguments",
         set!(options, value => options.cluster_options.program = Some(text(value))),
+    ),
+    value(
+        &["--at-once"],
+        "node|host|zone",
+        "restart: the nodes that are restarted together (node)",
+        |options, value| {
+            options.cluster_options.unit = match &value.to_ascii_lowercase()[..] {
+                b"node" => Unit::Node,
+                b"host" => Unit::Host,
+                b"zone" => Unit::Zone,
+                _ => return Err(UsageError::UnknownUnit),
+            };
+            Ok(())
+        },
     ),
     flag(
         &["--cancel"],

@@ -34,6 +34,7 @@ const USED_BY: &[(&str, &[&str])] = &[
     ("--keep", &["backup"]),
     ("--settings", &["restore"]),
     ("--exec", &["restart"]),
+    ("--at-once", &["restart"]),
     ("--cancel", &["drain"]),
     ("--duration", &["verify"]),
     ("--keys", &["verify"]),

@@ -1,5 +1,6 @@
 //! Autopilot and its tools, on real processes.
 
+mod balance;
 mod hosts;
 mod resize;
 pub(crate) mod restart;

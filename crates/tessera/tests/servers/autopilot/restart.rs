@@ -114,3 +114,29 @@ fn it_refuses_what_cannot_be_spared_and_stops_at_the_first_failure() {
     let outcome = roll(temp.path(), &hasty, |_, _| panic!("a node is down"));
     assert_fails(outcome, &[&format!("{} cannot be asked", asked[1])]);
 }
+
+#[test]
+fn the_nodes_of_a_host_restart_together() {
+    let temp = tempfile::tempdir().unwrap();
+    let more = "--cluster-node-timeout 15000";
+    let mut nodes = ["a", "a", "b", "b", "c", "c"].map(|host| start(&temp, host, more));
+    create("create", &nodes, 1);
+    let writer = Writer::start("b", &nodes.each_ref().map(|node| node.port));
+    writer.await_acknowledged(10);
+
+    // No node returns before the other one of its host is down.
+    let mut stopped = Vec::new();
+    let arguments = format!("{} --at-once host", place(&nodes[0]));
+    let (is_well, text) = roll(temp.path(), &arguments, |address, _| {
+        stop(&mut nodes, address);
+        stopped.push(nodes.iter().position(|node| node.port == address.port()).unwrap());
+        if let [one, other] = stopped[..] {
+            assert_eq!(one / 2, other / 2, "they share a host");
+            stopped.drain(..).for_each(|at| nodes[at].respawn_with(&[]));
+        }
+        true
+    });
+
+    assert!(is_well && text.contains("6 nodes were restarted"), "{text}");
+    assert_holds(nodes[0].port, &writer.stop());
+}
