@@ -24,7 +24,7 @@ pub struct LargeKey {
     pub name: Vec<u8>,
     /// Its database.
     pub db: u64,
-    /// Its memory; 0 if that is not known.
+    /// Its memory.
     pub bytes: u64,
 }
 
@@ -84,14 +84,6 @@ impl NodeUsage {
             return Ok(None);
         };
         usage.balances = setting(session, "cluster-balance")?.is_some_and(|value| value == "yes");
-        // A node remembers the largest keys only of large slots.
-        for figures in usage.slots.iter_mut().filter(|figures| figures.largest.is_empty()) {
-            let reply =
-                session.ask(&["CLUSTER", "GETKEYSINSLOT", &figures.slot.to_string(), "3"])?;
-            let names = reply.array().unwrap_or_default().iter().filter_map(Reply::bytes);
-            figures.largest =
-                names.map(|it| LargeKey { name: it.to_vec(), db: 0, bytes: 0 }).collect();
-        }
         Ok(Some(usage))
     }
 

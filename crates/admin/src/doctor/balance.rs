@@ -111,15 +111,13 @@ fn name(slot: &SlotFigures) -> String {
 }
 
 fn keys(slot: &SlotFigures) -> String {
-    let describe = |key: &LargeKey| match (key.bytes, key.db) {
-        (0, _) => format!("\"{}\"", text(&key.name)),
-        (bytes, 0) => format!("\"{}\" ({})", text(&key.name), size(bytes)),
-        (bytes, db) => format!("\"{}\" ({}, database {db})", text(&key.name), size(bytes)),
+    if slot.largest.is_empty() {
+        return String::new();
+    }
+    let describe = |key: &LargeKey| match key.db {
+        0 => format!("\"{}\" ({})", text(&key.name), size(key.bytes)),
+        db => format!("\"{}\" ({}, database {db})", text(&key.name), size(key.bytes)),
     };
     let list = slot.largest.iter().map(describe).collect::<Vec<_>>().join(", ");
-    match slot.largest.first() {
-        None => String::new(),
-        Some(key) if key.bytes == 0 => format!(". Among its keys are {list}"),
-        Some(_) => format!(". The largest of its {} key(s) are {list}", slot.keys),
-    }
+    format!(". The largest of its {} key(s) are {list}", slot.keys)
 }

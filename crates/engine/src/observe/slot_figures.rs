@@ -24,8 +24,10 @@ const WALK_EVERY: u64 = 5000;
 const BUCKETS: usize = 64;
 /// The assumed bytes of a key in a slot that has not been measured.
 const USUAL_KEY: u32 = 100;
-/// The largest keys are remembered for slots from this size on, with this much of their names.
+/// The largest keys are remembered for slots from this size or this load on.
 const LARGE_SLOT: u64 = 1 << 20;
+const BUSY_SLOT: f32 = 100.0;
+/// Their number in each slot, and the bytes that are kept of their names.
 const LARGEST_KEYS: usize = 3;
 const NAME_BYTES: usize = 128;
 
@@ -230,7 +232,7 @@ impl SlotSurveyor {
         figures.keys = figures.measured_keys;
         figures.usual_key =
             u32::try_from(others / keys.saturating_sub(1).max(1)).unwrap_or(u32::MAX);
-        if bytes >= LARGE_SLOT {
+        if bytes >= LARGE_SLOT || figures.load >= BUSY_SLOT {
             table.largest.insert(slot, largest);
         }
         true

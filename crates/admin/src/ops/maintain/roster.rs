@@ -113,12 +113,14 @@ impl Roster {
             let mut link = link.map_or_else(|| connector.open(host, *port), Ok)?;
             Ok((ask(at, &mut link)?, link))
         });
-        let keep = |(outcome, place): (Result<(T, Link), LinkError>, &(String, u16))| {
-            let (answer, link) = outcome?;
-            links.insert(place.clone(), link);
-            Ok(answer)
-        };
-        outcomes.into_iter().zip(places).map(keep).collect()
+        let mut answers = Vec::new();
+        for (outcome, place) in outcomes.into_iter().zip(places) {
+            answers.push(outcome.map(|(answer, link)| {
+                links.insert(place.clone(), link);
+                answer
+            }));
+        }
+        answers
     }
 
     /// Asks every member about itself.

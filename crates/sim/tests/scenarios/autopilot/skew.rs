@@ -31,7 +31,8 @@ pub(crate) fn peak(sim: &Simulation, figure: fn(SlotUsage) -> u64) -> (u64, u64)
 
 #[test]
 fn a_full_shard_and_a_busy_shard_are_relieved_once() {
-    let cases: [(_, fn(SlotUsage) -> u64); 2] = [
+    type Figure = fn(SlotUsage) -> u64;
+    let cases: [(SlotUsage, Figure); 2] = [
         (SlotUsage { bytes: 90 * MB, load: 0 }, |it| it.bytes),
         (SlotUsage { bytes: 20 * MB, load: 90_000 }, |it| it.load),
     ];
