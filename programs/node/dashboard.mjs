@@ -245,6 +245,20 @@ async function aRebalanceEvensTheSlots() {
   await until("three even shards", async () => (await even.count()) === 3);
 }
 
+async function hostsAndLoadAreShown() {
+  await card("Hosts").getByText(`${seed} primary`).waitFor();
+  await card("Hosts").getByText("is needed").waitFor();
+  await card("Hosts").getByText("No backup is recorded").waitFor();
+  await run("cluster", "backup", seed, `${scratch}/backup`);
+  await card("Hosts")
+    .getByText(/Last backup .* ago/)
+    .waitFor();
+  await send("setrange", "{hia}large", "3000000", "x");
+  await card("Shards")
+    .getByText(/^[23]\.?\d* MiB, .* accesses\/s$/)
+    .waitFor();
+}
+
 async function aLogoutLeavesNothing() {
   await button("Log out").click();
   await button("Log in").waitFor();
@@ -262,6 +276,33 @@ async function lossesAreAnnounced() {
   await health("Dashboard lost");
 }
 
+/** This step has a cluster of its own. */
+async function autopilotResizesAndDrains() {
+  const shape = ["--autopilot", "--masters", "3", "--replicas", "0"];
+  await start(["up", "--dir", `${scratch}/auto`, "--port", String(port), ...shape], "Ctrl-C");
+  await start(["dashboard", seed, "--listen", listen, "--allow-actions"], listen);
+  await page.goto(`http://${listen}/`);
+  await open("Actions");
+  await card("Remove a node").getByRole("combobox").selectOption({ index: 1 });
+  await card("Remove a node").getByRole("button").click();
+  await page.getByRole("dialog").getByText("Autopilot undoes this").waitFor();
+  await page.keyboard.press("Escape");
+
+  await card("Resize").getByLabel("Shards").fill("2");
+  await card("Resize").getByLabel("Replicas of each").fill("0");
+  await card("Resize").getByRole("button").click();
+  await runPlan();
+  const spare = card("Drain").getByRole("option", { name: /\(spare\)/ });
+  await spare.waitFor({ state: "attached" });
+  await card("Drain")
+    .getByRole("combobox")
+    .selectOption(await spare.getAttribute("value"));
+  await card("Drain").getByRole("button").click();
+  await runPlan();
+  await open("Overview");
+  await card("Autopilot").getByText("is drained").waitFor();
+}
+
 try {
   await start(["up", ...dir, "--port", String(port), "--password", PASSWORD], "Ctrl-C");
   await start(["dashboard", seed, "--listen", listen, "--allow-actions"], listen);
@@ -270,11 +311,13 @@ try {
     theKeyboardReachesTheSlots,
     scriptsStayText,
     theOtherViewsShowTheCluster,
+    hostsAndLoadAreShown,
     aKilledPrimaryIsReplaced,
     aFailoverAsksFirst,
     aRebalanceEvensTheSlots,
     aLogoutLeavesNothing,
     lossesAreAnnounced,
+    autopilotResizesAndDrains,
   ]) {
     const began = Date.now();
     await step();

@@ -106,10 +106,42 @@ function forms(overview) {
   ];
 }
 
+/** @param {Overview} overview */
+function autopilotForms(overview) {
+  if (!overview.autopilot) return [];
+  const { shards, replicas } = overview.autopilot;
+  /** @param {string} name @param {number} min @param {number} now */
+  const number = (name, min, now) =>
+    h("input", { name, type: "number", min, placeholder: `now ${now}`, required: true });
+  const nodes = [["", "Choose…"], ...nodeOptions(overview, () => true)];
+  return [
+    form(
+      "resize",
+      "Resize",
+      "Autopilot gives the cluster a new shape.",
+      (fields) => ({
+        kind: "resize",
+        shards: Number(fields.shards),
+        replicas: Number(fields.replicas),
+      }),
+      field("Shards", number("shards", 1, shards)),
+      field("Replicas of each", number("replicas", 0, replicas)),
+    ),
+    form(
+      "drain",
+      "Drain",
+      "Autopilot empties a node, so that it can be stopped.",
+      ({ node, cancel }) => ({ kind: "drain", node, cancel: !!cancel }),
+      field("Node to drain", select({ name: "node", required: true }, nodes)),
+      h("label.check", {}, h("input", { type: "checkbox", name: "cancel" }), "Cancel its drain"),
+    ),
+  ];
+}
+
 /** @type {View} */
 export const actionsView = {
   name: "actions",
   title: "Actions",
   live: true,
-  draw: (overview) => [notice(overview), ...forms(overview)],
+  draw: (overview) => [notice(overview), ...autopilotForms(overview), ...forms(overview)],
 };

@@ -98,6 +98,10 @@ export interface Overview {
   } | null;
   /** By first slot. Shards without slots come last, and each arbiter or spare is listed as one. */
   shards: Shard[];
+  /** The effect of losing each zone, and then each host. Nodes that are down count as lost. */
+  forecasts: Forecast[];
+  /** null: the nodes do not record backups. `age_seconds` is null if they know of none. */
+  backup: { age_seconds: number | null } | null;
   moving: { slots: string; from: string; to: string; state: string }[];
   transfers: Transfer[];
   /** Newest first, at most 100. */
@@ -123,7 +127,17 @@ export interface Transfer {
   state: "ok" | "slow" | "stalled";
 }
 
+export interface Forecast {
+  kind: "zone" | "host";
+  name: string;
+  survives: boolean;
+  problems: string[];
+}
+
 export interface Shard {
+  /** The bytes of its keys, and its key accesses in a second; null: they are not measured. */
+  bytes: number | null;
+  load: number | null;
   /** First and last slot of each range. */
   slots: [number, number][];
   /** The primary, then its replicas. */
@@ -138,6 +152,10 @@ export interface ClusterNode {
   state: "up" | "no answer" | "failed";
   version: string;
   zone: string;
+  /** Its `cluster-host-id`, or else its IP address. */
+  host: string;
+  /** The name that it announces; empty if it has none. */
+  hostname: string;
   /** In all databases. */
   keys: number;
   memory: number;
@@ -182,6 +200,8 @@ export interface Slots {
   keys: number[] | null;
   /** 16,384 times: microseconds of processor per second; null: no node measures it. */
   load: number[] | null;
+  /** In a second: processor time with `cluster-slot-stats-enabled`, and otherwise key accesses. */
+  load_unit: "usec" | "accesses";
   /** At most 20, most load first. `share` is in percent of all load. */
   hot: { slot: number; node: string; keys: number; load: number; share: number }[];
   gaps: Gap[];
@@ -279,6 +299,9 @@ export type Action =
   /** `address` is `host:port` of an empty node. Without `primary` it gets a share of the slots. */
   | { kind: "add"; address: string; primary?: string }
   | { kind: "remove"; node: string }
+  /** These two need autopilot. */
+  | { kind: "resize"; shards: number; replicas: number }
+  | { kind: "drain"; node: string; cancel?: boolean }
   | { kind: "backup" };
 
 /** POST /api/plan with an `Action`. It changes nothing, and may take seconds. */

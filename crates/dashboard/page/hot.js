@@ -5,7 +5,7 @@ import { post, Resource } from "./client.js";
 import { h, submitted } from "./dom.js";
 import * as format from "./format.js";
 import { showKey } from "./keys.js";
-import { Mosaic, NO_LOAD, slots, SLOTS_AGE_MS } from "./mosaic.js";
+import { describeLoad, Mosaic, NO_LOAD, slots, SLOTS_AGE_MS } from "./mosaic.js";
 import { bar, binary, card, empty, loaded, prose, select, table } from "./parts.js";
 
 const mosaic = new Mosaic("Load");
@@ -23,7 +23,7 @@ function slotTable({ hot, load }) {
       { title: "Slot", cell: (row) => String(row.slot) },
       { title: "Node", cell: (row) => row.node },
       { title: "Keys", kind: "number", cell: (row) => format.count(row.keys) },
-      { title: "Processor a second", kind: "number", cell: (row) => format.micros(row.load) },
+      { title: "Load", kind: "number", cell: (row) => describeLoad(row.load) },
       {
         title: "Share of all load",
         kind: "number",

@@ -13,6 +13,12 @@ export const slots = new Resource(() => get("slots"));
 export const SLOTS_AGE_MS = 5000;
 export const NO_LOAD = "No node measures load. `cluster-slot-stats-enabled yes` turns that on.";
 
+/** @param {number} load */
+export function describeLoad(load) {
+  if (slots.data?.load_unit === "usec") return `${format.micros(load)} of processor a second`;
+  return `${format.compact(load)} key accesses a second`;
+}
+
 /** With more shards the legend refers to the table. */
 const LEGEND_SHARDS = 8;
 
@@ -91,7 +97,7 @@ export class Mosaic {
       !isServed(shard) && "Not served",
       movingSlots(overview)[slot] === 1 && "Moving",
       keys && format.plural(keys[slot], "key"),
-      load && `${format.micros(load[slot])} of processor a second`,
+      load && describeLoad(load[slot]),
     ];
     const side = `${x < SIDE / 2 ? "right" : "left"} ${y < SIDE / 2 ? "below" : "above"}`;
     const text = lines.map((line) => line && h("div", {}, line));

@@ -4,6 +4,7 @@
 import { drawCharts, refreshCharts } from "./charts.js";
 import { h } from "./dom.js";
 import * as format from "./format.js";
+import { drawHosts } from "./hosts.js";
 import { Mosaic } from "./mosaic.js";
 import { bar, button, card, empty, Filter, gaps, prose, scrolling, status } from "./parts.js";
 import { isOn, propose } from "./run.js";
@@ -65,6 +66,8 @@ function shardRows(shard, voters) {
   const label = [
     h("span.tile", { css: { background: css(shardColour(number)) } }, String(number)),
     format.plural(slotCount(shard), "slot"),
+    shard.bytes !== null &&
+      h("div.muted", {}, `${format.bytes(shard.bytes)}, ${format.compact(shard.load)} accesses/s`),
   ];
   const head = h(
     "th",
@@ -104,7 +107,7 @@ function shards({ shards: all, gaps: missing, voting, standalone }) {
   const many = all.length > FEW_SHARDS;
   const rank = (/** @type {Shard} */ shard) => Number(many && shard.nodes.some(isTroubled));
   const matches = (/** @type {ClusterNode} */ node) =>
-    filter.matches(node.address, node.id, node.zone, node.state, node.version);
+    filter.matches(node.address, node.hostname, node.id, node.zone, node.state, node.version);
   const shown = all
     .filter((shard) => !many || shard.nodes.some(matches))
     .sort((a, b) => rank(b) - rank(a) || numberOf(a) - numberOf(b));
@@ -216,6 +219,7 @@ export const overviewView = {
       mosaic.draw(overview),
       autopilot(overview),
       transfers(overview),
+      drawHosts(overview),
       events(overview),
     ),
     h("div.column", {}, drawCharts(overview), shards(overview), findings(overview)),

@@ -3,6 +3,7 @@
 //! [`tessera_admin::ops`] does the work, on a thread and with the user's password. A plan keeps a
 //! hash of the cluster's layout, and does not run once that has changed. One action runs at a time.
 
+mod autopilot;
 mod failover;
 mod plan;
 
@@ -118,7 +119,10 @@ impl Actions {
             return Vec::new();
         }
         let backup = settings.backup_dir.as_ref().map(|_| "backup");
-        ["failover", "rebalance", "add", "remove"].into_iter().chain(backup).collect()
+        ["failover", "rebalance", "add", "remove", "resize", "drain"]
+            .into_iter()
+            .chain(backup)
+            .collect()
     }
 
     fn settings(&self) -> Result<&ActionSettings, Failure> {
@@ -213,6 +217,7 @@ fn carry_out(
             Ok(plan.apply(cx)?.expect_no_losses()?)
         }
         Work::AddReplica(new) => Ok(ops::members::add(cx, &entry, (new.host.clone(), new.port))?),
+        Work::Autopilot(request) => request.run(cx, &entry),
         Work::Backup(directory) => {
             let outcome = ops::backup::run(cx, &entry, directory);
             // This removes only the empty directory of a backup that has failed.

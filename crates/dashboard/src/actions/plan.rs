@@ -9,6 +9,7 @@ use tessera_admin::ops::{self, Context, Event, Operator, Options, Question, Shar
 use tessera_admin::protection::Protection;
 use tessera_admin::view::{SeenNode, parse_nodes, show_ranges};
 
+use super::autopilot::{self, Request};
 use crate::ActionSettings;
 use crate::failure::{Code, Failure};
 use crate::link::{Link, Place};
@@ -23,6 +24,7 @@ pub(super) enum Work {
     Change(Change),
     AddReplica(Place),
     Backup(PathBuf),
+    Autopilot(Request),
 }
 
 /// An action, as its user is asked to confirm it.
@@ -36,7 +38,7 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    fn new(title: String, steps: Vec<String>, work: Work) -> Plan {
+    pub(super) fn new(title: String, steps: Vec<String>, work: Work) -> Plan {
         Plan {
             title,
             steps,
@@ -93,7 +95,10 @@ impl<'a> Planner<'a> {
 
     pub(super) fn plan(&mut self, action: &Value) -> Result<Plan, Failure> {
         let kind = action["kind"].as_str();
+        let report = autopilot::ask(&mut self.link)?;
         let mut plan = match kind {
+            Some("resize") => self.resize(action, report.as_ref()),
+            Some("drain") => self.drain(action, report.as_ref()),
             Some("failover") => self.failover(action),
             Some("rebalance") => self.rebalance(action),
             Some("add") => self.add(action),
@@ -105,6 +110,9 @@ impl<'a> Planner<'a> {
             Some("backup") => self.backup(),
             _ => Err(Code::Invalid.because("There is no such action.")),
         }?;
+        if report.is_some() && !plan.steps.is_empty() {
+            plan.warnings.extend(kind.and_then(autopilot::conflict).map(str::to_owned));
+        }
         if matches!(kind, Some("add" | "remove")) {
             plan.warnings.extend(self.settings.members_warning.clone());
         }
@@ -112,7 +120,7 @@ impl<'a> Planner<'a> {
     }
 
     /// The member with this id, and its address for people.
-    fn node(&self, id: &Value) -> Result<(&SeenNode, String), Failure> {
+    pub(super) fn node(&self, id: &Value) -> Result<(&SeenNode, String), Failure> {
         let is_hex = |node: &&SeenNode| node.id.bytes().all(|byte| byte.is_ascii_hexdigit());
         let node = self.seen.iter().filter(is_hex).find(|node| *id == node.id);
         let node = node.ok_or_else(|| Code::Missing.because("The cluster has no such node."))?;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
+use tessera_admin::usage::NodeUsage;
 use tessera_client::Reply;
 use tessera_slot::SLOT_COUNT;
 
@@ -39,6 +40,8 @@ pub(crate) struct SlotCache {
 struct Counts {
     keys: Vec<(usize, u64)>,
     times: BTreeMap<usize, u64>,
+    /// Key accesses in a second, from a node that counts them but no times.
+    accesses: Option<Vec<(usize, u64)>>,
     /// The node has no CLUSTER SLOT-STATS.
     were_counted: bool,
 }
@@ -57,7 +60,8 @@ pub(crate) fn all(monitor: &Monitor) -> Result<Value, Failure> {
     let before = std::mem::take(&mut cache.times);
     let (mut keys, mut load, mut hot) = (vec![0; SLOT_COUNT], vec![0.0; SLOT_COUNT], Vec::new());
     let has_keys = !gathered.replies.is_empty();
-    let has_load = gathered.replies.iter().any(|(_, counts)| !counts.times.is_empty());
+    let has_times = gathered.replies.iter().any(|(_, counts)| !counts.times.is_empty());
+    let has_load = has_times || gathered.replies.iter().any(|it| it.1.accesses.is_some());
     let is_costly = gathered.replies.iter().any(|(_, counts)| counts.were_counted);
     for (member, counts) in gathered.replies {
         counts.keys.iter().for_each(|(slot, count)| keys[*slot] = *count);
@@ -66,6 +70,12 @@ pub(crate) fn all(monitor: &Monitor) -> Result<Value, Failure> {
             if let Some((then, seconds)) = then.zip(seconds).filter(|(then, _)| time > *then) {
                 load[*slot] = ((time - then) as f64 / seconds * 100.0).round() / 100.0;
                 hot.push((*slot, member));
+            }
+        }
+        for &(slot, accesses) in counts.accesses.iter().flatten() {
+            if !has_times && accesses > 0 {
+                load[slot] = accesses as f64;
+                hot.push((slot, member));
             }
         }
         cache.times.insert(member.id.clone(), counts.times);
@@ -80,6 +90,7 @@ pub(crate) fn all(monitor: &Monitor) -> Result<Value, Failure> {
         "hot": hot.collect::<Value>(),
         "keys": has_keys.then_some(keys),
         "load": has_load.then_some(load),
+        "load_unit": if has_times { "usec" } else { "accesses" },
         "gaps": gathered.gaps,
     });
     cache.reply =
@@ -98,6 +109,11 @@ fn count(link: &mut Link, member: &Member) -> Result<Counts, Failure> {
         let figure = |name| Some((slot as usize, number(figures.field(name)?)?));
         counts.keys.extend(figure("key-count"));
         counts.times.extend(figure("cpu-usec"));
+    }
+    if counts.times.is_empty() {
+        let slots = NodeUsage::ask(link, None)?.map(|usage| usage.slots);
+        counts.accesses =
+            slots.map(|all| all.iter().map(|it| (it.slot.index(), it.usage.load)).collect());
     }
     Ok(counts)
 }

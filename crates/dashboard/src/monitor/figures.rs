@@ -23,6 +23,10 @@ pub(super) struct Figures {
     pub(super) commands: f64,
     /// The microseconds that they take per second.
     pub(super) busy: f64,
+    /// The microseconds for which a reply waits for its commit; 0 if none has lately.
+    pub(super) commit_wait: f64,
+    /// The commit offset at the last look, and whether it has grown since the last sample.
+    committed: (u64, bool),
     /// The time of the last probe, in microseconds.
     pub(super) round_trip: u64,
     /// The totals of calls and microseconds, and when they were read.
@@ -39,6 +43,9 @@ impl Figures {
         self.clients = number("connected_clients") as u64;
         self.network = ["instantaneous_input_kbps", "instantaneous_output_kbps"]
             .map(|name| number(name) * 1024.0);
+        let offset = number("sync_commit_offset") as u64;
+        self.committed = (offset, self.committed.1 || offset > self.committed.0);
+        self.commit_wait = if self.committed.1 { number("sync_commit_latency_usec") } else { 0.0 };
     }
 
     /// Reads INFO commandstats. Totals that were reset give no rate.
@@ -51,6 +58,7 @@ impl Figures {
                 time = time.saturating_add(field(fields, "usec=").unwrap_or(0));
             }
         }
+        self.committed.1 = false;
         if let Some((then, old_calls, old_time)) = self.totals.replace((now, calls, time)) {
             let seconds = now.saturating_duration_since(then).as_secs_f64().max(0.001);
             self.commands = calls.saturating_sub(old_calls) as f64 / seconds;

@@ -25,9 +25,13 @@ impl History {
         };
         let commands = sum(|node, _| node.commands);
         let latency = sum(|node, _| node.busy).zip(commands.filter(|commands| *commands > 0.0));
+        let waiting =
+            sum(|node, is_primary| if is_primary { node.commands * node.commit_wait } else { 0.0 });
+        let served = sum(|node, is_primary| if is_primary { node.commands } else { 0.0 });
+        let commit_wait = waiting.unwrap_or(0.0) / served.unwrap_or(0.0).max(f64::MIN_POSITIVE);
         let sample = [
             commands,
-            latency.map(|(busy, commands)| busy / commands),
+            latency.map(|(busy, commands)| busy / commands + commit_wait),
             nodes.iter().map(|(node, _)| node.round_trip).max().map(|time| time as f64),
             sum(|node, _| node.memory as f64),
             sum(|node, _| node.network[0]),
@@ -56,6 +60,22 @@ impl History {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn the_latency_includes_the_wait_for_the_commit_while_there_are_writes() {
+        let mut history = History::default();
+        let mut node = Figures::default();
+        let start = std::time::Instant::now();
+        for (second, offset) in [(0, 0), (1, 500), (2, 500)] {
+            node.read_info(&format!(
+                "sync_commit_offset:{offset}\r\nsync_commit_latency_usec:900\r\n"
+            ));
+            let commands = format!("cmdstat_set:calls={second}0,usec={}\r\n", second * 20);
+            node.read_commands(&commands, start + std::time::Duration::from_secs(second));
+            history.add(second, &[(node, true), (node, false)]);
+        }
+        assert_eq!(history.json(0)["latency"], json!([902.0, 2.0]));
+    }
 
     #[test]
     fn it_keeps_an_hour_and_shows_a_lost_cluster_as_a_gap() {

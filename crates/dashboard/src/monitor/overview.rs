@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use tessera_admin::autopilot::Autopilot;
 use tessera_admin::doctor::{self, Finding};
 use tessera_admin::survey::{Missing, NodeStatus, Survey};
+use tessera_admin::survival::{self, Domain, Forecast};
 use tessera_admin::transfer;
 use tessera_admin::voting::Voting;
 use tessera_admin::watch::Scene;
@@ -29,7 +30,11 @@ pub(super) struct Picture<'a> {
 
 impl Picture<'_> {
     pub(super) fn json(&self) -> Value {
-        let findings = self.findings();
+        let replying = self.replying();
+        let findings = replying.as_ref().map(|survey| self.findings(survey)).unwrap_or_default();
+        let is_informed = |_: &&Survey| self.has_all_figures();
+        let forecasts = replying.iter().filter(is_informed).flat_map(survival::forecasts);
+        let forecasts: Vec<Forecast> = forecasts.collect();
         let (state, text) = self.health(&findings);
         let event = |(age, text): &(Duration, String)| json!({ "time": self.taken.saturating_sub(*age).as_millis() as u64, "text": text });
         let moving = self.scene.moving.iter();
@@ -49,6 +54,8 @@ impl Picture<'_> {
             "voting": voting.json(survey),
             "autopilot": survey.autopilot().map(Autopilot::json),
             "shards": self.shards(&voting),
+            "forecasts": forecasts.iter().map(Forecast::json).collect::<Value>(),
+            "backup": self.backup(),
             "moving": moving.collect::<Value>(),
             "transfers": transfer::json(survey, senders),
             "events": self.scene.events.iter().map(event).collect::<Value>(),
@@ -70,9 +77,10 @@ impl Picture<'_> {
         matches!(self.readings.get(&node.id), Some(Err(failure)) if failure.code == Code::Login)
     }
 
-    fn findings(&self) -> Vec<Finding> {
+    /// The survey with the silent nodes as missing ones; `None` if there is no cluster to judge.
+    fn replying(&self) -> Option<Survey> {
         if self.is_lost() || self.topology != Topology::Cluster {
-            return Vec::new();
+            return None;
         }
         let (up, down): (Vec<_>, Vec<_>) =
             self.scene.survey.nodes.iter().cloned().partition(|node| self.is_up(node));
@@ -81,12 +89,27 @@ impl Picture<'_> {
             let NodeStatus { place, host, id, replica_of, slots, .. } = node;
             Missing { place, host, id, primary: replica_of, slots, refusal }
         });
-        let survey = Survey::of(up, missing.collect(), self.agrees);
-        // Without INFO every replica seems to be cut off, and nothing seems to be saved.
-        if self.readings.values().flatten().any(|one| !one.figures.are_known) {
-            return doctor::examine_silence(&survey);
+        Some(Survey::of(up, missing.collect(), self.agrees))
+    }
+
+    /// Without INFO every replica seems to be cut off, and nothing seems to be saved.
+    fn has_all_figures(&self) -> bool {
+        self.readings.values().flatten().all(|one| one.figures.are_known)
+    }
+
+    fn findings(&self, survey: &Survey) -> Vec<Finding> {
+        if self.has_all_figures() {
+            doctor::examine(survey)
+        } else {
+            doctor::examine_silence(survey)
         }
-        doctor::examine(&survey)
+    }
+
+    /// The age of the last backup that any node knows of.
+    fn backup(&self) -> Option<Value> {
+        let nodes = self.scene.survey.nodes.iter().filter(|node| self.is_up(node));
+        let ages: Vec<Option<u64>> = nodes.filter_map(|node| node.checkup.backup_age()).collect();
+        (!ages.is_empty()).then(|| json!({ "age_seconds": ages.into_iter().flatten().min() }))
     }
 
     fn health(&self, findings: &[Finding]) -> (&'static str, String) {
@@ -138,7 +161,13 @@ impl Picture<'_> {
             let ranges = nodes[0].slots.ranges();
             let ranges = ranges.map(|range| json!([range.start.number(), range.end.number()]));
             let members = nodes.iter().map(|node| self.node(node, &nodes[0], voting));
-            json!({ "slots": ranges.collect::<Value>(), "nodes": members.collect::<Value>() })
+            let usage = nodes[0].usage.as_ref();
+            json!({
+                "slots": ranges.collect::<Value>(),
+                "bytes": usage.map(|usage| usage.bytes),
+                "load": usage.map(|usage| usage.total.load),
+                "nodes": members.collect::<Value>(),
+            })
         };
         shards.map(shard).collect()
     }
@@ -164,6 +193,8 @@ impl Picture<'_> {
             "state": self.scene.down.get(&node.id).unwrap_or(&"up"),
             "version": node.version,
             "zone": node.zone,
+            "host": Domain::Host.of(node),
+            "hostname": node.hostname,
             "keys": figures.map_or(node.keys, |figures| figures.keys as i64),
             "memory": node.memory,
             "memory_limit": node.memory_limit,

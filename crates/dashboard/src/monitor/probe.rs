@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use tessera_admin::autopilot::Autopilot;
 use tessera_admin::checkup::Checkup;
 use tessera_admin::transfer;
+use tessera_admin::usage::NodeUsage;
 use tessera_admin::view::SeenNode;
 use tessera_admin::voting::Voting;
 use tessera_admin::watch::Report;
@@ -189,6 +190,7 @@ impl Visit {
         if is_due(SAMPLE_EVERY) {
             let info = self.ask(&["INFO", "commandstats"])?.text().unwrap_or_default();
             self.reading.figures.read_commands(&info, Instant::now());
+            self.read_usage()?;
         }
         if is_due(EXAMINE_EVERY) {
             let is_primary = self.reading.report.status.replica_of.is_none();
@@ -201,6 +203,17 @@ impl Visit {
             self.reading.report.status.checkup = Checkup::ask(self, &status)?;
             self.reading.denied = denied;
         }
+        Ok(())
+    }
+
+    /// Reads a primary's bytes and load. The page is complete without the right to do so.
+    fn read_usage(&mut self) -> Result<(), Failure> {
+        let status = &self.reading.report.status;
+        let measures = !status.slots.is_empty() && status.version.starts_with("tessera");
+        let denied = self.reading.denied.take();
+        self.reading.report.status.usage =
+            if measures { NodeUsage::ask(self, Some(1))? } else { None };
+        self.reading.denied = denied;
         Ok(())
     }
 
@@ -223,6 +236,7 @@ impl Visit {
         let old = &mut self.reading.report.status;
         report.status.refusal = old.refusal.take().filter(|_| report.status.replica_of.is_none());
         report.status.sync_settings = old.sync_settings;
+        report.status.usage = old.usage.take().filter(|_| !report.status.slots.is_empty());
         report.status.checkup = std::mem::take(&mut old.checkup);
         self.reading.layout = layout_of(&report.seen);
         self.reading.seen = Arc::new(std::mem::take(&mut report.seen));
