@@ -3,9 +3,12 @@
 use crate::node::{Health, Node, ShardId, Stage, Support};
 use crate::slot_sets::{minus, union};
 use crate::table::Table;
-use crate::voters::Electorate;
+use crate::voters::{Electorate, VoterRule};
 use std::collections::BTreeSet;
 use tessera_slot::{Epoch, Millis, NodeId, SlotSet};
+
+/// A cluster of more nodes than this spares them work on shards in which they have no part.
+const LARGE: usize = 64;
 
 /// Every node that is known, this one included. Slots belong to at most one of them.
 #[derive(Clone, Debug)]
@@ -18,15 +21,19 @@ pub(crate) struct Nodes {
     /// The nodes that this one suspects: all others hear of them with each ping.
     suspected: BTreeSet<NodeId>,
     electorate: Electorate,
+    /// Counts the changes of the slots that each shard lists. 0: no slot has ever had an owner.
+    slots_revision: u64,
 }
 
 impl Nodes {
     pub(crate) fn new(me: Node) -> Nodes {
         let my_id = me.id;
         let (unproven, suspected) = (BTreeSet::new(), BTreeSet::new());
+        let slots_revision = u64::from(!me.slots.is_empty());
         let mut table = Table::default();
         table.insert(me);
-        Nodes { table, my_id, unproven, suspected, electorate: Electorate::default() }
+        let electorate = Electorate::default();
+        Nodes { table, my_id, unproven, suspected, electorate, slots_revision }
     }
 
     pub(crate) fn my_id(&self) -> NodeId {
@@ -57,6 +64,31 @@ impl Nodes {
 
     pub(crate) fn len(&self) -> usize {
         self.table.len()
+    }
+
+    pub(crate) fn is_large(&self) -> bool {
+        self.len() > LARGE
+    }
+
+    /// Whether this node has no vote in a large cluster. Other shards do not depend on it then.
+    pub(crate) fn is_bystander(&self) -> bool {
+        self.is_large()
+            && self.electorate.rule == VoterRule::Named
+            && !self.electorate.names(self.my_id)
+    }
+
+    /// Whether this node and another have no part in each other's shards.
+    pub(crate) fn is_unrelated(&self, other: &Node) -> bool {
+        self.is_bystander() && !self.electorate.names(other.id) && other.shard != self.me().shard
+    }
+
+    pub(crate) fn slots_revision(&self) -> u64 {
+        self.slots_revision
+    }
+
+    /// Whether any slot has an owner.
+    pub(crate) fn knows_slots(&self) -> bool {
+        self.slots_revision > 0 && self.iter().any(Node::serves_slots)
     }
 
     /// The least time between two runs of work that looks at all nodes, or tells them all, in
@@ -105,6 +137,7 @@ impl Nodes {
         if node.is_unproven() {
             self.unproven.insert(node.id);
         }
+        self.slots_revision += u64::from(!node.slots.is_empty());
         self.table.insert(node);
     }
 
@@ -147,6 +180,7 @@ impl Nodes {
     pub(crate) fn remove(&mut self, id: NodeId) -> Option<Node> {
         assert_ne!(id, self.my_id, "a node never removes itself");
         let node = self.table.remove(&id)?;
+        self.slots_revision += u64::from(!node.slots.is_empty());
         self.unproven.remove(&id);
         self.suspected.remove(&id);
         if node.in_handshake() {
@@ -178,6 +212,7 @@ impl Nodes {
 
     /// Gives slots to a node, taking them from their owners.
     pub(crate) fn assign(&mut self, slots: &SlotSet, to: Option<NodeId>) {
+        self.slots_revision += 1;
         for node in self.table.values_mut() {
             if Some(node.id) == to {
                 node.slots.replace(union(node.slots.set(), slots));
@@ -240,8 +275,9 @@ impl Nodes {
         let mine = self.me().is_replica_of(id).then_some(self.my_id);
         let mut changed = false;
         for id in [Some(id), mine].into_iter().flatten() {
-            if let Some(node) = self.get_mut(id).filter(|node| node.shard != shard) {
+            if let Some(node) = self.table.get_mut(&id).filter(|node| node.shard != shard) {
                 node.shard = shard;
+                self.slots_revision += u64::from(!node.slots.is_empty());
                 changed = true;
             }
         }

@@ -57,6 +57,11 @@ impl OwnedSlots {
         self.set().contains(slot)
     }
 
+    pub(crate) fn covers(&self, range: SlotRange) -> bool {
+        let found = self.ranges.get(self.ranges.partition_point(|own| own.end < range.end));
+        found.is_some_and(|own| own.start <= range.start)
+    }
+
     /// Whether any of these slots is among them. For all nodes together that costs a look at each
     /// slot, however many nodes there are.
     pub(crate) fn meets(&self, slots: &SlotSet) -> bool {

@@ -95,6 +95,8 @@ pub(crate) struct Autopilot {
     pub(crate) refusal: Option<String>,
     /// The slots that this node has been ordered to send.
     pub(crate) export: Option<Export>,
+    /// When its timers last ran.
+    pub(crate) ticked_at: Millis,
 }
 
 impl Autopilot {

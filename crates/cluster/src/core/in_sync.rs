@@ -67,6 +67,7 @@ impl Cluster {
             _ => None,
         });
         let mut leads = false;
+        let written = self.in_sync.slots_of(self.nodes.me().shard).cloned();
         for text in texts.take(2) {
             leads |= self.in_sync.take(sender, text, &self.nodes, &mut self.context);
         }
@@ -84,7 +85,7 @@ impl Cluster {
             let why = "its shard has restarted with less data";
             self.only_copy.mark(&SlotSet::FULL, why, &mut self.context);
         }
-        if self.has_entries() {
+        if self.in_sync.slots_of(self.nodes.me().shard) != written.as_ref() {
             self.note_undecided();
         }
         if leads {

@@ -110,6 +110,8 @@ pub struct Cluster {
     last_random_ping: Option<Millis>,
     /// When others were last told at once of a change by command.
     last_announcement: Option<Millis>,
+    /// When nodes.conf was last given to the driver.
+    saved_at: Millis,
 }
 
 impl Cluster {
@@ -164,6 +166,7 @@ impl Cluster {
             contested_until: Millis(0),
             last_random_ping: Some(now.mono),
             last_announcement: None,
+            saved_at: now.mono,
         };
         cluster.apply_own_config();
         cluster.in_sync.withdraw_acquire(cluster.nodes.me(), cluster.open.versions.table());
@@ -338,6 +341,9 @@ impl Cluster {
         };
         let save = self.context.take_save().map(|save| self.nodes_conf(save == Save::Durable));
         let save = save.map(|save| NodesConf { way, ..save });
+        if save.is_some() {
+            self.saved_at = self.context.now();
+        }
         self.context.close_batch(save);
         if cfg!(debug_assertions) {
             self.in_sync.validate(self.nodes.me());

@@ -34,12 +34,13 @@ impl Cluster {
                 let (me, knows_clients) = (self.nodes.me(), node.has_light_headers());
                 let mut extensions = gossip::extensions(me, &self.forgotten, now, knows_clients);
                 if node.has_durable_writes() {
-                    extensions.extend(self.in_sync.texts_for(node).map(Extension::InSync));
+                    let registers = self.in_sync.texts_for(node, &self.nodes);
+                    extensions.extend(registers.map(Extension::InSync));
                     extensions.push(self.status_for(node).to_extension());
                 }
-                extensions.extend(self.entries_for(node));
-                extensions.extend(self.announcement_for(node));
-                let id = node.id;
+                let (id, announcement) = (node.id, self.announcement_for(node));
+                extensions.extend(self.entries_for(id));
+                extensions.extend(announcement);
                 extensions.extend(self.settings_for(id));
                 extensions.extend(self.autopilot_for(id));
                 extensions

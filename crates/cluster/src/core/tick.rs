@@ -22,8 +22,11 @@ const SLOW_HANDSHAKE: u64 = 4;
 const UNCONFIRMED_PING_EVERY: u64 = 200;
 /// A named voter pings each primary this often, in milliseconds...
 const VOTER_PING_EVERY: u64 = 250;
-/// ...or after this many for each node of a large cluster.
+/// ...or after this many for each node of a large cluster. So do nodes that are unrelated.
 const PER_NODE: u64 = 25;
+/// A save at leisure follows the last save after this many milliseconds for each node, since the
+/// file grows with the cluster.
+const SAVE_PAUSE_PER_NODE: u64 = 10;
 
 impl Cluster {
     pub(super) fn tick(&mut self) {
@@ -46,6 +49,7 @@ impl Cluster {
         }
         let outcomes = self.ownership().take_overdue_update();
         self.act_on_claims(outcomes);
+        self.take_postponed_entries();
         self.ask_former_owners();
         if self.open.follow_demoted_targets(&self.nodes) {
             self.context.changed_durably();
@@ -60,13 +64,15 @@ impl Cluster {
         self.in_sync.end_dismissal(&self.nodes, now);
         self.tick_autopilot();
         self.tick_health();
-        self.in_sync.save_marks(&self.nodes, &mut self.context);
+        self.in_sync.save_marks(&mut self.context);
         self.in_sync.sweep(&self.nodes, &mut self.context);
         self.context.want(Step::Voters);
         self.context.want(Step::Settings);
         self.context.want(Step::InSync);
         self.context.want(Step::Election);
-        self.context.want(Step::Write);
+        if now.since(self.saved_at) >= SAVE_PAUSE_PER_NODE * self.nodes.len() as u64 {
+            self.context.want(Step::Write);
+        }
         // Silence is no event, and a node that hears no other must not serve.
         self.context.want(Step::State);
         if self.context.take_wanted(Step::LaterView) {
@@ -86,8 +92,8 @@ impl Cluster {
         let now = self.context.now();
         let shortest = self.shortest_ping_interval();
         let is_due = |node: &&Node| {
-            let is_old = node.heartbeat.pong_received.is_none_or(|pong| now.since(pong) > shortest);
-            is_old
+            let is_old = |age| age > shortest && age > self.least_ping_interval(node);
+            node.heartbeat.pong_received.is_none_or(|pong| is_old(now.since(pong)))
                 || node.has_failed()
                 || node.heartbeat.ping_sent.is_some()
                 || node.handshake.met_at.is_some()
@@ -176,13 +182,24 @@ impl Cluster {
         if node.handshake.is_unconfirmed {
             return UNCONFIRMED_PING_EVERY.min(self.shortest_ping_interval());
         }
+        let least = self.least_ping_interval(node);
         if node.serves_slots() && self.context.config().fast_failover {
-            return self.shortest_ping_interval();
+            return self.shortest_ping_interval().max(least);
         }
         let near = self.nodes.votes(node) || node.shard == self.nodes.me().shard;
         let config = self.context.config();
         let share = if config.fast_failover && near { 4 } else { 2 };
-        config.node_timeout / share
+        (config.node_timeout / share).max(least)
+    }
+
+    /// The voters find failures and announce them. Two unrelated nodes only make sure of their
+    /// link, so a node's pings do not grow with the cluster.
+    fn least_ping_interval(&self, node: &Node) -> u64 {
+        let is_sound = node.is_healthy() && node.address.ip.is_some();
+        match is_sound && self.nodes.is_unrelated(node) {
+            true => PER_NODE * self.nodes.len() as u64,
+            false => 0,
+        }
     }
 
     /// Named voters are few, so they can watch the primaries closely.

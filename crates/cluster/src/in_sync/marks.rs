@@ -11,12 +11,8 @@
 use super::{InSync, Record, Saved};
 use crate::context::Context;
 use crate::node::{Node, ShardId};
-use crate::nodes::Nodes;
 use crate::register::Ballot;
 use tessera_slot::{NodeId, Offset};
-
-/// Two saves of marks are this many milliseconds apart for each node of the cluster.
-const PER_NODE: u64 = 10;
 
 /// A commit offset of a shard. It counts while the record is of its ballot: an override may go on
 /// with less, and nodes with old disks may have used the same term for another history.
@@ -53,7 +49,7 @@ impl InSync {
     }
 
     fn is_witness(&self, node: NodeId, shard: ShardId) -> bool {
-        self.record_of(shard).is_some_and(|record| record.all_witnesses().any(|id| id == node))
+        self.record_of(shard).is_some_and(|record| record.has_witness(node))
     }
 
     /// The marks that a ping to this node carries.
@@ -82,11 +78,9 @@ impl InSync {
         }
     }
 
-    /// Has the marks saved, less often in a large cluster, whose nodes.conf is long.
-    pub(crate) fn save_marks(&mut self, nodes: &Nodes, context: &mut Context) {
-        let is_due = context.now().since(self.marks_saved_at) >= PER_NODE * nodes.len() as u64;
-        if is_due && std::mem::take(&mut self.has_unsaved_marks) {
-            self.marks_saved_at = context.now();
+    /// Has new marks saved at leisure.
+    pub(crate) fn save_marks(&mut self, context: &mut Context) {
+        if std::mem::take(&mut self.has_unsaved_marks) {
             context.save_lazily();
         }
     }

@@ -110,7 +110,6 @@ pub(crate) struct InSync {
     peers: Vec<ShardPeer>,
     marks: BTreeMap<ShardId, CommitMark>,
     has_unsaved_marks: bool,
-    marks_saved_at: Millis,
     restart: Option<Restart>,
     /// This node's last reign began with the data of its files.
     leads_after_restart: bool,
@@ -138,7 +137,6 @@ impl InSync {
             peers: Vec::new(),
             marks: saved.marks,
             has_unsaved_marks: false,
-            marks_saved_at: now,
             restart: None,
             leads_after_restart: false,
             loads: saved.loads,
@@ -214,9 +212,19 @@ impl InSync {
         }
     }
 
-    /// The registers that a ping to this node carries.
-    pub(crate) fn texts_for(&self, receiver: &Node) -> impl Iterator<Item = String> {
-        let shards = [Some(self.shard), (receiver.shard != self.shard).then_some(receiver.shard)];
+    /// The registers that a ping to this node carries. An unrelated node only needs to see that
+    /// this one leads its shard.
+    pub(crate) fn texts_for(&self, receiver: &Node, nodes: &Nodes) -> impl Iterator<Item = String> {
+        // The witnesses follow the voters only after a while.
+        let may_witness = |node: NodeId, shard: ShardId| {
+            let register = self.registers.get(&shard);
+            register.is_some_and(|it| it.record.as_ref().is_none_or(|it| it.has_witness(node)))
+        };
+        let is_related = !nodes.is_unrelated(receiver)
+            || may_witness(nodes.my_id(), receiver.shard)
+            || may_witness(receiver.id, self.shard);
+        let own = (is_related || nodes.me().is_primary()).then_some(self.shard);
+        let shards = [own, (is_related && receiver.shard != self.shard).then_some(receiver.shard)];
         shards.into_iter().flatten().filter_map(|shard| {
             let register = self.registers.get(&shard)?;
             let text = register.to_text(shard.0);
@@ -260,7 +268,7 @@ impl InSync {
         };
         let leads = mine.active().is_some_and(leads);
         // The reply of a witness is a promise. A shard without a record may ask any voter.
-        let is_witness = |record: &Record| record.all_witnesses().any(|id| id == nodes.my_id());
+        let is_witness = |record: &Record| record.has_witness(nodes.my_id());
         let is_first = mine.active().is_none() && mine.slots().is_none();
         let is_promise = is_first || mine.record.as_ref().is_some_and(is_witness);
         match (has_changed, is_promise || shard == self.shard) {

@@ -32,9 +32,6 @@ use tessera_slot::{Epoch, NodeId, SlotSet};
 /// How long a node may take to say itself what others have said of it, in milliseconds.
 const CONFIRM_TIMEOUT: u64 = 1000;
 
-/// A cluster of more nodes than this collects news of newcomers until the next tick.
-const LARGE: usize = 64;
-
 /// The consequence of a claim.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum Outcome {
@@ -112,14 +109,21 @@ impl Ownership<'_> {
         outcomes
     }
 
-    /// Notes a change by `note`, unless it can wait. A newcomer's first epoch, slots and role
-    /// replace nothing, and its pings repeat them. A large cluster that forms would otherwise make
-    /// each node build its view and its file anew for each other node.
-    fn note_change(&mut self, of_newcomer: bool, note: fn(&mut Context)) {
-        match of_newcomer && self.nodes.len() > LARGE {
+    /// Notes a change by `note`, unless it can wait. In a large cluster each node would otherwise
+    /// build its view and its file anew for each other node that joins, fails over or gets slots.
+    ///
+    /// A newcomer's epochs, slots and role can wait, since they replace nothing and its pings
+    /// repeat them. So can the news of a shard to which this node has promised nothing.
+    fn note_change(&mut self, can_wait: bool, note: fn(&mut Context)) {
+        match can_wait && self.nodes.is_large() {
             true => self.context.learned(),
             false => note(self.context),
         }
+    }
+
+    /// Whether this node is in another shard than that one, and has no vote in its elections.
+    fn is_bystander_of(&self, id: NodeId) -> bool {
+        self.nodes.is_bystander() && !self.nodes.same_shard(id, self.nodes.my_id())
     }
 
     fn take_replica_role(&mut self, sender: NodeId, claimed: NodeId, epoch: Epoch) -> Vec<Outcome> {
@@ -129,6 +133,7 @@ impl Ownership<'_> {
             && node.primary().is_none()
             && !node.failover.had_replicas
             && claimed != self.nodes.my_id();
+        let can_wait = is_newcomer || self.is_bystander_of(sender) && self.is_bystander_of(claimed);
         // A node that has not announced its role yet may have been given slots by a command.
         if !node.is_replica() {
             match known_primary.filter(|primary| self.nodes.same_shard(*primary, sender)) {
@@ -141,7 +146,7 @@ impl Ownership<'_> {
                 _ => {}
             }
             self.release_all_slots(sender);
-            self.note_change(is_newcomer, Context::changed);
+            self.note_change(can_wait, Context::changed);
         }
         let own_shard = self.nodes.me().shard;
         let new_role = Role::Replica { of: known_primary };
@@ -149,7 +154,7 @@ impl Ownership<'_> {
         let keeps = matches!(node.role, Role::Replica { of: Some(_) }) && known_primary.is_none();
         if node.role != new_role && !keeps {
             node.role = new_role;
-            self.note_change(is_newcomer, Context::changed);
+            self.note_change(can_wait, Context::changed);
             if let Some(primary) = known_primary {
                 self.joined_shard(sender, primary);
             }
@@ -227,7 +232,7 @@ impl Ownership<'_> {
         node.config_epoch = epoch;
         self.epochs.see(epoch, self.context);
         self.make_primary(owner);
-        self.context.changed_durably();
+        self.note_change(self.is_bystander_of(owner), Context::changed_durably);
         let mut outcomes = self.outdo(owner, epoch);
         let claim = Claim { epoch, slots, has_replaced_me: false, may_be_provisional: true };
         outcomes.extend(self.take_slots(owner, claim));
@@ -271,7 +276,7 @@ impl Ownership<'_> {
         }
         match is_new {
             true => self.context.learned(),
-            false => self.context.changed(),
+            false => self.note_change(self.is_bystander_of(id), Context::changed),
         }
     }
 
@@ -288,7 +293,7 @@ impl Ownership<'_> {
             && epoch > node.config_epoch
         {
             node.config_epoch = epoch;
-            self.context.changed_durably();
+            self.note_change(self.is_bystander_of(primary), Context::changed_durably);
         }
     }
 
@@ -451,14 +456,17 @@ impl Ownership<'_> {
     pub(crate) fn take_epochs(&mut self, sender: NodeId, header: &Header) {
         let Some(node) = self.nodes.get_mut(sender) else { return };
         let is_claim = header.primary.is_none() && header.config_epoch > node.config_epoch;
-        let is_newcomer = node.config_epoch == Epoch(0) && node.slots.is_empty();
+        let has_no_slots = node.slots.is_empty();
         node.reported.current_epoch = header.current_epoch;
         if is_claim {
             node.config_epoch = header.config_epoch;
         }
         self.epochs.see(header.current_epoch.max(header.config_epoch), self.context);
         if is_claim {
-            self.note_change(is_newcomer, Context::changed_durably);
+            self.note_change(
+                has_no_slots || self.is_bystander_of(sender),
+                Context::changed_durably,
+            );
         }
     }
 }

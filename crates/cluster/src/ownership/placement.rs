@@ -40,23 +40,46 @@ impl Ownership<'_> {
 
     /// Moves the slots that are listed outside their shard.
     pub(crate) fn place(&mut self) {
-        if self.open.versions.by_shard().is_empty() {
+        let revision = Some(self.nodes.slots_revision());
+        if self.open.versions.placed_at == revision {
+            debug_assert!(self.misplaced().is_empty(), "a change of slots has not been counted");
             return;
         }
-        let mut misplaced = self.open.versions.by_shard().clone();
-        for node in self.nodes.iter().filter(|node| !node.slots.is_empty()) {
-            if let Some(slots) = misplaced.get_mut(&node.shard) {
-                *slots = minus(slots, node.slots.set());
-            }
-        }
-        for (shard, slots) in misplaced.iter().filter(|(_, slots)| !slots.is_empty()) {
-            let primary = primary_of(self.nodes, *shard).map(|node| node.id);
-            if primary.is_some() || self.nodes.iter().any(|node| node.slots.meets(slots)) {
-                self.nodes.assign(slots, primary);
-                self.open.changed_hands(slots);
+        let misplaced = self.misplaced();
+        self.open.versions.placed_at = revision.filter(|_| misplaced.is_empty());
+        for (shard, slots) in misplaced {
+            let primary = primary_of(self.nodes, shard).map(|node| node.id);
+            if primary.is_some() || self.nodes.iter().any(|node| node.slots.meets(&slots)) {
+                self.nodes.assign(&slots, primary);
+                self.open.changed_hands(&slots);
                 self.context.changed();
             }
         }
+    }
+
+    /// The slots of each shard that none of its nodes lists.
+    fn misplaced(&self) -> Vec<(ShardId, SlotSet)> {
+        let by_shard = self.open.versions.by_shard();
+        if by_shard.is_empty() {
+            return Vec::new();
+        }
+        let owners = self.nodes.iter().filter(|node| !node.slots.is_empty());
+        let mut owners: Vec<(ShardId, &Node)> = owners.map(|node| (node.shard, node)).collect();
+        owners.sort_unstable_by_key(|(shard, _)| *shard);
+        let mut misplaced = Vec::new();
+        for (shard, ranges) in by_shard {
+            let first = owners.partition_point(|(other, _)| other < shard);
+            let own = || owners[first..].iter().take_while(|(other, _)| other == shard);
+            if own().any(|(_, node)| ranges.iter().all(|range| node.slots.covers(*range))) {
+                continue;
+            }
+            let slots = ranges.iter().copied().collect();
+            let slots = own().fold(slots, |left, (_, node)| minus(&left, node.slots.set()));
+            if !slots.is_empty() {
+                misplaced.push((*shard, slots));
+            }
+        }
+        misplaced
     }
 
     /// A node's claim, corrected by the entries. It neither takes a slot from another shard nor
@@ -74,7 +97,7 @@ impl Ownership<'_> {
         if node.shard != self.nodes.me().shard {
             fixed = union(&fixed, &self.open.undecided.proposed);
         }
-        let mut of_shard = versions.by_shard().get(&node.shard).cloned().unwrap_or_default();
+        let mut of_shard = versions.listed_at(node.shard);
         if !is_shard_sure {
             of_shard = common(&of_shard, claimed);
         }

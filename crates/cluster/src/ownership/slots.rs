@@ -110,7 +110,8 @@ impl Ownership<'_> {
         if !taken.all.is_empty() {
             self.nodes.assign(&taken.all, Some(sender));
             self.open.changed_hands(&taken.all);
-            self.note_change(taken.all == unowned, Context::changed_durably);
+            let is_elsewhere = taken.of_my_shard.is_empty() && self.is_bystander_of(sender);
+            self.note_change(taken.all == unowned || is_elsewhere, Context::changed_durably);
         }
         taken
     }
@@ -260,7 +261,7 @@ impl Ownership<'_> {
         let Some(node) = self.nodes.get(id).filter(|node| !node.slots.is_empty()) else { return };
         let (lost, slots) = (node.slots.len(), node.slots.set().clone());
         self.nodes.assign(&slots, None);
-        self.context.changed_durably();
+        self.note_change(self.is_bystander_of(id), Context::changed_durably);
         let name = self.nodes.name_of(id);
         let text =
             format!("Node {name} is no longer primary; removed all {lost} slot(s) it used to own");

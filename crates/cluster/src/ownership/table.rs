@@ -9,11 +9,22 @@
 use super::entry::{Entry, Owner};
 use crate::slot_sets::{self, parse_bounds};
 use std::collections::BTreeMap;
+use std::fmt::Write;
 use tessera_slot::{SLOT_COUNT, Slot, SlotRange, SlotSet};
 
 /// Maximal ranges of slots with one entry, in ascending order.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct SlotTable(Vec<(SlotRange, Entry)>);
+
+/// Skips the runs before a slot, and continues as [`SlotTable::run_from`].
+fn advance_to(runs: &mut &[(SlotRange, Entry)], slot: Slot) -> (Slot, Option<Entry>) {
+    *runs = &runs[runs.iter().take_while(|(range, _)| range.end < slot).count()..];
+    match runs.first() {
+        Some((range, entry)) if range.start <= slot => (range.end, Some(*entry)),
+        Some((range, _)) => (Slot::from_low_bits(range.start.number() - 1), None),
+        None => (Slot::MAX, None),
+    }
+}
 
 impl SlotTable {
     pub(crate) fn is_empty(&self) -> bool {
@@ -36,11 +47,7 @@ impl SlotTable {
 
     /// The entry of a slot, and the last slot up to which it stays the same.
     fn run_from(&self, slot: Slot) -> (Slot, Option<Entry>) {
-        match self.0.get(self.0.partition_point(|(range, _)| range.end < slot)) {
-            Some((range, entry)) if range.start <= slot => (range.end, Some(*entry)),
-            Some((range, _)) => (Slot::from_low_bits(range.start.number() - 1), None),
-            None => (Slot::MAX, None),
-        }
+        advance_to(&mut &self.0[self.0.partition_point(|(range, _)| range.end < slot)..], slot)
     }
 
     fn push(&mut self, range: SlotRange, entry: Entry) {
@@ -53,7 +60,7 @@ impl SlotTable {
     }
 
     /// Appends entries for a range. `run_from` is as [`SlotTable::run_from`].
-    fn fill(&mut self, range: SlotRange, run_from: impl Fn(Slot) -> (Slot, Option<Entry>)) {
+    fn fill(&mut self, range: SlotRange, mut run_from: impl FnMut(Slot) -> (Slot, Option<Entry>)) {
         let mut next = Some(range.start);
         while let Some(start) = next.filter(|slot| *slot <= range.end) {
             let (end, entry) = run_from(start);
@@ -87,9 +94,10 @@ impl SlotTable {
         choose: impl Fn(Option<Entry>, Option<Entry>) -> Option<Entry>,
     ) -> SlotTable {
         let mut table = SlotTable::default();
+        let (mut our_runs, mut their_runs) = (&self.0[..], &other.0[..]);
         table.fill(SlotRange { start: Slot::MIN, end: Slot::MAX }, |slot| {
-            let (our_end, ours) = self.run_from(slot);
-            let (their_end, theirs) = other.run_from(slot);
+            let (our_end, ours) = advance_to(&mut our_runs, slot);
+            let (their_end, theirs) = advance_to(&mut their_runs, slot);
             (our_end.min(their_end), choose(ours, theirs))
         });
         table
@@ -101,14 +109,21 @@ impl SlotTable {
 
     /// The entries that are higher than those of another table.
     pub(crate) fn newer_than(&self, other: &SlotTable) -> SlotTable {
-        self.zip(other, |ours, theirs| if ours > theirs { ours } else { None })
+        let mut table = SlotTable::default();
+        for (range, ours) in self.iter() {
+            table.fill(range, |slot| {
+                let (end, theirs) = other.run_from(slot);
+                (end, (Some(ours) > theirs).then_some(ours))
+            });
+        }
+        table
     }
 
     pub(crate) fn to_text(&self) -> String {
         let mut texts = BTreeMap::new();
         for (range, entry) in self.iter() {
             let text = texts.entry(entry).or_insert_with(|| entry.to_string());
-            text.push_str(&format!(":{range}"));
+            write!(text, ":{range}").expect("a string has room");
         }
         texts.into_values().collect::<Vec<_>>().join("+")
     }

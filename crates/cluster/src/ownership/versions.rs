@@ -5,7 +5,7 @@ use crate::node::ShardId;
 use crate::slot_sets::union;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
-use tessera_slot::SlotSet;
+use tessera_slot::{SlotRange, SlotSet};
 
 /// The committed entries, with the sets that each packet is checked against.
 #[derive(Clone, Debug, Default)]
@@ -14,7 +14,9 @@ pub(crate) struct Versions {
     digest: u64,
     /// The slots whose entry is binding, in total and by the shard that lists them.
     binding: SlotSet,
-    by_shard: BTreeMap<ShardId, SlotSet>,
+    by_shard: BTreeMap<ShardId, Vec<SlotRange>>,
+    /// The revision of the node table that was last found to list every slot in its shard.
+    pub(super) placed_at: Option<u64>,
 }
 
 impl Versions {
@@ -24,8 +26,7 @@ impl Versions {
             return versions;
         }
         for (range, entry) in table.iter().filter(|(_, entry)| entry.owner.is_binding()) {
-            let listed = versions.by_shard.entry(entry.owner.listed_at()).or_default();
-            listed.insert_range(range);
+            versions.by_shard.entry(entry.owner.listed_at()).or_default().push(range);
             versions.binding.insert_range(range);
         }
         let hash = Sha256::digest(table.to_text());
@@ -47,8 +48,13 @@ impl Versions {
         &self.binding
     }
 
-    pub(crate) fn by_shard(&self) -> &BTreeMap<ShardId, SlotSet> {
+    pub(crate) fn by_shard(&self) -> &BTreeMap<ShardId, Vec<SlotRange>> {
         &self.by_shard
+    }
+
+    /// The slots that a shard lists by their entries.
+    pub(crate) fn listed_at(&self, shard: ShardId) -> SlotSet {
+        self.by_shard.get(&shard).into_iter().flatten().copied().collect()
     }
 }
 

@@ -16,12 +16,15 @@ mod tests;
 
 pub(crate) use cluster_wide::ClusterRegister;
 use std::collections::BTreeSet;
+use std::fmt::{self, Write};
 use tessera_slot::NodeId;
 
 /// The most witnesses of a register. A majority of so many survives three failures.
 pub(crate) const MOST_WITNESSES: usize = 7;
 /// The highest term or version that is read. Counting on from there cannot overflow.
 const HIGHEST: u64 = 1 << 62;
+/// The bytes of a register with seven witnesses and three members.
+const USUAL_TEXT: usize = 640;
 
 /// A node's bid to write records. The name breaks ties, so no two nodes have the same ballot.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
@@ -63,6 +66,10 @@ impl<C> Record<C> {
         self.witnesses.iter().chain(&self.joining).copied()
     }
 
+    pub(crate) fn has_witness(&self, node: NodeId) -> bool {
+        self.all_witnesses().any(|witness| witness == node)
+    }
+
     pub(crate) fn is_quorum(&self, nodes: &BTreeSet<NodeId>) -> bool {
         is_majority(&self.witnesses, nodes)
             && (self.joining.is_empty() || is_majority(&self.joining, nodes))
@@ -80,7 +87,7 @@ impl<C> Record<C> {
 
     /// Takes out a witness that an operator has removed from the cluster. True if it was one.
     pub(crate) fn forget(&mut self, node: NodeId) -> bool {
-        let was_witness = self.all_witnesses().any(|witness| witness == node);
+        let was_witness = self.has_witness(node);
         self.witnesses.retain(|witness| *witness != node);
         self.joining.retain(|witness| *witness != node);
         if self.witnesses.is_empty() {
@@ -135,13 +142,24 @@ impl<C: Content> Register<C> {
     }
 
     pub(crate) fn to_text(&self, name: NodeId) -> String {
-        let head = format!("{name}/{}/{}", self.promised.term, self.promised.node);
+        let mut text = String::with_capacity(USUAL_TEXT);
+        self.write(name, &mut text).expect("a string has room");
+        text
+    }
+
+    fn write(&self, name: NodeId, out: &mut String) -> fmt::Result {
+        write!(out, "{name}/{}/{}", self.promised.term, self.promised.node)?;
         let Some(Record { ballot, version, content, witnesses, joining }) = &self.record else {
-            return head;
+            return Ok(());
         };
-        let content = content.to_text();
-        let [witnesses, joining] = [witnesses, joining].map(|ids| join(ids, NodeId::to_string));
-        format!("{head}/{}/{}/{version}/{content}/{witnesses}/{joining}", ballot.term, ballot.node)
+        write!(out, "/{}/{}/{version}/{}", ballot.term, ballot.node, content.to_text())?;
+        for ids in [witnesses, joining] {
+            out.push('/');
+            for (at, id) in ids.iter().enumerate() {
+                write!(out, "{}{id}", if at > 0 { "+" } else { "" })?;
+            }
+        }
+        Ok(())
     }
 
     /// Reads [`Register::to_text`]; `None` if it is malformed.

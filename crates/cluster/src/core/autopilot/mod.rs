@@ -19,7 +19,7 @@ use super::{Cluster, CommandError};
 use crate::autopilot::Record;
 use crate::autopilot::message::{Message, Poll, Regard, Standing};
 use crate::bus::{Extension, PingKind};
-use crate::node::{Node, ShardId, Support};
+use crate::node::{ShardId, Support};
 use crate::settings::OWN_TICKET;
 use crate::{LogLevel, Unreadable, VoterRule};
 use std::collections::BTreeSet;
@@ -39,7 +39,7 @@ impl Cluster {
     }
 
     fn standing(&self) -> Standing {
-        let knows_slots = self.nodes.iter().any(Node::serves_slots);
+        let knows_slots = self.nodes.knows_slots();
         let has_data = self.autopilot.data.has_keys == Some(true) || self.lost_data.awaits_files();
         let invites = self.is_autopilot_on() && self.nodes.members().nth(1).is_some();
         Standing {
@@ -114,12 +114,19 @@ impl Cluster {
     }
 
     pub(super) fn tick_autopilot(&mut self) {
+        // This looks at all nodes several times, and only a voter can become the leader.
+        let now = self.context.now();
+        let is_due = now.since(self.autopilot.ticked_at) >= 5 * self.nodes.pace();
+        if self.nodes.is_bystander() && !is_due {
+            return;
+        }
+        self.autopilot.ticked_at = now;
         if self.is_autopilot_on() || self.voters.cluster_id.is_some() {
             self.follow_record();
         }
         self.autopilot.peers.retain(|id, _| self.nodes.get(*id).is_some());
         self.autopilot.unreadable_peers.retain(|id| self.nodes.get(*id).is_some());
-        if !self.is_autopilot_on() || self.pause().is_some() {
+        if self.autopilot.export.is_some() && (!self.is_autopilot_on() || self.pause().is_some()) {
             self.autopilot.export = None;
         }
         if self.is_autopilot_on() {

@@ -6,6 +6,7 @@
 //!
 //! Every ping has the digest of the sender's entries. A node that last showed another digest also
 //! gets the entries of the sender's shard. If the two still differ, they exchange all entries.
+//! While many slots move in a large cluster, digests always differ, so that exchange is paced.
 
 use crate::Unreadable;
 use crate::bus::{Extension, Header, MessageFlags, PingKind};
@@ -49,14 +50,16 @@ impl Message {
 
 impl Cluster {
     /// The entries for a ping to this node.
-    pub(crate) fn entries_for(&self, receiver: &Node) -> Option<Extension> {
+    pub(crate) fn entries_for(&mut self, receiver: NodeId) -> Option<Extension> {
+        let receiver = self.nodes.get(receiver)?;
         if self.entries().is_empty() || !receiver.has_slot_versions() {
             return None;
         }
         let digest = self.open.versions.digest();
         let table = if receiver.reported.entries_digest == digest {
             SlotTable::default()
-        } else if receiver.reported.entries_differ {
+        } else if receiver.reported.entries_differ && self.may_send_all_entries() {
+            self.handovers.sent_all_at = self.context.now();
             self.entries().clone()
         } else {
             let written = self.in_sync.slots_of(self.nodes.me().shard);
@@ -64,6 +67,11 @@ impl Cluster {
             self.entries().map(&union(&self.held_slots(), &written), |entry| entry)
         };
         Some(Message::Entries(digest, table).to_extension())
+    }
+
+    fn may_send_all_entries(&self) -> bool {
+        let pause = 10 * self.nodes.pace();
+        !self.nodes.is_large() || self.context.now().since(self.handovers.sent_all_at) >= pause
     }
 
     pub(super) fn send_message(&mut self, receiver: NodeId, message: &Message) {
@@ -99,7 +107,7 @@ impl Cluster {
             match message {
                 Message::Entries(digest, table) => {
                     theirs = digest;
-                    self.learn_from_peer(&table);
+                    self.take_entries_of_peer(&table);
                 }
                 Message::Request(slot, version) => self.take_request(sender, slot, version),
                 Message::Refusal(slot) => self.take_refusal(slot),
@@ -109,7 +117,7 @@ impl Cluster {
         let Some(node) = self.nodes.get_mut(sender) else { return };
         node.reported.entries_digest = theirs;
         let differed = std::mem::replace(&mut node.reported.entries_differ, differ);
-        if differ && !differed && kind == PingKind::Pong {
+        if differ && !differed && kind == PingKind::Pong && self.may_send_all_entries() {
             self.ping(sender);
         }
     }

@@ -52,6 +52,10 @@ pub(super) struct Handovers {
     checks_begun: u64,
     /// This shard's entries that another node's entries contradict.
     contradicted: SlotTable,
+    /// The entries of other shards that a large cluster takes with the next tick.
+    postponed: SlotTable,
+    /// When a ping last carried all entries.
+    sent_all_at: Millis,
 }
 
 impl Cluster {
@@ -205,6 +209,33 @@ impl Cluster {
         }
         let mine = Owner::Shard(self.nodes.me().shard);
         union(&overridden, &self.entries().slots(|owner| owner == mine))
+    }
+
+    /// Takes the entries in a ping. Each change costs time for all entries, and a large cluster
+    /// moves many slots at once, so those of other shards are taken together.
+    fn take_entries_of_peer(&mut self, entries: &SlotTable) {
+        let news = entries.newer_than(self.entries());
+        if news.is_empty() {
+            return;
+        }
+        if self.nodes.is_bystander() && !self.is_party_to(&news) {
+            self.handovers.postponed = self.handovers.postponed.merged(&news);
+        } else {
+            self.learn_from_peer(&news);
+        }
+    }
+
+    /// Whether any of these entries is for slots that this shard has or gets.
+    fn is_party_to(&self, entries: &SlotTable) -> bool {
+        let (mine, held) = (self.nodes.me().shard, self.held_slots());
+        entries.iter().any(|(range, Entry { owner, .. })| {
+            owner.listed_at() == mine || owner.is_released_to(mine) || held.meets(range)
+        })
+    }
+
+    pub(super) fn take_postponed_entries(&mut self) {
+        let postponed = std::mem::take(&mut self.handovers.postponed);
+        self.learn_from_peer(&postponed);
     }
 
     /// Takes the entries of another node, except those that contradict this shard's own. Only
@@ -375,8 +406,8 @@ impl Cluster {
         let versions = &self.open.versions;
         for node in self.nodes.iter().filter(|node| !node.slots.is_empty()) {
             let listed = common(node.slots.set(), versions.binding());
-            let allowed = versions.by_shard().get(&node.shard).unwrap_or(&SlotSet::EMPTY);
-            assert!(minus(&listed, allowed).is_empty(), "a slot is listed against its entry");
+            let allowed = versions.listed_at(node.shard);
+            assert!(minus(&listed, &allowed).is_empty(), "a slot is listed against its entry");
         }
         let proposed = self.proposed_entries().slots(Owner::is_binding);
         assert!(proposed == self.open.undecided.proposed, "a proposed slot is served");
