@@ -74,8 +74,8 @@ pub use migration::atomic::Login as MigrationLogin;
 pub use migration::atomic::task::{end_task, source_of};
 pub use migration::atomic::{
     DISCONNECTED, ExportHost, ExportLimits, ExportNews, ImportTask, NoSource, Operation, Outbox,
-    Phase, SILENT, SlotExport, SlotHold, SlotMigration, SlotMigrations, SourceEnd, Status,
-    TargetWord,
+    Phase, REPLACED, SILENT, SlotExport, SlotHold, SlotMigration, SlotMigrations, SourceEnd,
+    Status, TargetWord,
 };
 pub use migration::by_key::{
     Doubts, LargeParcel, Login, Migration, Packed, Parcel, Piece, Undelivered,

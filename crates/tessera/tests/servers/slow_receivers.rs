@@ -167,6 +167,24 @@ fn a_move_outlasts_a_commit_that_is_too_late_for_a_client() {
 
 #[test]
 fn a_move_to_a_frozen_target_ends_when_its_replica_takes_over() {
+    freeze_target(|source, target| {
+        source.run_all(&["DEBUG SLOTMIGRATION PREVENT-PAUSE 1"]);
+        begin_move(source, target);
+        await_state(source.port, "waiting-to-pause");
+        target.signal(Signal::STOP);
+    });
+}
+
+#[test]
+fn a_handshake_with_a_frozen_target_ends_when_its_replica_takes_over() {
+    freeze_target(|source, target| {
+        target.signal(Signal::STOP);
+        begin_move(source, target);
+    });
+}
+
+/// `begin` starts a move from a source to a target, and freezes the target.
+fn freeze_target(begin: impl Fn(&Server, &Server)) {
     let temp = tempfile::tempdir().expect("a directory");
     let options = [&CLUSTER[..], &["--repl-timeout", "600"]].concat();
     let [source, target, voter, replica] =
@@ -175,11 +193,8 @@ fn a_move_to_a_frozen_target_ends_when_its_replica_takes_over() {
     add_replica(&[source, target, voter], replica, target);
     replica.await_info("master_link_status", "up");
     fill(source, 1);
-    source.run_all(&["DEBUG SLOTMIGRATION PREVENT-PAUSE 1"]);
-    begin_move(source, target);
-    await_state(source.port, "waiting-to-pause");
 
-    target.signal(Signal::STOP);
+    begin(source, target);
     await_state(source.port, "failed");
     assert!(field(source.port, "message").ends_with("one of its replicas has taken over"));
     assert_eq!(replica.wire().info("replication", "role"), "master");

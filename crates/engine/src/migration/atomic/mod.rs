@@ -24,7 +24,9 @@ mod source;
 pub(crate) mod task;
 
 pub(crate) use catch_up::CatchUp;
-pub use export::{DISCONNECTED, ExportHost, ExportLimits, ExportNews, Outbox, SlotExport};
+pub use export::{
+    DISCONNECTED, ExportHost, ExportLimits, ExportNews, Outbox, REPLACED, SlotExport,
+};
 pub use hold::SlotHold;
 pub use job::{Login, Operation, Phase, SlotMigration, Status};
 pub use source::{SourceEnd, TargetWord};

@@ -10,8 +10,9 @@ use crate::system::time;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
+use tessera_cluster::RoutingView;
 use tessera_engine::{
-    DISCONNECTED, MigrationLogin, Outbox, SILENT, SlotMigration, SourceEnd, TargetWord,
+    DISCONNECTED, MigrationLogin, Outbox, REPLACED, SILENT, SlotMigration, SourceEnd, TargetWord,
 };
 use tessera_log::encode_command;
 
@@ -20,6 +21,8 @@ const AUTH_FAILED: &str = "Failed to AUTH to target node: ";
 /// How often a refused login is repeated with shared settings, and the pause before that.
 const LOGIN_RETRIES: usize = 20;
 const LOGIN_PAUSE: Duration = Duration::from_millis(100);
+/// A connection has at least this long to open, however short `cluster-node-timeout` is.
+const LEAST_PATIENCE: Duration = Duration::from_secs(5);
 
 /// A connection to the target.
 pub(super) struct Connection {
@@ -64,37 +67,45 @@ fn attempt(server: &Arc<Server>, job: &Arc<SlotMigration>) -> Result<Connection,
         .ok_or_else(|| failed("Unable to connect to target node: its address is unknown"))?;
     let tls = is_encrypted.then_some(&server.tls);
     let route = Route::to(address, &config);
-    let wire = Wire::open(route, timeout, tls).map_err(|error| match error.kind() {
-        io::ErrorKind::TimedOut => failed(SILENT),
-        _ => failed(format!("Unable to connect to target node: {}", plain(&error))),
-    })?;
+    // A target that is silent for longer is being replaced, and its successor can take the slots.
+    let opening = Duration::from_millis(config.cluster.node_timeout).max(LEAST_PATIENCE);
+    let mut wire =
+        Wire::open(route, timeout.min(opening), tls).map_err(|error| match error.kind() {
+            io::ErrorKind::TimedOut => failed(SILENT),
+            _ => failed(format!("Unable to connect to target node: {}", plain(&error))),
+        })?;
+    wire.timeout = timeout.as_millis() as u64;
     let news = Arc::new(Mailbox::new().map_err(|error| lost(&error))?);
     let mut link = Connection { wire, outbox: Outbox::default(), news };
     let replication = &config.replication;
     if let Some(MigrationLogin([user, password])) = &job.login {
         link.say(&[b"AUTH", user, password]);
-        await_consent(&mut link, job, AUTH_FAILED)?;
+        await_consent(server, &mut link, job, AUTH_FAILED)?;
     } else if let Some(password) = replication.masterauth.reveal() {
         let user = Some(replication.masteruser.as_bytes()).filter(|user| !user.is_empty());
         let words: Vec<&[u8]> = [&b"AUTH"[..]].into_iter().chain(user).chain([password]).collect();
         link.say(&words);
-        await_consent(&mut link, job, AUTH_FAILED)?;
+        await_consent(server, &mut link, job, AUTH_FAILED)?;
     }
-    check_identity(&mut link, job)?;
+    check_identity(server, &mut link, job)?;
     if let Some(functions) = tessera_engine::functions_for_target(&server.engine, job) {
         link.say(&[b"FUNCTION", b"RESTORE", &functions, b"FLUSH"]);
-        await_consent(&mut link, job, "Failed to copy the functions: ")?;
+        await_consent(server, &mut link, job, "Failed to copy the functions: ")?;
     }
     job.establish(link.outbox.buffer());
-    await_consent(&mut link, job, "")?;
+    await_consent(server, &mut link, job, "")?;
     Ok(link)
 }
 
 /// Fails unless the server at the target's address is the target.
-fn check_identity(link: &mut Connection, job: &SlotMigration) -> Result<(), SourceEnd> {
+fn check_identity(
+    server: &Server,
+    link: &mut Connection,
+    job: &SlotMigration,
+) -> Result<(), SourceEnd> {
     let stranger = || failed("Unable to connect to target node: another server has its address");
     link.say(&[b"CLUSTER", b"MYID"]);
-    match await_reply(link, job)? {
+    match await_reply(server, link, job)? {
         TargetWord::Id(id) if id == job.target => return Ok(()),
         TargetWord::Refused(error) if error.starts_with("NOPERM") => {}
         TargetWord::Refused(error) if !error.ends_with("cluster support disabled") => {
@@ -104,7 +115,7 @@ fn check_identity(link: &mut Connection, job: &SlotMigration) -> Result<(), Sour
     }
     // A user that may replicate can ask Tessera in this way.
     link.say(&[b"REPLCONF", b"primary-node-id", &job.target.to_hex()]);
-    match await_reply(link, job)? {
+    match await_reply(server, link, job)? {
         TargetWord::Ok => {}
         TargetWord::Refused(error) if !error.ends_with(tessera_replication::WRONG_NODE) => {
             limited!(
@@ -121,11 +132,12 @@ fn check_identity(link: &mut Connection, job: &SlotMigration) -> Result<(), Sour
 
 /// Waits for an OK. `context` precedes the text of an error.
 fn await_consent(
+    server: &Server,
     link: &mut Connection,
     job: &SlotMigration,
     context: &str,
 ) -> Result<(), SourceEnd> {
-    match await_reply(link, job)? {
+    match await_reply(server, link, job)? {
         TargetWord::Ok => Ok(()),
         TargetWord::Refused(error) => {
             let error = tessera_resp::without_arguments(&error);
@@ -136,12 +148,19 @@ fn await_consent(
 }
 
 /// Waits for the reply to what was said.
-fn await_reply(link: &mut Connection, job: &SlotMigration) -> Result<TargetWord, SourceEnd> {
+fn await_reply(
+    server: &Server,
+    link: &mut Connection,
+    job: &SlotMigration,
+) -> Result<TargetWord, SourceEnd> {
     let Connection { wire, outbox, news } = link;
     let asked = time::monotonic();
     loop {
         if job.is_cancelled() {
             return Err(SourceEnd::Cancelled);
+        }
+        if is_target_replaced(server, job) {
+            return Err(failed(REPLACED));
         }
         if time::monotonic().since(asked) > wire.timeout {
             return Err(failed(SILENT));
@@ -151,4 +170,11 @@ fn await_reply(link: &mut Connection, job: &SlotMigration) -> Result<TargetWord,
             return Ok(word);
         }
     }
+}
+
+fn is_target_replaced(server: &Server, job: &SlotMigration) -> bool {
+    let Some(cluster) = &server.cluster else { return false };
+    let has_failed = |view: Arc<RoutingView>| view.node(job.target).is_some_and(|it| it.failed);
+    cluster.routing().is_some_and(has_failed)
+        && cluster.change(|core, _| core.is_replaced(job.target))
 }

@@ -37,7 +37,8 @@ pub const DISCONNECTED: &str = "Connection lost to target";
 const OVERRUN: &str = "Connection lost to target: it lacks more writes than \
                        client-output-buffer-limit allows for replicas";
 const FORGOTTEN: &str = "The target is no longer a node of this cluster";
-const REPLACED: &str = "The target has failed, and one of its replicas has taken over";
+/// The message of a migration whose target has lost its role.
+pub const REPLACED: &str = "The target has failed, and one of its replicas has taken over";
 
 /// The limits of an export. Times are in milliseconds.
 #[derive(Clone, Copy, Debug)]
