@@ -32,6 +32,7 @@ pub mod view;
 pub mod voting;
 pub mod watch;
 
+pub use concurrent::raise_descriptor_limit;
 use tessera_client::Reply;
 pub use tessera_client::cluster::Refusal;
 use tessera_client::cluster::{Link, LinkError};

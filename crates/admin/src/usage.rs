@@ -4,7 +4,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use tessera_client::Reply;
-use tessera_slot::Slot;
+use tessera_slot::{Slot, SlotSet};
 
 use crate::Query;
 use crate::plan::shape::ShardUse;
@@ -50,6 +50,8 @@ pub struct NodeUsage {
     pub bytes: u64,
     /// The slots that have keys or load, or the heaviest of them.
     pub slots: Vec<SlotFigures>,
+    /// The slots of other shards in which it has keys.
+    pub foreign: SlotSet,
     /// Its `cluster-balance`. Only the doctor asks.
     pub balances: bool,
 }
@@ -113,6 +115,10 @@ fn number(reply: &Reply) -> Option<u64> {
     u64::try_from(reply.integer()?).ok()
 }
 
+fn slot_number(reply: &Reply) -> Option<Slot> {
+    Slot::new(u16::try_from(number(reply)?).ok()?)
+}
+
 fn read(reply: &Reply) -> Option<NodeUsage> {
     let field = |name| number(reply.field(name)?);
     let memory = Memory {
@@ -125,6 +131,7 @@ fn read(reply: &Reply) -> Option<NodeUsage> {
         total: ShardUse { memory, load: field("load")? },
         bytes: field("bytes")?,
         slots: reply.field("slots")?.array()?.iter().filter_map(read_slot).collect(),
+        foreign: reply.field("foreign-slots")?.array()?.iter().filter_map(slot_number).collect(),
         balances: false,
     })
 }
@@ -136,7 +143,7 @@ fn read_slot(reply: &Reply) -> Option<SlotFigures> {
         Some(LargeKey { name: name.bytes()?.to_vec(), db: number(db)?, bytes: number(bytes)? })
     };
     Some(SlotFigures {
-        slot: Slot::new(u16::try_from(number(slot)?).ok()?)?,
+        slot: slot_number(slot)?,
         keys: number(keys)?,
         usage: SlotUsage { bytes: number(bytes)?, load: number(load)? },
         largest: largest.array()?.iter().filter_map(key).collect(),

@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tessera_admin::raise_descriptor_limit;
 use tessera_client::Reply;
 
 use crate::failure::{Code, Failure};
@@ -76,15 +76,6 @@ impl Attempts {
         self.0.extend(is_allowed.then_some((peer, now)));
         is_allowed
     }
-}
-
-/// Raises the limit of open files as far as the system allows, and gives it.
-fn raise_descriptor_limit() -> usize {
-    let maximum = getrlimit(Resource::Nofile).maximum;
-    // If the system refuses, the old limit holds.
-    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
-    let limit = getrlimit(Resource::Nofile).current;
-    limit.and_then(|limit| limit.try_into().ok()).unwrap_or(usize::MAX)
 }
 
 /// Refuses one more monitor if there are too many, or if its connections would not fit.

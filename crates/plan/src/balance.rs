@@ -119,6 +119,25 @@ pub(super) fn difference(before: &[Side], after: &[Side]) -> Vec<Move> {
     moves.into_iter().map(|((from, to), slots)| Move { from, to, slots }).collect()
 }
 
+/// The remainder that one side leaves to the next.
+struct Carry {
+    weight: f64,
+    /// So much is not passed on, in total.
+    cancelled: f64,
+}
+
+impl Carry {
+    fn beyond(cancelled: f64) -> Carry {
+        Carry { weight: 0.0, cancelled }
+    }
+
+    fn pass_on(&mut self, remainder: f64) {
+        let cancelled = remainder.min(self.cancelled);
+        self.cancelled -= cancelled;
+        self.weight = remainder - cancelled;
+    }
+}
+
 struct Spread<'a> {
     sides: &'a [Side],
     terms: Terms<'a>,
@@ -136,6 +155,8 @@ struct Spread<'a> {
     takers: Vec<usize>,
     /// A surplus as small as that stays.
     slack: f64,
+    /// The most that one side makes up for another: the average slot.
+    largest_remainder: f64,
     /// Sums of weights are not exact beyond that.
     rounding: f64,
     moves: BTreeMap<(usize, usize), Box<SlotSet>>,
@@ -161,6 +182,7 @@ impl<'a> Spread<'a> {
             takers: those(|side, surplus| side.takes && surplus < 0.0),
             surplus,
             slack: (all / sides.len() as f64 * SLACK).min(heaviest / 2.0),
+            largest_remainder: all / SLOT_COUNT as f64,
             rounding: all * 1e-9,
             moves: BTreeMap::new(),
         }
@@ -200,15 +222,20 @@ impl<'a> Spread<'a> {
     }
 
     /// The one with most gives to the one with least, until one of both has its share.
+    ///
+    /// The remainders that rounding leaves with givers and takers cancel out. Beyond that, the next
+    /// side makes up for them, or they would all go to the last one in moves of a single slot.
     fn move_runs(&mut self) {
         let (mut givers, mut takers) = (self.givers.clone(), self.takers.clone());
         givers.sort_by(|one, other| self.surplus[*other].total_cmp(&self.surplus[*one]));
         takers.sort_by(|one, other| self.surplus[*one].total_cmp(&self.surplus[*other]));
         let (mut givers, mut takers) =
             (givers.into_iter().peekable(), takers.into_iter().peekable());
+        let mut not_given = Carry::beyond(self.remainders(&self.takers));
+        let mut not_taken = Carry::beyond(self.remainders(&self.givers));
         while let (Some(&from), Some(&to)) = (givers.peek(), takers.peek()) {
-            let surplus = self.surplus[from] - self.allowance(from);
-            let room = -self.surplus[to];
+            let surplus = self.surplus[from] - self.allowance(from) + not_given.weight;
+            let room = not_taken.weight - self.surplus[to];
             let mut wanted = surplus.min(room);
             let mut is_full = false;
             for slot in self.on_offer(from) {
@@ -223,12 +250,21 @@ impl<'a> Spread<'a> {
                     is_full = true;
                 }
             }
+            let remainder = wanted.clamp(0.0, self.largest_remainder);
             if surplus <= room && !is_full {
+                not_given.pass_on(remainder);
                 givers.next();
             } else {
+                not_taken.pass_on(remainder);
                 takers.next();
             }
         }
+    }
+
+    /// The weight by which these sides miss their shares if they move whole, average slots.
+    fn remainders(&self, sides: &[usize]) -> f64 {
+        let distances = sides.iter().map(|&side| self.surplus[side].abs() + self.rounding);
+        distances.map(|distance| distance % self.largest_remainder).sum()
     }
 
     /// The slot whose move to the side with least helps most. None does if each weighs more than
@@ -328,6 +364,15 @@ mod tests {
             .map(|range| range.to_string())
             .collect();
         assert_eq!(ranges, ["0-1364", "5461-6825", "10922-12287"]);
+    }
+
+    #[test]
+    fn no_new_node_collects_the_remainders_of_all() {
+        let ends: Vec<usize> = (1..550).map(|at| at.min(500) * SLOT_COUNT / 500).collect();
+        let moves = spread(&sides(&ends, &[1.0; 550]), &[1.0; SLOT_COUNT]);
+        let sources = (500..550).map(|node| moves.iter().filter(|it| it.to == node).count());
+        let most = sources.max().unwrap();
+        assert!(most <= 20, "a node gets slots from {most} others");
     }
 
     #[test]

@@ -18,4 +18,6 @@ pub use balance::weigh;
 pub use layout::{Layout, Overlap, even_share};
 pub use memory::Memory;
 pub use shares::SlotUsage;
-pub use steps::{Goal, Member, PlanError, Step, after, imbalance, plan, uncovered};
+pub use steps::{
+    Goal, Member, PlanError, Step, after, imbalance, parts_by_memory, plan, uncovered,
+};

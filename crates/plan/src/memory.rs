@@ -43,7 +43,7 @@ impl Memory {
     }
 
     /// The part of the limit that is in use.
-    pub(crate) fn fill(self) -> f64 {
+    pub fn fill(self) -> f64 {
         if self.limit == 0 { 0.0 } else { self.used as f64 / self.limit as f64 }
     }
 

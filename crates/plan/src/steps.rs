@@ -4,8 +4,10 @@
 
 use tessera_slot::{SLOT_COUNT, SlotSet};
 
+use super::Memory;
 use super::balance::{Move, Side, Terms, spread, surplus};
 use super::layout::{Layout, Overlap};
+use super::shares::capacities;
 
 /// A node, as far as planning needs to know it. Nodes are named by their indexes in a list.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -28,6 +30,8 @@ pub struct Member {
     pub is_down: bool,
     /// The others do not know it yet.
     pub is_new: bool,
+    /// Its memory, if the shares are to follow it.
+    pub memory: Memory,
 }
 
 impl Member {
@@ -199,13 +203,18 @@ fn grow(
     );
     let others = (0..members.len()).filter(|at| !new.contains(at) && members[*at].is_serving());
     let nodes: Vec<usize> = others.chain(primaries.iter().copied()).collect();
-    let side = |&node: &usize| {
+    let side = |(&node, part): (&usize, f64)| {
         let takes = primaries.contains(&node);
-        Side { gives: !takes, takes, ..Side::new(members[node].slots.clone(), 1.0) }
+        Side { gives: !takes, takes, ..Side::new(members[node].slots.clone(), part) }
     };
-    let sides: Vec<Side> = nodes.iter().map(side).collect();
+    let sides: Vec<Side> = nodes.iter().zip(parts_by_memory(members, &nodes)).map(side).collect();
     steps.extend(moves(spread(&sides, weights), &nodes));
     Ok(steps)
+}
+
+/// The shares of these nodes in relation to each other.
+pub fn parts_by_memory(members: &[Member], nodes: &[usize]) -> Vec<f64> {
+    capacities(&nodes.iter().map(|&node| members[node].memory).collect::<Vec<_>>())
 }
 
 fn shrink(members: &[Member], leaving: &[usize], weights: &[f64]) -> Result<Vec<Step>, PlanError> {
@@ -216,12 +225,12 @@ fn shrink(members: &[Member], leaving: &[usize], weights: &[f64]) -> Result<Vec<
         return Err(PlanError::NoPrimaryLeft);
     }
     let nodes: Vec<usize> = heirs.iter().chain(leaving).copied().collect();
-    let side = |&node: &usize| {
-        let takes = stays(&node);
-        let part = if takes { 1.0 } else { 0.0 };
-        Side { gives: !takes, ..Side::new(members[node].slots.clone(), part) }
+    let side = |(&node, part): (&usize, f64)| Side {
+        gives: !stays(&node),
+        ..Side::new(members[node].slots.clone(), part)
     };
-    let sides: Vec<Side> = nodes.iter().map(side).collect();
+    let parts = parts_by_memory(members, &heirs).into_iter().chain(std::iter::repeat(0.0));
+    let sides: Vec<Side> = nodes.iter().zip(parts).map(side).collect();
     let mut steps: Vec<Step> = moves(spread(&sides, weights), &nodes).collect();
     // Replicas that lose their primary go to where fewest are, in another zone if possible.
     let mut replica_of: Vec<Option<usize>> =

@@ -8,6 +8,8 @@ use crate::usage::{LargeKey, NodeUsage, SlotFigures};
 
 /// A shard is short of memory from this part of its limit on.
 const TIGHT: f64 = 0.7;
+/// It is full from this part on.
+const FULL: f64 = 0.9;
 /// A slot is the cause if it has this part of its shard's bytes, or this part of its load.
 const MOST_BYTES: f64 = 0.45;
 const MOST_LOAD: f64 = 2.0 / 3.0;
@@ -24,7 +26,7 @@ pub(super) fn examine<'a>(survey: &'a Survey, find: &mut Find<'_>) -> Vec<&'a st
         if memory.limit == 0 || (memory.used as f64) < memory.limit as f64 * TIGHT {
             continue;
         }
-        let is_urgent = !memory.evicts && memory.used as f64 > memory.limit as f64 * 0.9;
+        let is_urgent = !memory.evicts && memory.used as f64 > memory.limit as f64 * FULL;
         let used = format!("{} uses {} of {}", node.place, size(memory.used), size(memory.limit));
         if let Some(slot) = immovable_slot(usage, &totals) {
             find(
@@ -37,21 +39,35 @@ pub(super) fn examine<'a>(survey: &'a Survey, find: &mut Find<'_>) -> Vec<&'a st
                 ),
                 "A slot cannot be split. Use more hash tags, delete keys, or raise maxmemory.",
             );
-        } else if uneven.contains(&at) {
-            find(
-                is_urgent,
-                format!("{used}, while other shards have room"),
+        } else if uneven.contains(&at) && would_moves_help(usage, &totals) {
+            let remedy = if usage.balances {
+                "Autopilot moves slots unless it is waiting. `tessera cluster status` says for what."
+            } else {
                 "`tessera cluster apply rebalance --cluster-by bytes` evens that out. With \
-                 autopilot, set cluster-balance yes.",
-            );
+                 autopilot, set cluster-balance yes."
+            };
+            find(is_urgent, format!("{used}, while other shards have room"), remedy);
         } else {
             continue;
         }
         explained.push(node.id.as_str());
     }
-    for (node, usage) in pressures(&totals, Pressure::Load).into_iter().map(|at| shards[at]) {
+    examine_load(&shards, &totals, find);
+    explained
+}
+
+fn examine_load(shards: &[(&NodeStatus, &NodeUsage)], totals: &[ShardUse], find: &mut Find<'_>) {
+    for (node, usage) in pressures(totals, Pressure::Load).into_iter().map(|at| shards[at]) {
         let Some(slot) = usage.slots.iter().max_by_key(|it| it.usage.load) else { continue };
-        if usage.balances && slot.usage.load as f64 >= usage.total.load as f64 * MOST_LOAD {
+        if !usage.balances {
+            continue;
+        }
+        let has_room = |other: &ShardUse| {
+            let memory = other.memory;
+            let fits = ((memory.used + slot.usage.bytes) as f64) < memory.limit as f64 * TIGHT;
+            other.load < usage.total.load && (fits || memory.limit == 0 || memory.evicts)
+        };
+        if slot.usage.load as f64 >= usage.total.load as f64 * MOST_LOAD {
             find(
                 false,
                 format!(
@@ -64,9 +80,27 @@ pub(super) fn examine<'a>(survey: &'a Survey, find: &mut Find<'_>) -> Vec<&'a st
                 ),
                 "HOTKEYS finds the busy keys. Spread them over more slots, or read from replicas.",
             );
+        } else if totals.iter().all(|other| other.memory.fill() < TIGHT)
+            && !totals.iter().any(has_room)
+        {
+            find(
+                false,
+                format!(
+                    "{} has most of the load, but no other shard has the memory for {} ({})",
+                    node.place,
+                    name(slot),
+                    size(slot.usage.bytes)
+                ),
+                "Raise maxmemory, or add a shard.",
+            );
         }
     }
-    explained
+}
+
+/// Whether keys rather than buffers fill a shard, and another one has room for some.
+fn would_moves_help(usage: &NodeUsage, totals: &[ShardUse]) -> bool {
+    let memory = usage.total.memory;
+    memory.data > memory.used / 2 && totals.iter().any(|other| other.memory.fill() < FULL)
 }
 
 /// The slot that has most of a shard's bytes, if any other shard would be as full with it.

@@ -94,8 +94,7 @@ pub fn check(
 
 /// Whether all nodes say the same about who serves which slots.
 pub(super) fn agree(cluster: &mut Cluster) -> Result<bool, Error> {
-    let views = crate::concurrent::each(&mut cluster.nodes, who_serves_what);
-    let views: Vec<Owners> = views.into_iter().collect::<Result<_, _>>()?;
+    let views = cluster.ask_nodes(who_serves_what)?;
     Ok(views.windows(2).all(|pair| pair[0] == pair[1]))
 }
 

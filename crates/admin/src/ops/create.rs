@@ -1,5 +1,6 @@
 //! `create`: makes a cluster of new nodes.
 
+use std::collections::BTreeSet;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -166,11 +167,13 @@ fn repeat_meet(cx: &Context<'_>) -> impl FnMut(&mut Cluster) -> Result<(), Error
         }
         met_at = Instant::now();
         let meet = meet(cx, &cluster.nodes[0])?;
-        for node in &mut cluster.nodes[1..] {
-            if node.view()?.len() == 1 {
+        let first = cluster.nodes[0].id.clone();
+        cluster.ask_nodes(|node| {
+            if node.id != first && node.view()?.len() == 1 {
                 node.ask(&meet)?;
             }
-        }
+            Ok(())
+        })?;
         Ok(())
     }
 }
@@ -218,14 +221,14 @@ pub(super) fn await_agreement(
 fn first_unknown(cluster: &mut Cluster) -> Result<Option<(String, String)>, Error> {
     let all: Vec<(String, String)> =
         cluster.nodes.iter().map(|node| (node.id.clone(), node.place())).collect();
-    for node in &mut cluster.nodes {
-        let seen = node.view()?;
-        let knows = |id: &String| {
-            seen.iter().any(|other| other.id == *id && !other.handshake && other.linked)
-        };
-        if let Some((_, place)) = all.iter().find(|(id, _)| !knows(id)) {
-            return Ok(Some((node.place(), place.clone())));
-        }
+    let unknown = cluster.ask_nodes(|node| {
+        let seen = node.view()?.into_iter().filter(|other| !other.handshake && other.linked);
+        let known: BTreeSet<String> = seen.map(|other| other.id).collect();
+        let unknown = all.iter().find(|(id, _)| !known.contains(id));
+        Ok(unknown.map(|(_, place)| (node.place(), place.clone())))
+    })?;
+    if let Some(pair) = unknown.into_iter().flatten().next() {
+        return Ok(Some(pair));
     }
     if super::check::agree(cluster)? {
         return Ok(None);

@@ -11,10 +11,9 @@ pub(super) struct Evictions(BTreeMap<String, u64>);
 impl Evictions {
     /// Asks all nodes.
     pub(super) fn of(cluster: &mut Cluster) -> Result<Evictions, Error> {
-        let nodes = cluster.nodes.iter_mut();
-        let counts =
-            nodes.map(|node| Ok((node.id.clone(), node.info_number("stats", "evicted_keys")?)));
-        counts.collect::<Result<_, Error>>().map(Evictions)
+        let counts = cluster
+            .ask_nodes(|node| Ok((node.id.clone(), node.info_number("stats", "evicted_keys")?)))?;
+        Ok(Evictions(counts.into_iter().collect()))
     }
 
     /// A risk for each of the nodes at these places that has evicted keys since.

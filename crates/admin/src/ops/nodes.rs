@@ -263,6 +263,13 @@ impl Node {
 
     /// How many keys it has in each of these slots, in all databases. Empty slots are left out.
     pub(super) fn key_counts(&mut self, slots: &SlotSet) -> Result<BTreeMap<Slot, u64>, Error> {
+        let mut slots = slots.clone();
+        if slots.len() > 1
+            && let Some(usage) = NodeUsage::ask(&mut self.link, Some(0))?
+        {
+            let may_have_keys = self.slots.combined(&usage.foreign, |own, foreign| own | foreign);
+            slots = slots.combined(&may_have_keys, |asked, filled| asked & filled);
+        }
         let request =
             |slot: Slot| vec!["CLUSTER".into(), "COUNTKEYSINSLOT".into(), slot.to_string()];
         let requests: Vec<Vec<String>> = slots.iter().map(request).collect();
@@ -442,7 +449,24 @@ impl Cluster {
 
     /// Asks all nodes about themselves again.
     pub(super) fn look_again(&mut self) -> Result<(), Error> {
-        concurrent::each(&mut self.nodes, Node::look_again).into_iter().collect()
+        self.ask_nodes(Node::look_again).map(drop)
+    }
+
+    /// Asks all nodes at the same time. The answers are in the order of `nodes`.
+    pub(super) fn ask_nodes<T: Send>(
+        &mut self,
+        ask: impl Fn(&mut Node) -> Result<T, Error> + Sync,
+    ) -> Result<Vec<T>, Error> {
+        concurrent::each(&mut self.nodes, ask).into_iter().collect()
+    }
+
+    /// The same for the primaries. Each answer comes with its node's place in `nodes`.
+    pub(super) fn ask_primaries<T: Send>(
+        &mut self,
+        ask: impl Fn(&mut Node) -> Result<T, Error> + Sync,
+    ) -> Result<Vec<(usize, T)>, Error> {
+        let primaries = self.nodes.iter_mut().enumerate().filter(|(_, node)| node.is_primary());
+        concurrent::each(primaries, |(at, node)| Ok((at, ask(node)?))).into_iter().collect()
     }
 
     /// Reads the slots of all nodes again. A missing node gets the unserved slots that any node
@@ -450,17 +474,19 @@ impl Cluster {
     pub(super) fn refresh_slots(&mut self) -> Result<(), Error> {
         self.look_again()?;
         let served: SlotSet = self.nodes.iter().flat_map(|node| node.slots.iter()).collect();
-        for missing in &mut self.missing {
-            missing.slots = SlotSet::EMPTY;
+        let ids: BTreeSet<String> = self.missing.iter().map(|node| node.id.clone()).collect();
+        let mut listed = BTreeMap::<String, SlotSet>::new();
+        let is_missing = |seen: &SeenNode| ids.contains(&seen.id) && !seen.ranges.is_empty();
+        let views = self.ask_nodes(|node| {
+            Ok(node.view()?.into_iter().filter(is_missing).collect::<Vec<SeenNode>>())
+        })?;
+        for seen in views.into_iter().flatten() {
+            let slots = listed.entry(seen.id.clone()).or_default();
+            *slots = slots.combined(&seen.slots(), |before, more| before | more);
         }
-        for node in &mut self.nodes {
-            for seen in node.view()? {
-                if let Some(missing) = self.missing.iter_mut().find(|it| it.id == seen.id) {
-                    for slot in seen.slots().iter().filter(|slot| !served.contains(*slot)) {
-                        missing.slots.insert(slot);
-                    }
-                }
-            }
+        for missing in &mut self.missing {
+            let slots = listed.remove(&missing.id).unwrap_or_default();
+            missing.slots = slots.combined(&served, |listed, served| listed & !served);
         }
         Ok(())
     }
@@ -468,9 +494,7 @@ impl Cluster {
     /// Asks each node for its status.
     pub fn survey(&mut self) -> Result<Survey, Error> {
         let agrees = super::check::agree(self)?;
-        let nodes = concurrent::each(&mut self.nodes, Node::status)
-            .into_iter()
-            .collect::<Result<_, _>>()?;
+        let nodes = self.ask_nodes(Node::status)?;
         Ok(Survey::of(nodes, self.missing.clone(), agrees))
     }
 

@@ -19,11 +19,9 @@ const EPOCHS_SPREAD_WITHIN: Duration = Duration::from_secs(30);
 pub(super) fn await_same_epoch(cluster: &mut Cluster) -> Result<(), Error> {
     let deadline = Instant::now() + EPOCHS_SPREAD_WITHIN;
     loop {
-        let mut epochs = BTreeSet::new();
-        for at in cluster.primaries() {
-            let info = cluster.nodes[at].ask(&["CLUSTER", "INFO"])?.text().unwrap_or_default();
-            epochs.insert(info_field(&info, "cluster_current_epoch").map(str::to_owned));
-        }
+        let infos = cluster.ask_primaries(|node| Ok(node.ask(&["CLUSTER", "INFO"])?.text()))?;
+        let infos = infos.iter().map(|(_, info)| info.as_deref().unwrap_or_default());
+        let epochs: BTreeSet<_> = infos.map(|it| info_field(it, "cluster_current_epoch")).collect();
         if epochs.len() <= 1 {
             return Ok(());
         }
@@ -45,10 +43,10 @@ pub(super) fn of_each(
     slots: &SlotSet,
 ) -> Result<BTreeMap<Slot, Vec<usize>>, Error> {
     let mut all: BTreeMap<_, _> = slots.iter().map(|slot| (slot, Vec::new())).collect();
-    for at in cluster.primaries() {
-        let node = &mut cluster.nodes[at];
-        let foreign = slots.iter().filter(|slot| !node.slots.contains(*slot)).collect();
-        let counts = node.key_counts(&foreign)?;
+    let count =
+        |node: &mut Node| node.key_counts(&slots.combined(&node.slots, |all, own| all & !own));
+    for (at, counts) in cluster.ask_primaries(count)? {
+        let node = &cluster.nodes[at];
         for (slot, owners) in &mut all {
             if node.slots.contains(*slot) || counts.contains_key(slot) {
                 owners.push(at);

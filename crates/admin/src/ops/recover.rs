@@ -131,13 +131,11 @@ fn recover(cx: &Context<'_>, cluster: &mut Cluster, survey: &Survey) -> Result<(
     }
     cover_lost_slots(cx, cluster)?;
     wait(cluster, "The cluster is still down", |cluster| {
-        for node in &mut cluster.nodes {
+        let are_up = cluster.ask_nodes(|node| {
             let info = node.ask(&["CLUSTER", "INFO"])?.text().unwrap_or_default();
-            if info_field(&info, "cluster_state") != Some("ok") {
-                return Ok(false);
-            }
-        }
-        check::agree(cluster)
+            Ok(info_field(&info, "cluster_state") == Some("ok"))
+        })?;
+        Ok(!are_up.contains(&false) && check::agree(cluster)?)
     })
 }
 

@@ -56,8 +56,10 @@ pub(super) fn await_decision<Q: Query>(
 /// Waits for the undecided slots of all nodes. Returns an obstacle if some stay undecided.
 pub(super) fn settle(cluster: &mut Cluster) -> Result<Option<Obstacle>, Error> {
     let mut may_be_stale = !cluster.missing.is_empty();
-    for node in &mut cluster.nodes {
-        match await_decision(node.link(), &SlotSet::FULL, DECISION_TIMEOUT)? {
+    let outcomes = cluster
+        .ask_nodes(|node| Ok(await_decision(node.link(), &SlotSet::FULL, DECISION_TIMEOUT)?))?;
+    for (node, outcome) in cluster.nodes.iter().zip(outcomes) {
+        match outcome {
             Outcome::NoneReleased => {}
             Outcome::Decided => may_be_stale = true,
             Outcome::Undecided(slots) => return Ok(Some(undecided(node, &slots))),
@@ -76,8 +78,7 @@ pub(super) fn undecided(node: &Node, slots: &str) -> Obstacle {
 /// Returns an obstacle if undecided slots forbid the removal of this node.
 pub(super) fn removal_error(cluster: &mut Cluster, id: &str) -> Result<Option<Obstacle>, Error> {
     let Some(at) = cluster.find(id) else {
-        let reports = cluster.nodes.iter_mut().map(|node| Handover::ask(node.link()));
-        let reports = reports.collect::<Result<Vec<_>, _>>()?;
+        let reports = cluster.ask_nodes(|node| Ok(Handover::ask(node.link())?))?;
         cluster.refresh_slots()?;
         return Ok(dead_node_error(cluster, &reports, id));
     };

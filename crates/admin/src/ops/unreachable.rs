@@ -94,28 +94,31 @@ pub(super) fn warn_of_failure(cx: &Context<'_>, failure: &Error) {
 
 fn count(cluster: &mut Cluster) -> Result<Counts, Error> {
     cluster.look_again()?;
-    let mut found = Counts::new();
-    for at in cluster.primaries() {
-        let mut slots: SlotSet =
-            Slot::all().filter(|&slot| !gets_clients(cluster, at, slot)).collect();
-        let node = &mut cluster.nodes[at];
-        // Without this question a user who lacks the right would get a thousand denials.
-        node.ask(&["CLUSTER", "COUNTKEYSINSLOT", "0"])?;
-        let mut moves = imports(node.link())?.unwrap_or_default();
-        moves.extend(exports(node.link())?.unwrap_or_default());
-        for slot in moves.iter().filter(|one| one.is_active()).flat_map(|one| one.slots.iter()) {
-            slots.remove(slot);
-        }
-        // The source needs these keys if the target declines, even after its export has ended.
-        for slot in Handover::ask(node.link())?.released.iter() {
-            slots.remove(slot);
-        }
-        let counts = node.key_counts(&slots)?;
-        if !counts.is_empty() {
-            found.insert(at, counts);
-        }
+    let reached = |at: usize| -> (String, SlotSet) {
+        let node = &cluster.nodes[at];
+        let slots = node.slots.iter().chain(node.importing.keys().copied());
+        (node.id.clone(), slots.filter(|&slot| gets_clients(cluster, at, slot)).collect())
+    };
+    let reached: BTreeMap<String, SlotSet> = cluster.primaries().into_iter().map(reached).collect();
+    let found = cluster.ask_primaries(|node| count_on(node, &reached[&node.id]))?;
+    Ok(found.into_iter().filter(|(_, counts)| !counts.is_empty()).collect())
+}
+
+/// The keys of a primary outside of the slots for which it gets clients.
+fn count_on(node: &mut Node, reached: &SlotSet) -> Result<BTreeMap<Slot, u64>, Error> {
+    let mut slots = SlotSet::FULL.combined(reached, |all, reached| all & !reached);
+    // Without this question a user who lacks the right would get a thousand denials.
+    node.ask(&["CLUSTER", "COUNTKEYSINSLOT", "0"])?;
+    let mut moves = imports(node.link())?.unwrap_or_default();
+    moves.extend(exports(node.link())?.unwrap_or_default());
+    for slot in moves.iter().filter(|one| one.is_active()).flat_map(|one| one.slots.iter()) {
+        slots.remove(slot);
     }
-    Ok(found)
+    // The source needs these keys if the target declines, even after its export has ended.
+    for slot in Handover::ask(node.link())?.released.iter() {
+        slots.remove(slot);
+    }
+    node.key_counts(&slots)
 }
 
 /// Whether a node serves a slot, or imports it from an owner that redirects with ASK.

@@ -28,9 +28,10 @@ pub(super) fn await_settled(cx: &Context<'_>, cluster: &mut Cluster) -> Result<b
 }
 
 fn are_settled(cluster: &mut Cluster) -> Result<bool, Error> {
-    for node in &mut cluster.nodes {
+    cluster.ask_nodes(|node| {
         node.voting = Voting::ask(node.link())?;
-    }
+        Ok(())
+    })?;
     let is_settled =
         |voting: &Voting| !voting.is_changing && voting.voters == cluster.nodes[0].voting.voters;
     Ok(cluster.nodes.iter().all(|node| is_settled(&node.voting)))

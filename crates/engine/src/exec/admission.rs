@@ -76,15 +76,6 @@ pub(crate) fn check(
         Some(transaction) if command.role == Role::Exec => {
             check_mode(engine, command.keys, transaction.flags(), true, mode, iteration, session)
         }
-        // A node that has given its last slot away loads its new primary's data. Tools still name
-        // the slot's new owner to it, and accept only this error.
-        _ if mode.intersects(Mode::LOADING | Mode::ASYNC_LOADING)
-            && mode.intersects(Mode::REPLICA)
-            && command.name == "setslot"
-            && !session.is_primary =>
-        {
-            Err(Fail::text(CommandError::SetSlotOnReplica.to_string()).into())
-        }
         _ => {
             let flags = engine.flags_of(command, args);
             check_mode(engine, command.keys, flags, false, mode, iteration, session)

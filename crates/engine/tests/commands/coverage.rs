@@ -178,7 +178,7 @@ pub(crate) const CALLS: &[(&str, &str)] = &[
     ("cluster flushslots", "+CORE"),
     ("trimslots ranges 1 0 1", "-ERR This instance has cluster support disabled"),
     ("cluster slot-stats slotsrange 0 9", "*0"),
-    ("cluster slot-usage", "*14"),
+    ("cluster slot-usage", "*16"),
     ("cluster cut announce", "+OK"),
     ("cluster scripts", "*0"),
     ("cluster transactions", "*0"),

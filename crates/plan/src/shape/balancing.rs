@@ -3,7 +3,7 @@
 //! A wide threshold must hold for a while, and the moves then aim at a narrow one. Moves for load
 //! never fill a shard to the threshold for memory, so the two kinds do not undo each other.
 
-use super::{Planner, Purpose, Shard, SlotMoves, Steps};
+use super::{Decision, Obstacle, Planner, Purpose, Shard, SlotMoves, Steps};
 use crate::balance::{Move, Side, weigh};
 use crate::{Memory, SlotUsage, shares};
 
@@ -144,12 +144,23 @@ impl Planner<'_> {
             && self.live().all(|node| !self.conditions[node].is_backing_up)
     }
 
-    pub(super) fn balance(&self, moves: &mut SlotMoves) -> Steps {
+    /// A shard that runs out of memory cannot wait for an absent replica.
+    pub(super) fn may_give(&self, shard: &Shard, pressure: Pressure) -> bool {
+        match pressure {
+            Pressure::Memory => self.syncing(shard).is_none(),
+            Pressure::Load => self.is_settled(shard),
+        }
+    }
+
+    pub(super) fn balance(&self, decision: &mut Decision, moves: &mut SlotMoves) -> Steps {
         // A resize that is measuring or waiting has the schedule.
         if matches!(moves.purpose(), Some(Purpose::Resize(_))) || moves.wanted_age(0).is_some() {
             return None;
         }
         if !self.may_balance() {
+            let is_due = moves.watches.due(moves.now).is_some();
+            let source = self.live().find(|&node| is_due && self.conditions[node].is_backing_up);
+            decision.obstacles.extend(source.map(|node| Obstacle::Backup(self.place(node))));
             moves.discard();
             return None;
         }
@@ -176,9 +187,8 @@ impl Planner<'_> {
         moves.measured_after = None;
         let totals = self.totals();
         let side = |shard: &&Shard| {
-            let is_settled = self.is_settled(shard);
-            let slots = self.members[shard.primary].slots.clone();
-            Side { gives: is_settled, takes: is_settled, ..Side::new(slots, 1.0) }
+            let (gives, takes) = (self.may_give(shard, pressure), self.is_settled(shard));
+            Side { gives, takes, ..Side::new(self.members[shard.primary].slots.clone(), 1.0) }
         };
         let sides = shards.iter().map(side).collect();
         let chosen = match pressure {

@@ -113,6 +113,8 @@ pub enum Obstacle {
     NoRoom { node: String, bytes: u64 },
     #[error("Waiting for the primaries to measure their slots")]
     Measuring,
+    #[error("Waiting for the backup of {0} to end before balancing the shards")]
+    Backup(String),
     #[error("Waiting for {0} to be stable")]
     Unstable(String),
     #[error("Waiting for other voters to take the place of {0}")]

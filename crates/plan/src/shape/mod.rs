@@ -214,7 +214,7 @@ impl<'a> Planner<'a> {
         ];
         let steps = healing.into_iter().find_map(|steps| steps(self, decision));
         let steps = steps.or_else(|| self.resize(decision, moves));
-        let steps = steps.or_else(|| self.balance(moves));
+        let steps = steps.or_else(|| self.balance(decision, moves));
         if steps.is_some() || decision.obstacles.contains(&Obstacle::Measuring) {
             return steps;
         }

@@ -212,7 +212,6 @@ impl Planner<'_> {
             }
         }
         schedule.moves.retain(|one| !one.slots.is_empty());
-        let is_balancing = matches!(schedule.purpose, Purpose::Balance(_));
         let mut is_taken: Vec<bool> =
             found.iter().map(|shard| shard.is_none_or(|it| !self.is_quiet(it))).collect();
         let mut growth = vec![0_i128; found.len()];
@@ -232,9 +231,9 @@ impl Planner<'_> {
                 round.overflows = true;
                 round.no_room = Some(Obstacle::NoRoom { node: self.place(node), bytes });
             }
-            let is_ready = match is_balancing {
-                true => self.is_settled(source) && self.is_settled(target),
-                false => {
+            let is_ready = match schedule.purpose {
+                Purpose::Balance(why) => self.may_give(source, why) && self.is_settled(target),
+                _ => {
                     self.is_whole(target)
                         || self.is_settled(target) && self.homes[target.primary].is_some()
                 }

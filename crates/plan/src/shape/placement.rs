@@ -174,7 +174,9 @@ impl Planner<'_> {
         if is_freed_soon || self.wanted.relocation.is_some() {
             return Admission::Later;
         }
-        if overlap == (0, 0) || self.serving.is_empty() {
+        // A missing copy cannot wait for an exchange that has failed before. A new shard can.
+        let is_urgent = self.conditions[spare].has_failed_to_sync && self.homes[primary].is_some();
+        if overlap == (0, 0) || self.serving.is_empty() || is_urgent {
             return Admission::Now;
         }
         let mut better = self.exchangeable(spare);

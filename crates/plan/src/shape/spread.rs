@@ -5,6 +5,11 @@ use super::{Action, Decision, Obstacle, Planner, Purpose, Shard, Steps, without}
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+/// A failover pauses the writes of its shard, so only one of so many shards has one at a time...
+const SHARDS_PER_FAILOVER: usize = 10;
+/// ...and at most so many do, since the voters hold their elections in turn.
+const MOST_FAILOVERS: usize = 32;
+
 fn relocate(node: usize, spare: usize) -> Steps {
     Some((Purpose::Spread, vec![Action::Relocate(Some((node, spare)))]))
 }
@@ -34,7 +39,6 @@ impl Planner<'_> {
         let (in_zone, on_host) = self.neighbours(spare, &shard.nodes);
         let (same_zone, same_host) = self.neighbours(spare, &[node]);
         self.conditions[spare].is_eligible
-            && !self.conditions[spare].has_failed_to_sync
             && (in_zone - same_zone, on_host - same_host) <= self.neighbours(node, &shard.nodes)
             && self.can_copy(spare, shard.primary)
     }
@@ -93,16 +97,24 @@ impl Planner<'_> {
         pairs
     }
 
+    /// A better spread is not worth another attempt with a spare that has failed to sync.
+    fn sound_spares(&self, decision: &Decision) -> Vec<usize> {
+        let spares = decision.spares.iter().copied();
+        spares.filter(|&spare| !self.conditions[spare].has_failed_to_sync).collect()
+    }
+
     pub(super) fn separate_copies(&self, decision: &mut Decision) -> Steps {
-        let mut pairs = self.better_places(&decision.spares);
-        if pairs.is_empty() && !decision.spares.is_empty() && self.slotless.is_empty() {
+        let spares = self.sound_spares(decision);
+        let mut pairs = self.better_places(&spares);
+        if pairs.is_empty() && !spares.is_empty() && self.slotless.is_empty() {
             // A spare in the wrong place can free a node of another shard that is in a better one.
+            let is_sound = |&it: &usize| !self.conditions[it].has_failed_to_sync;
             let occupied: Vec<usize> =
-                self.live().filter(|&it| self.occupied.contains(it)).collect();
+                self.live().filter(|&it| self.occupied.contains(it)).filter(is_sound).collect();
             let wanted = self.better_places(&occupied).into_iter().map(|pair| pair.1);
             for node in BTreeSet::from_iter(wanted) {
                 let Some(shard) = self.shard_of(node) else { continue };
-                let fit = decision.spares.iter().filter(|&&it| self.can_replace(shard, node, it));
+                let fit = spares.iter().filter(|&&it| self.can_replace(shard, node, it));
                 pairs.extend(
                     fit.min_by_key(|&&it| !self.conditions[it].is_stable).map(|&it| (node, it)),
                 );
@@ -127,8 +139,9 @@ impl Planner<'_> {
             let primary = self.members[node].replica_of.unwrap_or(node);
             self.can_take_over(node) && condition(node).is_stable && condition(primary).is_stable
         };
-        if let Some((node, from)) = self.next_failover(&counts, is_fit) {
-            return Some((Purpose::Spread, vec![Action::TakeOver { node, from }]));
+        let failovers = self.failovers_together(is_fit);
+        if !failovers.is_empty() {
+            return Some((Purpose::Spread, failovers));
         }
         let (node, from) = self.next_failover(&counts, |node| self.can_take_over(node))?;
         let unstable =
@@ -137,14 +150,35 @@ impl Planner<'_> {
         None
     }
 
+    /// The next failovers. Each host takes part in one at most.
+    fn failovers_together(&self, is_fit: impl Fn(usize) -> bool) -> Vec<Action> {
+        let most = self.serving.len().div_ceil(SHARDS_PER_FAILOVER).min(MOST_FAILOVERS);
+        let mut counts = PrimaryCounts::of(self);
+        let mut busy_hosts = BTreeSet::new();
+        let mut failovers = Vec::new();
+        while failovers.len() < most {
+            let is_free = |node: usize| {
+                let ends = [node, self.members[node].replica_of.unwrap_or(node)];
+                is_fit(node) && ends.iter().all(|&it| !busy_hosts.contains(&self.sites[it].host))
+            };
+            let Some((node, from)) = self.next_failover(&counts, is_free) else { break };
+            counts.0.set(from, false);
+            counts.0.set(node, true);
+            busy_hosts.extend([node, from].map(|it| self.sites[it].host));
+            failovers.push(Action::TakeOver { node, from });
+        }
+        failovers
+    }
+
     /// Brings a primary to a host that has only spares.
     fn move_primary(&self, counts: &PrimaryCounts, decision: &mut Decision) -> Steps {
         if !self.serving.iter().all(|shard| self.is_whole(shard)) {
             return None;
         }
+        let spares = self.sound_spares(decision);
         let mut pairs = Vec::new();
         for shard in &self.serving {
-            let better = decision.spares.iter().filter(|&&spare| {
+            let better = spares.iter().filter(|&&spare| {
                 counts.compare(self, shard.primary, spare).is_lt()
                     && !self.conditions[spare].is_on_sick_host
                     && self.can_replace(shard, shard.primary, spare)

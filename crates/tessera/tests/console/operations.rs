@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 use crate::common::cluster::tag_in;
 use crate::common::primaries::{await_well, id, join, slots_of};
 use crate::common::server::Server;
+use crate::common::wire::Wire;
 use crate::common::{TESSERA, eventually};
 
 pub(crate) fn nodes<const N: usize>(root: &Path) -> [Server; N] {
@@ -63,6 +64,38 @@ fn slots_move_key_by_key_if_the_source_may_not_write_to_the_target() {
         assert!(text.contains("The slots move key by key"), "{text}");
         assert_eq!(wires.map(|mut wire| wire.say("DBSIZE").integer()), [1, 1], "{text}");
     }
+}
+
+/// How often a node has run a subcommand of CLUSTER.
+fn calls(wire: &mut Wire, subcommand: &str) -> u64 {
+    let info = wire.say("INFO commandstats").text();
+    let line = info.split_once(&format!("cmdstat_cluster|{subcommand}:calls="));
+    line.map_or(0, |(_, rest)| rest.split(',').next().unwrap().parse().unwrap())
+}
+
+#[test]
+fn empty_slots_move_together_without_primaryauth() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let [old, new] = &nodes(temp.path());
+    join(&[old]);
+    (0..20).for_each(|number| drop(old.say(&format!("SET key:{number} v"))));
+    let mut wires = [old, new].map(Server::wire);
+    wires.iter_mut().for_each(|wire| drop(wire.say("CONFIG SET requirepass pw")));
+
+    let text = run_well(&format!("apply grow {} {} -a pw --cluster-yes", place(old), place(new)));
+
+    let [stayed, moved] = wires.each_mut().map(|wire| wire.say("DBSIZE").integer());
+    assert!(moved > 0 && stayed + moved == 20, "{text}");
+    assert_eq!(calls(&mut wires[1], "setslot"), 2 * moved as u64, "{text}");
+}
+
+#[test]
+fn the_doctor_counts_keys_only_in_slots_that_have_some() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let [one, other] = &nodes(temp.path());
+    join(&[one, other]);
+    run(&format!("doctor {}", place(one)));
+    assert_eq!(calls(&mut other.wire(), "countkeysinslot"), 1);
 }
 
 #[test]

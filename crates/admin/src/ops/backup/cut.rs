@@ -183,11 +183,10 @@ pub(super) fn take(
     if kind == Cut::Paused && elapsed >= wait {
         return Err(Setback::Late("the snapshots have not begun during the pause".to_owned()));
     }
-    for node in &mut cluster.nodes {
+    cluster.ask_nodes(|node| {
         // A replica that has failed has not taken over.
-        node.look_again()
-            .or_else(|failure| if node.is_primary() { Err(failure) } else { Ok(()) })?;
-    }
+        node.look_again().or_else(|failure| if node.is_primary() { Err(failure) } else { Ok(()) })
+    })?;
     if roles(cluster) != roles_before {
         return Err(Setback::Changed("a shard has failed over".to_owned()));
     }

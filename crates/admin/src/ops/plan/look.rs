@@ -100,11 +100,10 @@ fn host_of(node: &Node) -> String {
 
 /// All nodes, those that do not reply last.
 pub(crate) fn members(cluster: &mut Cluster, new: &[String]) -> Result<Vec<Member>, Error> {
-    let mut zones = Vec::new();
-    for node in &mut cluster.nodes {
+    let zones = cluster.ask_nodes(|node| {
         let info = node.try_ask(&["INFO", "server"])?.text().unwrap_or_default();
-        zones.push(info_field(&info, "availability_zone").unwrap_or_default().to_owned());
-    }
+        Ok(info_field(&info, "availability_zone").unwrap_or_default().to_owned())
+    })?;
     let up = cluster.nodes.iter().zip(zones).map(|(node, zone)| {
         let member = Member {
             id: node.id.clone(),
@@ -171,9 +170,8 @@ pub(super) fn named(
 pub(super) fn unfinished(cluster: &mut Cluster, members: &[Member]) -> Result<Vec<Moving>, Error> {
     let find = |id: &str| members.iter().position(|member| member.id == id);
     let mut all = Vec::new();
-    for at in cluster.primaries() {
-        let node = &mut cluster.nodes[at];
-        for export in migration::exports(node.link())?.unwrap_or_default() {
+    for (at, exports) in cluster.ask_primaries(|node| Ok(migration::exports(node.link())?))? {
+        for export in exports.unwrap_or_default() {
             if let Some(to) = find(&export.target).filter(|_| export.is_active()) {
                 all.push(Moving { from: at, to, slots: export.slots, is_whole: true });
             }

@@ -9,6 +9,7 @@ use tessera_slot::{SLOT_COUNT, Slot, SlotSet};
 use super::super::nodes::{Cluster, Node};
 use crate::concurrent;
 use crate::ops::Error;
+use crate::plan::Member;
 use crate::size::{Size, slot_times};
 use crate::usage::NodeUsage;
 
@@ -33,6 +34,15 @@ pub(crate) fn sizes(cluster: &mut Cluster, wanted: &SlotSet) -> Result<Vec<Size>
         }
     }
     Ok(sizes)
+}
+
+/// Notes the memory of the members that reply.
+pub(super) fn memory(cluster: &mut Cluster, members: &mut [Member]) -> Result<(), Error> {
+    let found = cluster.ask_nodes(|node| Ok(NodeUsage::ask(node.link(), Some(0))?))?;
+    for (member, usage) in members.iter_mut().zip(found) {
+        member.memory = usage.unwrap_or_default().total.memory;
+    }
+    Ok(())
 }
 
 /// The keys and the bytes of a node's wanted slots that are not empty.

@@ -102,7 +102,15 @@ impl Change {
             Change::Shrink(_, old) => {
                 Some(named(old)?).filter(|leaving| !leaving.is_empty()).map(Goal::Shrink)
             }
-            Change::Rebalance(_) => Some(Goal::Rebalance(rebalance::weights(cx, cluster)?)),
+            Change::Rebalance(_) => {
+                let mut parts = rebalance::weights(cx, cluster)?;
+                if cx.options.weights.is_empty() {
+                    let nodes: Vec<usize> = parts.iter().map(|(node, _)| *node).collect();
+                    let by_memory = plan::parts_by_memory(members, &nodes);
+                    parts = nodes.into_iter().zip(by_memory).collect();
+                }
+                Some(Goal::Rebalance(parts))
+            }
             Change::Replace(_, pair) => {
                 let old = named(&pair[..1])?;
                 old.first()
@@ -151,6 +159,9 @@ impl Plan {
         }
         if exists && let Some(why) = plan::uncovered(&members) {
             return Err(Obstacle::Plan(why).into());
+        }
+        if matches!(cx.options.share, Share::Bytes) {
+            measure::memory(&mut cluster, &mut members)?;
         }
         let goal = change.goal(cx, &cluster, &members)?;
         let sizes = measure::sizes(&mut cluster, &SlotSet::FULL)?;

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use tessera_client::{Reply, info_field};
-use tessera_slot::SlotSet;
 
 use super::Plan;
 use crate::ops::downgrade::Downgrades;
@@ -92,17 +91,21 @@ impl Plan {
     /// The risks for the nodes that get slots.
     pub(super) fn risks(&mut self) -> Result<Vec<Risk>, Error> {
         let after = after(&self.members, &self.steps);
-        let mut risks = Vec::new();
-        for (at, (before, member)) in self.members.iter().zip(&after).enumerate() {
-            let new = member.slots.iter().filter(|slot| !before.slots.contains(*slot));
-            let new: SlotSet = new.collect();
-            let Some(node) = self.cluster.find(&before.id).filter(|_| !new.is_empty()) else {
-                continue;
+        let has_replicas = after.iter().any(|other| other.replica_of.is_some());
+        let (members, sizes) = (&self.members, &self.sizes);
+        let risks = self.cluster.ask_nodes(|node| {
+            let mut risks = Vec::new();
+            let Some(at) = members.iter().position(|member| member.id == node.id) else {
+                return Ok(risks);
             };
-            let (node, place) = (&mut self.cluster.nodes[node], &before.place);
+            let (before, place) = (&members[at], &members[at].place);
+            let new = after[at].slots.combined(&before.slots, |after, before| after & !before);
+            if new.is_empty() {
+                return Ok(risks);
+            }
             let limit = node.info_number("memory", "maxmemory")?;
             // A replica that takes over has the keys already.
-            let coming = if before.replica_of.is_none() { sum(&new, &self.sizes).bytes } else { 0 };
+            let coming = if before.replica_of.is_none() { sum(&new, sizes).bytes } else { 0 };
             let used = node.info_number("memory", "used_memory")?;
             let memory = crate::plan::Memory { used, limit, ..Default::default() };
             if coming > memory.room() {
@@ -113,12 +116,12 @@ impl Plan {
             if let Some(wanted) = survey::lacks_replicas(node.link())?.filter(|n| *n > replicas) {
                 risks.push(Risk::TooFewReplicas { place: place.clone(), wanted, replicas });
             }
-            let has_replicas = after.iter().any(|other| other.replica_of.is_some());
             if replicas == 0 && has_replicas && Protection::ask(node.link())?.is_durable {
                 risks.push(Risk::OnlyCopy { place: place.clone() });
             }
-        }
-        Ok(risks)
+            Ok(risks)
+        })?;
+        Ok(risks.into_iter().flatten().collect())
     }
 }
 

@@ -4,15 +4,16 @@ use super::{check_enabled, integer};
 use crate::migration::planned;
 use crate::{Args, Cx, Db, Done, Fail};
 use std::cmp::Reverse;
-use tessera_slot::SlotSet;
+use tessera_slot::{Slot, SlotSet};
 
-pub(super) fn slot_usage(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    check_enabled(cx)?;
+/// The values of MAXAGE and LIMIT.
+fn options(args: Args<'_>) -> Result<(Option<u64>, Option<usize>), Fail> {
     let mut max_age = None;
     let mut limit = None;
     for at in (2..args.len()).step_by(2) {
         let value = integer(args.get(at + 1).ok_or(Fail::Syntax)?)?;
-        let value = u64::try_from(value).map_err(|_| Fail::text("ERR value must be positive"))?;
+        let value =
+            u64::try_from(value).map_err(|_| Fail::text("ERR value must not be negative"))?;
         if args.is(at, "maxage") {
             max_age = Some(value);
         } else if args.is(at, "limit") {
@@ -21,13 +22,22 @@ pub(super) fn slot_usage(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) ->
             return Err(Fail::Syntax);
         }
     }
+    Ok((max_age, limit))
+}
+
+pub(super) fn slot_usage(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
+    check_enabled(cx)?;
+    let (max_age, limit) = options(args)?;
     let figures = &cx.engine.observed.slots;
     if max_age.is_some_and(|age| !figures.request(age, cx.engine.host().now())) {
         return Err(Fail::text("TRYAGAIN The slots are being measured"));
     }
     let mut slots = figures.all();
     let routing = cx.engine.host().routing();
-    slots.retain(|it| routing.as_ref().is_some_and(|view| view.is_of_my_shard(it.0)));
+    let is_own = |slot| routing.as_ref().is_some_and(|view| view.is_of_my_shard(slot));
+    slots.retain(|it| is_own(it.0));
+    let is_stray = |slot: &Slot| !is_own(*slot) && cx.engine.keyspace.peek_len(*slot) > 0;
+    let foreign: Vec<Slot> = Slot::all().filter(is_stray).collect();
     let bytes = slots.iter().map(|it| it.2.bytes).sum();
     if let Some(limit) = limit {
         slots.sort_by_key(|it| Reverse(it.2.bytes));
@@ -46,10 +56,15 @@ pub(super) fn slot_usage(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) ->
         ("evicts", memory.evicts.into()),
     ];
     let reply = &mut *cx.reply;
-    reply.map(totals.len() + 1);
+    reply.map(totals.len() + 2);
     for (name, figure) in totals {
         reply.bulk(name.as_bytes());
         reply.integer(figure as i64);
+    }
+    reply.bulk(b"foreign-slots");
+    reply.array(foreign.len());
+    for slot in foreign {
+        reply.integer(slot.number().into());
     }
     reply.bulk(b"slots");
     reply.array(slots.len());

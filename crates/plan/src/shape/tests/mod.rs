@@ -232,6 +232,17 @@ fn a_new_host_does_not_get_a_whole_shard() {
 }
 
 #[test]
+fn a_new_host_that_has_failed_to_sync_does_not_get_a_whole_shard_either() {
+    let mut model = Model::formed(&[0, 0, 1, 1, 2, 2], 3, 1);
+    for spare in [model.add(3), model.add(3)] {
+        model.conditions[spare].has_failed_to_sync = true;
+    }
+    model.wanted.shards = Some(4);
+    model.settle();
+    assert!(model.shards().len() == 4 && model.are_copies_apart());
+}
+
+#[test]
 fn a_new_shard_waits_for_a_replica_that_can_free_a_node_on_another_host() {
     let mut model = Model::formed(&THREE_HOSTS, 3, 1);
     let replicas: Vec<usize> = model.shards().iter().map(|shard| shard.nodes[1]).collect();

@@ -147,7 +147,19 @@ fn balancing_yields_to_backups() {
     model.add_tenants(0, &[sized(3); 30]);
     model.conditions[1].is_backing_up = true;
     assert_eq!(model.balance_for(20), 0);
+    assert!(matches!(model.decide().obstacles[..], [Obstacle::Backup(_)]));
     model.conditions[1].is_backing_up = false;
+    model.balance_for(20);
+    assert_eq!(model.megabytes(), [30; 3]);
+}
+
+#[test]
+fn a_full_shard_does_not_wait_for_its_absent_replica() {
+    let mut model = Model::formed(&[0, 1, 2, 3, 4, 5], 3, 1);
+    model.conditions.iter_mut().for_each(|it| it.memory.limit = 100 * MB);
+    model.usage = vec![SlotUsage::default(); SLOT_COUNT];
+    model.add_tenants(0, &[sized(3); 30]);
+    model.stop(model.shards()[0].nodes[1], false);
     model.balance_for(20);
     assert_eq!(model.megabytes(), [30; 3]);
 }

@@ -3,17 +3,24 @@
 use tessera_slot::Slot;
 
 use super::Fleet;
-use crate::common::eventually;
-use crate::voters::{await_text, run_well};
+use crate::common::primaries::join;
+use crate::common::server::Server;
+use crate::common::wire::Wire;
+use crate::common::{eventually, free_ports};
+use crate::voters::{await_text, cluster_info, place, run_well, start};
 
 const MB: u64 = 1 << 20;
+
+/// Some hash tags whose slots a node has.
+fn tags_of(node: &Server, count: usize) -> Vec<String> {
+    let tags = (0..).map(|number| format!("tenant{number}"));
+    tags.filter(|tag| !node.say(&format!("EXISTS {tag}")).is_error("")).take(count).collect()
+}
 
 impl Fleet {
     /// Some hash tags whose slots the owner of the key `a` has.
     fn tags_beside_a(&self, count: usize) -> Vec<String> {
-        let node = &self.nodes[self.owner("a")];
-        let tags = (0..).map(|number| format!("tenant{number}"));
-        tags.filter(|tag| !node.say(&format!("EXISTS {tag}")).is_error("")).take(count).collect()
+        tags_of(&self.nodes[self.owner("a")], count)
     }
 
     fn key_counts(&self) -> Vec<i64> {
@@ -36,7 +43,22 @@ fn a_shard_that_nears_its_limit_is_relieved_and_growth_weighs_bytes() {
     await_text(&fleet.line("doctor", ""), "while other shards have room");
     assert_eq!(fleet.key_counts(), [0, 6], "cluster-balance is off by default");
 
-    run_well(&fleet.line("config", "set cluster-balance yes"));
+    full.run_all(&["CONFIG SET rdb-key-save-delay 1000000"]);
+    let backup = fleet.line("backup", &fleet.temp.path().join("backup").to_string_lossy());
+    std::thread::scope(|scope| {
+        scope.spawn(|| run_well(&backup));
+        full.await_info("rdb_bgsave_in_progress", "1");
+        run_well(&fleet.line("config", "set cluster-balance yes"));
+        eventually("the backup has its snapshot", || {
+            let state = cluster_info(full, "cluster_autopilot");
+            if full.wire().info("persistence", "rdb_bgsave_in_progress") == "0" {
+                return Ok(());
+            }
+            assert_eq!(state, "idle", "balancing waits for the backup");
+            Err(state)
+        });
+    });
+    full.run_all(&["CONFIG SET rdb-key-save-delay 0"]);
     eventually("the tenants are divided", || match fleet.key_counts()[..] {
         [3, 3] => Ok(()),
         ref counts => Err(format!("{counts:?}")),
@@ -78,4 +100,32 @@ fn a_full_cache_shrinks_and_says_that_it_evicts() {
     let counts = fleet.key_counts();
     assert!(counts[0] == 0 && counts[1] > 40, "{counts:?}");
     assert!(fleet.nodes.iter().any(|node| node.log_text().contains("which may evict keys")));
+}
+
+#[test]
+fn a_plan_weighs_a_large_list_among_small_keys_and_load_from_the_proxy_port() {
+    let temp = tempfile::tempdir().unwrap();
+    let proxy = free_ports(2);
+    let [full, other] =
+        &[proxy, proxy + 1].map(|port| start(&temp, "host", &format!("--proxy-port {port}")));
+    join(&[full, other]);
+    let tags = tags_of(full, 4);
+    let mut wire = full.wire();
+    for tag in &tags {
+        (0..200).for_each(|number| drop(wire.say(&format!("SET {{{tag}}}:{number} v"))));
+        (0..20).for_each(|_| drop(wire.ask(&["RPUSH", tag, &"x".repeat(100_000)])));
+    }
+    let plan = |share| run_well(&format!("plan rebalance {} --cluster-by {share}", place(full)));
+    let text = plan("bytes");
+    assert!(text.contains("402 keys"), "{text}");
+
+    let mut client = Wire::connect(proxy + 1).unwrap();
+    std::thread::scope(|scope| {
+        let planner = scope.spawn(|| plan("load"));
+        while !planner.is_finished() {
+            tags.iter().for_each(|tag| drop(client.say(&format!("LLEN {tag}"))));
+        }
+        let text = planner.join().unwrap();
+        assert!(text.contains("402 keys"), "{text}");
+    });
 }

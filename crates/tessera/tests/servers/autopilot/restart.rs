@@ -117,21 +117,32 @@ fn it_refuses_what_cannot_be_spared_and_stops_at_the_first_failure() {
 
 #[test]
 fn the_nodes_of_a_host_restart_together() {
+    restart_pairs("host", ["a", "a", "b", "b", "c", "c"].map(|host| (host, String::new())));
+}
+
+#[test]
+fn the_hosts_of_a_zone_restart_together() {
+    let places = [("a", "x"), ("b", "x"), ("c", "y"), ("d", "y"), ("e", "z"), ("f", "z")];
+    restart_pairs("zone", places.map(|(host, zone)| (host, format!("--availability-zone {zone}"))));
+}
+
+/// Restarts nodes with these hosts and directives, of which each two in a row are one `unit`.
+fn restart_pairs(unit: &str, places: [(&str, String); 6]) {
     let temp = tempfile::tempdir().unwrap();
-    let more = "--cluster-node-timeout 15000";
-    let mut nodes = ["a", "a", "b", "b", "c", "c"].map(|host| start(&temp, host, more));
+    let mut nodes = places
+        .map(|(host, more)| start(&temp, host, &format!("--cluster-node-timeout 15000 {more}")));
     create("create", &nodes, 1);
     let writer = Writer::start("b", &nodes.each_ref().map(|node| node.port));
     writer.await_acknowledged(10);
 
-    // No node returns before the other one of its host is down.
+    // No node returns before the other one of its pair is down.
     let mut stopped = Vec::new();
-    let arguments = format!("{} --at-once host", place(&nodes[0]));
+    let arguments = format!("{} --at-once {unit}", place(&nodes[0]));
     let (is_well, text) = roll(temp.path(), &arguments, |address, _| {
         stop(&mut nodes, address);
         stopped.push(nodes.iter().position(|node| node.port == address.port()).unwrap());
         if let [one, other] = stopped[..] {
-            assert_eq!(one / 2, other / 2, "they share a host");
+            assert_eq!(one / 2, other / 2, "they share a {unit}");
             stopped.drain(..).for_each(|at| nodes[at].respawn_with(&[]));
         }
         true
