@@ -5,17 +5,23 @@
 
 use std::hint::black_box;
 use std::panic;
-use std::sync::LazyLock;
+use std::sync::OnceLock;
+
+static MAY_RUN: OnceLock<bool> = OnceLock::new();
+
+/// Allows any build from now on. This is for measurements of clusters whose size makes the
+/// assertions too slow.
+pub fn waive_checks() {
+    MAY_RUN.get_or_init(|| true);
+}
 
 /// Refuses a build without debug assertions or overflow checks.
 ///
 /// # Panics
 /// In such a build.
 pub fn require_checks() {
-    static HAS_CHECKS: LazyLock<bool> =
-        LazyLock::new(|| cfg!(debug_assertions) && !overflow_wraps());
     assert!(
-        *HAS_CHECKS,
+        *MAY_RUN.get_or_init(|| cfg!(debug_assertions) && !overflow_wraps()),
         "simulations need debug assertions and overflow checks. Use `--profile fast` instead of \
          `--release`, as in `cargo test --workspace --profile fast --test scenarios`"
     );

@@ -36,7 +36,7 @@ mod sickness;
 mod simulation;
 mod steps;
 
-pub use checks::require_checks;
+pub use checks::{require_checks, waive_checks};
 pub use data::oracle::{Counts, Cutover, Rule, Violation};
 pub use data::{Bug, DataOptions, Workload};
 pub use disks::DiskImage;

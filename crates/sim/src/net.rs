@@ -203,6 +203,14 @@ impl Network {
         Some(connection)
     }
 
+    /// The connections of a process, oldest first.
+    pub(crate) fn connections_of(&self, host: HostId, generation: u64) -> BTreeSet<u64> {
+        let first = LinkId::Outgoing(0).min(LinkId::Accepted(0));
+        let links = self.by_link.range((host, generation, first)..);
+        let own = links.take_while(|(end, _)| (end.0, end.1) == (host, generation));
+        own.map(|(_, number)| *number).collect()
+    }
+
     /// How many bytes that an end has sent wait for a partition to end.
     pub(crate) fn stalled(&self, end: End) -> usize {
         let Some((number, side)) = self.find(end.host, end.generation, end.link) else { return 0 };

@@ -222,6 +222,11 @@ impl Simulation {
             && process.is_some_and(|process| !process.serves.is_empty() && !process.writes_paused)
     }
 
+    /// Whether it also has the lease that its replies need.
+    pub fn acknowledges_writes(&self, host: HostId) -> bool {
+        self.takes_writes(host) && self.hosts[host].may_acknowledge(self.now)
+    }
+
     /// Whether a host's node has paused its writes for a manual failover.
     pub fn has_paused_writes(&self, host: HostId) -> bool {
         self.hosts[host].process.as_ref().is_some_and(|process| process.writes_paused)
@@ -412,8 +417,7 @@ impl Simulation {
         self.hosts[host].paused = false;
         self.hosts[host].inbox.clear();
         self.hosts[host].save_fault = None;
-        let numbers: Vec<u64> = self.net.connections.keys().copied().collect();
-        for number in numbers {
+        for number in self.net.connections_of(host, generation) {
             let ends = self.net.connections[&number].ends;
             for (side, end) in ends.iter().enumerate() {
                 if end.host == host && end.generation == generation {
@@ -437,9 +441,15 @@ impl Simulation {
 
     /// Adds a host, and starts a new node there.
     pub fn add_host(&mut self) -> HostId {
+        let host = self.add_idle_host();
+        self.start(host);
+        host
+    }
+
+    /// Adds a host on which nothing runs yet.
+    pub fn add_idle_host(&mut self) -> HostId {
         let is_durable = self.is_durable();
         self.hosts.push(Host { is_durable, troubled_at: self.now, ..Host::default() });
-        self.start(self.hosts.len() - 1);
         self.hosts.len() - 1
     }
 

@@ -50,3 +50,20 @@ fn nodes_that_are_killed_just_after_they_have_met_find_each_other_again() {
         assert_eq!(file.matches("node.example").count(), 3, "seed {seed}");
     }
 }
+
+#[test]
+fn meet_is_repeated_until_the_other_side_has_finished_its_handshake() {
+    let known = |sim: &Simulation, host| sim.snapshot(host).map_or(0, |seen| seen.members.len());
+    for seed in 0..5 {
+        let mut sim = Simulation::new(seed, 2, ClusterConfig::default());
+        (0..2).for_each(|host| sim.start(host));
+        sim.block_bus_port(0);
+        sim.meet(0, 1);
+        sim.run_for(300_000);
+        assert_eq!([0, 1].map(|host| known(&sim, host)), [2, 1], "seed {seed}");
+
+        sim.mend_network();
+        let met = sim.run_while(120_000, |sim| known(sim, 1) < 2);
+        assert!(met.is_some(), "seed {seed}");
+    }
+}

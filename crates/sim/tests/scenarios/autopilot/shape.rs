@@ -3,7 +3,7 @@
 use super::*;
 use crate::durable::{await_that, must_be_safe, options};
 use tessera_config::table::persistence::AppendFsync;
-use tessera_sim::{DataOptions, Outage};
+use tessera_sim::{DataOptions, Outage, Plane};
 
 const REPLACE_AFTER: u64 = 30_000;
 
@@ -66,6 +66,34 @@ fn a_dead_node_is_replaced_in_time_and_may_return() {
     must_settle(&mut sim, SIX);
     assert_ne!(sim.id(dead), Some(id));
     must_have_all_data(&mut sim);
+}
+
+#[test]
+fn a_spare_replaces_a_replica_that_cannot_reach_its_primary() {
+    let mut sim = formed(7);
+    let primary = primaries(&sim)[0];
+    let stuck = replicas(&sim, primary)[0];
+    sim.silence(stuck, primary, Plane::Data);
+    sim.idle_for(3 * REPLACE_AFTER);
+    must_settle(&mut sim, SIX);
+    assert_ne!(sim.shard_id(stuck), sim.shard_id(primary));
+    must_stand_still(&mut sim, |sim| sim.idle_for(2 * REPLACE_AFTER));
+    sim.mend_network();
+    must_have_all_data(&mut sim);
+}
+
+#[test]
+fn independent_shards_heal_at_the_same_time() {
+    let mut sim = formed(12);
+    let dead: Vec<HostId> = primaries(&sim).iter().map(|&it| replicas(&sim, it)[0]).collect();
+    dead.iter().for_each(|&host| sim.kill(host));
+    let began = sim.now;
+    sim.idle_for(REPLACE_AFTER + 20_000);
+    let is_healing = |line: &str| line.starts_with("Autopilot step: Adding");
+    let steps = sim.log.iter().filter(|(at, _, line)| *at > began && is_healing(line));
+    let times: Vec<u64> = steps.map(|(at, ..)| *at).collect();
+    assert!(times.len() == 3 && times[2] - times[0] < 500, "{times:?}");
+    assert!(primaries(&sim).iter().all(|&host| replicas(&sim, host).len() == 1));
 }
 
 #[test]
