@@ -21,6 +21,8 @@ VALUE_BYTES = 50_000
 # Random bytes, so that compression does not shrink the transfers.
 PADDING = random.Random(0).randbytes(2 * VALUE_BYTES)
 VERSION_BYTES = 12
+# The version of a cell that does not exist.
+MISSING = -1
 SMALL_CELLS = 200
 # A shard gets this many large values even if the other data exceeds its size.
 MIN_LARGE_VALUES = 100
@@ -67,8 +69,10 @@ class Cell:
 
 
 def version_in(reply: bytes | None) -> int | None:
-    """The version that a cell's value begins with, or None if it is missing or damaged."""
-    return int(reply[:VERSION_BYTES]) if reply and reply[:VERSION_BYTES].isdigit() else None
+    """The version that a cell's value begins with, or None if it is damaged."""
+    if not reply:
+        return MISSING
+    return int(reply[:VERSION_BYTES]) if reply[:VERSION_BYTES].isdigit() else None
 
 
 def exchange(
@@ -114,13 +118,14 @@ class Dataset:
     def __init__(self, options: Options) -> None:
         self.options = options
         self.large: list[Cell] = []
+        self.written_large = 0
         self.small = [Cell("small", number) for number in range(SMALL_CELLS)]
         self.small += [Cell("member", number) for number in range(SMALL_CELLS)]
 
     @property
     def snapshot_bytes(self) -> int:
         """Roughly the size of all shards' snapshots together."""
-        return len(self.large) * VALUE_BYTES + self.options.keys * 45 + self.options.members * 22
+        return self.written_large * VALUE_BYTES + self.options.keys * 45 + self.options.members * 22
 
     def _key_groups(self) -> Iterator[tuple[int, list[bytes]]]:
         for first in range(0, self.options.keys, KEYS_PER_COMMAND):
@@ -158,27 +163,34 @@ class Dataset:
                 self.large += added
                 room = self.options.shard_mb * MB - used_memory(cluster, primary)
                 count = room // (2 * VALUE_BYTES)
+        self.written_large = len(self.large)
+        if self.options.is_cache:
+            # The clients write twice as many values as fit.
+            self.large += itertools.islice(candidates, self.written_large)
 
     def read_cells(self, cluster: Deployment, deadline: Deadline) -> dict[Cell, int | None]:
-        """The version of each cell, or None if its value is missing or damaged."""
+        """The version of each cell, or None if its value is damaged."""
         cells = {tuple(cell.read()): cell for cell in self.large + self.small}
         versions = {}
         for command, reply in exchange(cluster, ((c.slot, r) for r, c in cells.items()), deadline):
             cell = cells[tuple(command)]
             version = version_in(reply)
-            is_intact = version is not None and reply == cell.value(version)
+            is_intact = version == MISSING or version is not None and reply == cell.value(version)
             versions[cell] = version if is_intact else None
         return versions
+
+    def _is_wrong(self, found: bytes | None, written: bytes) -> bool:
+        return found != written and not (found is None and self.options.is_cache)
 
     def damaged_constants(self, cluster: Deployment, deadline: Deadline) -> Iterator[str]:
         """Reads every key and member that the clients do not write, and yields the wrong ones."""
         reads = ((slot, [b"MGET", *keys]) for slot, keys in self._key_groups())
         for command, values in exchange(cluster, reads, deadline):
             for key, value in zip(command[1:], values, strict=True):
-                if value != small_value(key):
+                if self._is_wrong(value, small_value(key)):
                     yield f"{key.decode()} is {value!r}"
         reads = ((SET_SLOT, [b"ZMSCORE", SET_KEY, *members]) for members in self._member_groups())
         for command, scores in exchange(cluster, reads, deadline):
             for member, score in zip(command[2:], scores, strict=True):
-                if score != member.removeprefix(b"member:"):
+                if self._is_wrong(score, member.removeprefix(b"member:")):
                     yield f"{member.decode()} has the score {score!r}"

@@ -4,11 +4,10 @@ import os
 import shlex
 import signal
 import subprocess
-from collections import Counter
 from pathlib import Path
 
 from deadline import Deadline, StepFailed
-from resp import SLOTS, Address, Connections, Login
+from resp import Address, Connections, Login
 
 REPLICAS = 2
 
@@ -94,10 +93,10 @@ class Deployment:
             status = dict(zip(fields[::2], fields[1::2], strict=True))
             if status[b"state"] != b"idle" or int(status[b"shards"]) != shards:
                 return f"autopilot is {status[b'state'].decode()}: {status[b'text'].decode()}"
-        slots = Counter(self.owners())
-        if len(slots) != shards or min(slots.values()) < 0.9 * SLOTS / shards:
-            return f"the shards have {sorted(slots.values())} slots"
-        for primary in slots:
+        primaries = set(self.owners())
+        if len(primaries) != shards:
+            return f"there are {len(primaries)} shards"
+        for primary in primaries:
             if primary not in self.nodes:
                 return f"{primary} has not been replaced"
             if self.connections.info(primary, "replication").get("sync_replicas") != str(REPLICAS):

@@ -7,7 +7,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from dataset import Cell
+from dataset import MISSING, Cell
 
 
 @dataclass
@@ -21,7 +21,8 @@ class Write:
 class History:
     """Each cell has a single writer, so its versions rise in the order of its writes."""
 
-    def __init__(self) -> None:
+    def __init__(self, may_evict: bool) -> None:
+        self.may_evict = may_evict
         self.versions = itertools.count(1)
         self.writes: dict[Cell, list[Write]] = defaultdict(lambda: [Write(0, 0, 0)])
 
@@ -35,11 +36,13 @@ class History:
 
     def loss(self, cell: Cell, version: int | None, moment: float) -> str | None:
         """Describes the loss if this version lacks a write acknowledged before the moment."""
+        if version == MISSING and self.may_evict:
+            return None
         last = next(it for it in reversed(self.writes[cell]) if it.acknowledged < moment)
         found = self._find(cell, version)
         if found and (found.version >= last.version or found.acknowledged == math.inf):
             return None
-        state = "is missing or damaged" if version is None else f"has version {version}"
+        state = {None: "is damaged", MISSING: "is missing"}.get(version, f"has version {version}")
         return f"{cell.name.decode()} {state}, but version {last.version} was acknowledged"
 
     def losses(self, versions: dict[Cell, int | None], moment: float) -> Iterator[str]:

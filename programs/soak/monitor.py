@@ -33,8 +33,9 @@ def take_peak_memory(node: Address) -> int:
 
 
 class Monitor:
-    def __init__(self, cluster: Deployment, report: Report) -> None:
+    def __init__(self, cluster: Deployment, report: Report, may_evict: bool) -> None:
         self.report = report
+        self.may_evict = may_evict
         self.memory_limit: int | None = None
         self.peaks: Counter[Address] = Counter()
         # The last value of each counter, by the process' run ID and the counter's name.
@@ -77,7 +78,10 @@ class Monitor:
                 for kind, count in ("OOM reply", refusals), ("eviction", info["evicted_keys"]):
                     if int(count) > self.counters[info["run_id"], kind]:
                         self.counters[info["run_id"], kind] = int(count)
-                        self.report.fail(kind, f"{node} has counted {count}")
+                        if kind == "eviction" and self.may_evict:
+                            self.report.step.has_evicted = True
+                        else:
+                            self.report.fail(kind, f"{node} has counted {count}")
 
     def end_step(self) -> None:
         self._sample_counters()

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 MB = 1_000_000
-STEPS = ["backup", "restart", "sicken", "replace", "grow", "shrink", "restore"]
+STEPS = ["backup", "restart", "sicken", "replace", "grow", "shrink", "skew", "restore"]
 PREREQUISITES = {"shrink": "grow", "restore": "backup"}
 
 
@@ -15,14 +15,16 @@ class Options:
 
     shards: int = 3
     shard_mb: int = 400
-    fill_percent: int = 70
+    fill_percent: int = 80
     keys: int = 1_500_000
     members: int = 1_000_000
     write_mb: int = 5
     transfer_seconds: int = 120
     down_seconds: int = 10
     sick_seconds: int = 60
+    skew_seconds: int = 60
     step_limit: int = 600
+    is_cache: bool = False
     directives: dict[str, str] = field(default_factory=dict)
     steps: list[str] = field(default_factory=lambda: STEPS)
     program: Path | None = None
@@ -30,7 +32,7 @@ class Options:
 
 # As at full size, a restarting node misses more than the backlog holds, and the writes during a
 # transfer exceed the soft limit of a replica's buffer for longer than it allows. The shards are
-# less full, because buffers of a fixed size would take most of the remaining 30 %.
+# less full, because buffers of a fixed size would take most of the remaining 20 %.
 SMALL = Options(
     shard_mb=14,
     fill_percent=50,
@@ -40,6 +42,7 @@ SMALL = Options(
     transfer_seconds=5,
     down_seconds=1,
     sick_seconds=8,
+    skew_seconds=20,
     step_limit=180,
     directives={
         "repl-backlog-size": "128kb",
@@ -57,6 +60,7 @@ NUMBERS = {
     "transfer_seconds": "how long a throttled transfer should take",
     "down_seconds": "how long a restarted node stays down",
     "sick_seconds": "how long a host stays sick after its primaries have moved",
+    "skew_seconds": "how long the new tenants take to write their data",
     "step_limit": "seconds after which a step has failed to end",
 }
 
@@ -78,6 +82,9 @@ def parse_options(arguments: list[str]) -> Options:
         help=f"{', '.join(STEPS)} (all); shrink includes grow, and restore includes backup",
     )
     parser.add_argument("--small", action="store_true", help="run the scaled-down version")
+    parser.add_argument(
+        "--cache", action="store_true", help="run a full LRU cache, without the step skew"
+    )
     parser.add_argument("--program", type=Path, help="test this instead of building a release")
     parser.add_argument(
         "--set",
@@ -99,6 +106,12 @@ def parse_options(arguments: list[str]) -> Options:
 
     base = SMALL if given.small else Options()
     wanted = given.steps or STEPS
+    if given.cache:
+        if "skew" in given.steps:
+            parser.error("a full cache cannot be skewed")
+        wanted = [step for step in wanted if step != "skew"]
+        directives = base.directives | {"maxmemory-policy": "allkeys-lru"}
+        base = replace(base, is_cache=True, fill_percent=100, directives=directives)
     needed = [PREREQUISITES.get(step) for step in wanted]
     return replace(
         base,

@@ -22,6 +22,7 @@ class Step:
     start: float = field(default_factory=time.monotonic)
     full_resyncs: int = 0
     slot_moves: int = 0
+    has_evicted: bool = False
     errors: Counter[str] = field(default_factory=Counter)
     longest_stall: float = 0
     peak_memory: int = 0

@@ -25,9 +25,12 @@ def end_step(steps: Steps) -> None:
     if step.name == "restart" and step.full_resyncs:
         report.fail("full resync", f"the rolling restart caused {step.full_resyncs}")
     # If the logs' wording changed, the checks of transfers would otherwise pass unnoticed.
-    transfers = {"replace": step.full_resyncs, "grow": step.slot_moves, "shrink": step.slot_moves}
+    transfers = dict.fromkeys(["grow", "shrink", "skew"], step.slot_moves)
+    transfers["replace"] = step.full_resyncs
     if transfers.get(step.name) == 0 and not step.failures:
         report.fail("no transfer", "the nodes' logs show none")
+    if steps.options.is_cache and step.name == "shrink" and not step.has_evicted:
+        report.fail("no load", "the cache has evicted nothing")
     report.end_step()
 
 
@@ -37,7 +40,8 @@ def run(steps: Steps, options: Options) -> None:
     print(HEADER)
     end_step(steps)
 
-    verifier = Verifier(steps.cluster)
+    # It would take the eviction of its keys for lost writes.
+    verifier = None if options.is_cache else Verifier(steps.cluster)
     writers = Writers(steps.cluster, steps.data, steps.history, report)
     for name in options.steps:
         if name == "restore":
@@ -54,7 +58,7 @@ def run(steps: Steps, options: Options) -> None:
     report.begin_step("check")
     deadline = Deadline(options.step_limit)
     writers.stop(deadline)
-    verdict = verifier.finish(deadline, report)
+    verdict = verifier.finish(deadline, report) if verifier else "cluster verify has not run"
     steps.check_data(deadline, time.monotonic())
     end_step(steps)
     print(f"    {verdict}")

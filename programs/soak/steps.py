@@ -17,9 +17,16 @@ from network import CLIENTS, Network
 from options import MB, Options
 from report import Report
 from services import DESTINATION, await_minio
+from tenants import Tenants
 from writers import TIMEOUT_SECONDS
 
 LOSS_PERCENT = 40
+# How far the fullest shard may be above the average after a resize.
+UNEVEN_PERCENT = 15
+# What the new tenants' shard would use without balancing, against `maxmemory`.
+SKEW_PERCENT = 110
+# Autopilot must not act for this long once the tenants' data is in place.
+STILL_SECONDS = 10
 
 
 class Steps:
@@ -28,9 +35,10 @@ class Steps:
         self.network = network
         self.report = report
         self.data = Dataset(options)
-        self.history = History()
+        self.history = History(options.is_cache)
         self.cluster = Deployment("prod", ["host1", "host2", "host3"], options.shards, logs)
-        self.monitor = Monitor(self.cluster, report)
+        self.monitor = Monitor(self.cluster, report, options.is_cache)
+        self.maxmemory = 0
         self.backup_start = math.inf
         # Each host has a node for each shard, and a new shard needs one for each copy.
         self.added_hosts = ["host5", "host6", "host7"][: math.ceil((1 + REPLICAS) / options.shards)]
@@ -42,9 +50,10 @@ class Steps:
         for name, value in self.options.directives.items():
             cluster.tool(deadline, "config", "set", name, value)
         self.data.fill(cluster, deadline)
-        sizes = [used_memory(cluster, primary) for primary in set(cluster.owners())]
+        sizes = self._sizes()
         limit = math.ceil(max(sizes) * 100 / self.options.fill_percent / MIB) * MIB
         cluster.tool(deadline, "config", "set", "maxmemory", str(limit))
+        self.maxmemory = limit
         self.monitor.memory_limit = chart_limit(limit)
         cluster.await_shape(self.options.shards, deadline)
         return (
@@ -52,6 +61,9 @@ class Steps:
             f"{limit / MB:.0f} MB, for which the chart allows "
             f"{chart_limit(limit) / MB:.0f} MB of resident memory."
         )
+
+    def _sizes(self) -> list[int]:
+        return [used_memory(self.cluster, primary) for primary in set(self.cluster.owners())]
 
     def _snapshot_rate(self) -> float:
         """Bytes per second for one shard's snapshot. The receiver must outpace the writes."""
@@ -128,6 +140,13 @@ class Steps:
         with self.network.slow_migrations(rate):
             self.cluster.tool(deadline, "config", "set", "cluster-shards", str(shards))
             self.cluster.await_shape(shards, deadline)
+        deadline.wait(self._unevenness)
+
+    def _unevenness(self) -> str | None:
+        """The sources of a move may take a while to delete their keys."""
+        sizes = self._sizes()
+        is_even = max(sizes) <= (1 + UNEVEN_PERCENT / 100) * sum(sizes) / len(sizes)
+        return None if is_even else f"the shards use {[size // MB for size in sizes]} MB"
 
     def grow(self, deadline: Deadline) -> None:
         for host in self.added_hosts:
@@ -140,6 +159,23 @@ class Steps:
             self.cluster.tool(deadline, "drain", host)
         self.cluster.stop(self.added_hosts, deadline)
         self.cluster.await_shape(self.options.shards, deadline)
+
+    def skew(self, deadline: Deadline) -> None:
+        """New tenants write more to one shard than it has room for."""
+        cluster = self.cluster
+        primary = cluster.owners()[SET_SLOT]
+        total = self.maxmemory * SKEW_PERCENT // 100 - used_memory(cluster, primary)
+        tenants = Tenants(cluster, primary, total)
+        tenants.write(self.options.skew_seconds, deadline)
+        time.sleep(STILL_SECONDS / 2)
+        cluster.await_shape(self.options.shards, deadline)
+        owners = cluster.owners()
+        time.sleep(STILL_SECONDS)
+        # The primaries may change places, but no slot may change its neighbors.
+        if len(set(zip(owners, cluster.owners(), strict=True))) != self.options.shards:
+            self.report.fail("needless move", "slots still move after the tenants' last write")
+        for key in tenants.damaged(deadline):
+            self.report.fail("lost write", f"{key} is missing or damaged")
 
     def check_data(self, deadline: Deadline, moment: float) -> None:
         """Reads all data, which must have every write that was acknowledged before the moment."""
