@@ -262,13 +262,13 @@ impl Planner<'_> {
                 decision.obstacles.push(Obstacle::Unstable(self.place(node)));
                 continue;
             }
-            return Some(match self.serving.iter().find(|shard| shard.absent.contains(&node)) {
+            return match self.serving.iter().find(|shard| shard.absent.contains(&node)) {
                 // It has missed a failover, and its former primary cannot tell it.
                 Some(&Shard { primary, .. }) => {
-                    (Purpose::AddCopy, vec![Action::Replicate { node, primary }])
+                    Some((Purpose::AddCopy, vec![Action::Replicate { node, primary }]))
                 }
-                None => (Purpose::Dissolve, vec![Action::Empty { node }]),
-            });
+                None => self.dissolve(vec![Action::Empty { node }], decision),
+            };
         }
         None
     }

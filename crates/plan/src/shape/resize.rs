@@ -12,6 +12,8 @@ use std::cmp::Reverse;
 const SMALLEST_SHARE: u64 = 10;
 /// Shards count as equally large from this part of the largest one on.
 const SAME_SIZE: f64 = 0.9;
+/// A shard without slots waits this many milliseconds for a suspected node before it is dissolved.
+const LATE_FOR: u64 = 5000;
 
 impl Planner<'_> {
     pub(super) fn resize(&self, decision: &mut Decision, moves: &mut SlotMoves) -> Steps {
@@ -21,7 +23,7 @@ impl Planner<'_> {
         let new = self.new_shards(count, &mut spares, decision);
         let surplus = self.surplus_nodes(&new, &spares);
         if !surplus.is_empty() {
-            return Some((Purpose::Dissolve, surplus));
+            return self.dissolve(surplus, decision);
         }
         if !self.wanted.is_formed && new.len() < count {
             return None;
@@ -42,6 +44,23 @@ impl Planner<'_> {
             return Some((purpose, vec![Action::Serve { primaries }]));
         }
         Some((purpose, self.move_slots(count, &new, decision, moves)?))
+    }
+
+    /// Takes these steps, unless a node of a shard without slots is merely late. In a large, busy
+    /// cluster some node always is, and new shards would be built again and again.
+    pub(super) fn dissolve(&self, actions: Vec<Action>, decision: &mut Decision) -> Steps {
+        let is_late = |&node: &usize| {
+            let absence = self.conditions[node].absence;
+            self.members[node].is_down && !absence.is_dead && absence.duration < LATE_FOR
+        };
+        let pairs = self.members.iter().enumerate();
+        let pairs = pairs.filter_map(|(node, member)| Some([node, member.replica_of?]));
+        let slotless = pairs.filter(|&[_, primary]| self.members[primary].slots.is_empty());
+        if let Some(node) = slotless.flatten().find(is_late) {
+            decision.obstacles.push(Obstacle::Unstable(self.place(node)));
+            return None;
+        }
+        Some((Purpose::Dissolve, actions))
     }
 
     /// The spares with room for one of `count` shards. Smaller ones count if those are too few.

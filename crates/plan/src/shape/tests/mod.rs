@@ -257,6 +257,20 @@ fn a_new_shard_waits_for_a_replica_that_can_free_a_node_on_another_host() {
 }
 
 #[test]
+fn a_new_shard_is_not_dissolved_for_a_node_that_is_late() {
+    for late in [9, 10] {
+        let mut model = Model::placed(&["012", "120", "201", "012"], true);
+        model.wanted.shards = Some(4);
+        model.members[late].is_down = true;
+        let decision = model.decide();
+        assert_eq!(decision.steps, None);
+        assert!(decision.obstacles.contains(&Obstacle::Unstable(late.to_string())));
+        model.conditions[late].absence.duration = 60_000;
+        assert!(matches!(model.decide().steps, Some((Purpose::Dissolve, _))));
+    }
+}
+
+#[test]
 fn a_draining_node_waits_for_the_best_node_of_a_dissolving_shard() {
     let mut model = Model::placed(&["013", "123", "201", "302"], true);
     model.conditions[2].is_draining = true;
