@@ -87,15 +87,21 @@ impl Outbox {
         }
     }
 
+    /// The oldest batch. A durable save takes the place of all later saves.
     pub(crate) fn pop(&mut self) -> Option<Batch> {
-        self.batches.pop_front()
+        let mut batch = self.batches.pop_front()?;
+        if let Some(save) = batch.save.as_mut().filter(|save| save.durable) {
+            let later = self.batches.iter_mut().filter_map(|batch| batch.save.take());
+            save.way = later.filter(|it| it.durable).fold(save.way, |way, it| way.max(it.way));
+        }
+        Some(batch)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::LinkId;
+    use crate::{LinkId, SaveWay};
     use tessera_slot::NodeId;
 
     #[test]
@@ -111,5 +117,17 @@ mod tests {
         safe.iter().rev().for_each(|effect| outbox.push(effect.clone()));
         outbox.close_batch(None);
         assert_eq!(outbox.pop().expect("there are effects").then, safe);
+    }
+
+    #[test]
+    fn a_durable_save_serves_the_later_batches() {
+        use SaveWay::{Either, File, Journal};
+        let mut outbox = Outbox::default();
+        for (durable, way) in [(false, File), (true, Journal), (false, File), (true, Either)] {
+            outbox.close_batch(Some(NodesConf { text: String::new(), durable, way }));
+        }
+        let batches = std::iter::from_fn(|| outbox.pop());
+        let saves: Vec<_> = batches.map(|it| it.save.map(|it| (it.durable, it.way))).collect();
+        assert_eq!(saves, [Some((false, File)), Some((true, Either)), None, None]);
     }
 }

@@ -277,8 +277,15 @@ impl Cluster {
     }
 
     /// The next batch of effects; `None` when there is no more.
+    ///
+    /// Its nodes.conf has the present state, so a durable one serves the waiting batches too. A
+    /// voter of 1,000 nodes takes milliseconds for that text, and should get events in bursts.
     pub fn poll_batch(&mut self) -> Option<Batch> {
-        self.context.next_batch()
+        let mut batch = self.context.next_batch()?;
+        if let Some(save) = &mut batch.save {
+            save.text = self.nodes_conf();
+        }
+        Some(batch)
     }
 
     /// When [`Event::Tick`] is due at the latest, by the monotonic clock.
@@ -339,8 +346,8 @@ impl Cluster {
             [false, true] => SaveWay::Journal,
             [false, false] => SaveWay::Either,
         };
-        let save = self.context.take_save().map(|save| self.nodes_conf(save == Save::Durable));
-        let save = save.map(|save| NodesConf { way, ..save });
+        let durable = self.context.take_save().map(|save| save == Save::Durable);
+        let save = durable.map(|durable| NodesConf { text: String::new(), durable, way });
         if save.is_some() {
             self.saved_at = self.context.now();
         }
@@ -363,12 +370,12 @@ impl Cluster {
     /// nodes.conf, if it says something that was not given yet to be written at leisure. To be
     /// asked for at the end; before that it comes with a batch.
     pub fn last_save(&mut self) -> Option<NodesConf> {
-        self.context.take_unsaved().then(|| self.nodes_conf(false))
+        let text = self.context.take_unsaved().then(|| self.nodes_conf())?;
+        Some(NodesConf { text, durable: false, way: SaveWay::Either })
     }
 
-    fn nodes_conf(&self, durable: bool) -> NodesConf {
-        let text = nodes_conf::write(self.register(), &self.epochs, &self.own_vars());
-        NodesConf { text, durable, way: SaveWay::Either }
+    fn nodes_conf(&self) -> String {
+        nodes_conf::write(self.register(), &self.epochs, &self.own_vars())
     }
 
     /// Tessera's own variables of nodes.conf, each after a blank.

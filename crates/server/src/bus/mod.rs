@@ -268,6 +268,15 @@ impl ClusterHandle {
         self.event_of(|| event);
     }
 
+    /// Lets the core take several events, which share one text of nodes.conf.
+    pub(crate) fn events(&self, events: Vec<Event>) {
+        let mut core = self.counting_core();
+        for event in events {
+            core.handle(crate::system::time::now(), event);
+        }
+        self.queue_batches(&mut core);
+    }
+
     /// Gives the core an event that is made while nobody else gives it one.
     pub(crate) fn event_of(&self, event: impl FnOnce() -> Event) {
         let mut core = self.counting_core();
@@ -327,13 +336,9 @@ impl ClusterHandle {
     /// Has the core pass on what clients of this node have published.
     fn pass_on_published(&self, gate: &SharedGate) {
         let published = self.published.take(crate::system::time::monotonic(), || gate.get());
-        if published.is_empty() {
-            return;
+        if !published.is_empty() {
+            self.events(published);
         }
-        let mut core = self.core.lock();
-        let now = crate::system::time::now();
-        published.into_iter().for_each(|event| core.handle(now, event));
-        self.queue_batches(&mut core);
     }
 
     /// Moves the core's batches to the control thread, and says what that still has to do.

@@ -162,13 +162,11 @@ impl Control {
                     if let (Some(cluster), Some(first)) = (&cluster, first) {
                         // The configuration may have changed during the wait.
                         self.close_revoked_links(cluster);
-                        self.pass_on(cluster, first.event);
                         // It takes only so many: a flood of packets must not keep it from
                         // everything else.
-                        for _ in 1..EVENTS_PER_ITERATION {
-                            let Ok(next) = arriving.try_recv() else { break };
-                            self.pass_on(cluster, next.event);
-                        }
+                        let waiting = std::iter::from_fn(|| arriving.try_recv().ok());
+                        let all = std::iter::once(first).chain(waiting).take(EVENTS_PER_ITERATION);
+                        self.pass_on(cluster, all.map(|arrived| arrived.event));
                     }
                 }
                 Some((socket, peer, local)) = arrivals.recv() => self.arrive(socket, peer, local),
@@ -188,9 +186,14 @@ impl Control {
         Ok(())
     }
 
-    /// Gives the core what a link has to say, but for packets that a test wants to be lost. A link
-    /// that has ended is forgotten here too.
-    fn pass_on(&mut self, cluster: &ClusterHandle, event: Event) {
+    /// Gives the core what the links have to say.
+    fn pass_on(&mut self, cluster: &ClusterHandle, events: impl IntoIterator<Item = Event>) {
+        let taken = events.into_iter().filter_map(|event| self.screen(cluster, event));
+        cluster.events(taken.collect());
+    }
+
+    /// Drops the packets that a test wants to be lost, and forgets a link that has ended.
+    fn screen(&mut self, cluster: &ClusterHandle, event: Event) -> Option<Event> {
         if let Event::LinkDown { link, .. } = &event {
             self.links.remove(link);
             self.strangers.remove(*link);
@@ -206,10 +209,10 @@ impl Control {
             (Verdict::Close, Event::Packet { link, .. }) => {
                 let link = *link;
                 self.links.remove(&link);
-                cluster.event(Event::LinkDown { link, reason: LinkDownReason::Other });
+                Some(Event::LinkDown { link, reason: LinkDownReason::Other })
             }
-            (Verdict::Drop, _) => {}
-            _ => cluster.event(event),
+            (Verdict::Drop, _) => None,
+            _ => Some(event),
         }
     }
 
@@ -221,10 +224,9 @@ impl Control {
             return;
         }
         let revoked = self.links.iter().filter(|(_, link)| !link.admission.holds(&config));
-        let revoked: Vec<LinkId> = revoked.map(|(id, _)| *id).collect();
-        for link in revoked {
-            self.pass_on(cluster, Event::LinkDown { link, reason: LinkDownReason::Other });
-        }
+        let reason = LinkDownReason::Other;
+        let ends: Vec<Event> = revoked.map(|(&link, _)| Event::LinkDown { link, reason }).collect();
+        self.pass_on(cluster, ends);
         self.checked_by = config;
     }
 

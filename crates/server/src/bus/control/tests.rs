@@ -57,7 +57,7 @@ async fn a_link_that_has_ended_is_forgotten() {
         control.links.insert(link, link::open(link, route, control.inbox.clone(), None, None));
     }
     for link in links {
-        control.pass_on(&cluster, Event::LinkDown { link, reason: LinkDownReason::Eof });
+        control.pass_on(&cluster, [Event::LinkDown { link, reason: LinkDownReason::Eof }]);
         assert!(!control.links.contains_key(&link), "{link:?}");
     }
 }
@@ -176,7 +176,7 @@ async fn strangers_do_not_take_all_descriptors() {
     assert!(!control.links.contains_key(&LinkId::Accepted(199)));
     // And one that has ended makes room for another.
     let event = Event::LinkDown { link: LinkId::Accepted(250), reason: LinkDownReason::Eof };
-    control.pass_on(&cluster, event);
+    control.pass_on(&cluster, [event]);
     let peer = tokio::net::TcpStream::connect(addr).await.expect("it listens");
     let (socket, from) = listener.accept().await.expect("it has connected");
     control.arrive(socket, from, addr);
