@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use tessera_slot::{Epoch, Millis, NodeId, SlotSet};
 
 /// A cluster of more nodes than this spares them work on shards in which they have no part.
-const LARGE: usize = 64;
+const LARGE: usize = 32;
 
 /// Every node that is known, this one included. Slots belong to at most one of them.
 #[derive(Clone, Debug)]

@@ -55,12 +55,12 @@ impl Search {
     }
 }
 
-/// Whether it is known who listens at an address of the bus.
-pub(crate) fn is_known(nodes: &Nodes, links: &Links, address: SocketAddr) -> bool {
+/// Whether it is known who listens at an address of the bus, or a link is about to show that.
+pub(crate) fn is_known(nodes: &Nodes, address: SocketAddr) -> bool {
     let is_there = |node: &Node| node.address.bus() == Some(address);
     // The own address is that of before the restart until another node has reached this one.
     is_there(nodes.me()) && nodes.me().links.reached
-        || nodes.others().any(|node| is_there(node) && links.to(node).is_some())
+        || nodes.others().any(|node| is_there(node) && node.links.outbound.is_some())
 }
 
 #[cfg(test)]

@@ -168,9 +168,19 @@ impl Cluster {
         self.outbid_claimants();
         self.ownership().hear_claimant(sender, header);
         self.ownership().hear_own_primary(sender, header);
-        if header.primary.is_none() {
+        if header.primary.is_none() && !self.may_share_epoch_with(sender, header) {
             self.ownership().resolve_epoch_collision(sender, header.config_epoch);
         }
+    }
+
+    /// Hundreds of primaries take the same config epoch when they get slots at once, and would
+    /// need many minutes of rare pings to part. With slot entries, only a conflict requires that.
+    fn may_share_epoch_with(&self, sender: NodeId, header: &Header) -> bool {
+        let me = self.nodes.me();
+        self.nodes.is_large()
+            && self.nodes.electorate().named().is_some()
+            && self.nodes.get(sender).is_some_and(|node| node.shard != me.shard)
+            && !me.slots.meets(&header.slots)
     }
 
     fn outbid_claimants(&mut self) {

@@ -15,12 +15,15 @@ impl Cluster {
     pub(super) fn take_gossip(&mut self, sender: NodeId, section: &[Gossip]) {
         let sender_votes = self.nodes.is_voter(sender);
         let mut quorum = None;
+        let mut has_place = true;
         for entry in section {
             if entry.node == self.id() || entry.flags.contains(NodeFlags::HANDSHAKE) {
                 continue;
             }
             let Some(node) = self.nodes.get(entry.node) else {
-                self.add_gossiped(sender, entry);
+                if has_place && self.may_add(sender, entry) {
+                    has_place = self.add_gossiped(sender, entry);
+                }
                 continue;
             };
             let is_unreachable = entry.flags.intersects(NodeFlags::PFAIL | NodeFlags::FAIL);
@@ -60,23 +63,25 @@ impl Cluster {
         }
     }
 
-    /// A node that we have not heard of. The sender is one of us, so it is too: but until it has
-    /// answered it is hearsay.
-    fn add_gossiped(&mut self, sender: NodeId, entry: &Gossip) {
-        let now = self.context.now();
-        let source = Source::Gossip(sender);
+    fn may_add(&mut self, sender: NodeId, entry: &Gossip) -> bool {
         // The sender may know nodes that must not become members before Redis' rule is in force.
         let may_join = self.nodes.follows_redis_rule()
             || self.nodes.electorate().names(entry.node)
             || self.nodes.get(sender).is_some_and(accepts_named);
-        if !may_join
-            || entry.ip.is_none()
-            || entry.flags.contains(NodeFlags::NOADDR)
-            || self.forgotten.is_banned(entry.node, now)
-            || self.is_retired(entry.node)
-            || !self.make_place(source)
-        {
-            return;
+        may_join
+            && entry.ip.is_some()
+            && !entry.flags.contains(NodeFlags::NOADDR)
+            && !self.forgotten.is_banned(entry.node, self.context.now())
+            && !self.is_retired(entry.node)
+    }
+
+    /// A node that we have not heard of. The sender is one of us, so it is too: but until it has
+    /// answered it is hearsay. False if there is no place for it.
+    fn add_gossiped(&mut self, sender: NodeId, entry: &Gossip) -> bool {
+        let now = self.context.now();
+        let source = Source::Gossip(sender);
+        if !self.make_place(source) {
+            return false;
         }
         let shard = ShardId(self.context.rng().node_id());
         let mut node = Node::new(entry.node, shard, now);
@@ -88,6 +93,7 @@ impl Cluster {
         }
         self.nodes.insert(node);
         self.context.learned();
+        true
     }
 
     /// Takes the extensions of a known node's ping.

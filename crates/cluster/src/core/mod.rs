@@ -433,7 +433,7 @@ impl Cluster {
             let seed = self.autopilot.seeds.member_at(address, &self.nodes, &self.context);
             if let Some(member) = seed {
                 self.autopilot.seeds.note_member(address, member);
-            } else if !search::is_known(&self.nodes, &self.links, address) {
+            } else if !search::is_known(&self.nodes, address) {
                 self.membership().look_at(address);
             }
         }

@@ -17,13 +17,18 @@ const RANDOM_PING_CHOICE: usize = 5;
 const RESTARTED_PING_EVERY: u64 = 200;
 /// A new node whose host has accepted the link gets so many times the usual time to reply.
 const SLOW_HANDSHAKE: u64 = 4;
-/// A node that may not know this one yet is pinged this often, in milliseconds. Until its reply, a
-/// CLUSTER RESET there would look like a lost MEET.
+/// A node that may not know this one yet is pinged this often, in milliseconds, because until its
+/// reply a CLUSTER RESET there would look like a lost MEET...
 const UNCONFIRMED_PING_EVERY: u64 = 200;
+/// ...or after this many for each node, since most pairs of a large, new cluster are like that.
+const UNCONFIRMED_PER_NODE: u64 = 5;
 /// A named voter pings each primary this often, in milliseconds...
 const VOTER_PING_EVERY: u64 = 250;
 /// ...or after this many for each node of a large cluster. So do nodes that are unrelated.
 const PER_NODE: u64 = 25;
+/// An unrelated node has so many node timeouts to reply. Reports and new links would only add to
+/// the load that has made it slow.
+const UNRELATED_PATIENCE: u64 = 4;
 /// A save at leisure follows the last save after this many milliseconds for each node, since the
 /// file grows with the cluster.
 const SAVE_PAUSE_PER_NODE: u64 = 10;
@@ -180,7 +185,8 @@ impl Cluster {
             return RESTARTED_PING_EVERY;
         }
         if node.handshake.is_unconfirmed {
-            return UNCONFIRMED_PING_EVERY.min(self.shortest_ping_interval());
+            let interval = UNCONFIRMED_PER_NODE * self.nodes.len() as u64;
+            return interval.max(UNCONFIRMED_PING_EVERY).min(self.shortest_ping_interval());
         }
         let least = self.least_ping_interval(node);
         if node.serves_slots() && self.context.config().fast_failover {
@@ -193,11 +199,15 @@ impl Cluster {
     }
 
     /// The voters find failures and announce them. Two unrelated nodes only make sure of their
-    /// link, so a node's pings do not grow with the cluster.
+    /// link.
+    fn is_left_to_voters(&self, node: &Node) -> bool {
+        node.is_healthy() && node.address.ip.is_some() && self.nodes.is_unrelated(node)
+    }
+
+    /// Keeps a node's pings from growing with the cluster.
     fn least_ping_interval(&self, node: &Node) -> u64 {
-        let is_sound = node.is_healthy() && node.address.ip.is_some();
-        match is_sound && self.nodes.is_unrelated(node) {
-            true => PER_NODE * self.nodes.len() as u64,
+        match self.is_left_to_voters(node) {
+            true => self.context.config().node_timeout.max(PER_NODE * self.nodes.len() as u64),
             false => 0,
         }
     }
@@ -240,7 +250,8 @@ impl Cluster {
         self.introduce_again(id);
         let Some(node) = self.nodes.get(id) else { return };
         let link = node.links.outbound.and_then(|link| self.links.get(link));
-        match silence_of(node, link, &self.attention, (now, timeout)) {
+        let patience = if self.is_left_to_voters(node) { UNRELATED_PATIENCE } else { 1 };
+        match silence_of(node, link, &self.attention, (now, timeout.saturating_mul(patience))) {
             Silence::No => {}
             Silence::Reconnect => self.links.reconnect(&mut self.nodes, &mut self.context, id),
             Silence::Suspect => self.suspect(id, false),

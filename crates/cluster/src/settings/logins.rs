@@ -41,7 +41,9 @@ impl Settings {
             }
             Logins::Held { waited, asked_at } if now.since(asked_at) >= ASK_EVERY => {
                 let awaited = nodes.members().filter(|node| self.is_awaited(node, nodes));
-                let due = awaited.filter(|node| node.heartbeat.ping_sent.is_none());
+                // A node that has yet to meet this one would not answer the question.
+                let met = awaited.filter(|node| node.handshake.met_at.is_none());
+                let due = met.filter(|node| node.heartbeat.ping_sent.is_none());
                 let ids: Vec<NodeId> = due.map(|node| node.id).collect();
                 self.to_ping.extend(ids);
                 // A slow start or a stall gives the others no time to reply.
@@ -64,8 +66,9 @@ impl Settings {
     }
 
     fn ends_wait(&self, waited: u64, nodes: &Nodes, context: &mut Context) -> bool {
-        let is_ahead = |id: &NodeId| !self.has_matched(*id, nodes) && nodes.reaches(*id, context);
-        let is_updating = self.applied != self.document.revision || self.peers.keys().any(is_ahead);
+        let mut unmatched = self.peers.iter().filter(|(_, peer)| !peer.was_matched);
+        let is_updating = self.applied != self.document.revision
+            || unmatched.any(|(id, _)| *id != nodes.my_id() && nodes.reaches(*id, context));
         let has_asked_enough = match self.register.record() {
             Some(record) => {
                 let matched = record.all_witnesses().filter(|id| self.has_matched(*id, nodes));

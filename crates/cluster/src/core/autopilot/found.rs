@@ -64,12 +64,15 @@ impl Cluster {
         if self.nodes.size() > 0 || self.voters.register.record().is_some() || !self.may_join() {
             return;
         }
-        // Gossip and announcements would otherwise wait for the usual pings.
+        // Gossip and announcements would otherwise wait for the usual pings. They pass through the
+        // founder, since pings between all pairs would starve the handshakes of a large cluster.
         let now = self.context.now();
         let interval = self.poll_interval(true);
+        let founder = self.reached_members().map(|node| node.id).min();
+        let is_founder = founder == Some(self.id());
         self.ping_all(|node| {
             let is_due = node.heartbeat.pong_received.is_none_or(|at| now.since(at) >= interval);
-            is_due && node.heartbeat.ping_sent.is_none()
+            (is_founder || founder == Some(node.id)) && is_due && node.heartbeat.ping_sent.is_none()
         });
         if self.voters.cluster_id.is_none()
             && let Ok(founders) = self.founders()

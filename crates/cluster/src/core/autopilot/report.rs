@@ -66,7 +66,8 @@ impl Cluster {
             let has_data = !node.reported.is_out_of_sync && !node.reported.is_loading;
             has_data && node.is_healthy() && self.reaches(node.id)
         };
-        let served: usize = self.nodes.iter().filter(serves).map(|node| node.slots.len()).sum();
+        let owners = self.nodes.iter().filter(|node| !node.slots.is_empty());
+        let served: usize = owners.filter(serves).map(|node| node.slots.len()).sum();
         let is_released = |owner| matches!(owner, Owner::Released { .. });
         let is_decided = self.open.versions.table().iter().all(|(_, it)| !is_released(it.owner));
         served == SLOT_COUNT && is_decided && !self.is_behind()

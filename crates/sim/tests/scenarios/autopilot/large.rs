@@ -1,4 +1,4 @@
-//! A cluster of more than 64 nodes, most of which have no part in each other's shards.
+//! A cluster of 66 nodes, most of which have no part in each other's shards.
 
 use super::shape::must_have_all_data;
 use super::*;
@@ -18,6 +18,13 @@ fn a_large_cluster_loses_a_third_of_its_nodes_and_grows() {
         start_all(&mut sim);
         must_settle(&mut sim, shape);
         sim.expect_durable(true);
+
+        // The primaries have taken equal config epochs with their slots, and leave it at that.
+        let epoch =
+            |sim: &Simulation| hosts(sim).map(|it| sim.snapshot(it).unwrap().current_epoch).max();
+        let settled = epoch(&sim);
+        sim.idle_for(11_000);
+        assert_eq!(epoch(&sim), settled);
 
         let outage = Outage::ALL[sim.rng.below(3) as usize];
         let machine = sim.rng.below(MACHINES as u64) as HostId;

@@ -150,11 +150,12 @@ fn an_operator_recovers_from_the_loss_of_the_majority() {
 fn an_idle_node_among_sixty_sends_less_than_5_kb_a_second() {
     let config = ClusterConfig { node_timeout: 15_000, ..config() };
     let mut sim = Setup { shards: 30, replicas: 1 }.resumed(1, config);
-    sim.run_for(10_000);
+    // Each link carries the names of the voters once, with its first ping after the node timeout.
+    sim.run_for(17_000);
     assert!(are_settled(&sim));
     let before = sim.bus_traffic().bytes;
-    sim.run_for(10_000);
-    let rate = (sim.bus_traffic().bytes - before) / 60 / 10;
+    sim.run_for(15_000);
+    let rate = (sim.bus_traffic().bytes - before) / 60 / 15;
     println!("{rate} bytes a second");
     assert!(rate < 5000, "{rate}");
 }
