@@ -1,6 +1,6 @@
 //! A cluster with autopilot and durable writes, in three zones.
 //!
-//! It forms by itself, idles, loses a zone and gets it back, and grows by a tenth. Clients read and
+//! It forms by itself, loses a zone and gets it back, grows by a tenth, and idles. Clients read and
 //! write all the while, and the oracle judges what they were told.
 
 use crate::Column;
@@ -15,8 +15,10 @@ const ZONES: usize = 3;
 const NODES_PER_MACHINE: usize = 4;
 /// The time between two looks at the cluster, in virtual milliseconds.
 const LOOK_EVERY: u64 = 100;
-/// The links need so many milliseconds to carry the final state, and the second for each node.
-const SETTLING: [u64; 2] = [8000, 25];
+/// Unrelated nodes ping each other after the node timeout, or so many milliseconds for each node.
+const PING_PER_NODE: u64 = 25;
+/// A durable save takes so many milliseconds. The packets that arrive meanwhile share the next.
+const SAVE_TIME: u64 = 10;
 /// The average bytes of a slot. A node has room for twice its share.
 const SLOT_BYTES: u64 = 10 << 20;
 
@@ -25,17 +27,27 @@ pub(crate) fn measure(setup: Setup, column: &mut Column) {
     await_shape(sim, setup);
     column.note("the cluster has formed", seconds(sim.now));
     sim.expect_durable(true);
-
-    pass(sim, SETTLING[0].max(SETTLING[1] * setup.nodes() as u64));
-    let idle = Window::open(sim);
-    column.note("a node sends while idle", idle.close(sim));
-
     lose_zone(sim, setup, column);
     grow(sim, setup, column);
 
     assert_eq!(sim.read_all_keys(LIMIT), [""; 0]);
     let violations = sim.verdict();
     assert!(violations.is_empty(), "{violations:?}");
+    column.note("anomalies that the clients saw", violations.len().to_string());
+
+    let grown = sim.now;
+    await_agreement(sim);
+    column.note("all nodes agree on every role after that", seconds(sim.now - grown));
+    idle(sim, column);
+}
+
+/// One more round of pings confirms the final state. A round is uneven, so it is measured whole.
+fn idle(sim: &mut Simulation, column: &mut Column) {
+    let round = ClusterConfig::default().node_timeout.max(PING_PER_NODE * sim.host_count() as u64);
+    pass(sim, round);
+    let window = Window::open(sim);
+    pass(sim, round);
+    column.note("a node sends while idle", window.close(sim));
 }
 
 fn start(setup: Setup) -> Simulation {
@@ -79,6 +91,7 @@ fn place(sim: &mut Simulation, host: HostId, setup: Setup) {
     let zone = host % ZONES;
     let machine = host / (ZONES * NODES_PER_MACHINE) * ZONES + zone;
     sim.place(host, machine, Some(zone));
+    sim.set_disk_delay(host, SAVE_TIME);
     sim.set_memory_limit(host, 2 * SLOT_BYTES * (SLOT_COUNT / setup.shards) as u64);
 }
 
@@ -95,6 +108,7 @@ fn lose_zone(sim: &mut Simulation, setup: Setup, column: &mut Column) {
 
     let back = sim.now;
     sim.heal();
+    (0..sim.host_count()).for_each(|host| sim.set_disk_delay(host, SAVE_TIME));
     await_shape(sim, setup);
     column.note("the zone is back, and the primaries are spread again", seconds(sim.now - back));
 }
@@ -131,7 +145,7 @@ fn acknowledging(sim: &Simulation) -> usize {
     primaries(sim).filter(|&host| sim.acknowledges_writes(host)).count()
 }
 
-/// Runs until autopilot has nothing left to do, and all nodes agree.
+/// Runs until autopilot has nothing left to do.
 fn await_shape(sim: &mut Simulation, setup: Setup) {
     let is_idle = |node: &Cluster| {
         let status = node.autopilot_status();
@@ -144,5 +158,4 @@ fn await_shape(sim: &mut Simulation, setup: Setup) {
     });
     let status = sim.cluster(next).map(Cluster::autopilot_status);
     assert!(took.is_some(), "the cluster does not reach {setup:?}: {status:?}");
-    await_agreement(sim);
 }

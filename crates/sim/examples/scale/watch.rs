@@ -8,7 +8,7 @@ use tessera_sim::invariants::agreement::disagreement;
 pub(crate) const LIMIT: u64 = 300_000;
 /// The time between two looks at whether all nodes agree, in virtual milliseconds.
 const LOOK_EVERY: u64 = 50;
-/// How long the bus is measured, in virtual milliseconds: each node is pinged within this time.
+/// The bus is measured for at least half the node timeout, in virtual milliseconds.
 pub(crate) const WINDOW: u64 = 7600;
 
 /// A time in which the bus is measured.
