@@ -25,10 +25,11 @@ impl Simulation {
         loop {
             let disk_delay = self.hosts[host].disk_delay;
             let Some(process) = &mut self.hosts[host].process else { return };
+            process.queue_batches();
             if process.saving.is_some() {
                 return;
             }
-            let Some(batch) = process.cluster.poll_batch() else {
+            let Some(batch) = process.batches.pop_front() else {
                 process.has_acted = false;
                 break;
             };
@@ -36,8 +37,7 @@ impl Simulation {
             let saves_settings = batch.then.iter().any(|it| matches!(it, Effect::SaveSettings(_)));
             let is_durable = saves_settings || batch.save.as_ref().is_some_and(|save| save.durable);
             if disk_delay > 0 && is_durable {
-                let later = std::iter::from_fn(|| process.cluster.poll_batch());
-                process.saving = Some(later.fold(batch, share_save));
+                process.saving = Some(process.batches.drain(..).fold(batch, share_save));
                 let generation = self.hosts[host].generation;
                 let at = self.now + disk_delay;
                 return self.schedule(at, host, generation, Happening::Saved);

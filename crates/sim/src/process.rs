@@ -3,6 +3,7 @@
 use crate::data::{DataFile, Node};
 use crate::net::HostId;
 use crate::settings::Applied;
+use std::collections::VecDeque;
 use std::ops::{Deref, DerefMut};
 use tessera_cluster::{Batch, Cluster, ClusterConfig, Effect, Event, PrimaryLink};
 use tessera_slot::{Millis, Slot, SlotRange, SlotSet, SlotState};
@@ -157,7 +158,9 @@ pub(crate) struct Process {
     pub(crate) writes_paused: bool,
     /// The batch that is carried out when the file is on disk, or the rest of a stalled one.
     pub(crate) saving: Option<Batch>,
-    /// The data has wanted something of the core, whose batches are not taken yet.
+    /// The batches that wait for their turn.
+    pub(crate) batches: VecDeque<Batch>,
+    /// The data has wanted something of the core, whose batches are not carried out yet.
     pub(crate) has_acted: bool,
     /// The slots for which clients' writes are taken, by what has been carried out.
     pub(crate) serves: SlotSet,
@@ -171,6 +174,11 @@ pub(crate) struct Process {
 }
 
 impl Process {
+    /// Takes the core's batches at once, as the server does. That fixes their nodes.conf.
+    pub(crate) fn queue_batches(&mut self) {
+        self.batches.extend(std::iter::from_fn(|| self.cluster.poll_batch()));
+    }
+
     pub(crate) fn set_slots(&mut self, changes: &[(SlotRange, SlotState)]) {
         for (range, state) in changes {
             let is_owned = matches!(state, SlotState::Served | SlotState::Migrating { .. });

@@ -372,6 +372,7 @@ impl Simulation {
             sync_ticks: 0,
             writes_paused: false,
             saving: None,
+            batches: Default::default(),
             has_acted: false,
             serves: SlotSet::EMPTY,
             owned: SlotSet::EMPTY,

@@ -268,6 +268,7 @@ impl Simulation {
         process.has_acted |= has_acted;
         process.offset = node.offset().0;
         process.writes_paused = node.has_paused_writes();
+        process.queue_batches();
         let generation = machine.generation;
         self.emit(host, outputs);
         if self.hosts[host].generation != generation {
