@@ -50,11 +50,13 @@ fn a_shard_that_nears_its_limit_is_relieved_and_growth_weighs_bytes() {
         full.await_info("rdb_bgsave_in_progress", "1");
         run_well(&fleet.line("config", "set cluster-balance yes"));
         eventually("the backup has its snapshot", || {
-            let state = cluster_info(full, "cluster_autopilot");
+            let (state, counts) = (cluster_info(full, "cluster_autopilot"), fleet.key_counts());
             if full.wire().info("persistence", "rdb_bgsave_in_progress") == "0" {
                 return Ok(());
             }
-            assert_eq!(state, "idle", "balancing waits for the backup");
+            // It is idle at first, and then says that it waits.
+            assert_ne!(state, "working", "balancing waits for the backup");
+            assert_eq!(counts, [0, 6]);
             Err(state)
         });
     });
