@@ -178,8 +178,9 @@ fn a_move_to_a_frozen_target_ends_when_its_replica_takes_over() {
 #[test]
 fn a_handshake_with_a_frozen_target_ends_when_its_replica_takes_over() {
     freeze_target(|source, target| {
+        let command = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3 3 NODE {}", id(target));
         target.signal(Signal::STOP);
-        begin_move(source, target);
+        source.run_all(&[&command]);
     });
 }
 
