@@ -433,7 +433,9 @@ impl Links {
         if node.address == address || is_only_local(address.ip, node.address.ip, context) {
             return false;
         }
-        let old_link = node.links.outbound;
+        // Other ports for clients are no reason to repeat a handshake.
+        let has_moved = node.address.bus() != address.bus();
+        let old_link = node.links.outbound.filter(|_| has_moved);
         node.address = address;
         node.links.retry_at = Millis(0);
         let port = address.client_port(context.config().base_port_is_tls());

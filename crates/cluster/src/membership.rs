@@ -296,6 +296,18 @@ mod tests {
     }
 
     #[test]
+    fn a_link_outlasts_a_change_of_the_clients_port() {
+        let mut member = Member::new();
+        node(&mut member.nodes, 1).address = address(1);
+        member.links.open(&mut member.nodes, &mut member.context, id(1));
+        for (new, stays) in [(Address { port: 7001, ..address(1) }, true), (address(2), false)] {
+            member.links.set_address(&mut member.nodes, &mut member.context, id(1), new);
+            assert_eq!(node(&mut member.nodes, 1).address, new);
+            assert_eq!(member.links.get(LINK).is_some(), stays);
+        }
+    }
+
+    #[test]
     fn only_nodes_that_are_known_are_taken_in_where_one_was_looked_for() {
         for (byte, is_known) in [(1, true), (9, false)] {
             let mut member = Member::new();

@@ -289,6 +289,8 @@ impl Parser<'_> {
         // The port in front is the base port, unless an auxiliary field gives that one.
         self.edit(id, |node| match (tcp_given, tls_given) {
             (false, false) if base_is_tls => node.address.tls_port = port,
+            // A node without a plain port has its TLS port in both places.
+            (false, true) if port == node.address.tls_port => {}
             (false, _) => node.address.port = port,
             (true, false) => node.address.tls_port = port,
             (true, true) => {}

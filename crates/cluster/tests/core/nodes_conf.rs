@@ -3,6 +3,7 @@
 
 use crate::common::{Node, at, config, id, three_shards};
 use tessera_cluster::{Cluster, ClusterConfig, SaveWay, Snapshot, ViewRole};
+use tessera_resp::Value;
 use tessera_slot::{Epoch, Slot};
 
 fn load(text: &str) -> Result<Snapshot, String> {
@@ -64,6 +65,15 @@ fn a_tls_port_survives() {
     assert!(file.contains(":7000@17443,,tls-port=7443"), "{file}");
     let mut second = Cluster::new(tls, Some(&file), at(1000), 2).unwrap();
     assert_eq!(file, written(&mut second));
+}
+
+#[test]
+fn a_peer_with_only_a_tls_port_gets_no_plain_one() {
+    let file = three_shards(1).replace("@17002,,tls-port=0", "@17002,,tls-port=7002");
+    let shards = format!("{:?}", Node::from_conf(&file).command("SHARDS"));
+    let has_field =
+        |name| shards.contains(&format!("{:?}", (Value::bulk(name), Value::Integer(7002))));
+    assert_eq!(["port", "tls-port"].map(has_field), [false, true]);
 }
 
 #[test]
