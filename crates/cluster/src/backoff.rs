@@ -1,8 +1,8 @@
 //! How long a node waits before it connects to a peer again, and how long an attempt may take.
 //!
 //! An attempt that is refused costs little, so its pause stays short. One that *stalls* in its
-//! handshake costs both nodes processor time, of which they may have too little already. So the
-//! next one comes later, and gets more time.
+//! handshake costs both nodes processor time, of which they may have too little already. So it gets
+//! much time, and the next one comes later.
 
 use tessera_slot::NodeId;
 
@@ -14,7 +14,9 @@ const QUICK_ATTEMPTS: u32 = 20;
 const LONGEST_PAUSE: u64 = 1000;
 /// An attempt that has lasted this many milliseconds without a pong has stalled.
 pub(crate) const STALLED_AFTER: u64 = 1000;
-/// The time for an attempt doubles with each stall, so many times at most.
+/// A stalled attempt is given up at this age. A new one would wait at the end of the peer's queue.
+pub(crate) const GIVEN_UP_AFTER: u64 = 20_000;
+/// The pause doubles with each stall, so many times at most.
 const MOST_DOUBLINGS: u32 = 3;
 
 /// The attempts to reach a node since its last pong.
@@ -31,7 +33,9 @@ impl Backoff {
         self.failures = self.failures.saturating_add(1);
         self.stalls = self.stalls.saturating_add(has_stalled.into());
         let longest = match self.failures.saturating_sub(QUICK_ATTEMPTS) {
-            _ if has_stalled => (STALLED_AFTER * self.patience()).min(node_timeout.max(RETRY)),
+            _ if has_stalled => {
+                (STALLED_AFTER << self.stalls.min(MOST_DOUBLINGS)).min(node_timeout.max(RETRY))
+            }
             0 => return RETRY,
             slow => (RETRY << slow.min(4)).min(LONGEST_PAUSE),
         };
@@ -39,11 +43,6 @@ impl Backoff {
         let [one, other] = nodes.map(|id| u64::from_le_bytes(std::array::from_fn(|at| id.0[at])));
         let seed = (one.rotate_left(29) ^ other).wrapping_add(self.failures.into());
         longest / 2 + (seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 32) % (longest / 2 + 1)
-    }
-
-    /// The factor by which the next attempt may take longer than usual.
-    pub(crate) fn patience(self) -> u64 {
-        1 << self.stalls.min(MOST_DOUBLINGS)
     }
 }
 

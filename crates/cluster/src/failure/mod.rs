@@ -8,6 +8,7 @@ mod tests;
 pub(crate) use news::News;
 
 use crate::attention::Attention;
+use crate::backoff::GIVEN_UP_AFTER;
 use crate::context::{Context, Step};
 use crate::digest::BucketSet;
 use crate::links::Link;
@@ -251,8 +252,10 @@ pub(crate) fn silence_of(
         return Silence::Suspect;
     }
     let Some(link) = link else { return Silence::No };
-    let patience = if link.has_stalled(now) { node.links.backoff.patience() } else { 1 };
-    let age = now.since(link.created) / patience;
+    let age = now.since(link.created);
+    if link.has_stalled(now) && age < GIVEN_UP_AFTER {
+        return Silence::No;
+    }
     let never_connected = !link.up && age > (timeout / 2).max(MIN_CONNECT);
     let broken = silent_for > timeout / 2 && age > timeout;
     // The peer speaks over its own link, yet does not answer over ours.

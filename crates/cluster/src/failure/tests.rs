@@ -155,3 +155,20 @@ fn silence_counts_from_the_ping_that_waits() {
         assert_eq!(silence, expected, "pinged {pinged:?}, heard {heard:?}");
     }
 }
+
+#[test]
+fn a_handshake_may_wait_in_the_queue_of_a_busy_peer() {
+    let (mut nodes, mut links, mut context) = (three_shards(2), Links::default(), context());
+    node(&mut nodes, 1).address.ip = Some([127, 0, 0, 1].into());
+    links.open(&mut nodes, &mut context, id(1));
+    let attention = Attention::new(Millis(START));
+    let mut judge = |links: &Links, age: u64| {
+        let (node, now) = (node(&mut nodes, 1), Millis(START + age));
+        node.heartbeat.data_received = Some(now);
+        silence_of(node, links.get(LinkId::Outgoing(0)), &attention, (now, 5000))
+    };
+    assert_eq!(judge(&links, 3000), Silence::Reconnect, "its host has not replied");
+    links.note_opening(LinkId::Outgoing(0));
+    assert_eq!(judge(&links, GIVEN_UP_AFTER - 1), Silence::No);
+    assert_eq!(judge(&links, GIVEN_UP_AFTER), Silence::Reconnect);
+}

@@ -13,7 +13,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tessera_cluster::bus::{FrameError, Framer};
 use tessera_cluster::{Event, LinkDownReason, LinkId};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, Interest};
 use tokio::net::TcpStream;
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::task::JoinHandle;
@@ -254,18 +254,23 @@ fn no_greeting(link: LinkId, peer: SocketAddr, error: &std::io::Error) -> Event 
     Event::LinkDown { link, reason: LinkDownReason::Other }
 }
 
-/// Spaces out the handshakes with nodes that connect, in the order in which they come. A thread
-/// that gives up waiting takes no time of the others.
+/// Spaces out the handshakes with nodes that connect, in the order in which they come. A node that
+/// gives up waiting takes no time of the others.
 #[derive(Clone, Default)]
 pub(super) struct Turnstile(Arc<Mutex<Option<Instant>>>);
 
 impl Turnstile {
-    async fn pass(&self) {
+    /// False if the peer has hung up meanwhile. The socket must have something to read.
+    async fn pass(&self, socket: &TcpStream) -> bool {
         let mut last = self.0.lock().await;
+        if !socket.ready(Interest::READABLE).await.is_ok_and(|ready| !ready.is_read_closed()) {
+            return false;
+        }
         if let Some(last) = *last {
             tokio::time::sleep_until(last + HANDSHAKE_PERIOD).await;
         }
         *last = Some(Instant::now());
+        true
     }
 }
 
@@ -291,7 +296,9 @@ pub(super) fn accepted(
         let Some((tls, turnstile)) = handshake else {
             return be_greeted(id, peer, socket.into_split(), greeting, outgoing, inbox).await;
         };
-        turnstile.pass().await;
+        if !turnstile.pass(&socket).await {
+            return inbox.report(Event::LinkDown { link: id, reason: LinkDownReason::Other }).await;
+        }
         match shake_hands(TlsAcceptor::from(tls).accept(socket), peer).await {
             Ok(stream) => {
                 let halves = tokio::io::split(stream);
@@ -423,6 +430,21 @@ mod tests {
             received,
             peer,
         )
+    }
+
+    #[tokio::test]
+    async fn a_peer_that_has_given_up_gets_no_handshake() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let address = listener.local_addr().expect("it is bound");
+        let mut peer = TcpStream::connect(address).await.expect("it listens");
+        let (socket, _) = listener.accept().await.expect("it has connected");
+        peer.write_all(b"hello").await.expect("it is sent");
+        let turnstile = Turnstile::default();
+        assert!(turnstile.pass(&socket).await);
+
+        drop(peer);
+        let refusal = async { while turnstile.pass(&socket).await {} };
+        tokio::time::timeout(HANDSHAKE, refusal).await.expect("the unread bytes do not count");
     }
 
     /// The beginning of a packet of a megabyte.
