@@ -32,6 +32,8 @@ pub(crate) struct Leader {
     pub(crate) clocks: Clocks,
     pub(crate) unsynced: Unsynced,
     pub(crate) moves: SlotMoves,
+    /// The times of the last poll and of the next.
+    pub(crate) polled_at: Millis,
     pub(crate) poll_at: Millis,
     /// The time of the last step, or of taking the lead. Earlier polls do not show its effect.
     pub(crate) stepped_at: Millis,

@@ -91,8 +91,13 @@ impl Cluster {
         let stamp = self.context.now().0;
         let usage_age = self.leader().moves.wanted_age(stamp);
         self.want_usage(usage_age);
+        let last_poll = std::mem::replace(&mut self.leader().polled_at, Millis(stamp));
         for id in self.nodes.other_ids() {
-            if self.reaches(id) {
+            // A leader that is short of processor time would queue replies faster than it reads
+            // them, and answer nobody in time.
+            let pinged_at = self.nodes.get(id).and_then(|node| node.heartbeat.ping_sent);
+            let owes_reply = pinged_at.is_some_and(|at| at <= last_poll);
+            if self.reaches(id) && (!owes_reply || orders.contains_key(&id)) {
                 let order = orders.remove(&id);
                 let summary = summary.clone();
                 self.autopilot.poll =

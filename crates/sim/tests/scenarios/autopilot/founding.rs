@@ -23,6 +23,27 @@ fn nodes_say_what_is_missing_and_then_form_a_cluster(seed: u64) {
     assert_eq!(sim.cluster(0).unwrap().electorate().rule, VoterRule::Named);
 }
 
+#[test]
+fn a_busy_leader_polls_no_faster_than_the_replies_come() {
+    let mut sim = Simulation::new(1, 6, config(SIX, 300_000));
+    sim.set_round_trip(400);
+    start_all(&mut sim);
+    while status(&sim, 0).cluster_id.is_none() {
+        assert!(sim.now < SETTLES_WITHIN);
+        sim.run_for(10);
+    }
+    // Without it, the cluster stays in the state in which its leader polls most often.
+    sim.kill(5);
+    sim.run_for(15_000);
+    let leader = (0..5).find(|&host| sim.id(host) == status(&sim, 0).leader).expect("one leads");
+    assert_eq!(status(&sim, leader).state, AutopilotState::Forming);
+    let sent = |sim: &Simulation| sim.cluster(leader).unwrap().figures().sent;
+    let before = sent(&sim);
+    sim.run_for(5000);
+    let per_member_and_second = (sent(&sim) - before) / 4 / 5;
+    assert!((2..8).contains(&per_member_and_second), "{per_member_and_second} packets");
+}
+
 test_seeds!(faults_and_surplus_nodes_never_make_two_clusters, 16);
 /// Twelve nodes would do for three clusters. Only host 0 is sure to keep its disk.
 fn faults_and_surplus_nodes_never_make_two_clusters(seed: u64) {
