@@ -32,7 +32,8 @@ class Options:
 
 # As at full size, a restarting node misses more than the backlog holds, and the writes during a
 # transfer exceed the soft limit of a replica's buffer for longer than it allows. The shards are
-# less full, because buffers of a fixed size would take most of the remaining 20 %.
+# less full, because buffers of a fixed size would take most of the remaining 20 %. The new tenants
+# take 1 % of `maxmemory` a second, twice as much as at full size.
 SMALL = Options(
     shard_mb=14,
     fill_percent=50,
@@ -42,7 +43,7 @@ SMALL = Options(
     transfer_seconds=5,
     down_seconds=1,
     sick_seconds=8,
-    skew_seconds=20,
+    skew_seconds=50,
     step_limit=180,
     directives={
         "repl-backlog-size": "128kb",
