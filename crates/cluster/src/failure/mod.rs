@@ -75,10 +75,9 @@ impl FailureDetection<'_> {
             return Finding::Nothing;
         }
         let shard = node.shard;
-        self.nodes.set_health(id, Health::Suspected { gone });
+        self.set_health(id, Health::Suspected { gone });
         let name = self.nodes.name_of(id);
         self.context.log(LogLevel::Notice, format!("NODE {name} possibly failing."));
-        self.context.changed();
         match self.fail_if_agreed(id, self.nodes.least_votes()) {
             Finding::Nothing
                 if self.context.config().fast_failover && self.nodes.has_own_vote() =>
@@ -150,9 +149,18 @@ impl FailureDetection<'_> {
     }
 
     fn mark_failed(&mut self, id: NodeId, gone: bool) {
-        self.nodes.set_health(id, Health::Failed { since: self.context.now(), gone });
+        self.set_health(id, Health::Failed { since: self.context.now(), gone });
         self.context.want(Step::Election);
-        self.context.changed();
+    }
+
+    /// The health of an unrelated node is shown with the next tick. Hundreds of them may fail or
+    /// return at once.
+    fn set_health(&mut self, id: NodeId, health: Health) {
+        self.nodes.set_health(id, health);
+        match self.nodes.get(id).is_some_and(|node| self.nodes.is_unrelated(node)) {
+            true => self.context.learned(),
+            false => self.context.changed(),
+        }
     }
 
     /// FAIL has arrived.
@@ -186,10 +194,7 @@ impl FailureDetection<'_> {
         let Some(node) = self.nodes.get(id) else { return };
         match node.health {
             Health::Ok => {}
-            Health::Suspected { .. } => {
-                self.nodes.set_health(id, Health::Ok);
-                self.context.changed();
-            }
+            Health::Suspected { .. } => self.set_health(id, Health::Ok),
             Health::Failed { since, .. } => self.clear_failure_if_due(id, since),
         }
     }
@@ -224,8 +229,7 @@ impl FailureDetection<'_> {
     fn clear_failure(&mut self, id: NodeId, reason: &str) {
         let name = self.nodes.name_of(id);
         self.context.log(LogLevel::Notice, format!("Clear FAIL state for node {name}: {reason}"));
-        self.nodes.set_health(id, Health::Ok);
-        self.context.changed();
+        self.set_health(id, Health::Ok);
     }
 }
 

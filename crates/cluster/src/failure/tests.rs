@@ -1,10 +1,10 @@
 //! Tests of failure detection: agreement on a failure, the expiry of reports, and recovery.
 
 use super::*;
-use crate::LinkId;
 use crate::links::Links;
 use crate::testing::three_shards;
 use crate::testing::{START, TIMEOUT, config, context, context_with, fail, id, node, pass};
+use crate::{Electorate, LinkId, VoterRule};
 
 struct Detector {
     nodes: Nodes,
@@ -171,4 +171,20 @@ fn a_handshake_may_wait_in_the_queue_of_a_busy_peer() {
     links.note_opening(LinkId::Outgoing(0));
     assert_eq!(judge(&links, GIVEN_UP_AFTER - 1), Silence::No);
     assert_eq!(judge(&links, GIVEN_UP_AFTER), Silence::Reconnect);
+}
+
+#[test]
+fn a_large_cluster_shows_the_failure_of_an_unrelated_node_with_the_next_tick() {
+    let mut member = Detector::new(1);
+    for byte in 10..50 {
+        member.nodes.insert(Node::new(id(byte), ShardId(id(byte)), Millis(START)));
+    }
+    let voters = vec![id(10), id(11), id(12)];
+    member.nodes.set_electorate(Electorate { rule: VoterRule::Named, voters, joining: Vec::new() });
+    let replica = member.nodes.replicas_of(id(1)).next().unwrap().id;
+    for (failing, is_urgent) in [(id(2), false), (replica, true), (id(11), true)] {
+        assert_eq!(member.borrow().take_fail(id(10), failing), Finding::Reported);
+        assert_eq!(member.context.take_wanted(Step::View), is_urgent);
+        assert_eq!(member.context.take_wanted(Step::LaterView), !is_urgent);
+    }
 }

@@ -6,6 +6,7 @@ use super::entry::{Entry, Owner};
 use super::table::SlotTable;
 use super::versions::Versions;
 use super::{Outcome, Ownership};
+use crate::context::Context;
 use crate::node::{Node, ShardId};
 use crate::nodes::Nodes;
 use crate::slot_sets::{common, minus, union};
@@ -50,9 +51,13 @@ impl Ownership<'_> {
         for (shard, slots) in misplaced {
             let primary = primary_of(self.nodes, shard).map(|node| node.id);
             if primary.is_some() || self.nodes.iter().any(|node| node.slots.meets(&slots)) {
+                let own = self.nodes.me().shard;
+                let is_loser = |node: &Node| node.shard == own && node.slots.meets(&slots);
+                let can_wait =
+                    self.nodes.is_bystander() && shard != own && !self.nodes.iter().any(is_loser);
                 self.nodes.assign(&slots, primary);
                 self.open.changed_hands(&slots);
-                self.context.changed();
+                self.note_change(can_wait, Context::changed);
             }
         }
     }
