@@ -202,8 +202,13 @@ impl Notices {
             }
             let mut left: SlotSet = old.ranges.iter().copied().collect();
             for new in owners.values() {
-                let taken: SlotSet = slots_of(&new.ranges).filter(|&it| left.remove(it)).collect();
-                if new.node.id != id && !taken.is_empty() {
+                if !new.ranges.iter().any(|range| left.meets(*range)) {
+                    continue;
+                }
+                let theirs: SlotSet = new.ranges.iter().copied().collect();
+                let taken = left.combined(&theirs, |left, theirs| left & theirs);
+                left = left.combined(&theirs, |left, theirs| left & !theirs);
+                if new.node.id != id {
                     let (from, to) = (old.node.clone(), new.node.clone());
                     moves.push(Move { from, to, slots: taken.ranges().collect() });
                 }
@@ -215,7 +220,7 @@ impl Notices {
         // A node may hear that a primary has stepped down before it hears of the successor.
         for (node, left) in unclaimed {
             let kept = owners.remove(&node.id).map(|owner| owner.ranges).unwrap_or_default();
-            let all: SlotSet = slots_of(&kept).chain(left.iter()).collect();
+            let all: SlotSet = kept.into_iter().chain(left.ranges()).collect();
             owners.insert(node.id, Owner { node, ranges: all.ranges().collect() });
         }
         self.owners = owners;
