@@ -419,11 +419,9 @@ pub(crate) fn shards(view: &RoutingView) -> impl Iterator<Item = NodeId> {
 
 /// The nodes that own slots, each with its first one.
 pub(crate) fn owners(view: &RoutingView) -> std::collections::BTreeMap<NodeId, Slot> {
-    let (mut owners, mut last) = (std::collections::BTreeMap::new(), None);
-    for (slot, owner) in Slot::all().filter_map(|slot| Some((slot, view.owner(slot)?))) {
-        if last.replace(&raw const *owner) != Some(&raw const *owner) {
-            owners.entry(owner.id).or_insert(slot);
-        }
+    let mut owners = std::collections::BTreeMap::new();
+    for (range, owner) in view.ranges() {
+        owners.entry(owner.id).or_insert(range.start);
     }
     owners
 }
