@@ -1,7 +1,7 @@
 //! A cluster with autopilot and durable writes, in three zones.
 //!
-//! It forms by itself, loses a zone and gets it back, grows by a tenth, and idles. Clients read and
-//! write all the while, and the oracle judges what they were told.
+//! It forms by itself, idles, grows by a tenth and loses a zone. Clients read and write all the
+//! while, and the oracle judges what they were told. Finally the zone returns.
 
 use crate::Column;
 use crate::watch::{LIMIT, Window, all_say, await_agreement, pass, seconds, wait};
@@ -27,18 +27,16 @@ pub(crate) fn measure(setup: Setup, column: &mut Column) {
     await_shape(sim, setup);
     column.note("the cluster has formed", seconds(sim.now));
     sim.expect_durable(true);
+    idle(sim, column);
+    let setup = grow(sim, setup, column);
     lose_zone(sim, setup, column);
-    grow(sim, setup, column);
 
     assert_eq!(sim.read_all_keys(LIMIT), [""; 0]);
     let violations = sim.verdict();
     assert!(violations.is_empty(), "{violations:?}");
     column.note("anomalies that the clients saw", violations.len().to_string());
 
-    let grown = sim.now;
-    await_agreement(sim);
-    column.note("all nodes agree on every role after that", seconds(sim.now - grown));
-    idle(sim, column);
+    bring_zone_back(sim, setup, column);
 }
 
 /// One more round of pings confirms the final state. A round is uneven, so it is measured whole.
@@ -105,15 +103,20 @@ fn lose_zone(sim: &mut Simulation, setup: Setup, column: &mut Column) {
     let served = served.expect("the replicas take over");
     column.note("all shards acknowledge writes after a zone has lost power", seconds(served));
     column.note("a node sends meanwhile", window.close(sim));
+}
 
+fn bring_zone_back(sim: &mut Simulation, setup: Setup, column: &mut Column) {
     let back = sim.now;
     sim.heal();
     (0..sim.host_count()).for_each(|host| sim.set_disk_delay(host, SAVE_TIME));
     await_shape(sim, setup);
     column.note("the zone is back, and the primaries are spread again", seconds(sim.now - back));
+    let spread = sim.now;
+    await_agreement(sim);
+    column.note("all nodes agree on every role after that", seconds(sim.now - spread));
 }
 
-fn grow(sim: &mut Simulation, setup: Setup, column: &mut Column) {
+fn grow(sim: &mut Simulation, setup: Setup, column: &mut Column) -> Setup {
     let grown = Setup { shards: setup.shards + setup.shards.div_ceil(10), ..setup };
     let window = Window::open(sim);
     for _ in setup.nodes()..grown.nodes() {
@@ -134,6 +137,7 @@ fn grow(sim: &mut Simulation, setup: Setup, column: &mut Column) {
     let fullest = shards.iter().copied().max().unwrap_or(0);
     let percent = 100 * fullest * shards.len() as u64 / shards.iter().sum::<u64>();
     column.note("the fullest shard against the average", format!("{percent} %"));
+    grown
 }
 
 fn primaries(sim: &Simulation) -> impl Iterator<Item = HostId> {
