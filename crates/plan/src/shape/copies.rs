@@ -258,7 +258,8 @@ impl Planner<'_> {
             if is_idle || member.is_arbiter || self.homes[node].is_some() || is_placed() {
                 continue;
             }
-            if !condition.is_stable {
+            // A node does not become stable while it is impaired.
+            if !condition.is_stable && !condition.is_on_sick_host {
                 decision.obstacles.push(Obstacle::Unstable(self.place(node)));
                 continue;
             }

@@ -271,6 +271,16 @@ fn a_new_shard_is_not_dissolved_for_a_node_that_is_late() {
 }
 
 #[test]
+fn an_impaired_replica_of_a_dead_primary_without_slots_becomes_a_spare() {
+    let mut model = Model::placed(&["01", "23"], true);
+    model.stop(2, true);
+    model.conditions[3].is_stable = false;
+    assert!(model.decide().obstacles.contains(&Obstacle::Unstable("3".to_owned())));
+    model.conditions[3].is_on_sick_host = true;
+    assert_eq!(model.decide().steps, Some((Purpose::Dissolve, vec![Action::Empty { node: 3 }])));
+}
+
+#[test]
 fn a_draining_node_waits_for_the_best_node_of_a_dissolving_shard() {
     let mut model = Model::placed(&["013", "123", "201", "302"], true);
     model.conditions[2].is_draining = true;
