@@ -3,7 +3,7 @@
 //! A new shard gets its replicas first, and then slots. A surplus shard gives its slots away first.
 
 use super::placement::{Admission, Vacancies, Vacancy};
-use super::{Action, Decision, Obstacle, Planner, Purpose, Shard, SlotMoves, Steps};
+use super::{Action, Condition, Decision, Obstacle, Planner, Purpose, Shard, SlotMoves, Steps};
 use crate::balance::{Move, weigh};
 use crate::shares::{self, Holder};
 use std::cmp::Reverse;
@@ -50,8 +50,10 @@ impl Planner<'_> {
     /// cluster some node always is, and new shards would be built again and again.
     pub(super) fn dissolve(&self, actions: Vec<Action>, decision: &mut Decision) -> Steps {
         let is_late = |&node: &usize| {
-            let absence = self.conditions[node].absence;
-            self.members[node].is_down && !absence.is_dead && absence.duration < LATE_FOR
+            let Condition { absence, is_draining, .. } = self.conditions[node];
+            // A forgotten node counts as draining, and its absence does not grow.
+            let may_return = !absence.is_dead && !is_draining;
+            self.members[node].is_down && may_return && absence.duration < LATE_FOR
         };
         let pairs = self.members.iter().enumerate();
         let pairs = pairs.filter_map(|(node, member)| Some([node, member.replica_of?]));

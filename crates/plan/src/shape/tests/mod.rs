@@ -265,6 +265,9 @@ fn a_new_shard_is_not_dissolved_for_a_node_that_is_late() {
         let decision = model.decide();
         assert_eq!(decision.steps, None);
         assert!(decision.obstacles.contains(&Obstacle::Unstable(late.to_string())));
+        model.conditions[late].is_draining = true;
+        assert!(matches!(model.decide().steps, Some((Purpose::Dissolve, _))));
+        model.conditions[late].is_draining = false;
         model.conditions[late].absence.duration = 60_000;
         assert!(matches!(model.decide().steps, Some((Purpose::Dissolve, _))));
     }
