@@ -18,6 +18,8 @@ const CHANGES: usize = 3;
 const FAULTS_FOR: u64 = 3000;
 /// A cluster that has its shape is watched for longer than a node takes to be stable.
 const WATCHED_FOR: u64 = 17_000;
+/// A primary that was impaired rests for 30 s, and its host gets no primary for another 30 s.
+const SICK_FOR: u64 = 60_000;
 /// Balancing for load waits longer after each round.
 const BALANCES_WITHIN: u64 = 300_000;
 
@@ -162,6 +164,9 @@ impl Run {
                 eprintln!("host {host} moves {:?}", sim.order(host, "CLUSTER GETSLOTMIGRATIONS"));
             }
             fail(sim, &format!("the cluster does not reach {:?}: {flaw}", self.shape));
+        }
+        if sim.log.iter().any(|(.., text)| text.contains("This node is impaired")) {
+            sim.idle_for(SICK_FOR);
         }
         if self.is_skewed {
             must_balance(sim, self.shape);
