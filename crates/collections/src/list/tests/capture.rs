@@ -3,7 +3,8 @@
 use super::*;
 use crate::capture::OldParts;
 use proptest::prelude::*;
-use std::time::{Duration, Instant};
+use rustix::time::{ClockId, clock_gettime};
+use std::time::Duration;
 
 /// A step of a capture; whether there is more.
 fn step(list: &mut List, budget: usize, shown: &mut Shown) -> bool {
@@ -206,11 +207,12 @@ fn large_elements_are_moved_aside_and_not_copied() {
     assert_eq!(before, after);
 }
 
-/// How long it takes.
+/// The processor time that `what` takes. Waiting for a busy machine does not count.
 fn time(what: impl FnOnce()) -> Duration {
-    let begin = Instant::now();
+    let begin = clock_gettime(ClockId::ThreadCPUTime);
     what();
-    begin.elapsed()
+    let end = clock_gettime(ClockId::ThreadCPUTime);
+    Duration::try_from(end - begin).expect("the clock does not go back")
 }
 
 const MANY: usize = 1_000_000;
@@ -219,7 +221,7 @@ const MANY: usize = 1_000_000;
 const SOON: Duration = Duration::from_millis(500);
 
 #[test]
-#[ignore = "full tier: depends on wall-clock time"]
+#[ignore = "full tier: measures processor time"]
 fn beginning_and_changing_both_ends_takes_no_longer_for_a_long_list() {
     // A million nodes.
     let (texts, limits) = (numbers(0..MANY), ListLimits::new(1, 0));
@@ -238,7 +240,7 @@ fn beginning_and_changing_both_ends_takes_no_longer_for_a_long_list() {
 }
 
 #[test]
-#[ignore = "full tier: depends on wall-clock time"]
+#[ignore = "full tier: measures processor time"]
 fn trimming_moves_nodes_aside() {
     let (texts, limits) = (numbers(0..MANY), ListLimits::new(8, 0));
     let mut list = quick_list(&texts, limits);
@@ -253,7 +255,7 @@ fn trimming_moves_nodes_aside() {
 }
 
 #[test]
-#[ignore = "full tier: depends on wall-clock time"]
+#[ignore = "full tier: measures processor time"]
 fn a_list_that_is_changed_everywhere_is_described_by_its_nodes() {
     let (texts, limits) = (numbers(0..MANY), ListLimits::default());
     let mut list = quick_list(&texts, limits);
@@ -271,7 +273,7 @@ fn a_list_that_is_changed_everywhere_is_described_by_its_nodes() {
 }
 
 #[test]
-#[ignore = "full tier: depends on wall-clock time"]
+#[ignore = "full tier: measures processor time"]
 fn steps_find_their_way_through_many_runs() {
     // Every other node of a hundred thousand is kept aside.
     let (texts, limits) = (numbers(0..100_000), ListLimits::new(1, 0));
@@ -300,7 +302,7 @@ fn times_as_long(each: usize, limits: ListLimits, what: impl Fn(&mut List)) -> f
 }
 
 #[test]
-#[ignore = "full tier: depends on wall-clock time"]
+#[ignore = "full tier: measures processor time"]
 fn removing_what_is_equal_goes_from_node_to_node() {
     // Whole nodes are moved aside in one, and nodes copied in the other.
     for (elements, each) in [(1, 2), (8, 16)] {
@@ -315,7 +317,7 @@ fn removing_what_is_equal_goes_from_node_to_node() {
 }
 
 #[test]
-#[ignore = "full tier: depends on wall-clock time"]
+#[ignore = "full tier: measures processor time"]
 fn what_is_changed_anywhere_finds_its_run_soon() {
     let limits = ListLimits::new(8, 0);
     let times = times_as_long(2, limits, |list| {
