@@ -280,7 +280,7 @@ impl Planner<'_> {
         let needed: BTreeSet<usize> = incomplete.flat_map(|it| &it.absent).copied().collect();
         for node in (0..self.members.len()).filter(|&node| self.members[node].is_down) {
             let condition = &self.conditions[node];
-            if !condition.absence.is_dead || needed.contains(&node) {
+            if !condition.absence.is_dead || condition.is_busy || needed.contains(&node) {
                 continue;
             }
             if !condition.is_witness {

@@ -77,7 +77,8 @@ pub struct Condition {
     pub is_out_of_sync: bool,
     /// It is a primary without keys.
     pub is_empty: bool,
-    /// It takes part in a failover or a move of slots.
+    /// It takes part in a failover or a move of slots. If it is down, its shard has released slots
+    /// that the target may yet decline.
     pub is_busy: bool,
     /// Some majority still counts it.
     pub is_witness: bool,

@@ -4,6 +4,7 @@ use super::{DEFAULT_REPLICAS, DEFAULT_SHARDS};
 use crate::autopilot::message::{Report, Trouble};
 use crate::core::Cluster;
 use crate::node::Node;
+use crate::ownership::entry::Owner;
 use std::collections::{BTreeMap, BTreeSet};
 use tessera_plan::shape::{Absence, Condition, Usage, Wanted};
 use tessera_plan::{Member, Memory, SlotUsage};
@@ -54,13 +55,14 @@ impl Cluster {
         let targets: BTreeSet<NodeId> = reports.values().filter_map(|it| it.exports_to).collect();
         let primaries = self.nodes.iter().filter(|node| node.serves_slots());
         let shards: BTreeSet<NodeId> = primaries.map(|node| node.shard.0).collect();
+        let releasing = self.releasing_shards();
         let unsynced = self.autopilot.leader.as_ref().map(|leader| &leader.unsynced);
         let mut conditions = Vec::new();
         for &id in &ids {
             let troubles = troubles.get(&id).map_or(&[][..], Vec::as_slice);
             let mut condition = match self.nodes.get(id).zip(reports.get(&id)) {
                 Some((node, report)) => live_condition(node, report, is_durable),
-                None => self.absent_condition(id, troubles, &shards),
+                None => self.absent_condition(id, troubles, &shards, &releasing),
             };
             condition.is_witness = self.electorate().names(id)
                 || self.settings.has_witness(id)
@@ -78,6 +80,16 @@ impl Cluster {
         let members = ids.iter().map(|id| self.planned_member(*id, &ids, reports)).collect();
         let (wanted, disputed) = self.wanted_shape(&ids, reports);
         Observation { ids, members, conditions, wanted, disputed }
+    }
+
+    /// The sources of undecided handovers. They do not list those slots, but may get them back.
+    fn releasing_shards(&self) -> BTreeSet<NodeId> {
+        let sources =
+            self.open.versions.table().iter().filter_map(|(_, entry)| match entry.owner {
+                Owner::Released { from, .. } => Some(from.0),
+                Owner::Shard(_) | Owner::ByEpoch(_) => None,
+            });
+        sources.collect()
     }
 
     /// A node that has returned just as it was forgotten must leave as well.
@@ -103,12 +115,13 @@ impl Cluster {
     }
 
     /// Each member has seen a part of the absence, since it may have restarted or joined meanwhile.
-    /// `serving` are the shards that have slots.
+    /// `serving` are the shards that have slots, and `releasing` those that may get some back.
     fn absent_condition(
         &self,
         id: NodeId,
         troubles: &[Trouble],
         serving: &BTreeSet<NodeId>,
+        releasing: &BTreeSet<NodeId>,
     ) -> Condition {
         let is_superseded = troubles.iter().any(|trouble| trouble.is_superseded);
         let down_for = troubles.iter().filter_map(|trouble| trouble.down_for).max();
@@ -126,8 +139,9 @@ impl Cluster {
         // A node makes up the shard of a member that it has never reached.
         let own = self.nodes.get(id).map(|node| node.shard.0);
         let mut shards = own.into_iter().chain(troubles.iter().map(|trouble| trouble.shard));
-        let serves = |shard: &NodeId| serving.contains(shard);
-        Condition { shard: shards.find(serves).unwrap_or(id), absence, ..Condition::default() }
+        let is_busy = shards.clone().any(|shard| releasing.contains(&shard));
+        let shard = shards.find(|shard| serving.contains(shard)).unwrap_or(id);
+        Condition { shard, absence, is_busy, ..Condition::default() }
     }
 
     fn wanted_shape(&self, ids: &[NodeId], reports: &Reports) -> (Wanted, Option<&'static str>) {

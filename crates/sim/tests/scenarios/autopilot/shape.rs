@@ -3,7 +3,7 @@
 use super::*;
 use crate::durable::{await_that, must_be_safe, options};
 use tessera_config::table::persistence::AppendFsync;
-use tessera_sim::{DataOptions, Outage, Plane};
+use tessera_sim::{DataOptions, Outage, Plane, Step};
 
 const REPLACE_AFTER: u64 = 30_000;
 
@@ -65,6 +65,29 @@ fn a_dead_node_is_replaced_in_time_and_may_return() {
     sim.start(dead);
     must_settle(&mut sim, SIX);
     assert_ne!(sim.id(dead), Some(id));
+    must_have_all_data(&mut sim);
+}
+
+#[test]
+fn a_primary_that_dies_while_its_last_slots_are_undecided_is_not_forgotten() {
+    let mut sim = formed(9);
+    for host in hosts(&sim) {
+        sim.configure(host, |config| config.autopilot = Some(directives(Some(SIX), 0)));
+    }
+    let shape = Setup { shards: 1, replicas: 1 };
+    want(&mut sim, shape);
+    await_that(&mut sim, "two shards are left", |sim| primaries(sim).len() == 2);
+    let slots = |&host: &HostId| sim.cluster(host).unwrap().claims().slots.len();
+    let source = primaries(&sim).into_iter().min_by_key(slots).unwrap();
+    // The grant is lost, but all nodes hear of the release, and list the slots at the target.
+    sim.arm(Step::Released, 0, |sim, it| sim.silence(it.source, it.target, Plane::Data));
+    await_that(&mut sim, "the slots are released", |sim| !sim.is_armed(Step::Released));
+    sim.idle_for(20);
+    sim.kill(source);
+    sim.idle_for(20_000);
+    assert!(sim.log.iter().any(|(.., line)| line.starts_with("Declined slots")));
+    sim.heal();
+    must_settle(&mut sim, shape);
     must_have_all_data(&mut sim);
 }
 
