@@ -164,11 +164,14 @@ impl Planner<'_> {
         }
     }
 
-    pub(super) fn hand_over_leaving(&self, _: &mut Decision) -> Steps {
+    pub(super) fn hand_over_leaving(&self, decision: &mut Decision) -> Steps {
         let primaries: Vec<usize> = self.serving.iter().map(|shard| shard.primary).collect();
         let is_due = |it: &&Shard| self.is_leaving(it.primary) && self.syncing(it).is_none();
         self.serving.iter().filter(is_due).find_map(|shard| {
             let from = shard.primary;
+            if self.has_only_ineligible_in_sync(shard) {
+                decision.obstacles.push(Obstacle::NoTakeover(self.place(from)));
+            }
             let candidates = self.staying(shard).into_iter().filter(|&it| self.can_take_over(it));
             let node = candidates.min_by_key(|&node| {
                 (

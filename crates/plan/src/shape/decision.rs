@@ -104,6 +104,8 @@ pub enum Obstacle {
          lower cluster-shards or cluster-replicas"
     )]
     NoSuccessor(String),
+    #[error("Waiting for an in-sync replica that may take over from {0}")]
+    NoTakeover(String),
     #[error("Waiting for more empty nodes: cluster-shards {shards} needs {missing} more")]
     TooFewNodes { shards: usize, missing: usize },
     #[error(

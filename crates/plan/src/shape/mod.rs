@@ -330,6 +330,18 @@ impl<'a> Planner<'a> {
         condition.is_ready && condition.is_eligible && !condition.is_out_of_sync
     }
 
+    /// Whether some replicas are in sync, but none of them may be a primary. A further replica may
+    /// find the in-sync set full, so that the primary cannot be replaced.
+    fn has_only_ineligible_in_sync(&self, shard: &Shard) -> bool {
+        let is_in_sync = |node: usize| {
+            let condition = &self.conditions[node];
+            condition.is_ready && !condition.is_out_of_sync
+        };
+        let replicas = shard.replicas();
+        replicas.iter().any(|&node| is_in_sync(node))
+            && !replicas.iter().any(|&node| self.can_take_over(node))
+    }
+
     fn can_copy(&self, node: usize, primary: usize) -> bool {
         self.conditions[node].memory.can_copy(self.conditions[primary].memory)
     }

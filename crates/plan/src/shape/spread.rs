@@ -20,10 +20,12 @@ impl Planner<'_> {
         let (old, new) = self.wanted.relocation?;
         let action = match self.shard_of(old) {
             Some(shard) if shard.nodes.contains(&new) => {
-                if self.staying(shard).len() >= self.copies() {
+                // If another node has left or is draining, the shard needs both.
+                let can_spare_old = self.staying(shard).len() >= self.copies();
+                let is_stuck = self.syncing(shard).is_none() && self.must_stay(shard, old);
+                if can_spare_old && !is_stuck {
                     return None;
                 }
-                // Another node has left or is draining, so the shard needs both.
                 Action::Relocate(None)
             }
             Some(shard) if decision.spares.contains(&new) && self.can_copy(new, shard.primary) => {
@@ -45,7 +47,14 @@ impl Planner<'_> {
 
     /// Whether `spare` suits that place, and can take it now.
     pub(super) fn can_replace(&self, shard: &Shard, node: usize, spare: usize) -> bool {
-        self.suits_place(shard, node, spare) && self.can_change(shard)
+        self.suits_place(shard, node, spare)
+            && self.can_change(shard)
+            && !self.must_stay(shard, node)
+    }
+
+    /// Whether a node is a primary from which no replica may be able to take over.
+    fn must_stay(&self, shard: &Shard, node: usize) -> bool {
+        node == shard.primary && self.has_only_ineligible_in_sync(shard)
     }
 
     /// Whether a node of a shard can be relocated now.

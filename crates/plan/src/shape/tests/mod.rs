@@ -326,6 +326,39 @@ fn a_relocation_ends_when_another_node_of_its_shard_drains() {
     assert_eq!(model.shards()[0].nodes, [0, 1, spare]);
 }
 
+/// A shard with two replicas and room for one in its in-sync set, and a spare. The replica that is
+/// in sync may not be a primary.
+fn with_ineligible_member() -> (Model, usize) {
+    let mut model = Model::placed(&["012"], false);
+    let spare = model.add(3);
+    model.conditions[1].is_eligible = false;
+    model.conditions[2].is_out_of_sync = true;
+    model.conditions[spare].is_out_of_sync = true;
+    (model, spare)
+}
+
+#[test]
+fn a_primary_is_not_relocated_if_no_replica_can_take_over() {
+    let (mut model, spare) = with_ineligible_member();
+    let planner = Planner::new(&model.wanted, &model.members, &model.conditions);
+    assert!(!planner.can_replace(&planner.serving[0], 0, spare));
+    assert!(planner.can_replace(&planner.serving[0], 2, spare));
+
+    model.wanted.relocation = Some((0, spare));
+    model.step();
+    assert_eq!(model.decide().steps, Some((Purpose::Spread, vec![Action::Relocate(None)])));
+}
+
+#[test]
+fn a_draining_primary_says_that_no_replica_can_take_over() {
+    let (mut model, _) = with_ineligible_member();
+    model.conditions[0].is_draining = true;
+    assert_eq!(model.settle(), [Obstacle::NoTakeover("0".to_owned())]);
+    model.conditions[1].is_eligible = true;
+    model.step();
+    assert_eq!(model.shards()[0].primary, 1);
+}
+
 #[test]
 fn a_shrink_that_would_not_fit_is_not_begun_but_a_full_cluster_heals_and_grows() {
     let mut model = Model::formed(&THREE_HOSTS, 3, 1);
