@@ -90,6 +90,8 @@ impl Positions {
             self.members.clear();
             return log.retain(None);
         };
+        // Other threads go on appending. They must not drop the start that a member may now get.
+        log.retain(Some(Offset(0)));
         let end = log.offset();
         let last_end = std::mem::replace(&mut self.last_end, end);
         let recent = Offset(last_end.0.saturating_sub(log.backlog_limit() / 2));
@@ -162,6 +164,8 @@ fn next(before: Position, presence: Presence, bounds: &Bounds) -> Position {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::sync::atomic::AtomicBool;
+    use std::sync::atomic::Ordering::Relaxed;
     use tessera_log::ReplId;
 
     const KIB: u64 = 1 << 10;
@@ -216,6 +220,29 @@ mod tests {
         assert!(!node.serves(stopped_at));
         node.write(500);
         assert!(!node.serves(later), "a member that was given up keeps nothing");
+    }
+
+    #[test]
+    fn an_absence_is_noticed_while_another_thread_appends() {
+        for _ in 0..200 {
+            let Node { log, mut positions, mut shard } = Node::new(true);
+            shard.most = u64::MAX;
+            let is_done = AtomicBool::new(false);
+            std::thread::scope(|scope| {
+                scope.spawn(|| {
+                    while !is_done.load(Relaxed) && log.bytes() < MOST {
+                        log.append_raw(0, &[0; 16 * KIB as usize]);
+                    }
+                });
+                while log.first_offset() == Offset(0) {
+                    std::thread::yield_now();
+                }
+                positions.update(&log, Some(&shard));
+                is_done.store(true, Relaxed);
+            });
+            positions.update(&log, Some(&shard));
+            assert_ne!(positions.members[&MemberName::Node(member())], Position::GivenUp);
+        }
     }
 
     #[test]
