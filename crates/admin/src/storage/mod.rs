@@ -296,6 +296,13 @@ impl OpenFile {
     pub(crate) fn at(&self, offset: u64) -> OpenFile {
         OpenFile { content: self.content.clone(), offset }
     }
+
+    /// Limits the buffers of this file, which is one of `files` that are read side by side.
+    pub(crate) fn share_memory(&mut self, files: usize) {
+        if let Content::S3(download) = &mut self.content {
+            download.share_memory(files);
+        }
+    }
 }
 
 impl Read for OpenFile {

@@ -145,6 +145,33 @@ fn three_shards_go_into_two_with_all_that_they_hold() {
 }
 
 #[test]
+fn the_snapshots_of_all_shards_are_restored_side_by_side() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let (old, new) = (cluster::<3>(&temp), cluster::<1>(&temp));
+    let tags = ["{b}", "{c}", "{a}"];
+    let value = "x".repeat(100_000);
+    for (node, tag) in old.iter().zip(tags) {
+        node.run_all(&["CONFIG SET rdbcompression no"]);
+        let mut wire = node.wire();
+        for number in 0..120 {
+            assert_eq!(wire.ask(&["SET", &format!("{tag}{number}"), &value]).text(), "OK");
+        }
+    }
+    let backup = temp.path().join("backup");
+    assert_eq!(run("backup", &old[0], &backup, &[])["ok"], true);
+
+    // The restore stops halfway.
+    new[0].run_all(&["CONFIG SET maxmemory 24mb"]);
+    assert_fails(&new[0], &backup, "OOM");
+    let counts = tags.map(|tag| new[0].say(&format!("KEYS {tag}*")).array().len());
+    assert!(counts[0] > 20 && counts.iter().all(|it| it.abs_diff(counts[0]) <= 12), "{counts:?}");
+
+    new[0].run_all(&["CONFIG SET maxmemory 0"]);
+    restore(&new[0], &backup, &[]);
+    assert_same(&new, &old);
+}
+
+#[test]
 fn a_backup_that_cannot_be_restored_writes_nothing() {
     let (temp, single) = start(&[]);
     let nodes = cluster::<2>(&temp);

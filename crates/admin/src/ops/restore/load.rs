@@ -16,6 +16,9 @@ use super::reread::{Cursor, LongCommand, RawRestore};
 use super::source::{Backup, Snapshot, unreadable};
 use crate::ops::{Context, Phase};
 
+/// The bytes of one file that are read before the next file has its turn.
+const TURN_BYTES: u64 = 1 << 20;
+
 /// The data to write, and the rules for it.
 pub(super) struct Plan<'a> {
     pub(super) contents: &'a Contents,
@@ -38,7 +41,8 @@ pub(super) fn functions(pipeline: &mut Pipeline, contents: &Contents) -> Result<
     Ok(true)
 }
 
-/// Writes the keys of these slots.
+/// Writes the keys of these slots. The files take turns, so that all shards fill at the same pace.
+/// Otherwise autopilot would move slots from the first shard to those whose keys are yet to come.
 pub(super) fn keys(
     cx: &Context<'_>,
     pipeline: &mut Pipeline,
@@ -51,37 +55,69 @@ pub(super) fn keys(
     };
     let files = || backup.files.iter().enumerate().filter(|(_, file)| is_needed(file));
     let progress = meter(cx.operator, Phase::Restoring, files().map(|(_, file)| file.bytes).sum());
+    let mut inputs = Vec::new();
     for (index, file) in files() {
         let source = Watched { file: file.file.at(0), progress: &progress, hasher: None };
-        let mut reader = file.reader(source)?;
-        let mut loader = Loader::new(pipeline, plan, file);
-        let (mut name, mut database) = (Vec::new(), 0);
-        loop {
+        inputs.push(Input { index, file, reader: file.reader(source)?, database: 0, cursor: None });
+    }
+    while let Some(next) = (0..inputs.len()).min_by_key(|&at| inputs[at].reader.offset()) {
+        let is_finished = inputs[next].load_some(cx, pipeline, backup, plan, slots)?;
+        if is_finished {
+            inputs.remove(next);
+        }
+    }
+    Ok(())
+}
+
+/// A file of the backup, and how far it has been read.
+struct Input<'a, R> {
+    index: usize,
+    file: &'a Snapshot,
+    reader: Reader<R>,
+    database: u32,
+    cursor: Option<Cursor>,
+}
+
+impl<R: Read> Input<'_, R> {
+    /// Writes the keys in the next [`TURN_BYTES`]. Returns whether the file has ended.
+    fn load_some(
+        &mut self,
+        cx: &Context<'_>,
+        pipeline: &mut Pipeline,
+        backup: &Backup,
+        plan: &Plan<'_>,
+        slots: &SlotSet,
+    ) -> Result<bool, Error> {
+        let Input { index, file, reader, database, cursor } = self;
+        let mut loader = Loader::new(pipeline, plan, file, cursor);
+        let mut name = Vec::new();
+        let end = reader.offset() + TURN_BYTES;
+        while reader.offset() < end {
             cx.check_stop().map_err(|_| Error::Stopped)?;
             let step = reader.next_key(&mut name).map_err(|why| file.explain(why.into(), None))?;
             let head = match step {
                 Step::Key(head) => head,
                 Step::Item(Item::SelectDb(number)) => {
-                    database = number;
+                    *database = number;
                     continue;
                 }
-                Step::Item(Item::End) => break,
+                Step::Item(Item::End) => return Ok(true),
                 Step::Item(_) => continue,
             };
             let slot = Slot::of_key(&name);
             let counts = match backup.moving.contains(slot) {
-                true => plan.contents.is_chosen(index, database, &name),
+                true => plan.contents.is_chosen(*index, *database, &name),
                 false => file.owned.contains(slot),
             };
-            let key = Key { name: &name, address: (slot, database), head };
+            let key = Key { name: &name, address: (slot, *database), head };
             let loaded = match counts && slots.contains(slot) && !loader.pipeline.is_lost(slot) {
-                true => loader.load(&mut reader, key),
-                false => skip(&mut reader, head),
+                true => loader.load(reader, key),
+                false => skip(reader, head),
             };
             loaded.map_err(|error| file.explain(error, Some(&name)))?;
         }
+        Ok(false)
     }
-    Ok(())
 }
 
 fn skip(reader: &mut Reader<impl Read>, head: Head) -> Result<(), Error> {
@@ -101,7 +137,7 @@ struct Loader<'a> {
     pipeline: &'a mut Pipeline,
     plan: &'a Plan<'a>,
     snapshot: &'a Snapshot,
-    cursor: Option<Cursor>,
+    cursor: &'a mut Option<Cursor>,
     part: Part,
     payload: Vec<u8>,
     /// The commands of a large value that are not sent yet.
@@ -109,8 +145,13 @@ struct Loader<'a> {
 }
 
 impl<'a> Loader<'a> {
-    fn new(pipeline: &'a mut Pipeline, plan: &'a Plan<'a>, snapshot: &'a Snapshot) -> Loader<'a> {
-        let (cursor, part, payload, commands) = Default::default();
+    fn new(
+        pipeline: &'a mut Pipeline,
+        plan: &'a Plan<'a>,
+        snapshot: &'a Snapshot,
+        cursor: &'a mut Option<Cursor>,
+    ) -> Loader<'a> {
+        let (part, payload, commands) = Default::default();
         Loader { pipeline, plan, snapshot, cursor, part, payload, commands }
     }
 
@@ -178,7 +219,7 @@ impl<'a> Loader<'a> {
                 [name.as_bytes(), key.name],
                 rest,
                 &self.snapshot.file,
-                &mut self.cursor,
+                self.cursor,
             );
             self.pipeline.call(key.address, &mut command, Repeat::Harmful).map(drop)
         };
@@ -253,7 +294,7 @@ impl<'a> Loader<'a> {
             _ => Ok(()),
         })?;
         drop(again);
-        self.cursor = kept;
+        *self.cursor = kept;
         self.commands.stream_history(key.name, &stream, len);
         self.finish_large(key)
     }
@@ -274,7 +315,7 @@ impl<'a> Loader<'a> {
         let len = range.end - range.start;
         restore_head(&mut head, key.name, key.head.expires_at, payload_len(len));
         let mut request =
-            RawRestore { head, range, file: &self.snapshot.file, cursor: &mut self.cursor };
+            RawRestore { head, range, file: &self.snapshot.file, cursor: self.cursor };
         if len >= PART_BYTES as u64 {
             return self.pipeline.call(key.address, &mut request, Repeat::Harmless).map(drop);
         }

@@ -166,7 +166,9 @@ impl Backup {
         Ok(Backup::of(files))
     }
 
-    fn of(files: Vec<Snapshot>) -> Backup {
+    fn of(mut files: Vec<Snapshot>) -> Backup {
+        let count = files.len();
+        files.iter_mut().for_each(|snapshot| snapshot.file.share_memory(count));
         let moving = files.iter().flat_map(|file| file.imported.iter()).collect();
         let covered: SlotSet = files.iter().flat_map(|file| file.owned.iter()).collect();
         let missing_slots = SLOT_COUNT - covered.len();
