@@ -203,6 +203,7 @@ pub(crate) struct Report {
     pub(crate) is_busy: bool,
     /// An operator is changing its slots or its role.
     pub(crate) is_operated: bool,
+    /// The target of its migration, or of a release that it may yet commit.
     pub(crate) exports_to: Option<NodeId>,
     /// The replica whose removal from the in-sync set it has committed.
     pub(crate) dismissed: Option<NodeId>,

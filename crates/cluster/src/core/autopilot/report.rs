@@ -145,6 +145,7 @@ impl Cluster {
         let me = self.nodes.me();
         let autopilot = &self.autopilot;
         let memory = autopilot.data.memory;
+        let export_target = autopilot.export.as_ref().map(|export| export.target);
         Some(Report {
             poll,
             stamp: now.0,
@@ -161,7 +162,7 @@ impl Cluster {
             is_empty: self.is_empty_primary(),
             is_busy: self.is_changing(),
             is_operated: self.is_operated(),
-            exports_to: autopilot.export.as_ref().map(|export| export.target),
+            exports_to: export_target.or_else(|| self.proposed_target()),
             dismissed: self.in_sync.dismissed(now),
             counted: self.in_sync.is_committed().then(|| self.in_sync.counted()),
             refusal: autopilot.refusal.clone(),

@@ -69,6 +69,23 @@ impl Cluster {
         written.map(|slots| slots.newer_than(self.entries())).unwrap_or_default()
     }
 
+    /// The primary that gets slots if this primary's proposed release is committed. That may happen
+    /// long after the migration has given up.
+    pub(super) fn proposed_target(&self) -> Option<NodeId> {
+        let is_proposing = self.nodes.me().is_primary()
+            && !self.in_sync.is_unsure()
+            && !self.open.undecided.proposed.is_empty();
+        if !is_proposing {
+            return None;
+        }
+        let to = self.proposed_entries().iter().find_map(|(_, entry)| match entry.owner {
+            Owner::Released { to, .. } => Some(to),
+            Owner::Shard(_) | Owner::ByEpoch(_) => None,
+        })?;
+        let mut primaries = self.nodes.others().filter(|node| node.is_primary());
+        primaries.find(|node| node.shard == to && !node.has_failed()).map(|node| node.id)
+    }
+
     /// Whether any slot has an entry, here or in this shard's record.
     pub(super) fn has_entries(&self) -> bool {
         !self.entries().is_empty() || self.in_sync.slots_of(self.nodes.me().shard).is_some()
