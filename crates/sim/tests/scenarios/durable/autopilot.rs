@@ -11,6 +11,7 @@ use tessera_cluster::SlotUsage;
 use tessera_config::table::persistence::AppendFsync;
 use tessera_resp::Value;
 use tessera_sim::{DataOptions, HostId, Rng, Setup, Simulation, Workload};
+use tessera_slot::Impairment;
 
 /// The operator's changes in a run...
 const CHANGES: usize = 3;
@@ -138,6 +139,13 @@ impl Run {
             || self.is_durable && shards.iter().any(has_lost_data)
     }
 
+    /// Whether too few hosts may have a primary until the operator corrects their clocks.
+    fn lacks_right_clocks(&self, sim: &Simulation) -> bool {
+        let impairments = hosts(sim).filter_map(|host| sim.cluster(host)?.sync_status().impairment);
+        let wrong = impairments.filter(|it| *it == Impairment::WrongClock).count();
+        sim.host_count() < self.shape.shards + wrong + usize::from(self.has_drained)
+    }
+
     /// Whether a destroyed node still has slots. An asynchronous replica takes over only if it has
     /// heard from its primary since its start.
     fn has_lost_primary(&self, sim: &Simulation) -> bool {
@@ -154,6 +162,9 @@ impl Run {
             sim.endure(WATCHED_FOR);
             must_be_safe(sim);
             return false;
+        }
+        if self.lacks_right_clocks(sim) && settle(sim, self.shape).is_some() {
+            sim.set_clocks();
         }
         if let Some(flaw) = settle(sim, self.shape) {
             must_be_safe(sim);
