@@ -206,8 +206,13 @@ fn nothing_is_written_twice_while_the_replica_keeps_up() {
     let (_b, replica) = start(&[&SMALL_LIMITS[..], &SPILLS].concat());
     replica.follow(&primary);
     let mut wire = primary.wire();
-    for _ in 0..30 {
-        overwrite(&mut wire, 10, 1);
+    // A new replica counts as behind until the primary has measured its lag.
+    assert_eq!(wire.say("WAIT 1 0").integer(), 1);
+    std::thread::sleep(std::time::Duration::from_secs(1));
+    let value = "x".repeat(VALUE);
+    // It does so again if it lacks an eighth of the backlog, which is three values.
+    for round in 0..30 * MIB / VALUE {
+        assert_eq!(wire.ask(&["SET", &format!("k{}", round % 10), &value]).text(), "OK");
         assert_eq!(wire.say("WAIT 1 0").integer(), 1);
     }
     assert_eq!([&primary, &replica].map(|it| number(it, "spill_written_bytes")), [0, 0]);
