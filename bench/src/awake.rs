@@ -5,16 +5,15 @@
 //! spins on each core in the class SCHED_IDLE, which gives way to every other thread at once. The
 //! kernel's option `idle=poll` does the same.
 
-use anyhow::{Context, Result, ensure};
-use rustix::thread::{CpuSet, gettid, sched_setaffinity};
-use std::process::Command;
+use anyhow::Result;
+use tessera_platform::os;
 
 /// Starts the threads, which spin until the process ends.
 ///
 /// # Errors
-/// If `chrt` of util-linux cannot lower their priority.
-pub fn keep(cores: &CpuSet) -> Result<()> {
-    for core in (0..CpuSet::MAX_CPU).filter(|core| cores.is_set(*core)) {
+/// If the system cannot pin them or lower their priority.
+pub fn keep(cores: &[usize]) -> Result<()> {
+    for &core in cores {
         let (sender, receiver) = std::sync::mpsc::channel();
         std::thread::spawn(move || {
             let outcome = become_idle(core);
@@ -30,11 +29,6 @@ pub fn keep(cores: &CpuSet) -> Result<()> {
 
 /// Pins the calling thread, and gives it the lowest priority.
 fn become_idle(core: usize) -> Result<()> {
-    let mut only = CpuSet::new();
-    only.set(core);
-    sched_setaffinity(None, &only)?;
-    let thread = gettid().as_raw_nonzero().to_string();
-    let status = Command::new("chrt").args(["--idle", "--pid", "0", &thread]).status();
-    ensure!(status.context("cannot start chrt")?.success(), "chrt has failed");
-    Ok(())
+    os::set_allowed_cores(&[core])?;
+    Ok(os::become_idle()?)
 }

@@ -5,10 +5,11 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use anyhow::{Result, bail};
-use rustix::event::epoll;
 use tessera_load::ReplyCounter;
+use tessera_platform::poll::{EventFlags, Events, Pollable, Poller};
 
 /// Listeners on a thread of their own, which ends when they are dropped.
 pub struct Listeners {
@@ -24,32 +25,25 @@ impl Listeners {
     pub fn of(address: SocketAddr, count: usize) -> Result<Listeners> {
         let stop = Arc::new(AtomicBool::new(false));
         let mut streams = Vec::new();
-        let poll = epoll::create(epoll::CreateFlags::CLOEXEC)?;
+        let poller = Poller::new()?;
         for at in 0..count {
             let mut stream = TcpStream::connect(address)?;
             greet(&mut stream, &["SUBSCRIBE channel"])?;
             stream.set_nonblocking(true)?;
-            epoll::add(
-                &poll,
-                &stream,
-                epoll::EventData::new_u64(at as u64),
-                epoll::EventFlags::IN,
-            )?;
+            let stream = Pollable::new(stream);
+            poller.add(&stream, at as u64, EventFlags::IN)?;
             streams.push(stream);
         }
         let is_over = Arc::clone(&stop);
         let read = move || {
-            let (mut buffer, mut events) = (vec![0; 64 << 10], Vec::with_capacity(256));
-            let timeout = rustix::time::Timespec { tv_sec: 0, tv_nsec: 100_000_000 };
+            let (mut buffer, mut events) = (vec![0; 64 << 10], Events::with_capacity(256));
             while !is_over.load(Relaxed) {
-                events.clear();
-                let room = rustix::buffer::spare_capacity(&mut events);
-                if epoll::wait(&poll, room, Some(&timeout)).is_err() {
+                if poller.wait(&mut events, Duration::from_millis(100)).is_err() {
                     return;
                 }
-                for event in &events {
+                for event in events.iter() {
                     // An end, or an error, shows in what the publishers are told.
-                    let _ = streams[event.data.u64() as usize].read(&mut buffer);
+                    let _ = streams[event.token as usize].read(&mut buffer);
                 }
             }
         };

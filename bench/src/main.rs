@@ -608,7 +608,7 @@ fn cluster_plan(args: &ClusterArgs) -> Result<durable::Plan> {
 fn run_moving(args: MovingArgs) -> Result<()> {
     ensure!((1..=5461).contains(&args.slots), "the first node has 5461 slots to give");
     if args.awake {
-        tessera_bench::awake::keep(&rustix::thread::sched_getaffinity(None)?)?;
+        tessera_bench::awake::keep(&tessera_platform::os::allowed_cores()?)?;
     }
     moving::run(&moving::Plan {
         server_core: args.servers.pin()?,

@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, WaitOptions};
-use rustix::thread::CpuSet;
 use tempfile::TempDir;
 use tessera_client::Client;
 use tessera_load::{self as load, Node};
+use tessera_platform::os;
 use tessera_slot::SLOT_COUNT;
 
 /// How long a server may take to start or to reply.
@@ -379,18 +379,16 @@ pub(crate) fn free_port(cluster: bool) -> Result<u16> {
 
 /// Pins this thread to a core.
 pub fn pin_to(core: usize) -> Result<()> {
-    let mut set = CpuSet::new();
-    set.set(core);
-    rustix::thread::sched_setaffinity(None, &set).with_context(|| format!("no core {core} here"))
+    os::set_allowed_cores(&[core]).with_context(|| format!("no core {core} here"))
 }
 
 /// Does something while pinned to a core; a process started meanwhile stays there.
 fn on_core<T>(core: Option<usize>, action: impl FnOnce() -> T) -> Result<T> {
     let Some(core) = core else { return Ok(action()) };
-    let before = rustix::thread::sched_getaffinity(None)?;
+    let before = os::allowed_cores()?;
     pin_to(core)?;
     let result = action();
-    rustix::thread::sched_setaffinity(None, &before)?;
+    os::set_allowed_cores(&before)?;
     Ok(result)
 }
 

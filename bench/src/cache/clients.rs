@@ -1,4 +1,4 @@
-//! The clients of a cache: connections in closed loops over one epoll.
+//! The clients of a cache: connections in closed loops over one poller.
 //!
 //! Unlike in `tessera_load`, a batch depends on the previous replies. It begins with a SET for
 //! each of the connection's misses, and is filled up with the next requests of the trace.
@@ -6,14 +6,13 @@
 use std::collections::VecDeque;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::os::fd::OwnedFd;
 use std::slice::Iter;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
 use hdrhistogram::Histogram;
-use rustix::event::epoll::{self, EventData, EventFlags};
-use rustix::time::{ClockId, Timespec, clock_gettime};
+use rustix::time::{ClockId, clock_gettime};
+use tessera_platform::poll::{EventFlags, Events, Pollable, Poller};
 
 use super::protocol::{Protocol, Reply};
 use super::trace::Request;
@@ -50,7 +49,7 @@ impl Default for Tally {
 
 /// All connections to one server. They stay open, because their buffers are part of its memory.
 pub(super) struct Clients {
-    poll: OwnedFd,
+    poller: Poller,
     connections: Vec<Connection>,
     pipeline: usize,
     pub(super) tally: Tally,
@@ -63,14 +62,14 @@ impl Clients {
         count: usize,
         pipeline: usize,
     ) -> Result<Clients> {
-        let poll = epoll::create(epoll::CreateFlags::CLOEXEC)?;
+        let poller = Poller::new()?;
         let mut connections = Vec::new();
         for at in 0..count as u64 {
             let connection = Connection::open(address, protocol)?;
-            epoll::add(&poll, &connection.stream, EventData::new_u64(at), EventFlags::IN)?;
+            poller.add(&connection.stream, at, EventFlags::IN)?;
             connections.push(connection);
         }
-        Ok(Clients { poll, connections, pipeline, tally: Tally::default() })
+        Ok(Clients { poller, connections, pipeline, tally: Tally::default() })
     }
 
     /// Sends the requests and a SET for each miss, and waits for all replies.
@@ -78,10 +77,9 @@ impl Clients {
         let mut requests = requests.iter();
         let mut input = vec![0; READ_BUFFER];
         let mut output = Vec::new();
-        let mut events = Vec::with_capacity(self.connections.len());
+        let mut events = Events::with_capacity(self.connections.len());
         let mut idle: Vec<usize> = (0..self.connections.len()).collect();
         let mut busy = 0;
-        let timeout = Timespec::try_from(TIMEOUT)?;
         let started = Instant::now();
         let cpu_before = clock_gettime(ClockId::ThreadCPUTime);
         loop {
@@ -93,13 +91,10 @@ impl Clients {
             if busy == 0 {
                 break;
             }
-            events.clear();
-            rustix::io::retry_on_intr(|| {
-                epoll::wait(&self.poll, rustix::buffer::spare_capacity(&mut events), Some(&timeout))
-            })?;
-            ensure!(!events.is_empty(), "no reply for {TIMEOUT:?}");
-            for event in &events {
-                let at = event.data.u64() as usize;
+            rustix::io::retry_on_intr(|| self.poller.wait(&mut events, TIMEOUT))?;
+            ensure!(events.iter().len() > 0, "no reply for {TIMEOUT:?}");
+            for event in events.iter() {
+                let at = event.token as usize;
                 if self.connections[at].receive(&mut input, &mut self.tally)? {
                     idle.push(at);
                     busy -= 1;
@@ -114,7 +109,7 @@ impl Clients {
 }
 
 struct Connection {
-    stream: TcpStream,
+    stream: Pollable<TcpStream>,
     protocol: Protocol,
     in_flight: VecDeque<Request>,
     /// The SETs for the misses of the current batch.
@@ -131,7 +126,7 @@ impl Connection {
         stream.set_nodelay(true)?;
         stream.set_write_timeout(Some(TIMEOUT))?;
         Ok(Connection {
-            stream,
+            stream: Pollable::new(stream),
             protocol,
             in_flight: VecDeque::new(),
             refills: Vec::new(),

@@ -3,7 +3,7 @@
 use std::sync::Mutex;
 use std::thread::{Builder, scope};
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tessera_platform::process::{descriptor_ceiling, descriptor_limit, set_descriptor_limit};
 
 /// The most threads. A third of the largest cluster may be silent at once.
 const MOST_THREADS: usize = 384;
@@ -11,11 +11,9 @@ const MOST_THREADS: usize = 384;
 /// Raises the limit of open files as far as the system allows, and gives it. A tool has a
 /// connection to each node, and the usual limit is 1,024.
 pub fn raise_descriptor_limit() -> usize {
-    let maximum = getrlimit(Resource::Nofile).maximum;
     // If the system refuses, the old limit holds.
-    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
-    let limit = getrlimit(Resource::Nofile).current;
-    limit.and_then(|limit| limit.try_into().ok()).unwrap_or(usize::MAX)
+    let _ = set_descriptor_limit(descriptor_ceiling());
+    descriptor_limit().try_into().unwrap_or(usize::MAX)
 }
 
 /// Does some work for each item, and returns the results in the items' order.

@@ -9,11 +9,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use rustix::io::Errno;
-use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
 use rustls::ServerConfig;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use signal_hook::consts::{SIGINT, SIGTERM};
+use socket2::{Domain, Socket, Type};
 use tessera_client::{reason, without_login};
 use tessera_config::table::tls::{Tls, TlsAuthClients};
 use tessera_dashboard::{ActionSettings, Credentials, Dashboard, Place, Settings};
@@ -174,27 +174,27 @@ fn start(args: DashboardArgs) -> Result<Dashboard, Failure> {
 /// `[::]` stands for all addresses, also on a system without IPv6.
 fn listen(
     address: SocketAddr,
-    bind_both_families: fn(SocketAddr) -> rustix::io::Result<TcpListener>,
+    bind_both_families: fn(SocketAddr) -> io::Result<TcpListener>,
 ) -> io::Result<TcpListener> {
     if address.ip() != Ipv6Addr::UNSPECIFIED {
         return TcpListener::bind(address);
     }
-    match bind_both_families(address) {
-        Err(Errno::AFNOSUPPORT | Errno::PROTONOSUPPORT | Errno::ADDRNOTAVAIL) => {
+    let bound = bind_both_families(address);
+    match bound.as_ref().err().and_then(Errno::from_io_error) {
+        Some(Errno::AFNOSUPPORT | Errno::PROTONOSUPPORT | Errno::ADDRNOTAVAIL) => {
             TcpListener::bind((Ipv4Addr::UNSPECIFIED, address.port()))
         }
-        bound => Ok(bound?),
+        _ => bound,
     }
 }
 
 /// The standard library would leave IPv4 to the system's `net.ipv6.bindv6only`.
-fn bind_both_families(address: SocketAddr) -> rustix::io::Result<TcpListener> {
-    let flags = SocketFlags::CLOEXEC;
-    let socket = rustix::net::socket_with(AddressFamily::INET6, SocketType::STREAM, flags, None)?;
-    sockopt::set_ipv6_v6only(&socket, false)?;
-    sockopt::set_socket_reuseaddr(&socket, true)?;
-    rustix::net::bind(&socket, &address)?;
-    rustix::net::listen(&socket, 128)?;
+fn bind_both_families(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = Socket::new(Domain::IPV6, Type::STREAM, None)?;
+    socket.set_only_v6(false)?;
+    socket.set_reuse_address(true)?;
+    socket.bind(&address.into())?;
+    socket.listen(128)?;
     Ok(socket.into())
 }
 
@@ -258,9 +258,9 @@ mod tests {
     #[test]
     fn all_addresses_are_those_of_ipv4_on_a_system_without_ipv6() {
         let all = "[::]:0".parse().unwrap();
-        let listener = listen(all, |_| Err(Errno::AFNOSUPPORT)).unwrap();
+        let listener = listen(all, |_| Err(Errno::AFNOSUPPORT.into())).unwrap();
         assert_eq!(listener.local_addr().unwrap().ip(), Ipv4Addr::UNSPECIFIED);
-        let taken = listen(all, |_| Err(Errno::ADDRINUSE)).unwrap_err();
+        let taken = listen(all, |_| Err(Errno::ADDRINUSE.into())).unwrap_err();
         assert_eq!(taken.kind(), io::ErrorKind::AddrInUse);
     }
 }

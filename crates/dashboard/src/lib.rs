@@ -117,8 +117,6 @@ fn now_ms() -> u64 {
 /// A name that nobody can guess: 256 random bits in hexadecimal.
 fn random_token() -> String {
     let mut bytes = [0; 32];
-    let flags = rustix::rand::GetRandomFlags::empty();
-    let filled = rustix::io::retry_on_intr(|| rustix::rand::getrandom(&mut bytes, flags));
-    assert_eq!(filled, Ok(32), "the system gives up to 256 random bytes at once");
+    getrandom::fill(&mut bytes).expect("the kernel gives random bytes");
     text::hex(&bytes)
 }

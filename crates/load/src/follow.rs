@@ -9,8 +9,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-use rustix::event::epoll;
-
 use super::again::{Next, Unit, sort_out};
 use super::generator::{Generator, SILENCE_MAX};
 use super::nodes::Node;
@@ -112,7 +110,7 @@ impl Generator<'_> {
         }
         let connection = &mut self.connections[at];
         // Otherwise the end of the connection would be reported again and again.
-        let _ = epoll::delete(&self.poll, &connection.wire);
+        let _ = self.poller.delete(connection.wire.descriptor());
         connection.detour.lost.get_or_insert_with(|| (Instant::now(), error));
         if connection.is_greeting {
             connection.is_greeting = false;

@@ -1,4 +1,4 @@
-//! One thread of a load: connections in closed loops over one epoll.
+//! One thread of a load: connections in closed loops over one poller.
 //!
 //! Each connection sends a batch of P commands, waits for its P replies, and sends the next batch.
 //! The latency of a batch, from its first byte sent to its last reply, counts for each of its
@@ -6,15 +6,14 @@
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
-use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
-use rustix::event::epoll::{self, EventFlags};
 use tessera_client::reason;
+use tessera_platform::poll::{EventFlags, Events, Poller};
 
 use super::follow::{Detour, Map};
 use super::keys::Keys;
@@ -157,7 +156,7 @@ pub(super) struct Generator<'a> {
     pub(super) common: &'a Common,
     pub(super) map: Arc<Map>,
     pub(super) news: Option<Sender<News>>,
-    pub(super) poll: OwnedFd,
+    pub(super) poller: Poller,
     pub(super) connections: Vec<Connection>,
     /// Connections of all threads.
     pub(super) total: usize,
@@ -201,7 +200,7 @@ impl<'a> Generator<'a> {
             load,
             common,
             news,
-            poll: epoll::create(epoll::CreateFlags::CLOEXEC).map_err(std::io::Error::from)?,
+            poller: Poller::new().map_err(std::io::Error::from)?,
             connections: Vec::new(),
             total: per_node * map.nodes.len(),
             latencies: histogram(),
@@ -255,35 +254,32 @@ impl<'a> Generator<'a> {
     /// Begins to connect. The socket tells when it is there: by taking bytes.
     fn open(&self, node: &Node, at: usize) -> Result<Wire, LoadError> {
         let wire = Wire::open(node).map_err(|error| failure(node, true, &error))?;
-        let data = epoll::EventData::new_u64(at as u64);
-        epoll::add(&self.poll, &wire, data, wire.input_events() | EventFlags::OUT)
+        self.poller
+            .add(wire.descriptor(), at as u64, wire.input_events() | EventFlags::OUT)
             .map_err(std::io::Error::from)?;
         Ok(wire)
     }
 
     fn run(&mut self) -> Result<(), LoadError> {
         let mut buffer = vec![0; READ_BUFFER];
-        let mut events = Vec::with_capacity(self.connections.len());
+        let mut events = Events::with_capacity(self.connections.len());
         // Without commands the connections are all that is wanted.
         let is_idle = self.load.templates.is_empty();
         while self.greeting + self.busy + self.resting.len() > 0 || is_idle {
             if self.common.is_over.load(Relaxed) {
                 break;
             }
-            events.clear();
             self.look_at_map();
-            let timeout = self.until_due();
-            let room = rustix::buffer::spare_capacity(&mut events);
-            match epoll::wait(&self.poll, room, Some(&timeout)) {
-                Ok(_) | Err(rustix::io::Errno::INTR) => {}
+            match self.poller.wait(&mut events, self.until_due()) {
+                Ok(()) | Err(rustix::io::Errno::INTR) => {}
                 Err(error) => return Err(std::io::Error::from(error).into()),
             }
-            let is_waiting = events.is_empty() && self.busy + self.greeting > 0;
+            let is_waiting = events.iter().len() == 0 && self.busy + self.greeting > 0;
             if is_waiting && self.last_reply.elapsed() > SILENCE_MAX {
                 return Err(LoadError::Silent(SILENCE_MAX));
             }
-            for event in &events {
-                self.ready(event.data.u64() as usize, event.flags, &mut buffer)?;
+            for event in events.iter() {
+                self.ready(event.token as usize, event.flags, &mut buffer)?;
             }
             while let Some(at) = self.replied.pop_front() {
                 self.go_on(at, Instant::now())?;
@@ -317,16 +313,12 @@ impl<'a> Generator<'a> {
     }
 
     /// How long to wait for replies at most.
-    fn until_due(&self) -> rustix::time::Timespec {
+    fn until_due(&self) -> Duration {
         // Often enough to see that the load is over.
         let longest = Duration::from_millis(100);
         let due = self.resting.peek().map(|Reverse((due, _))| *due);
         let wait = due.map_or(longest, |due| due.saturating_duration_since(Instant::now()));
-        let wait = wait.min(longest);
-        rustix::time::Timespec {
-            tv_sec: wait.as_secs() as i64,
-            tv_nsec: wait.subsec_nanos().into(),
-        }
+        wait.min(longest)
     }
 
     fn ready(&mut self, at: usize, flags: EventFlags, buffer: &mut [u8]) -> Result<(), LoadError> {
@@ -493,8 +485,8 @@ impl<'a> Generator<'a> {
             connection.wants_write = wanted;
             let mut flags = connection.wire.input_events();
             flags.set(EventFlags::OUT, wanted);
-            let data = epoll::EventData::new_u64(at as u64);
-            epoll::modify(&self.poll, &connection.wire, data, flags)
+            self.poller
+                .modify(connection.wire.descriptor(), at as u64, flags)
                 .map_err(std::io::Error::from)?;
         }
         Ok(())

@@ -1,7 +1,7 @@
 //! Load for a server or a whole cluster, and what it measures.
 //!
 //! Each connection sends a batch of commands, waits for the replies, and sends the next batch. A
-//! thread serves many connections from one epoll ([`generator`]), and makes requests by changing
+//! thread serves many connections from one poller ([`generator`]), and makes requests by changing
 //! digits in a buffer ([`requests`]). So the load costs little more than the system calls that it
 //! needs.
 //!

@@ -1,14 +1,16 @@
 //! A connection that never waits: by TCP, a unix socket, or TLS.
 
 use std::io::{self, ErrorKind, Read, Write};
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 
-use rustix::event::epoll::EventFlags;
 use rustix::io::Errno;
-use rustix::net::{self, AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, sockopt};
+use rustix::net::{self, RecvFlags};
 use rustls::ClientConnection;
+use socket2::{Domain, Socket, Type};
 use tessera_client::tls_session;
+use tessera_platform::poll::{EventFlags, Pollable};
+use tessera_platform::socket::SEND_FLAGS;
 
 use super::nodes::Node;
 
@@ -20,7 +22,7 @@ pub(crate) struct Wire {
 
 /// A socket before TLS.
 #[derive(Debug)]
-struct Plain(OwnedFd);
+struct Plain(Pollable<OwnedFd>);
 
 impl Read for Plain {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
@@ -31,17 +33,11 @@ impl Read for Plain {
 
 impl Write for Plain {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        Ok(net::send(&self.0, bytes, SendFlags::NOSIGNAL)?)
+        Ok(net::send(&self.0, bytes, SEND_FLAGS)?)
     }
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
-    }
-}
-
-impl AsFd for Wire {
-    fn as_fd(&self) -> BorrowedFd<'_> {
-        self.socket.0.as_fd()
     }
 }
 
@@ -67,15 +63,11 @@ impl Wire {
                 OwnedFd::from(stream)
             }
             None => {
-                let family = match node.address.is_ipv4() {
-                    true => AddressFamily::INET,
-                    false => AddressFamily::INET6,
-                };
-                let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
-                let socket = net::socket_with(family, SocketType::STREAM, flags, None)?;
-                sockopt::set_tcp_nodelay(&socket, true)?;
+                let socket = Socket::new(Domain::for_address(node.address), Type::STREAM, None)?;
+                socket.set_nonblocking(true)?;
+                socket.set_tcp_nodelay(true)?;
                 match net::connect(&socket, &node.address) {
-                    Ok(()) | Err(Errno::INPROGRESS) => socket,
+                    Ok(()) | Err(Errno::INPROGRESS) => socket.into(),
                     Err(error) => return Err(error.into()),
                 }
             }
@@ -85,14 +77,19 @@ impl Wire {
             .tls
             .as_ref()
             .map(|(config, name)| tls_session(config, name.clone()));
-        Ok(Wire { socket: Plain(socket), tls: tls.transpose()?.map(Box::new) })
+        Ok(Wire { socket: Plain(Pollable::new(socket)), tls: tls.transpose()?.map(Box::new) })
+    }
+
+    /// The descriptor, for the poller.
+    pub(crate) fn descriptor(&self) -> &Pollable<OwnedFd> {
+        &self.socket.0
     }
 
     /// The events that announce input. A plain socket is edge-triggered, which saves the kernel a
     /// second look at it. TLS reads only a part of the input at a time.
     pub(crate) fn input_events(&self) -> EventFlags {
         match self.tls {
-            None => EventFlags::IN | EventFlags::RDHUP | EventFlags::ET,
+            None => EventFlags::IN | EventFlags::RDHUP | EventFlags::EDGE,
             Some(_) => EventFlags::IN,
         }
     }
@@ -123,7 +120,7 @@ impl Wire {
     }
 
     /// Reads what is there, in portions; false: the server has closed the connection.
-    /// `is_ending`: epoll has announced that.
+    /// `is_ending`: the poller has announced that.
     pub(crate) fn receive<E: From<io::Error>>(
         &mut self,
         buffer: &mut [u8],

@@ -7,7 +7,7 @@ use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::net::TcpStream;
 use std::ops::Range;
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::FileExt;
 
 /// With their offsets, these stay clear of the ports of `programs/run`, of the default ports of
 /// `up`, and of those that the system assigns to outgoing connections.
@@ -30,7 +30,7 @@ pub fn free_ports(count: u16) -> u16 {
 
 /// Advances the shared counter by `count`, and returns the first port.
 fn take(count: u16) -> io::Result<u16> {
-    let user = std::fs::metadata("/proc/self")?.uid();
+    let user = rustix::process::geteuid().as_raw();
     let path = std::env::temp_dir().join(format!("tessera-test-ports-{user}"));
     let file = File::options().read(true).write(true).create(true).truncate(false).open(path)?;
     file.lock()?;

@@ -1,7 +1,7 @@
 //! The kernel's tables of sockets, which `tessera health --local` reads.
 
 use crate::Vary;
-use tessera_cli::health::Listener;
+use tessera_platform::os::Listener;
 
 const LINES: [&str; 3] = [
     "0: 00000000:18EB 00000000:0000 0A 00000000:00000000 00:00000000 00000000 0 0 4711 1",

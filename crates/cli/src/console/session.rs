@@ -4,20 +4,19 @@
 //! to, connects anew when that is needed, and keeps track of what the prompt shows.
 
 use std::io::{self, IsTerminal as _};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tessera_client::{
     Address, ConnectOptions, Connection, Fault, Interrupts, Redirection, Reply, reason,
 };
+use tessera_platform::os::AUTHORITIES;
 use tessera_tls::{Files, tool_config};
 
 use super::fallback::changes_one_node;
 use super::options::{Options, number, text};
 use super::screen;
-
-/// Where systems keep the authorities that they trust; `SSL_CERT_DIR` comes before.
-const AUTHORITIES: [&str; 2] = ["/etc/ssl/certs", "/etc/pki/tls/certs"];
 
 /// Why something did not work.
 #[derive(Debug, thiserror::Error)]
@@ -565,9 +564,13 @@ type Encryption = (Arc<rustls::ClientConfig>, Option<rustls::pki_types::ServerNa
 fn encryption(options: &Options) -> Result<Encryption, Failure> {
     let mut files = options.tls_files.clone();
     if files.ca_cert_file.is_empty() && files.ca_cert_dir.is_empty() {
-        let usual = AUTHORITIES.iter().find(|path| std::path::Path::new(path).is_dir());
-        let own = std::env::var("SSL_CERT_DIR").ok();
-        files.ca_cert_dir = own.or(usual.map(|path| (*path).to_owned())).unwrap_or_default();
+        let usual = AUTHORITIES.iter().find(|path| Path::new(path).exists());
+        match (std::env::var("SSL_CERT_DIR"), usual) {
+            (Ok(own), _) => files.ca_cert_dir = own,
+            (_, Some(&path)) if Path::new(path).is_dir() => files.ca_cert_dir = path.to_owned(),
+            (_, Some(&path)) => files.ca_cert_file = path.to_owned(),
+            (_, None) => {}
+        }
     }
     let config = tool_config(&files, options.trusts_all, &Disk);
     let config = config

@@ -10,8 +10,6 @@ use std::net::{TcpStream, ToSocketAddrs};
 use std::process::ExitCode;
 use std::time::Duration;
 
-pub use local::Listener;
-
 /// How long the server may take for each step.
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// The most bytes of a reply that are read.

@@ -177,7 +177,7 @@ fn run_shown(options: &Options, extras: Extras, out: &mut dyn Write) -> Result<(
 fn end_is_wanted() -> Result<Arc<AtomicBool>, UpError> {
     let ended = Arc::new(AtomicBool::new(false));
     // Under nohup the end of the terminal is not to end the cluster.
-    let hangup = (!is_hangup_ignored()).then_some(SIGHUP);
+    let hangup = (!tessera_platform::process::ignores(Signal::HUP)).then_some(SIGHUP);
     for signal in [SIGINT, SIGTERM].into_iter().chain(hangup) {
         let registered = signal_hook::flag::register(signal, Arc::clone(&ended));
         registered.map_err(UpError::file("signal handler"))?;
@@ -211,14 +211,6 @@ fn act(action: &Action, options: &Options, yes: bool, out: &mut dyn Write) -> Re
         Action::Scale { primaries } => super::scale::run(primaries, options, yes, out)?,
     }
     Ok(())
-}
-
-/// Whether this process was started to ignore SIGHUP, by the mask that the system shows.
-fn is_hangup_ignored() -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0);
-    mask & (1 << (SIGHUP - 1)) != 0
 }
 
 /// Runs a cluster until `ended` says so, telling `out` about it.

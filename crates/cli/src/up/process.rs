@@ -2,20 +2,19 @@
 
 use std::fmt;
 use std::fs::{self, File};
-use std::os::fd::OwnedFd;
 use std::os::unix::process::CommandExt;
 use std::path::{self, Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::process::{Pid, PidfdFlags, Signal, kill_process, pidfd_open, pidfd_send_signal};
+use rustix::process::{Pid, Signal, kill_process};
 use rustls::ClientConfig;
 use tessera_admin::view::{self, SeenNode};
 use tessera_client::{Client, ClientError, ConnectOptions, Reply};
 
 use tessera_config::split_args;
+use tessera_platform::process::Handle;
 
 use super::directory::{NodeFiles, is_directive, read_text};
 use super::login::Login;
@@ -63,9 +62,9 @@ enum Process {
     Absent,
     /// It was started here.
     Child(Child),
-    /// Another process has started it. The descriptor stands for it, since its number may come to
-    /// be another process's.
-    Adopted(u32, OwnedFd),
+    /// Another process has started it. The handle stands for it, since its number may come to be
+    /// another process's.
+    Adopted(u32, Handle),
 }
 
 /// How a process ended.
@@ -84,13 +83,6 @@ impl fmt::Display for End {
             End::Unseen => f.write_str("its process is gone"),
         }
     }
-}
-
-/// Whether the process has ended, or does so in this time.
-fn has_ended(process: &OwnedFd, timeout: Duration) -> bool {
-    let timeout = Timespec { tv_sec: timeout.as_secs() as i64, tv_nsec: 0 };
-    let mut ended = [PollFd::new(process, PollFlags::IN)];
-    poll(&mut ended, Some(&timeout)).is_ok_and(|ready| ready > 0)
 }
 
 impl Node {
@@ -149,8 +141,8 @@ impl Node {
         }
         let number = self.field(&["INFO", "server"], "process_id").ok()?.parse().ok()?;
         let pid = Pid::from_raw(i32::try_from(number).ok()?)?;
-        let process = pidfd_open(pid, PidfdFlags::empty()).ok()?;
-        // It replies still, so that the descriptor stands for it and no other.
+        let process = Handle::open(pid)?;
+        // It replies still, so the handle stands for it and no other.
         self.is_the_one().then_some(Process::Adopted(number, process))
     }
 
@@ -252,9 +244,7 @@ impl Node {
             Process::Absent => None,
             // An error here would mean that the process is not our child, which it is.
             Process::Child(child) => child.try_wait().ok().flatten().map(End::Seen),
-            Process::Adopted(_, process) => {
-                has_ended(process, Duration::ZERO).then_some(End::Unseen)
-            }
+            Process::Adopted(_, process) => process.has_ended().then_some(End::Unseen),
         }
     }
 
@@ -271,9 +261,7 @@ impl Node {
         let Some(number) = self.pid() else { return };
         // It may end between the question and the signal; then there is nothing to do.
         match &self.process {
-            Process::Adopted(_, process) => {
-                let _ = pidfd_send_signal(process, signal);
-            }
+            Process::Adopted(_, process) => process.signal(signal),
             // Waiting for a child is ours alone, so its number cannot have gone to another process.
             _ => {
                 if let Some(pid) = i32::try_from(number).ok().and_then(Pid::from_raw) {
@@ -301,8 +289,8 @@ impl Node {
                 let _ = child.wait();
             }
             Process::Adopted(_, process) => {
-                let _ = pidfd_send_signal(&*process, Signal::KILL);
-                has_ended(process, KILL_TIMEOUT);
+                process.signal(Signal::KILL);
+                self.await_end(Instant::now() + KILL_TIMEOUT);
             }
         }
     }

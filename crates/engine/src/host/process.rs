@@ -94,6 +94,8 @@ pub struct CpuTime {
 pub struct HostStatus {
     /// The system's name, release and machine.
     pub os: String,
+    /// The mechanism with which it waits for sockets.
+    pub multiplexing_api: &'static str,
     /// The process id.
     pub process_id: u32,
     /// The program's path.

@@ -3,17 +3,13 @@
 use crate::harness::{Client, START};
 use std::sync::OnceLock;
 use tessera_engine::{Level, Mode, Outcome, Park, PauseKind, Promise};
+use tessera_platform::os::Thread;
 use tessera_slot::Offset;
 
-/// Waits until a thread, named by its directory in /proc, sleeps.
-fn await_sleep(thread: &OnceLock<std::path::PathBuf>) {
-    let sleeps = || {
-        let stat = std::fs::read_to_string(thread.get()?.join("stat")).ok()?;
-        // The state stands behind the name, which stands in brackets.
-        stat.rsplit_once(") ").map(|(_, rest)| rest.starts_with('S'))
-    };
+/// Waits until a thread sleeps.
+fn await_sleep(thread: &OnceLock<Thread>) {
     let deadline = std::time::Instant::now() + std::time::Duration::from_secs(60);
-    while sleeps() != Some(true) {
+    while !thread.get().is_some_and(|thread| thread.is_sleeping()) {
         assert!(std::time::Instant::now() < deadline, "the thread does not wait");
         std::thread::yield_now();
     }
@@ -27,9 +23,7 @@ fn while_it_waits(command: &str, mode: Mode) -> (String, Outcome, usize) {
     let alone = engine.keyspace.enter_exclusive();
     let (reply, outcome) = std::thread::scope(|scope| {
         let waiting = scope.spawn(|| {
-            let me = std::path::Path::new("/proc")
-                .join(std::fs::read_link("/proc/thread-self").expect("this is Linux"));
-            thread.set(me).expect("it is set once");
+            thread.set(Thread::current()).expect("it is set once");
             let reply = client.run(command);
             (reply, client.outcome)
         });
@@ -145,9 +139,7 @@ fn a_write_that_had_begun_when_clients_were_paused_tells_what_has_expired() {
         let slot = global.lock(engine.keyspace.locate(key.as_bytes()).slot());
         std::thread::scope(|scope| {
             scope.spawn(|| {
-                let me = std::path::Path::new("/proc")
-                    .join(std::fs::read_link("/proc/thread-self").expect("this is Linux"));
-                thread.set(me).expect("it is set once");
+                thread.set(Thread::current()).expect("it is set once");
                 client.run(line);
             });
             await_sleep(&thread);

@@ -2,9 +2,10 @@
 
 use super::purge::PURGE_PERIOD;
 use crate::server::Server;
-use crate::system::{resident, time};
+use crate::system::time;
 use std::time::{Duration, Instant};
 use tessera_config::table::memory::Memory;
+use tessera_platform::os::resident_memory;
 use tessera_store::{DefragPass, Moved, fragmented_memory, give_back_freed, used_memory};
 
 /// How often fragmentation is looked at, milliseconds.
@@ -24,7 +25,7 @@ struct Defragmenter<'s> {
 
 /// Runs until the server stops. `thread` is its shard of the global lock.
 pub(crate) fn run(server: &Server, thread: usize) {
-    let base = resident().unwrap_or(0).saturating_sub(used_memory() as u64);
+    let base = resident_memory().unwrap_or(0).saturating_sub(used_memory() as u64);
     let mut defragmenter = Defragmenter { server, thread, purged_at: Instant::now(), base };
     let mut backoff = Duration::ZERO;
     let mut ended = Instant::now();
@@ -53,7 +54,7 @@ impl Defragmenter<'_> {
         if self.purged_at.elapsed() >= PURGE_PERIOD {
             self.purged_at = Instant::now();
             give_back_freed();
-            let resident = resident().unwrap_or(u64::MAX).saturating_sub(self.base);
+            let resident = resident_memory().unwrap_or(u64::MAX).saturating_sub(self.base);
             self.server.purge.note(resident, (used_memory() + fragmented_memory()) as u64);
         }
     }

@@ -247,6 +247,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg(target_os = "linux")] // macOS has no /dev/full.
     fn a_journal_that_cannot_be_written_is_given_up() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("nodes.conf");

@@ -4,8 +4,8 @@ use super::mailbox::Message;
 use super::thread::{IoThread, LISTENER};
 use crate::net::accept::{Listener, Transport, accept};
 use crate::system::logging::Limit;
-use rustix::event::epoll::{self, EventData, EventFlags};
 use tessera_engine::Mode;
+use tessera_platform::poll::EventFlags;
 use tessera_slot::Millis;
 
 /// Connections accepted in one iteration from one listener.
@@ -35,12 +35,12 @@ impl IoThread {
     ) -> std::io::Result<()> {
         let stays = |listener: &Listener| listener.transport() != replaced;
         for kept in self.accepting.listeners.drain(..).filter(stays) {
-            epoll::delete(&self.epoll, kept.descriptor())?;
+            self.poller.delete(kept.descriptor())?;
             listeners.push(kept);
         }
         for (at, listener) in listeners.iter().enumerate() {
-            let token = EventData::new_u64(LISTENER + at as u64);
-            epoll::add(&self.epoll, listener.descriptor(), token, EventFlags::IN)?;
+            let token = LISTENER + at as u64;
+            self.poller.add(listener.descriptor(), token, EventFlags::IN)?;
         }
         self.accepting.listeners = listeners;
         self.accepting.resume_at = None;
@@ -50,9 +50,9 @@ impl IoThread {
     /// Has epoll tell of connections that arrive, or not.
     pub(super) fn watch_listeners(&self, flags: EventFlags) {
         for (at, listener) in self.accepting.listeners.iter().enumerate() {
-            let token = EventData::new_u64(LISTENER + at as u64);
-            if let Err(error) = epoll::modify(&self.epoll, listener.descriptor(), token, flags) {
-                tracing::warn!("epoll_ctl: {error}");
+            let token = LISTENER + at as u64;
+            if let Err(error) = self.poller.modify(listener.descriptor(), token, flags) {
+                tracing::warn!("A socket cannot be watched: {error}");
             }
         }
     }

@@ -13,13 +13,13 @@ use crate::net::socket::{ClientSocket, Received};
 use crate::replication::sender::ReplicaSender;
 use crate::server::Server;
 use crate::system::logging::limited;
-use rustix::event::epoll::EventFlags;
-use rustix::fd::{AsFd, BorrowedFd};
+use rustix::fd::OwnedFd;
 use rustix::io::Errno;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_config::Config;
 use tessera_engine::{Args, ClientInfo, ClientKind, Engine, Kept, Park, Session};
+use tessera_platform::poll::{EventFlags, Pollable};
 use tessera_replication::Held;
 use tessera_resp::{Limits, ProtocolError, Reply, Span};
 use tessera_slot::Millis;
@@ -141,8 +141,8 @@ impl Conn {
     }
 
     /// The descriptor, for epoll.
-    pub(crate) fn fd(&self) -> BorrowedFd<'_> {
-        self.socket.as_fd()
+    pub(crate) fn descriptor(&self) -> &Pollable<OwnedFd> {
+        self.socket.descriptor()
     }
 
     /// The events that epoll is to report.
@@ -152,7 +152,7 @@ impl Conn {
         flags.set(EventFlags::OUT, self.wants_write);
         flags.set(EventFlags::RDHUP, self.session.is_proxied() && !self.has_hung_up);
         // A broken connection would be reported again and again while its last commands run.
-        flags.set(EventFlags::ET, self.has_hung_up && self.ignores_input);
+        flags.set(EventFlags::EDGE, self.has_hung_up && self.ignores_input);
         flags
     }
 

@@ -43,7 +43,8 @@ pub(super) struct Drain {
 impl Conn {
     /// Whether all commands that its client has sent have run.
     fn has_run_all(&self) -> bool {
-        let is_read = || !rustix::io::ioctl_fionread(self.fd()).is_ok_and(|bytes| bytes > 0);
+        let is_read =
+            || !rustix::io::ioctl_fionread(self.descriptor()).is_ok_and(|bytes| bytes > 0);
         self.state == State::Closing
             || self.state == State::Open && self.input_bytes() == 0 && is_read()
     }

@@ -11,11 +11,11 @@ use super::conn::Conn;
 use super::conns::ConnId;
 use super::thread::{EVENTS, IoThread};
 use crate::system::logging::limited;
-use rustix::event::epoll;
 use rustix::io::Errno;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Release};
 use std::sync::mpsc::channel;
+use tessera_platform::poll::Events;
 
 impl IoThread {
     /// Gives the connection of a migration's source to the import thread. False: it stays here.
@@ -48,7 +48,7 @@ impl IoThread {
         let (give, given) = channel();
         let run = move || given.recv().map(|conn| thread.import(conn));
         std::thread::Builder::new().name("import".to_owned()).spawn(run)?;
-        epoll::delete(&self.epoll, self.conns.get_mut(index).expect("it was found").fd())?;
+        self.poller.delete(self.conns.get_mut(index).expect("it was found").descriptor())?;
         let mut conn = self.conns.remove(index).expect("it was found");
         // Its peer is a node, which takes no pushes.
         self.server.engine.end_maintenance_notices(&mut conn.session);
@@ -63,7 +63,7 @@ impl IoThread {
         // thread.
         if let Ok(index) = self.adopt(conn) {
             if let Err(error) = self.serve_until_closed(index) {
-                tracing::warn!("The import of slots cannot go on: epoll: {error}");
+                tracing::warn!("The import of slots cannot go on: {error}");
             }
             self.close(index);
         }
@@ -74,7 +74,7 @@ impl IoThread {
     /// Runs the event loop on the calling thread, as long as the connection is open.
     fn serve_until_closed(&mut self, index: ConnId) -> Result<(), Errno> {
         super::deliver::begin(self.index);
-        let mut events = Vec::with_capacity(EVENTS);
+        let mut events = Events::with_capacity(EVENTS);
         while !self.inbox.quit && self.conns.get_mut(index).is_some() {
             self.step(&mut events)?;
         }

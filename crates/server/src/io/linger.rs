@@ -6,10 +6,10 @@
 //! amount.
 
 use crate::net::socket::{ClientSocket, Received};
-use crate::system::send_queue::unacknowledged;
-use rustix::event::epoll::{self, EventData, EventFlags};
-use rustix::fd::{AsFd, OwnedFd};
+use rustix::fd::AsFd;
 use std::collections::HashMap;
+use tessera_platform::os::has_delivered;
+use tessera_platform::poll::{EventFlags, Poller};
 use tessera_slot::Millis;
 
 /// How long a peer may take to see that it is not listened to, milliseconds.
@@ -54,14 +54,14 @@ impl Lingering {
 
     /// Whether the peers have received all but the end of the stream. A reset would drop the rest.
     pub(super) fn has_delivered(&self) -> bool {
-        self.peers.values().all(|peer| unacknowledged(peer.socket.as_fd()) <= 1)
+        self.peers.values().all(|peer| has_delivered(peer.socket.as_fd()))
     }
 
-    /// Takes a connection whose descriptor stands in `epoll`; its events will come with
+    /// Takes a connection whose descriptor stands in `poller`; its events will come with
     /// `first_token` and further.
     pub(super) fn add(
         &mut self,
-        epoll: &OwnedFd,
+        poller: &Poller,
         first_token: u64,
         mut socket: ClientSocket,
         now: Millis,
@@ -69,8 +69,8 @@ impl Lingering {
         if self.peers.len() >= self.most && !self.keeps_all || socket.end_sending().is_err() {
             return;
         }
-        let token = EventData::new_u64(first_token + self.next);
-        if epoll::modify(epoll, &socket, token, EventFlags::IN).is_ok() {
+        let token = first_token + self.next;
+        if poller.modify(socket.descriptor(), token, EventFlags::IN).is_ok() {
             let peer = Peer { socket, left: MOST_BYTES, until: now.plus(LINGER_TIMEOUT) };
             self.peers.insert(self.next, peer);
             self.next += 1;
@@ -117,7 +117,6 @@ impl Peer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rustix::event::epoll::CreateFlags;
     use std::io::{Read, Write};
     use std::net::{TcpListener, TcpStream};
 
@@ -132,10 +131,10 @@ mod tests {
         let far = TcpStream::connect(listener.local_addr().expect("it has one")).expect("heard");
         let (near, _) = listener.accept().expect("it has come");
         near.set_nonblocking(true).expect("a socket can");
-        let near = OwnedFd::from(near);
-        let epoll = epoll::create(CreateFlags::CLOEXEC).expect("a descriptor");
-        epoll::add(&epoll, &near, EventData::new_u64(1), EventFlags::IN).expect("it is new");
-        lingering.add(&epoll, 7, near.into(), Millis(1000));
+        let near = ClientSocket::from(socket2::Socket::from(near));
+        let poller = Poller::new().expect("a descriptor");
+        poller.add(near.descriptor(), 1, EventFlags::IN).expect("it is new");
+        lingering.add(&poller, 7, near, Millis(1000));
         far
     }
 

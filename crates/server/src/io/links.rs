@@ -8,11 +8,11 @@ use super::thread::{IoThread, LINKS};
 use crate::net::accept::{Accepted, Place, Transport, keep_alive};
 use crate::net::outgoing::Route;
 use crate::net::socket::{ClientSocket, Received};
-use rustix::event::epoll::{self, EventData, EventFlags};
-use rustix::net::{AddressFamily, SocketFlags, SocketType, socketpair};
+use socket2::{Domain, Socket, Type};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
+use tessera_platform::poll::EventFlags;
 use tessera_proxy::LinkId;
 use tessera_slot::NodeId;
 
@@ -83,7 +83,7 @@ impl IoThread {
             None => self.connect_to_myself(),
         };
         let watched = opened.and_then(|socket| {
-            epoll::add(&self.epoll, &socket, EventData::new_u64(LINKS + id.0), EventFlags::IN)?;
+            self.poller.add(socket.descriptor(), LINKS + id.0, EventFlags::IN)?;
             Ok(Link { socket, output: Vec::new(), sent: 0, wants_write: false })
         });
         match (watched, &mut self.coordinator) {
@@ -111,8 +111,9 @@ impl IoThread {
     }
 
     fn connect_to_myself(&mut self) -> io::Result<ClientSocket> {
-        let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
-        let (near, far) = socketpair(AddressFamily::UNIX, SocketType::STREAM, flags, None)?;
+        let (near, far) = Socket::pair(Domain::UNIX, Type::STREAM, None)?;
+        near.set_nonblocking(true)?;
+        far.set_nonblocking(true)?;
         let place = Place::of_node();
         let (peer, local) = (OWN_ADDRESS.to_owned(), OWN_ADDRESS.to_owned());
         let transport = Transport::Unix;
@@ -176,12 +177,7 @@ impl IoThread {
                 if std::mem::replace(&mut link.wants_write, wants_write) != wants_write {
                     let flags =
                         if wants_write { EventFlags::IN | EventFlags::OUT } else { EventFlags::IN };
-                    epoll::modify(
-                        &self.epoll,
-                        &link.socket,
-                        EventData::new_u64(LINKS + id.0),
-                        flags,
-                    )?;
+                    self.poller.modify(link.socket.descriptor(), LINKS + id.0, flags)?;
                 }
                 Ok(())
             });

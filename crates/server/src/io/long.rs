@@ -22,6 +22,7 @@ use std::sync::Arc;
 use tessera_engine::{
     Args, Delivery, FinishedCall, Hooks, Iteration, Kept, Outcome, Park, Stopwatch, Subscriber,
 };
+use tessera_platform::poll::Events;
 use tessera_store::{Busy, SharedGuard, WaitBudget};
 
 /// The number of long commands that may nest on a thread's stack. Further ones wait.
@@ -212,9 +213,9 @@ impl IoThread {
 
     /// Makes an iteration for the other clients, without waiting.
     fn serve_others(&mut self) {
-        let mut events = Vec::with_capacity(super::thread::EVENTS);
+        let mut events = Events::with_capacity(super::thread::EVENTS);
         if let Err(error) = self.step(&mut events) {
-            tracing::error!("epoll_wait: {error}");
+            tracing::error!("The event loop cannot wait: {error}");
         }
     }
 }

@@ -5,11 +5,11 @@ use super::drain::DrainStage;
 use super::wake::WakeFlag;
 use crate::net::accept::{Accepted, Listener, Transport};
 use parking_lot::Mutex;
-use rustix::event::{EventfdFlags, eventfd};
-use rustix::fd::{AsFd, BorrowedFd, OwnedFd};
+use rustix::fd::OwnedFd;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use tessera_engine::DelayedReply;
+use tessera_platform::poll::{Pollable, Waker};
 use tessera_resp::Value;
 
 /// The messages to an I/O thread.
@@ -54,18 +54,17 @@ pub(crate) struct Mailbox {
     messages: Mutex<Vec<Message>>,
     /// A busy writer pays for one system call only.
     woken: WakeFlag,
-    event: OwnedFd,
+    waker: Waker,
     /// The load of its thread (`spread.rs`).
     pub(super) load: AtomicU64,
 }
 
 impl Mailbox {
     pub(crate) fn new() -> std::io::Result<Mailbox> {
-        let event = eventfd(0, EventfdFlags::NONBLOCK | EventfdFlags::CLOEXEC)?;
         Ok(Mailbox {
             messages: Mutex::default(),
             woken: WakeFlag::default(),
-            event,
+            waker: Waker::new()?,
             load: AtomicU64::new(0),
         })
     }
@@ -79,20 +78,18 @@ impl Mailbox {
     /// Has the thread run an iteration.
     pub(crate) fn wake(&self) {
         if self.woken.raise() {
-            // The counter cannot overflow: it is written once between two reads.
-            let _ = rustix::io::write(&self.event, &1u64.to_ne_bytes());
+            self.waker.wake();
         }
     }
 
-    /// The messages so far. Called by the owner when the event descriptor is readable.
+    /// The messages so far. Called by the owner when the descriptor is readable.
     pub(crate) fn take(&self) -> Vec<Message> {
-        let mut counter = [0; 8];
-        let _ = rustix::io::read(&self.event, &mut counter);
+        self.waker.reset();
         self.woken.lower();
         std::mem::take(&mut *self.messages.lock())
     }
 
-    pub(crate) fn descriptor(&self) -> BorrowedFd<'_> {
-        self.event.as_fd()
+    pub(crate) fn descriptor(&self) -> &Pollable<OwnedFd> {
+        self.waker.descriptor()
     }
 }

@@ -10,8 +10,8 @@ use super::drain::DrainStage;
 use super::mailbox::Message;
 use super::thread::IoThread;
 use crate::system::logging::limited;
-use rustix::event::epoll::{self, EventData, EventFlags};
 use std::sync::atomic::Ordering::Relaxed;
+use tessera_platform::poll::EventFlags;
 use tessera_slot::Millis;
 
 /// The load of a thread that never waits.
@@ -104,7 +104,7 @@ impl IoThread {
             conn.info().end_move();
             return false;
         }
-        if epoll::delete(&self.epoll, conn.fd()).is_err() {
+        if self.poller.delete(conn.descriptor()).is_err() {
             engine.attach_listener(&conn.session);
             conn.info().end_move();
             return false;
@@ -122,9 +122,9 @@ impl IoThread {
         conn.info().place.store(index.place(), Relaxed);
         conn.session.on_new_thread();
         self.server.engine.attach_listener(&conn.session);
-        let token = EventData::new_u64(index.token());
-        if let Err(error) = epoll::add(&self.epoll, conn.fd(), token, EventFlags::IN) {
-            limited!(warn, "Closing a client that cannot change its thread: epoll: {error}");
+        let token = index.token();
+        if let Err(error) = self.poller.add(conn.descriptor(), token, EventFlags::IN) {
+            limited!(warn, "Closing a client that cannot change its thread: {error}");
             self.close(index);
             return Err(error);
         }

@@ -20,14 +20,12 @@ use crate::server::Server;
 use crate::system::logging::limited;
 use crate::system::ticks::Rate;
 use crate::system::time;
-use rustix::event::epoll;
-use rustix::event::epoll::{CreateFlags, EventData, EventFlags};
-use rustix::fd::OwnedFd;
-use rustix::time::Timespec;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 use tessera_config::Config;
 use tessera_engine::{ClientInfo, Limits, Mail, Park, Session, client_memory_limit};
+use tessera_platform::poll::{EventFlags, Events, Poller};
 use tessera_slot::Millis;
 
 /// Events taken from epoll at a time.
@@ -52,7 +50,7 @@ pub(crate) struct IoThread {
     pub(super) index: usize,
     pub(super) server: Arc<Server>,
     pub(super) inbox: Inbox,
-    pub(super) epoll: OwnedFd,
+    pub(super) poller: Poller,
     pub(super) accepting: Accepting,
     pub(super) settings: Settings,
     pub(super) conns: Conns,
@@ -194,9 +192,9 @@ impl IoThread {
         server: Arc<Server>,
         listeners: Vec<Listener>,
     ) -> std::io::Result<IoThread> {
-        let epoll = epoll::create(CreateFlags::CLOEXEC)?;
+        let poller = Poller::new()?;
         let mailbox = Arc::clone(&server.mailboxes[index]);
-        epoll::add(&epoll, mailbox.descriptor(), EventData::new_u64(MAILBOX), EventFlags::IN)?;
+        poller.add(mailbox.descriptor(), MAILBOX, EventFlags::IN)?;
         let lingering = Lingering::of_one_of(server.io_threads);
         let budget = Budget { shares: SHARES, read: READ_BUDGET, ..Budget::default() };
         let accepting = Accepting { listeners: Vec::new(), next_thread: index, resume_at: None };
@@ -206,7 +204,7 @@ impl IoThread {
             settings: Settings::of(&server),
             server,
             inbox: Inbox { mailbox, published: Mail::default(), quit: false },
-            epoll,
+            poller,
             accepting,
             conns: Conns::default(),
             clock: Clock { now: time::unix(), steady: time::monotonic(), rate: Rate::default() },
@@ -232,10 +230,10 @@ impl IoThread {
     /// connections are still open.
     pub(crate) fn run(mut self, before_closing: impl FnOnce()) {
         super::deliver::begin(self.index);
-        let mut events = Vec::with_capacity(EVENTS);
+        let mut events = Events::with_capacity(EVENTS);
         while !self.inbox.quit {
             if let Err(error) = self.step(&mut events) {
-                tracing::error!("epoll_wait: {error}");
+                tracing::error!("The event loop cannot wait: {error}");
                 break;
             }
         }
@@ -244,14 +242,10 @@ impl IoThread {
     }
 
     /// Waits until something is to be done, and does it. `events` is room for what epoll tells.
-    pub(super) fn step(&mut self, events: &mut Vec<epoll::Event>) -> rustix::io::Result<()> {
+    pub(super) fn step(&mut self, events: &mut Events) -> rustix::io::Result<()> {
         let wait = if self.long.depth > 0 { 0 } else { self.wait_ms() };
-        let timeout =
-            Timespec { tv_sec: (wait / 1000) as i64, tv_nsec: (wait % 1000) as i64 * 1_000_000 };
-        events.clear();
-        let room = rustix::buffer::spare_capacity(events);
-        match epoll::wait(&self.epoll, room, Some(&timeout)) {
-            Ok(_) | Err(rustix::io::Errno::INTR) => {}
+        match self.poller.wait(events, Duration::from_millis(wait)) {
+            Ok(()) | Err(rustix::io::Errno::INTR) => {}
             Err(error) => return Err(error),
         }
         if !self.is_admin() {
@@ -271,14 +265,14 @@ impl IoThread {
         // A client that was not read from in this iteration is the first in the next one.
         if self.budget.read == 0 {
             self.budget.iterations = self.budget.iterations.wrapping_add(1);
-            let first = self.budget.iterations % events.len().max(1);
+            let first = self.budget.iterations % events.iter().len().max(1);
             events.rotate_left(first);
         }
         self.budget.read = READ_BUDGET;
         self.review_large_writes();
         self.budget.handshakes = self.settings.config.network.max_new_tls_connections_per_cycle;
         for event in events.iter() {
-            self.on_event(event.data.u64(), event.flags);
+            self.on_event(event.token, event.flags);
         }
         self.iterate();
         let nanos = self.note_iteration(began);
@@ -528,9 +522,9 @@ impl IoThread {
     /// Tells epoll what a connection waits for.
     pub(super) fn watch(&mut self, index: ConnId) {
         let Some(conn) = self.conns.get_mut(index) else { return };
-        let token = EventData::new_u64(index.token());
-        if let Err(error) = epoll::modify(&self.epoll, conn.fd(), token, conn.wanted_events()) {
-            tracing::warn!("epoll_ctl: {error}");
+        let token = index.token();
+        if let Err(error) = self.poller.modify(conn.descriptor(), token, conn.wanted_events()) {
+            tracing::warn!("A socket cannot be watched: {error}");
             self.close(index);
         }
     }
@@ -570,7 +564,7 @@ impl IoThread {
                     // Whoever waits at the old ones would be reset.
                     (0..self.accepting.listeners.len()).for_each(|at| self.on_accept(at));
                     if let Err(error) = self.listen(transport, listeners) {
-                        tracing::warn!("epoll_ctl: {error}");
+                        tracing::warn!("A socket cannot be watched: {error}");
                     }
                 }
                 Message::Drain(stage, token) => self.begin_drain(stage, token),
@@ -609,8 +603,8 @@ impl IoThread {
         let index = self.conns.add(conn);
         info.place.store(index.place(), Relaxed);
         let conn = self.conns.get_mut(index).expect("just added");
-        let token = EventData::new_u64(index.token());
-        if let Err(error) = epoll::add(&self.epoll, conn.fd(), token, conn.wanted_events()) {
+        let token = index.token();
+        if let Err(error) = self.poller.add(conn.descriptor(), token, conn.wanted_events()) {
             limited!(warn, "Error registering fd event for the new client: {error}");
             self.conns.remove(index);
             return None;
@@ -711,7 +705,7 @@ impl IoThread {
     /// end of the stream and not a reset.
     pub(super) fn close_in_order(&mut self, index: ConnId) {
         if let Some(conn) = self.forget(index) {
-            self.lingering.add(&self.epoll, LINGERING, conn.into_socket(), self.clock.steady);
+            self.lingering.add(&self.poller, LINGERING, conn.into_socket(), self.clock.steady);
         }
     }
 

@@ -5,27 +5,29 @@ use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeVal;
 use std::time::Duration;
 use tessera_engine::{CertificateStatus, CpuTime, HostStatus};
+use tessera_platform::{memory, os, poll, process};
 use tessera_tls::Certificate;
 
 /// Looks at the process and the machine.
 pub(crate) fn status(server: &Server) -> HostStatus {
-    let memory = rustix::system::sysinfo();
+    let (user, system_time) = process::thread_times();
     let disk = *server.persistence.data_disk.lock();
     HostStatus {
         os: system(),
+        multiplexing_api: poll::API,
         process_id: std::process::id(),
         executable: server.paths.executable.clone(),
         config_file: server.paths.config_file.clone().unwrap_or_default(),
         io_threads: server.io_threads,
         waiting_clients: server.parked_clients(),
-        resident: crate::system::resident(),
-        total_memory: memory.totalram as u64 * u64::from(memory.mem_unit),
+        resident: os::resident_memory(),
+        total_memory: memory::total(),
         cgroup_memory_limit: crate::system::cgroup::memory_limit().map_or(0, |limit| limit.0),
         data_disk_bytes: disk.bytes,
         data_disk_device: disk.device,
         cpu: cpu_time(UsageWho::RUSAGE_SELF),
         cpu_children: cpu_time(UsageWho::RUSAGE_CHILDREN),
-        cpu_thread: cpu_time(UsageWho::RUSAGE_THREAD),
+        cpu_thread: CpuTime { system: system_time, user },
         rates: server.sampler.rates(),
         persistence: server.persistence.status(server),
         shutdown_in_ms: server.stop.left(),

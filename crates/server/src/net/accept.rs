@@ -3,9 +3,7 @@
 use crate::net::socket::ClientSocket;
 use crate::server::Server;
 use anyhow::{Context, Result};
-use rustix::fd::{AsFd, BorrowedFd};
 use rustix::io::Errno;
-use rustix::net::{SocketFlags, acceptfrom_with};
 use socket2::{Domain, SockAddr, Socket, Type};
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -14,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use tessera_config::Config;
+use tessera_platform::poll::Pollable;
 
 /// The error of a client beyond `maxclients`.
 pub(crate) const TOO_MANY_CLIENTS: &str = "ERR max number of clients reached";
@@ -125,7 +124,7 @@ impl Transport {
 /// A socket that is listened on.
 pub(crate) struct Listener {
     /// Others may change its options.
-    socket: Arc<Socket>,
+    socket: Pollable<Arc<Socket>>,
     transport: Transport,
     unix: Option<UnixFile>,
 }
@@ -145,8 +144,8 @@ impl Listener {
         self.transport
     }
 
-    pub(crate) fn descriptor(&self) -> BorrowedFd<'_> {
-        self.socket.as_fd()
+    pub(crate) fn descriptor(&self) -> &Pollable<Arc<Socket>> {
+        &self.socket
     }
 
     /// The socket for as long as it is listened on.
@@ -222,7 +221,7 @@ pub(crate) fn bind_tcp(
             }
             match bind_one(SocketAddr::new(ip, port), config.network.tcp_backlog, neighbours) {
                 Ok(socket) => {
-                    let socket = Arc::new(socket);
+                    let socket = Pollable::new(Arc::new(socket));
                     listeners.push(Listener { socket, transport: Transport::Tcp, unix: None });
                     bound.push(ip);
                     is_served = true;
@@ -264,8 +263,8 @@ fn is_missing_address(error: &std::io::Error) -> bool {
 }
 
 fn bind_one(addr: SocketAddr, backlog: u32, neighbours: Neighbours) -> std::io::Result<Socket> {
-    let socket =
-        Socket::new(Domain::for_address(addr), Type::STREAM.nonblocking().cloexec(), None)?;
+    let socket = Socket::new(Domain::for_address(addr), Type::STREAM, None)?;
+    socket.set_nonblocking(true)?;
     socket.set_reuse_address(true)?;
     socket.set_reuse_port(neighbours == Neighbours::Own)?;
     if addr.is_ipv6() {
@@ -293,11 +292,13 @@ fn bind_unix(path: &Path, config: &Config) -> Result<Listener> {
     let path = std::path::absolute(path).with_context(context)?;
     let identity = identity(&path);
     let unix = Some(UnixFile { name, path, identity });
-    Ok(Listener { socket: Arc::new(socket), transport: Transport::Unix, unix })
+    Ok(Listener { socket: Pollable::new(Arc::new(socket)), transport: Transport::Unix, unix })
 }
 
 fn unix_socket() -> std::io::Result<Socket> {
-    Socket::new(Domain::UNIX, Type::STREAM.nonblocking().cloexec(), None)
+    let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
+    socket.set_nonblocking(true)?;
+    Ok(socket)
 }
 
 /// The device and number of a file.
@@ -410,17 +411,15 @@ pub(crate) fn accept(
     mut serve: impl FnMut(Accepted),
 ) -> Result<(), Errno> {
     for _ in 0..limit {
-        let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
-        let (fd, _) = match acceptfrom_with(listener.descriptor(), flags) {
-            Ok(accepted) => accepted,
+        let socket = match tessera_platform::socket::accept(&listener.socket) {
+            Ok(socket) => socket,
             // These concern one connection, and must not pause the listener (accept(2)).
             Err(Errno::INTR | Errno::CONNABORTED | Errno::PROTO | Errno::NOPROTOOPT) => continue,
-            Err(Errno::NETDOWN | Errno::NETUNREACH | Errno::NONET) => continue,
+            Err(Errno::NETDOWN | Errno::NETUNREACH) => continue,
             Err(Errno::HOSTDOWN | Errno::HOSTUNREACH | Errno::OPNOTSUPP) => continue,
             Err(Errno::AGAIN) => return Ok(()),
             Err(error) => return Err(error),
         };
-        let socket = Socket::from(fd);
         if let Some(accepted) = welcome(socket, listener, server, config, take_place()) {
             serve(accepted);
         }

@@ -10,14 +10,15 @@
 use rustix::buffer::Buffer;
 use rustix::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use rustix::io::Errno;
-use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags, Shutdown};
+use rustix::net::{RecvFlags, SendAncillaryBuffer, Shutdown};
 use socket2::Socket;
 use std::cell::RefCell;
 use std::io::{self, IoSlice, Write};
+use tessera_platform::poll::Pollable;
+use tessera_platform::socket::SEND_FLAGS;
 use tessera_store::prefetch_whole;
 use tessera_tls::{Fault, Names, Session};
 
-const SEND: SendFlags = SendFlags::NOSIGNAL.union(SendFlags::DONTWAIT);
 /// The most encrypted bytes that are read at a time.
 const ENCRYPTED_CHUNK: usize = 64 << 10;
 /// The maximum overhead of a TLS record, in bytes (RFC 8446, section 5.2).
@@ -36,7 +37,7 @@ pub(crate) struct ClientSocket {
 /// A socket whose bytes are sent as they are, by any thread.
 #[derive(Debug)]
 pub(crate) struct PlainSocket {
-    fd: OwnedFd,
+    fd: Pollable<OwnedFd>,
     /// Bytes for a peer that is gone count as sent.
     discards_when_broken: bool,
 }
@@ -111,7 +112,7 @@ impl ClientSocket {
             return self.send(&parts[0]);
         }
         let control = &mut SendAncillaryBuffer::default();
-        taken(|| rustix::net::sendmsg(&self.socket, parts, control, SEND))
+        taken(|| rustix::net::sendmsg(&self.socket, parts, control, SEND_FLAGS))
     }
 
     /// From now on [`ClientSocket::send`] does not fail when the peer is gone. Only the end of the
@@ -190,6 +191,11 @@ impl ClientSocket {
         }
     }
 
+    /// The descriptor, for a poller.
+    pub(crate) fn descriptor(&self) -> &Pollable<OwnedFd> {
+        &self.socket.fd
+    }
+
     /// The descriptor's number, as CLIENT LIST shows it.
     pub(crate) fn number(&self) -> i32 {
         self.socket.fd.as_raw_fd()
@@ -203,7 +209,7 @@ impl Drop for ClientSocket {
 }
 
 impl AsFd for ClientSocket {
-    /// For epoll. Nobody reads or writes by it.
+    /// Nobody reads or writes through it.
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.socket.as_fd()
     }
@@ -211,7 +217,7 @@ impl AsFd for ClientSocket {
 
 impl PlainSocket {
     fn new(fd: OwnedFd) -> PlainSocket {
-        PlainSocket { fd, discards_when_broken: false }
+        PlainSocket { fd: Pollable::new(fd), discards_when_broken: false }
     }
 
     /// Reads what is there; gives how many bytes. `recv` skips the checks of the file layer, which
@@ -227,7 +233,7 @@ impl PlainSocket {
     /// If the connection is broken.
     #[inline]
     pub(crate) fn send(&self, bytes: &[u8]) -> Result<Option<usize>, Errno> {
-        match taken(|| rustix::net::send(&self.fd, bytes, SEND)) {
+        match taken(|| rustix::net::send(&self.fd, bytes, SEND_FLAGS)) {
             Err(Errno::PIPE | Errno::CONNRESET) if self.discards_when_broken => {
                 Ok(Some(bytes.len()))
             }

@@ -1,6 +1,6 @@
 //! The file system as the [`Disk`] of data files.
 
-use rustix::fs::{Advice, FlockOperation, fadvise, flock};
+use rustix::fs::{FlockOperation, flock};
 use std::fs::{File, OpenOptions};
 use std::io::{ErrorKind, Read, Result, Seek, SeekFrom, Write};
 use std::num::NonZero;
@@ -126,8 +126,7 @@ impl OsFile {
         let len = self.0.metadata().map_or(0, |metadata| metadata.len());
         self.sync()?;
         if let Some(evicted) = NonZero::new(len.saturating_sub(KEPT)) {
-            // This is only a hint.
-            let _ = fadvise(&self.0, 0, Some(evicted), Advice::DontNeed);
+            tessera_platform::file::evict_from_cache(&self.0, evicted);
         }
         Ok(())
     }

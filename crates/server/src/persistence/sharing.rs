@@ -4,10 +4,9 @@
 //! a server that writes a file holds a read lock on one byte of `dir`, at the hash of the file's
 //! name. That leaves nothing on disk, ends with the process, and is seen across containers.
 
-use nix::fcntl::{FcntlArg, fcntl};
-use nix::libc;
 use std::fs::File;
 use tessera_config::Config;
+use tessera_platform::file::{is_byte_locked, share_byte};
 
 /// A data file that this server loads or writes.
 #[derive(PartialEq, Eq)]
@@ -38,16 +37,9 @@ fn used_files(config: &Config, has_saved: bool) -> Vec<UsedFile> {
 }
 
 impl UsedFile {
-    /// A lock of this kind on the file's byte. All versions must agree on its position.
-    fn lock(&self, kind: libc::c_int) -> libc::flock {
-        let hash = tessera_rdb::Crc64::of(self.name.as_bytes());
-        libc::flock {
-            l_type: kind as libc::c_short,
-            l_whence: libc::SEEK_SET as libc::c_short,
-            l_start: (hash >> 33) as libc::off_t,
-            l_len: 1,
-            l_pid: 0,
-        }
+    /// The position of the file's byte. All versions must agree on it.
+    fn byte(&self) -> u32 {
+        (tessera_rdb::Crc64::of(self.name.as_bytes()) >> 33) as u32
     }
 }
 
@@ -65,16 +57,13 @@ impl Claim {
             && file.is_written
         {
             // A file system without locks only costs the warning.
-            let _ = fcntl(dir, FcntlArg::F_OFD_SETLK(&file.lock(libc::F_RDLCK)));
+            share_byte(dir, file.byte());
         }
         Claim { file, dir, was_shared: false }
     }
 
     fn is_shared(&self) -> bool {
-        let Some(dir) = &self.dir else { return false };
-        let mut lock = self.file.lock(libc::F_WRLCK);
-        fcntl(dir, FcntlArg::F_OFD_GETLK(&mut lock)).is_ok()
-            && libc::c_int::from(lock.l_type) != libc::F_UNLCK
+        self.dir.as_ref().is_some_and(|dir| is_byte_locked(dir, self.file.byte()))
     }
 }
 

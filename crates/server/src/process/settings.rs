@@ -31,6 +31,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tessera_config::{Config, Directive, Effect, SentinelLine, SetError, Source, check};
 use tessera_engine::{ConfigChange, Engine, Mode, SettingsError};
+use tessera_platform::file::OPEN_TO_ENTER;
 use tessera_store::assert_unlocked;
 
 /// How long the thread that accepts may take to close a socket on which nobody listens any more.
@@ -451,7 +452,7 @@ fn is_taken(error: &anyhow::Error) -> bool {
 /// Opens `dir`, and puts its absolute path into the configuration.
 fn open_directory(config: &mut Config) -> Result<OwnedFd, EffectError> {
     let dir = &mut config.general.dir;
-    let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
+    let flags = OPEN_TO_ENTER | OFlags::DIRECTORY | OFlags::CLOEXEC;
     let directory = open(dir.as_str(), flags, FileMode::empty()).map_err(system)?;
     // Nobody can work in a directory that they may not search.
     openat(&directory, ".", flags, FileMode::empty()).map_err(system)?;

@@ -196,7 +196,7 @@ fn make_io_threads(
 /// Sets the process' page size, directory and limits.
 fn prepare_process(config: &mut Config, warnings: &mut Vec<String>) -> Result<()> {
     if config.general.disable_thp {
-        let _ = nix::sys::prctl::set_thp_disable(true);
+        tessera_platform::memory::disable_huge_pages();
     }
     enter_dir(config)?;
     raise_descriptor_limit(config, warnings)
@@ -236,7 +236,7 @@ fn leave_the_terminal(config: &Config, supervisor: Supervisor) -> Result<()> {
     // A supervisor watches the process that it has started.
     if config.general.daemonize && supervisor == Supervisor::Nobody {
         // No thread runs yet.
-        nix::unistd::daemon(true, false).context("Could not go into the background")?;
+        tessera_platform::process::daemonize().context("Could not go into the background")?;
     }
     logging::start(&config.general)
         .with_context(|| format!("Can't open the log file '{}'", config.general.logfile))?;

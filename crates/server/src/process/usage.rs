@@ -2,9 +2,9 @@
 //! like.
 
 use crate::VERSION;
-use std::fs;
 use tessera_config::Config;
 use tessera_engine::COMPATIBLE_VERSION;
+use tessera_platform::os;
 
 /// The name under which the program was started: it replies as the one that goes by that name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -114,27 +114,23 @@ fn check_system() -> Information {
     if is_good { Information::Good(text) } else { Information::Bad(text) }
 }
 
-fn read_word(path: &str) -> Option<String> {
-    fs::read_to_string(path).ok().map(|text| text.trim().to_owned())
-}
-
 /// Clocks that are read without a system call.
 const FAST_CLOCKS: [&str; 4] =
     ["tsc", "kvm-clock", "hyperv_clocksource_tsc_page", "arch_sys_counter"];
 
 fn clock_source() -> Option<String> {
-    let clock = read_word("/sys/devices/system/clocksource/clocksource0/current_clocksource")?;
+    let clock = os::clock_source()?;
     (!FAST_CLOCKS.contains(&clock.as_str())).then(|| {
         format!("The system's clock source '{clock}' is slow to read, which costs each turn of a thread.")
     })
 }
 
 fn backlog() -> Option<String> {
-    let limit: u32 = read_word("/proc/sys/net/core/somaxconn")?.parse().ok()?;
+    let (setting, limit) = os::backlog_limit()?;
     let wanted = Config::default().network.tcp_backlog;
     (limit < wanted).then(|| {
         format!(
-            "net.core.somaxconn is {limit}, below the default tcp-backlog of {wanted}: bursts of new \
+            "{setting} is {limit}, below the default tcp-backlog of {wanted}: bursts of new \
              connections may be refused."
         )
     })

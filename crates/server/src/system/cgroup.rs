@@ -31,8 +31,7 @@ pub(crate) fn check_maxmemory(config: &Config) {
 }
 
 fn current_limit() -> Option<MemoryLimit> {
-    let machine = rustix::system::sysinfo();
-    let total = machine.totalram as u64 * u64::from(machine.mem_unit);
+    let total = tessera_platform::memory::total();
     read_limit(Path::new("/")).filter(|limit| limit.0 <= total)
 }
 

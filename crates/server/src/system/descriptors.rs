@@ -1,6 +1,6 @@
 //! Descriptors: one for each client that `maxclients` allows, and some for everything else.
 
-use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use tessera_platform::process::{descriptor_ceiling, descriptor_limit, set_descriptor_limit};
 
 /// The most that are kept for what is not a client: threads, files, links to other nodes.
 const MOST_KEPT: u64 = 256;
@@ -16,9 +16,9 @@ pub(crate) struct TooFew {
     pub(crate) limit: u64,
 }
 
-/// The process' limit as it was before it was raised, `(soft, hard)`. Dropping it puts that back.
+/// The process' limit as it was before it was raised. Dropping it puts that back.
 #[must_use]
-pub(crate) struct Raised(Option<(u64, u64)>);
+pub(crate) struct Raised(Option<u64>);
 
 impl Raised {
     /// The limit stays raised.
@@ -29,8 +29,8 @@ impl Raised {
 
 impl Drop for Raised {
     fn drop(&mut self) {
-        if let Some((soft, hard)) = self.0 {
-            let _ = setrlimit(Resource::RLIMIT_NOFILE, soft, hard);
+        if let Some(limit) = self.0 {
+            let _ = set_descriptor_limit(limit);
         }
     }
 }
@@ -47,14 +47,14 @@ pub(crate) fn make_room(clients: u32, io_threads: u16) -> Result<Raised, TooFew>
 
 /// As [`make_room`], but the limit is raised as far as it can be where there are too few.
 pub(crate) fn raise(clients: u32, io_threads: u16) -> (Raised, Option<TooFew>) {
-    let Ok((soft, hard)) = getrlimit(Resource::RLIMIT_NOFILE) else { return (Raised(None), None) };
+    let soft = descriptor_limit();
     let wanted = u64::from(clients) + MOST_KEPT;
     if soft >= wanted {
         return (Raised(None), None);
     }
-    let target = wanted.min(hard);
-    let (raised, limit) = match setrlimit(Resource::RLIMIT_NOFILE, target, hard) {
-        Ok(()) => (Raised(Some((soft, hard))), target),
+    let target = wanted.min(descriptor_ceiling());
+    let (raised, limit) = match set_descriptor_limit(target) {
+        Ok(()) => (Raised(Some(soft)), target),
         Err(_) => (Raised(None), soft),
     };
     let possible = clients_within(limit, io_threads);
@@ -65,9 +65,7 @@ pub(crate) fn raise(clients: u32, io_threads: u16) -> (Raised, Option<TooFew>) {
 /// cluster do not count toward `maxclients`, and grow with its size.
 pub(crate) fn raise_for_nodes() {
     const MOST: u64 = 1 << 20;
-    if let Ok((soft, hard)) = getrlimit(Resource::RLIMIT_NOFILE) {
-        let _ = setrlimit(Resource::RLIMIT_NOFILE, soft.max(hard.min(MOST)), hard);
-    }
+    let _ = set_descriptor_limit(descriptor_limit().max(descriptor_ceiling().min(MOST)));
 }
 
 /// How many clients so many descriptors are enough for: where they are few, a quarter of them is

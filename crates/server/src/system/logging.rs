@@ -29,7 +29,7 @@ static TIMES: AtomicU8 = AtomicU8::new(LogTimestampFormat::Legacy as u8);
 static ROLE: AtomicU8 = AtomicU8::new(Role::Primary as u8);
 static FILE: OnceLock<Mutex<LogFile>> = OnceLock::new();
 /// The descriptor of `FILE`, or of standard output.
-static DESCRIPTOR: AtomicI32 = AtomicI32::new(nix::libc::STDOUT_FILENO);
+static DESCRIPTOR: AtomicI32 = AtomicI32::new(rustix::stdio::raw_stdout());
 static SYSLOG: OnceLock<Syslog> = OnceLock::new();
 
 /// How long a crash report waits for another thread that is writing to the log.

@@ -17,14 +17,15 @@ const HIGHEST: i32 = 1000;
 
 /// The adjustment of the process' score.
 pub(crate) struct OomScore {
-    file: PathBuf,
+    /// `None`: the system has no such score.
+    file: Option<PathBuf>,
     /// The score before the server has changed it; `None`: it is as it was.
     before: Mutex<Option<i32>>,
 }
 
 impl Default for OomScore {
     fn default() -> OomScore {
-        OomScore::at(Path::new("/proc/self/oom_score_adj"))
+        OomScore::at(tessera_platform::os::OOM_SCORE_FILE.map(PathBuf::from))
     }
 }
 
@@ -36,8 +37,8 @@ pub(crate) struct Before {
 }
 
 impl OomScore {
-    fn at(file: &Path) -> OomScore {
-        OomScore { file: file.to_owned(), before: Mutex::default() }
+    fn at(file: Option<PathBuf>) -> OomScore {
+        OomScore { file, before: Mutex::default() }
     }
 
     /// Sets the score that a configuration wants for this role; `None`: there was nothing to do.
@@ -70,13 +71,17 @@ impl OomScore {
         *self.before.lock() = before.known;
     }
 
+    fn file(&self) -> io::Result<&Path> {
+        self.file.as_deref().ok_or_else(|| io::ErrorKind::Unsupported.into())
+    }
+
     fn read(&self) -> io::Result<i32> {
-        let text = std::fs::read_to_string(&self.file)?;
+        let text = std::fs::read_to_string(self.file()?)?;
         text.trim().parse().map_err(io::Error::other)
     }
 
     fn write(&self, score: i32) -> io::Result<()> {
-        std::fs::write(&self.file, score.to_string())
+        std::fs::write(self.file()?, score.to_string())
     }
 }
 
@@ -90,7 +95,7 @@ mod tests {
         let temp = tempfile::tempdir().expect("a directory");
         let file = temp.path().join("score");
         std::fs::write(&file, "5\n").expect("writable");
-        let score = OomScore::at(&file);
+        let score = OomScore::at(Some(file.clone()));
         let now = || score.read().expect("a number");
         let mut config = Config::default();
         config.general.oom_score_adj_values = OomScores([10, 2000, 30]);

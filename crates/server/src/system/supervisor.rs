@@ -8,11 +8,11 @@
 
 use std::ffi::OsStr;
 use std::io;
-use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use tessera_config::Config;
 use tessera_config::table::general::Supervised;
+use tessera_platform::os;
 
 /// The service manager that supervises the process.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -76,7 +76,7 @@ fn notify(state: &str) {
 /// Sends a state to the socket with this path; one that begins with `@` has a name and no file.
 fn send(path: &OsStr, state: &str) -> io::Result<()> {
     let address = match path.as_bytes().strip_prefix(b"@") {
-        Some(name) => SocketAddr::from_abstract_name(name)?,
+        Some(name) => os::abstract_address(name)?,
         None => SocketAddr::from_pathname(path)?,
     };
     UnixDatagram::unbound()?.send_to_addr(state.as_bytes(), &address)?;
@@ -94,17 +94,22 @@ mod tests {
     }
 
     #[test]
-    fn sockets_have_a_file_or_a_name() {
+    fn a_socket_may_have_a_file() {
         let temp = tempfile::tempdir().expect("a directory");
         let path = temp.path().join("notify");
         let socket = UnixDatagram::bind(&path).expect("a socket");
         send(path.as_os_str(), "READY=1").expect("it listens");
         assert_eq!(received(&socket), "READY=1");
+        assert!(send(OsStr::new("/nowhere/at/all"), "x").is_err());
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")] // Only Linux has such sockets, and systemd.
+    fn a_socket_may_have_only_a_name() {
         let name = format!("tessera-test-{}", std::process::id());
-        let address = SocketAddr::from_abstract_name(&name).expect("short");
+        let address = os::abstract_address(name.as_bytes()).expect("short");
         let socket = UnixDatagram::bind_addr(&address).expect("a socket");
         send(OsStr::new(&format!("@{name}")), "STOPPING=1").expect("it listens");
         assert_eq!(received(&socket), "STOPPING=1");
-        assert!(send(OsStr::new("/nowhere/at/all"), "x").is_err());
     }
 }

@@ -1,6 +1,6 @@
 //! The log's lines for syslog (`syslog-enabled`), beside the file or standard output.
 //!
-//! They go to `/dev/log`, each as one datagram in the form that every syslog daemon and journald
+//! Each goes to the daemon's socket as one datagram, in the form that syslog daemons and journald
 //! take (RFC 3164): priority, time, name and process, message. A daemon that is restarted is found
 //! again; while there is none, lines are lost there and stand in the usual log alone.
 
@@ -10,6 +10,7 @@ use std::io;
 use std::os::unix::net::UnixDatagram;
 use std::path::PathBuf;
 use tessera_config::table::general::{General, LogLevel, SyslogFacility};
+use tessera_platform::os::SYSLOG_SOCKET;
 
 /// A way to the daemon.
 pub(crate) struct Syslog {
@@ -23,7 +24,7 @@ pub(crate) struct Syslog {
 impl Syslog {
     /// The syslog that the configuration asks for; `None`: no syslog.
     pub(crate) fn of(config: &General) -> Option<Syslog> {
-        config.syslog_enabled.then(|| Syslog::at("/dev/log", config))
+        config.syslog_enabled.then(|| Syslog::at(SYSLOG_SOCKET, config))
     }
 
     fn at(path: impl Into<PathBuf>, config: &General) -> Syslog {
@@ -92,7 +93,7 @@ mod tests {
             ..General::default()
         };
         assert!(Syslog::of(&General::default()).is_none());
-        assert!(Syslog::of(&general).is_some_and(|known| known.path == *"/dev/log"));
+        assert!(Syslog::of(&general).is_some_and(|known| known.path == *SYSLOG_SOCKET));
         let syslog = Syslog::at(&path, &general);
         syslog.send(LogLevel::Notice, Local::now(), "lost");
         for _ in 0..2 {

@@ -140,7 +140,7 @@ impl Rate {
 #[inline]
 #[cfg(target_arch = "x86_64")]
 pub(crate) fn now() -> u64 {
-    // SAFETY: every x86-64 processor has the instruction, and Linux lets programs use it.
+    // SAFETY: every x86-64 processor has the instruction, and the system lets programs use it.
     unsafe { core::arch::x86_64::_rdtsc() }
 }
 
@@ -149,7 +149,7 @@ pub(crate) fn now() -> u64 {
 #[cfg(target_arch = "aarch64")]
 pub(crate) fn now() -> u64 {
     let ticks: u64;
-    // SAFETY: reads a register that Linux lets programs read, and changes nothing.
+    // SAFETY: reads a register that both systems let programs read, and changes nothing.
     unsafe {
         core::arch::asm!("mrs {}, cntvct_el0", out(reg) ticks, options(nomem, nostack));
     }

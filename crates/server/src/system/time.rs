@@ -31,20 +31,13 @@ pub(crate) fn monotonic_us() -> u64 {
 
 /// Microseconds since the machine's start, with the time in which it has slept. Leases go by it.
 pub(crate) fn boot_us() -> u64 {
-    let now = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
-    now.tv_sec as u64 * 1_000_000 + now.tv_nsec as u64 / 1000
+    let time = tessera_platform::os::time_since_boot();
+    time.as_secs() * 1_000_000 + u64::from(time.subsec_micros())
 }
 
 /// The same in milliseconds.
 pub(crate) fn boot() -> Millis {
     Millis(boot_us() / 1000)
-}
-
-/// A number that differs for each start of the machine; 0 if the system does not tell.
-pub(crate) fn boot_id() -> u64 {
-    let text = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
-    let id = u128::from_str_radix(&text.trim().replace('-', ""), 16).unwrap_or(0);
-    (id >> 64) as u64 ^ id as u64
 }
 
 /// Both clocks.

@@ -5,18 +5,18 @@
 
 use super::class::{CLASSES, Class};
 use super::memcheck;
-use super::span::{List, SPAN, Span, lock};
+use super::span::{List, SPAN, Span};
 use crossbeam_utils::CachePadded;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Mutex, MutexGuard};
+use tessera_platform::mutex::{Guard, StaticMutex};
 
 /// The most empty spans that keep their memory, in all bins together.
 pub(super) const MOST_KEPT: usize = (8 << 20) / SPAN;
 
 static KEPT: AtomicUsize = AtomicUsize::new(0);
-static BINS: [CachePadded<Mutex<Spans>>; CLASSES] =
-    [const { CachePadded::new(Mutex::new(Spans::NONE)) }; CLASSES];
+static BINS: [CachePadded<StaticMutex<Spans>>; CLASSES] =
+    [const { CachePadded::new(StaticMutex::new(Spans::NONE)) }; CLASSES];
 
 /// The spans of one class. Full ones are in no list.
 struct Spans {
@@ -46,7 +46,7 @@ impl Spans {
 /// A locked bin.
 pub(super) struct Bin {
     class: Class,
-    spans: MutexGuard<'static, Spans>,
+    spans: Guard<Spans>,
     /// This comes after the guard, so that it is dropped once the bin is unlocked.
     deferred: Deferred,
 }
@@ -104,7 +104,7 @@ pub(super) fn purge(keep: usize) {
 impl Bin {
     pub(super) fn lock(class: Class) -> Bin {
         let deferred = Deferred { emptied: List::EMPTY, is_freed_twice: false };
-        Bin { class, spans: lock(&BINS[class.index()]), deferred }
+        Bin { class, spans: BINS[class.index()].lock(), deferred }
     }
 
     /// Locks the bin of a span, if the span has both used and free blocks.

@@ -5,13 +5,11 @@
 
 use super::memcheck;
 use mimalloc::MiMalloc;
-use std::alloc::{GlobalAlloc, Layout};
+use std::alloc::{GlobalAlloc, Layout, System};
 use std::ffi::c_void;
 
-// SAFETY: these are the signatures in malloc.h.
+// SAFETY: this is the signature in stdlib.h.
 unsafe extern "C" {
-    fn memalign(alignment: usize, size: usize) -> *mut c_void;
-    fn malloc_usable_size(block: *mut c_void) -> usize;
     fn free(block: *mut c_void);
 }
 
@@ -21,10 +19,10 @@ unsafe extern "C" {
 /// The layout is not empty.
 #[inline]
 pub(super) unsafe fn take(layout: Layout) -> *mut u8 {
-    // SAFETY: the caller's promise; an alignment is a power of two.
+    // SAFETY: the caller's promise.
     unsafe {
         if memcheck::is_running() {
-            return memalign(layout.align(), layout.size()).cast();
+            return System.alloc(layout);
         }
         MiMalloc.alloc(layout)
     }
@@ -58,7 +56,7 @@ pub(super) unsafe fn usable_size(block: *mut u8) -> usize {
     // SAFETY: the caller's promise; a process never changes its heap.
     unsafe {
         if memcheck::is_running() {
-            return malloc_usable_size(block.cast());
+            return tessera_platform::memory::malloc_size(block);
         }
         MiMalloc.usable_size(block)
     }

@@ -1,12 +1,11 @@
 //! Large blocks, each mapped from the system for itself.
 //!
-//! A block as large as this is nearly always a buffer or a string that grows. The system moves it
-//! by its page tables, where mimalloc would copy it. So such a block may grow by small steps, and
-//! needs little room to spare. It is recognised by its size alone.
+//! A block as large as this is nearly always a buffer or a string that grows. Linux moves it by its
+//! page tables, where mimalloc would copy it. So such a block may grow by small steps, and needs
+//! little room to spare. It is recognised by its size alone.
 
-use rustix::mm::{MapFlags, MremapFlags, ProtFlags, mmap_anonymous, mremap, munmap};
 use std::alloc::Layout;
-use std::ptr::null_mut;
+use tessera_platform::memory::{map_block, resize_block, unmap_block};
 
 /// Blocks of this many bytes and more are mapped.
 pub(super) const FROM: usize = 8 << 20;
@@ -28,10 +27,7 @@ pub(super) fn mapped(size: usize) -> usize {
 
 /// A new block, of zeros; null if the system has none.
 pub(super) fn take(size: usize) -> *mut u8 {
-    let protection = ProtFlags::READ | ProtFlags::WRITE;
-    // SAFETY: new addresses, wherever the system wants them.
-    let start = unsafe { mmap_anonymous(null_mut(), mapped(size), protection, MapFlags::PRIVATE) };
-    start.map_or(null_mut(), |start| start.cast())
+    map_block(mapped(size))
 }
 
 /// Gives a block for `size` bytes back.
@@ -40,8 +36,7 @@ pub(super) fn take(size: usize) -> *mut u8 {
 /// It came from [`take`] or [`resize`] with this size, and is not used any more.
 pub(super) unsafe fn give(ptr: *mut u8, size: usize) {
     // SAFETY: the caller's promise.
-    let given = unsafe { munmap(ptr.cast(), mapped(size)) };
-    debug_assert!(given.is_ok(), "{given:?}");
+    unsafe { unmap_block(ptr, mapped(size)) }
 }
 
 /// Gives a block another size, perhaps elsewhere; null, and nothing has changed, if that cannot be.
@@ -54,6 +49,5 @@ pub(super) unsafe fn resize(ptr: *mut u8, old: usize, new: usize) -> *mut u8 {
         return ptr;
     }
     // SAFETY: the caller's promise.
-    let moved = unsafe { mremap(ptr.cast(), old, new, MremapFlags::MAYMOVE) };
-    moved.map_or(null_mut(), |start| start.cast())
+    unsafe { resize_block(ptr, old, new) }
 }

@@ -6,14 +6,14 @@
 
 use super::class::Class;
 use super::memcheck;
-use rustix::mm::{Advice, MapFlags, MprotectFlags, ProtFlags, madvise, mmap_anonymous, mprotect};
+use rustix::mm::{MapFlags, MprotectFlags, ProtFlags, mmap_anonymous, mprotect};
 use rustix::process::{Resource, getrlimit};
-use rustix::system::sysinfo;
 use std::ops::Range;
 use std::ptr::null_mut;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicPtr, AtomicU16, AtomicU32, AtomicU64, AtomicUsize};
-use std::sync::{Mutex, MutexGuard, Once, PoisonError};
+use tessera_platform::memory;
+use tessera_platform::mutex::StaticMutex;
 
 /// The size of a span in bytes.
 pub(super) const SPAN: usize = 128 << 10;
@@ -51,17 +51,15 @@ static RANGE: Reserved = Reserved {
 
 /// The spans without a class. They have no memory.
 struct Pool {
+    /// Whether the system was asked for the range.
+    has_reserved: bool,
     /// Spans from this number on have never been used.
     made: usize,
     free: List,
 }
 
-static POOL: Mutex<Pool> = Mutex::new(Pool { made: 0, free: List::EMPTY });
-
-/// Locks one of the allocator's mutexes. They are std's, because parking_lot allocates.
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
+static POOL: StaticMutex<Pool> =
+    StaticMutex::new(Pool { has_reserved: false, made: 0, free: List::EMPTY });
 
 /// A number in a header. A mutex orders all accesses.
 pub(super) struct Count(AtomicU16);
@@ -106,14 +104,16 @@ impl Span {
 
     /// The spans with these numbers, as far as they have ever been used.
     pub(super) fn numbered(numbers: Range<usize>) -> impl ExactSizeIterator<Item = Span> + Clone {
-        (numbers.start..numbers.end.min(lock(&POOL).made)).map(|number| Span(number as u32))
+        (numbers.start..numbers.end.min(POOL.lock().made)).map(|number| Span(number as u32))
     }
 
     /// Takes a span of zeros from the pool. `None`: the range is used up, or there is none.
     pub(super) fn take() -> Option<Span> {
-        static RESERVE: Once = Once::new();
-        RESERVE.call_once(reserve);
-        let mut pool = lock(&POOL);
+        let mut pool = POOL.lock();
+        if !pool.has_reserved {
+            pool.has_reserved = true;
+            reserve();
+        }
         if let Some(span) = pool.free.pop() {
             return Some(span);
         }
@@ -128,8 +128,8 @@ impl Span {
             memcheck::poison(span.start(), STEP);
             if pool.made > 0 {
                 // `disable-thp` overrides this advice.
-                // SAFETY: the advice does not change any content.
-                let _ = unsafe { madvise(span.start().cast(), STEP, Advice::LinuxHugepage) };
+                // SAFETY: these addresses are reserved.
+                unsafe { memory::advise_huge_pages(span.start(), STEP, true) };
             }
         }
         pool.made += 1;
@@ -144,7 +144,7 @@ impl Span {
         // SAFETY: the caller's promise.
         unsafe { self.clear(0..SPAN) };
         memcheck::poison(self.start(), SPAN);
-        lock(&POOL).free.push(self);
+        POOL.lock().free.push(self);
     }
 
     /// Returns whole pages to the system. They read as zeros afterwards.
@@ -155,7 +155,7 @@ impl Span {
         // SAFETY: the caller's promise.
         unsafe {
             let start = self.start().add(bytes.start);
-            if madvise(start.cast(), bytes.len(), Advice::LinuxDontNeed).is_err() {
+            if memory::discard(start, bytes.len()).is_err() {
                 memcheck::unpoison(start, bytes.len());
                 start.write_bytes(0, bytes.len());
                 memcheck::poison(start, bytes.len());
@@ -281,11 +281,11 @@ fn reserve() {
         // SAFETY: new addresses, wherever the system wants them.
         let start = unsafe { mmap_anonymous(null_mut(), bytes, protection, flags) }.ok()?;
         // A huge page for a few blocks would be a waste, and its fault takes long.
-        // SAFETY: the advice does not change any content.
-        let _ = unsafe { madvise(start, bytes, Advice::LinuxNoHugepage) };
+        // SAFETY: the range was just mapped.
+        unsafe { memory::advise_huge_pages(start.cast(), bytes, false) };
         Some(start.cast::<u8>())
     };
-    let memory = sysinfo().totalram as usize;
+    let memory = memory::total() as usize;
     let allowed = getrlimit(Resource::As).current.map_or(usize::MAX, |bytes| bytes as usize);
     let mut length = memory.saturating_mul(TIMES).clamp(LEAST, MOST).next_power_of_two();
     while length >= LEAST {

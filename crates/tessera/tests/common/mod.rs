@@ -48,10 +48,9 @@ pub(crate) fn eventually<T>(what: &str, mut look: impl FnMut() -> Result<T, Stri
 /// Waits until a process that was sent SIGSTOP has stopped.
 #[track_caller]
 pub(crate) fn await_halted(pid: u32) {
-    eventually("the process is halted", || {
-        let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"));
-        let stat = stat.map_err(|error| error.to_string())?;
-        if stat.contains(") T ") { Ok(()) } else { Err(stat) }
+    eventually("the process is halted", || match tessera_platform::os::process_state(pid) {
+        Some(state) if state.is_stopped => Ok(()),
+        state => Err(format!("{state:?}")),
     });
 }
 

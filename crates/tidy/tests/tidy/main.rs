@@ -14,6 +14,7 @@ mod assertions;
 mod comments;
 mod documents;
 mod layers;
+mod platform;
 mod public_items;
 mod tiers;
 mod timing_tests;
@@ -38,6 +39,7 @@ const LONG_FUNCTIONS: &[(&str, &str, usize, &str)] =
 /// The crates of the workspace that each may use. Arrows point downwards only (ARCHITECTURE.md); a
 /// crate that is not here has no place yet: decide it, then add it.
 const MAY_USE: &[(&str, &[&str])] = &[
+    ("platform", &[]),
     ("slot", &[]),
     ("resp", &[]),
     ("config", &[]),
@@ -48,7 +50,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("http", &[]),
     ("collections", &[]),
     ("json", &["collections"]),
-    ("store", &["slot", "collections"]),
+    ("store", &["platform", "slot", "collections"]),
     ("rdb", &["slot", "collections"]),
     ("dataset", &["slot", "config", "collections", "store", "rdb"]),
     ("log", &["slot", "collections"]),
@@ -80,6 +82,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     (
         "server",
         &[
+            "platform",
             "slot",
             "resp",
             "config",
@@ -100,7 +103,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "client",
         ],
     ),
-    ("admin", &["slot", "plan", "client", "config", "rdb", "persist"]),
+    ("admin", &["platform", "slot", "plan", "client", "config", "rdb", "persist"]),
     (
         "sim",
         &[
@@ -121,11 +124,12 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "admin",
         ],
     ),
-    ("load", &["slot", "client", "admin"]),
+    ("load", &["platform", "slot", "client", "admin"]),
     ("dashboard", &["slot", "client", "admin"]),
     (
         "cli",
         &[
+            "platform",
             "slot",
             "resp",
             "config",
@@ -140,10 +144,11 @@ const MAY_USE: &[(&str, &[&str])] = &[
         ],
     ),
     ("tessera", &["server", "cli", "config", "store"]),
-    ("bench", &["cli", "load", "client", "slot", "engine", "log", "resp", "store"]),
+    ("bench", &["platform", "cli", "load", "client", "slot", "engine", "log", "resp", "store"]),
     (
         "fuzz",
         &[
+            "platform",
             "cli",
             "slot",
             "resp",
@@ -236,8 +241,7 @@ const UNSAFE_ALLOWED: &[(&str, &str)] = &[
     ),
     ("crates/server/src/system/ticks.rs", "reads the processor's counter, which changes nothing"),
     ("crates/server/src/system/crash.rs", "handles fatal signals, which no safe interface offers"),
-    ("crates/server/src/system/send_queue.rs", "an ioctl that no safe interface offers"),
-    ("crates/server/src/system/title.rs", "sets environment variables while there is one thread"),
+    ("crates/platform/src/", "system calls that no safe interface offers on both systems"),
     ("crates/script/src/lua/", "calls Lua's C interface; measured (docs/internals/decisions.md)"),
     ("crates/script/build.rs", "sets a variable for the C compiler while there is one thread"),
     ("crates/log/src/", "writers fill parts of a chunk while readers read those before them"),

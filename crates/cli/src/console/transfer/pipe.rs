@@ -89,7 +89,8 @@ fn await_work(connection: &mut Connection, sending: &Sending) -> Result<Ready, F
         Ok(_) | Err(rustix::io::Errno::INTR) => {}
         Err(error) => return Err(std::io::Error::from(error).into()),
     }
-    let can_be_read = PollFlags::IN | PollFlags::HUP | PollFlags::ERR;
+    // macOS cannot poll devices such as /dev/null, and says so with NVAL.
+    let can_be_read = PollFlags::IN | PollFlags::HUP | PollFlags::ERR | PollFlags::NVAL;
     let [replies, input] = ready.map(|one| one.revents().intersects(can_be_read));
     Ok(Ready { replies, input: input && wants_input })
 }

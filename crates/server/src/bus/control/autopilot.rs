@@ -29,7 +29,5 @@ impl Control {
 
 /// The bytes that the process may use at most.
 fn machine_memory() -> u64 {
-    let system = rustix::system::sysinfo();
-    let total = system.totalram as u64 * u64::from(system.mem_unit);
-    cgroup::memory_limit().map_or(total, |limit| limit.0)
+    cgroup::memory_limit().map_or_else(tessera_platform::memory::total, |limit| limit.0)
 }

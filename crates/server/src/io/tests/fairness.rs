@@ -5,6 +5,7 @@ use crate::io::{Conn, IoThread};
 use std::io::{ErrorKind, Write};
 use std::os::unix::net::UnixStream;
 use tessera_config::Config;
+use tessera_platform::poll::Events;
 
 /// Much output, as `conn.rs` has it.
 const MUCH: usize = 256 << 10;
@@ -12,7 +13,7 @@ const VALUE: usize = 100_000;
 
 /// A loop iteration with as many events as the thread itself takes.
 fn step(thread: &mut IoThread) {
-    thread.step(&mut Vec::with_capacity(256)).expect("epoll waits");
+    thread.step(&mut Events::with_capacity(256)).expect("epoll waits");
 }
 
 /// The output that waits for all clients together.

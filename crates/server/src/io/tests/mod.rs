@@ -10,6 +10,7 @@ use std::sync::Arc;
 use tessera_config::Config;
 use tessera_config::value::{Bytes, BytesOrPercent};
 use tessera_log::ReplId;
+use tessera_platform::poll::Events;
 use tessera_slot::Millis;
 
 mod fairness;
@@ -58,7 +59,7 @@ fn client_from(thread: &mut IoThread, peer: &str, sent: &[u8]) -> UnixStream {
 
 /// One iteration, as the thread itself takes it.
 fn step(thread: &mut IoThread) {
-    thread.step(&mut Vec::with_capacity(16)).expect("epoll waits");
+    thread.step(&mut Events::with_capacity(16)).expect("epoll waits");
 }
 
 /// A loop iteration at these times.

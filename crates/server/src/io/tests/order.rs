@@ -2,10 +2,9 @@
 
 use super::spreading::two_threads;
 use super::{client, received, replica, step};
-use rustix::buffer::spare_capacity;
-use rustix::event::Timespec;
-use rustix::event::epoll::{self, CreateFlags, EventData, EventFlags};
 use std::io::Write;
+use std::time::Duration;
+use tessera_platform::poll::{EventFlags, Events, Pollable, Poller};
 
 const REPLICA: u64 = 0;
 const WRITER: u64 = 1;
@@ -18,18 +17,20 @@ fn a_replica_of_any_thread_has_a_write_before_its_client_has_the_reply() {
         let mut writer = client(&mut threads[writing_thread], b"");
         // SET has a fast path of its own.
         for request in ["SET key 1\r\n", "SET key 2\r\n", "INCR key\r\n"] {
-            // epoll lists sockets in the order in which they have become readable.
-            let watcher = epoll::create(CreateFlags::CLOEXEC).unwrap();
-            for (socket, name) in [(&writer, WRITER), (&follower, REPLICA)] {
-                epoll::add(&watcher, socket, EventData::new_u64(name), EventFlags::IN).unwrap();
-            }
+            // A poller lists sockets in the order in which they have become readable.
+            let watcher = Poller::new().unwrap();
+            let _watched = [(&writer, WRITER), (&follower, REPLICA)].map(|(socket, name)| {
+                let socket = Pollable::new(socket.try_clone().unwrap());
+                watcher.add(&socket, name, EventFlags::IN).unwrap();
+                socket
+            });
 
             writer.write_all(request.as_bytes()).unwrap();
             step(&mut threads[writing_thread]);
 
-            let mut events = Vec::with_capacity(2);
-            epoll::wait(&watcher, spare_capacity(&mut events), Some(&Timespec::default())).unwrap();
-            let order: Vec<u64> = events.iter().map(|event| event.data.u64()).collect();
+            let mut events = Events::with_capacity(2);
+            watcher.wait(&mut events, Duration::ZERO).unwrap();
+            let order: Vec<u64> = events.iter().map(|event| event.token).collect();
             assert_eq!(order, [REPLICA, WRITER], "thread {writing_thread}: {request}");
             let stream = String::from_utf8(received(&mut follower).unwrap()).unwrap();
             assert!(stream.contains("key"), "{stream}");

@@ -62,7 +62,7 @@ impl Wire {
             true => PollFlags::IN | PollFlags::OUT,
         };
         let news_at = news.descriptor();
-        let mut polled = [PollFd::new(&self.socket, wanted), PollFd::new(&news_at, PollFlags::IN)];
+        let mut polled = [PollFd::new(&self.socket, wanted), PollFd::new(news_at, PollFlags::IN)];
         let wait = Timespec { tv_sec: wait.as_secs() as i64, tv_nsec: wait.subsec_nanos().into() };
         match poll(&mut polled, Some(&wait)) {
             Ok(_) | Err(Errno::INTR) => {}

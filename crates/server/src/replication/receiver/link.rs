@@ -8,18 +8,19 @@ use crate::server::Server;
 use crate::system::logging::{Limit, limited};
 use crate::system::ticks::Rate;
 use crate::system::time;
-use rustix::event::{EventfdFlags, PollFd, PollFlags, eventfd};
+use rustix::event::{PollFd, PollFlags};
 use rustix::io::Errno;
 use rustix::time::Timespec;
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Write};
 use std::net::ToSocketAddrs;
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tessera_engine::{Applier, ClientInfo, ClientKind, Session};
 use tessera_log::ReplId;
+use tessera_platform::poll::Waker;
 use tessera_replication::{
     CoreState, FollowEffect, FollowEvent, Follower, LinkConfig, LinkEffect, LinkFault,
 };
@@ -171,10 +172,10 @@ impl Receiver {
 
     fn replicate(mut self) {
         tracing::info!("Connecting to PRIMARY {}:{}", self.primary.host, self.primary.port);
-        if self.handle().event.get().is_none()
-            && let Ok(event) = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)
+        if self.handle().waker.get().is_none()
+            && let Ok(waker) = Waker::new()
         {
-            self.handle().event.get_or_init(|| event);
+            self.handle().waker.get_or_init(|| waker);
         }
         while self.is_wanted() {
             self.step();
@@ -232,7 +233,7 @@ impl Receiver {
             (false, true) => HELD_WAIT,
             (false, false) => READ_WAIT,
         };
-        if !is_readable(socket, self.server.receiver.event.get(), wait) {
+        if !is_readable(socket, self.server.receiver.waker.get(), wait) {
             self.note_level();
             return;
         }
@@ -490,16 +491,19 @@ impl ReceiverHandle {
 }
 
 /// Waits until there is something to read, the thread is woken, or the time is up.
-fn is_readable(socket: &Link, event: Option<&OwnedFd>, wait: Duration) -> bool {
+fn is_readable(socket: &Link, waker: Option<&Waker>, wait: Duration) -> bool {
     if socket.has_read_ahead() {
         return true;
     }
     let watch = |fd| PollFd::from_borrowed_fd(fd, PollFlags::IN);
-    let mut polled = [watch(socket.as_fd()), watch(event.map_or(socket.as_fd(), AsFd::as_fd))];
+    let wake_ups = waker.map_or(socket.as_fd(), |waker| waker.descriptor().as_fd());
+    let mut polled = [watch(socket.as_fd()), watch(wake_ups)];
     let wait = Timespec { tv_sec: 0, tv_nsec: wait.subsec_nanos().into() };
     let outcome = rustix::event::poll(&mut polled, Some(&wait));
-    if let Some(event) = event.filter(|_| !polled[1].revents().is_empty()) {
-        let _ = rustix::io::read(event, &mut [0; 8]);
+    if let Some(waker) = waker
+        && !polled[1].revents().is_empty()
+    {
+        waker.reset();
     }
     // An error shows in the read.
     !polled[0].revents().is_empty() || outcome.is_err_and(|error| error != Errno::INTR)

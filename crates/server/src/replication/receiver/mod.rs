@@ -16,10 +16,10 @@ mod load;
 use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
 use std::net::{Shutdown, TcpStream};
-use std::os::fd::OwnedFd;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use tessera_engine::{ClientInfo, Engine, Mode};
+use tessera_platform::poll::Waker;
 use tessera_replication::{LinkPhase, LinkStatus, ReplicaData};
 use tessera_slot::{Millis, NodeId};
 
@@ -119,8 +119,8 @@ pub(crate) struct ReceiverHandle {
     engine: OnceLock<Arc<Engine>>,
     /// Held while an order is carried out.
     carrying_out: Mutex<()>,
-    /// Ends the thread's wait for its primary. Without this event it looks again after a while.
-    event: OnceLock<OwnedFd>,
+    /// Ends the thread's wait for its primary. Without this it looks again after a while.
+    waker: OnceLock<Waker>,
     /// The primary may wait for this replica's append-only file.
     awaits_file: AtomicBool,
 }
@@ -287,9 +287,8 @@ impl ReceiverHandle {
 
     /// Has the thread look at its acknowledgement.
     pub(crate) fn wake(&self) {
-        if let Some(event) = self.event.get() {
-            // It fails only if the thread has many events already.
-            let _ = rustix::io::write(event, &1u64.to_ne_bytes());
+        if let Some(waker) = self.waker.get() {
+            waker.wake();
         }
     }
 

@@ -97,7 +97,7 @@ fn server(_: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
     lines.add("os", &status.os);
     lines.add("arch_bits", usize::BITS);
     lines.add("monotonic_clock", "POSIX clock_gettime");
-    lines.add("multiplexing_api", "epoll");
+    lines.add("multiplexing_api", status.multiplexing_api);
     lines.add("process_id", status.process_id);
     lines.add("process_supervised", directive(source, "supervised"));
     lines.add("run_id", engine.run_id.as_str());

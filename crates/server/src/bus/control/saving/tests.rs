@@ -1,6 +1,7 @@
 use super::super::tests::{control, control_with};
 use super::*;
 use tessera_config::Config;
+use tessera_platform::os::Thread;
 
 fn file_in_a_missing_dir(root: &std::path::Path) -> (NodesFile, std::path::PathBuf) {
     let dir = root.join("dir");
@@ -113,12 +114,11 @@ fn what_must_be_on_disk_first_waits_for_the_disk() {
     let thread = std::sync::OnceLock::new();
     std::thread::scope(|scope| {
         let save = scope.spawn(|| {
-            thread.get_or_init(|| std::fs::canonicalize("/proc/thread-self").expect("it is Linux"));
+            thread.get_or_init(Thread::current);
             assert!(control.save(conf(true)));
         });
         // The thread sleeps only between two attempts, so the first one has failed by then.
-        let stat = || std::fs::read_to_string(thread.get()?.join("stat")).ok();
-        while !stat().is_some_and(|stat| stat.contains(") S ")) {
+        while !thread.get().is_some_and(|thread| thread.is_sleeping()) {
             assert!(!save.is_finished(), "there is no disk");
             std::thread::yield_now();
         }
