@@ -3,15 +3,33 @@
 #   docker build -f packaging/Dockerfile -t tessera .
 #   docker run -p 6379:6379 -v tessera:/data tessera
 
-FROM rust:1.95-bookworm AS build
+# The program needs a glibc at least as new as the builder's. Debian 12 has 2.36, and 13 has 2.41.
+ARG BUILDER=docker.io/library/rust:1.95-bookworm
+ARG BASE=gcr.io/distroless/cc-debian13:nonroot
+# The path of a ready program in the build context. With it, nothing is compiled and no step runs.
+ARG PROGRAM=""
+
+FROM ${BUILDER} AS program
 WORKDIR /src
 COPY . .
-RUN cargo build --profile dist --locked && mkdir /data
+RUN cargo build --profile dist --locked && cp target/dist/tessera /tessera
 
-FROM gcr.io/distroless/cc-debian12:nonroot
-COPY --from=build /src/target/dist/tessera /usr/bin/tessera
-COPY --from=build /src/crates/dashboard/page/vendor/LICENSE /usr/share/doc/tessera/LICENSE-uPlot
-COPY --from=build --chown=nonroot:nonroot /data /data
+FROM scratch AS program-ready
+ARG PROGRAM
+# The default is for Docker's legacy builder, which also builds the stages that are not used.
+COPY ${PROGRAM:-Cargo.toml} /tessera
+
+# hadolint ignore=DL3006
+FROM program${PROGRAM:+-ready} AS chosen
+# This makes the empty directory for the volume, since the base has no mkdir.
+WORKDIR /data
+
+FROM ${BASE}
+COPY --from=chosen /tessera /usr/bin/tessera
+COPY crates/dashboard/page/vendor/LICENSE /usr/share/doc/tessera/LICENSE-uPlot
+# This is distroless' user `nonroot`, which the Helm chart names too.
+COPY --from=chosen --chown=65532:65532 /data /data
+USER 65532
 WORKDIR /data
 VOLUME /data
 # Clients, the cluster bus, metrics and health.

@@ -103,7 +103,7 @@ fn the_image_is_made_of_what_is_there() {
         let line = file.lines().find_map(|line| line.trim().strip_prefix(name));
         serde_json::from_str(line.unwrap_or_else(|| panic!("no {name}"))).expect("a list")
     };
-    assert!(file.contains("\nFROM gcr.io/distroless/") && file.contains(":nonroot\n"));
+    assert!(file.contains("\nARG BASE=gcr.io/distroless/") && file.contains(":nonroot\n"));
     assert_eq!(json("ENTRYPOINT "), ["/usr/bin/tessera"]);
     let command = json("CMD ");
     assert_eq!(command[..2], ["/usr/bin/tessera", "health"], "HEALTHCHECK comes first");
