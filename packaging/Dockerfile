@@ -2,6 +2,8 @@
 #
 #   docker build -f packaging/Dockerfile -t tessera .
 #   docker run -p 6379:6379 -v tessera:/data tessera
+#
+# docs/guides/operating.md has the command for a cluster.
 
 # The program needs a glibc at least as new as the builder's. Debian 12 has 2.36, and 13 has 2.41.
 ARG BUILDER=docker.io/library/rust:1.95-bookworm

@@ -2,7 +2,9 @@
 
 use std::fmt::Display;
 use std::io::{self, IsTerminal as _, Write};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::PathBuf;
+use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -13,7 +15,9 @@ use tessera_admin::watch::{Event, Watcher};
 use tessera_config::quote;
 
 use super::directory::Visited;
+use super::orphans::Reaper;
 use super::process::{Node, shell_word};
+use super::relay::{self, Relay};
 use super::watch;
 use super::watch::show_shards;
 use super::{Changes, Options, RunningCluster, UpError};
@@ -64,6 +68,13 @@ pub struct UpArgs {
     /// A password that clients of a new cluster need; others on this machine can see it
     #[arg(long)]
     pub password: Option<String>,
+    /// Take that password from this environment variable, so that the arguments do not show it
+    #[arg(long, value_name = "VARIABLE", conflicts_with = "password")]
+    pub password_from_env: Option<String>,
+    /// Also serve the proxy port at this address, such as 0.0.0.0:6379, through any node that is
+    /// up; an address other than loopback requires a password
+    #[arg(long, value_name = "IP:PORT", conflicts_with = "sentinel")]
+    pub listen: Option<SocketAddr>,
     /// A new cluster speaks TLS, with clients and among its nodes; the certificates are made, too
     #[arg(long)]
     pub tls: bool,
@@ -158,17 +169,19 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), UpError> {
 
 /// The options that only the command line has.
 #[derive(Clone, Copy, Debug, Default)]
-struct Extras {
+struct Extras<'a> {
     /// The cluster is shown on the whole terminal.
     is_live: bool,
     /// Nodes without an append-only file get one.
     turns_persistence_on: bool,
     /// The cluster is shown in a browser.
     has_dashboard: bool,
+    /// The socket whose clients are relayed to the nodes' proxy ports.
+    listener: Option<&'a TcpListener>,
 }
 
 /// As [`run`], with these options too.
-fn run_shown(options: &Options, extras: Extras, out: &mut dyn Write) -> Result<(), UpError> {
+fn run_shown(options: &Options, extras: Extras<'_>, out: &mut dyn Write) -> Result<(), UpError> {
     let ended = end_is_wanted()?;
     run_as(options, extras, out, &|| ended.load(Ordering::Relaxed))
 }
@@ -224,7 +237,7 @@ pub fn run_until(
 
 fn run_as(
     options: &Options,
-    extras: Extras,
+    extras: Extras<'_>,
     out: &mut dyn Write,
     ended: &dyn Fn() -> bool,
 ) -> Result<(), UpError> {
@@ -245,23 +258,19 @@ fn run_as(
     }
     let progress = &mut |line: &str| say(out, format_args!("{line}"));
     let mut cluster = checked.start(options, ended, progress)?;
-    if options.persistence
-        && let Err(error) = super::persistence::look_after(
-            &mut cluster.nodes,
-            extras.turns_persistence_on,
-            out,
-            ended,
-        )
-    {
-        // Nodes that are killed would save no snapshot.
-        cluster.stop();
-        return Err(error);
-    }
+    let relay = match prepare_for_clients(&mut cluster, options, extras, out, ended) {
+        Ok(relay) => relay,
+        Err(error) => {
+            // Nodes that are killed would save no snapshot.
+            cluster.stop();
+            return Err(error);
+        }
+    };
     // A user may kill a node as soon as it is named. Its role must be known by then.
     let mut watcher = Watcher::default();
     watcher.see(Instant::now(), &watch::look(&mut cluster));
     let dashboard = extras.has_dashboard.then(|| super::dashboard::start(&cluster, options));
-    greet(options, &mut cluster, dashboard.as_deref(), out)?;
+    greet(options, &mut cluster, relay.as_ref(), dashboard.as_deref(), out)?;
     if extras.is_live {
         super::live::show(&mut cluster, &mut watcher, options, out, ended);
     }
@@ -269,6 +278,9 @@ fn run_as(
     say(out, format_args!("Stopping {} nodes…", cluster.nodes.len()));
     let unsaved = cluster.unsaved_keys();
     let killed = cluster.stop();
+    if let Some(relay) = relay {
+        relay.drain();
+    }
     if killed.is_empty() {
         say(out, format_args!("Stopped."));
     } else {
@@ -282,6 +294,25 @@ fn run_as(
     Ok(())
 }
 
+/// Looks after the persistence of a cluster that is up, and then admits the clients of `--listen`.
+fn prepare_for_clients(
+    cluster: &mut RunningCluster,
+    options: &Options,
+    extras: Extras<'_>,
+    out: &mut dyn Write,
+    ended: &dyn Fn() -> bool,
+) -> Result<Option<Relay>, UpError> {
+    if options.persistence {
+        super::persistence::look_after(
+            &mut cluster.nodes,
+            extras.turns_persistence_on,
+            out,
+            ended,
+        )?;
+    }
+    extras.listener.map(|listener| Relay::start(listener, cluster, ended)).transpose()
+}
+
 /// Prints a line. The cluster goes on even if the output is closed.
 pub(super) fn say(out: &mut dyn Write, line: std::fmt::Arguments<'_>) {
     let _ = writeln!(out, "{line}").and_then(|()| out.flush());
@@ -290,6 +321,7 @@ pub(super) fn say(out: &mut dyn Write, line: std::fmt::Arguments<'_>) {
 fn greet(
     options: &Options,
     cluster: &mut RunningCluster,
+    relay: Option<&Relay>,
     dashboard: Option<&str>,
     out: &mut dyn Write,
 ) -> Result<(), UpError> {
@@ -317,10 +349,12 @@ fn greet(
         say(out, format_args!("{warning}"));
     }
     say(out, format_args!("Connect with: {}", client_for(cluster)));
-    if let Some(port) = cluster.proxy_port() {
+    let on_a_node = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+    let relayed = relay.map(|relay| relay.address);
+    if let Some(address) = relayed.or_else(|| cluster.proxy_port().map(on_a_node)) {
         let scheme = if cluster.authority().is_some() { "rediss" } else { "redis" };
         let purpose = "Proxy port, for programs that expect one server";
-        say(out, format_args!("{purpose}: {scheme}://127.0.0.1:{port}"));
+        say(out, format_args!("{purpose}: {scheme}://{address}"));
     }
     if let Some(port) = cluster.metrics_port() {
         say(
@@ -361,6 +395,7 @@ pub(super) fn watch(
         say(out, format_args!("[{:>8.1} s] {what}", started.elapsed().as_secs_f64()));
     };
     let mut explained = None;
+    let mut reaper = Reaper::default();
     while !ended() {
         if cluster.has_new_plan() {
             match cluster.adapt(options, ended) {
@@ -381,6 +416,7 @@ pub(super) fn watch(
             explained = Some(text);
         }
         let seen = watch::look(cluster);
+        reaper.see(cluster.nodes.iter_mut().filter_map(Node::pid).collect());
         for event in watcher.see(Instant::now(), &seen) {
             report(out, &event);
             if let Event::Ended { port, .. } = event {
@@ -424,32 +460,56 @@ pub(super) fn confirm(nodes: u16, yes: bool) -> Result<(), UpError> {
     }
 }
 
-/// Runs the command and gives the exit code; an error is one line on standard error.
-pub fn main(args: UpArgs, program: PathBuf, program_args: Vec<String>) -> std::process::ExitCode {
-    let (yes, action, is_live) = (args.yes, args.action.clone(), args.watch);
-    if is_live && !(io::stdin().is_terminal() && io::stdout().is_terminal()) {
-        eprintln!("error: --watch needs a terminal");
-        return std::process::ExitCode::FAILURE;
+/// Runs the command and gives the exit code. An error is one line on standard error.
+pub fn main(mut args: UpArgs, program: PathBuf, program_args: Vec<String>) -> ExitCode {
+    if args.watch && !(io::stdin().is_terminal() && io::stdout().is_terminal()) {
+        return fail(&"--watch needs a terminal");
     }
-    let has_dashboard = !args.no_dashboard;
-    let extras = Extras { is_live, turns_persistence_on: args.persistence, has_dashboard };
-    let has_sentinels = args.sentinel;
-    let options = args.into_options(program, program_args);
-    let outcome = match &action {
-        Some(_) if has_sentinels => Err(UpError::ActionOnSentinels),
-        None if has_sentinels => end_is_wanted().and_then(|ended| {
-            super::sentinel::run(&options, &mut io::stdout(), &|| ended.load(Ordering::Relaxed))
-        }),
-        Some(action) => act(action, &options, yes, &mut io::stdout()),
-        None => super::nodes_to_make(&options)
-            .and_then(|nodes| confirm(nodes, yes))
-            .and_then(|()| run_shown(&options, extras, &mut io::stdout())),
-    };
-    match outcome {
-        Ok(()) | Err(UpError::Interrupted) => std::process::ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("error: {error}");
-            std::process::ExitCode::FAILURE
+    if let Some(name) = args.password_from_env.take() {
+        args.password = std::env::var(&name).ok().filter(|password| !password.is_empty());
+        if args.password.is_none() {
+            return fail(&UpError::NoPasswordIn(name));
+        }
+    }
+    let options = args.clone().into_options(program, program_args);
+    match dispatch(&args, &options, &mut None) {
+        Ok(()) | Err(UpError::Interrupted) => ExitCode::SUCCESS,
+        Err(error) => fail(&error),
+    }
+}
+
+fn fail(error: &dyn Display) -> ExitCode {
+    eprintln!("error: {error}");
+    ExitCode::FAILURE
+}
+
+/// Does what the arguments ask for. `listener` receives the socket of `--listen`.
+fn dispatch(
+    args: &UpArgs,
+    options: &Options,
+    listener: &mut Option<TcpListener>,
+) -> Result<(), UpError> {
+    let out = &mut io::stdout();
+    match &args.action {
+        Some(_) if args.sentinel => Err(UpError::ActionOnSentinels),
+        Some(action) => act(action, options, args.yes, out),
+        None if args.sentinel => {
+            let ended = end_is_wanted()?;
+            super::sentinel::run(options, out, &|| ended.load(Ordering::Relaxed))
+        }
+        None => {
+            confirm(super::nodes_to_make(options)?, args.yes)?;
+            if let Some(address) = args.listen {
+                let sets_password = args.password.as_ref().is_some_and(|word| !word.is_empty());
+                *listener = Some(relay::bind(address, options, sets_password)?);
+            }
+            let extras = Extras {
+                is_live: args.watch,
+                turns_persistence_on: args.persistence,
+                has_dashboard: !args.no_dashboard,
+                listener: listener.as_ref(),
+            };
+            run_shown(options, extras, out)
         }
     }
 }

@@ -6,6 +6,8 @@
 //! has found itself again. The result is a [`RunningCluster`]: tests kill and restart its nodes,
 //! the command watches it ([`watch`]) until Ctrl-C.
 //!
+//! With `--listen`, `relay` gives the cluster one address that outlasts any node.
+//!
 //! With `--sentinel` there is no cluster: `sentinel` runs one primary with replicas and Sentinels.
 //!
 //! Deliberately not here: any knowledge of the server's insides. The nodes may be any program that
@@ -21,16 +23,19 @@ mod durable;
 pub mod form;
 mod live;
 mod login;
+mod orphans;
 mod persistence;
 pub mod plan;
 mod ports;
 pub mod process;
 mod proxy;
+mod relay;
 mod scale;
 mod sentinel;
 pub mod watch;
 
 use std::io;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -108,6 +113,32 @@ pub enum UpError {
         /// The system's error.
         source: io::Error,
     },
+    /// The address of `--listen` cannot be bound.
+    #[error("cannot listen on {address}: {source}; choose another address with --listen")]
+    Listen {
+        /// The address that was asked for.
+        address: SocketAddr,
+        /// The system's error.
+        source: io::Error,
+    },
+    /// `--listen` would open a new cluster without a password to other hosts.
+    #[error(
+        "other hosts can reach {0}, so the cluster needs a password; set one with --password-from-env or --password"
+    )]
+    NeedsPassword(SocketAddr),
+    /// `--listen` would open a resumed cluster without a password to other hosts.
+    #[error(
+        "{0} holds a cluster without a password, which --listen does not open to other hosts; run without --listen and set `requirepass`, or choose another directory with --dir"
+    )]
+    HoldsOpenCluster(PathBuf),
+    /// `--listen` has no node to relay to.
+    #[error("--listen needs a node with a proxy port, but each one's is turned off or in use")]
+    NoProxyPort,
+    /// The variable of `--password-from-env` holds no password.
+    #[error(
+        "--password-from-env: the environment variable {0} is not set, is empty or is not UTF-8"
+    )]
+    NoPasswordIn(String),
     /// The directory holds something that `up` has not made.
     #[error("{0} was not made by `up`, so it is left alone; choose another directory with --dir")]
     NotOurs(PathBuf),

@@ -23,12 +23,16 @@ impl Drop for Running {
     }
 }
 
-/// Runs the Dockerfile's HEALTHCHECK.
-fn check_health(program: &Path) -> Result<(), String> {
+/// The arguments of the Dockerfile's HEALTHCHECK.
+pub(crate) fn health_check_arguments() -> Vec<String> {
     let mut lines = include_str!("../../../../packaging/Dockerfile").lines();
     let command = lines.find_map(|line| line.strip_prefix("    CMD ")).unwrap();
     let command: Vec<String> = serde_json::from_str(command).unwrap();
-    let output = Command::new(program).args(&command[1..]).output().unwrap();
+    command[1..].to_vec()
+}
+
+fn check_health(program: &Path) -> Result<(), String> {
+    let output = Command::new(program).args(health_check_arguments()).output().unwrap();
     if output.status.success() { Ok(()) } else { Err(String::from_utf8(output.stderr).unwrap()) }
 }
 

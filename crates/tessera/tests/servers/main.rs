@@ -67,6 +67,7 @@ mod tls_files;
 mod tls_nodes;
 mod tools;
 mod up;
+mod up_listen;
 mod up_machine;
 mod users;
 mod verify;
