@@ -164,13 +164,7 @@ fn nothing_is_started_when_something_is_wrong() {
 
     let taken = TcpListener::bind(("127.0.0.1", port + 4)).expect("it was free");
     let error = up::start(&options).expect_err("a port is taken").to_string();
-    assert_eq!(
-        error,
-        format!(
-            "port {} is in use; stop what listens there or choose others with --port",
-            port + 4
-        )
-    );
+    assert_eq!(error, format!("port {} is in use", port + 4));
     drop(taken);
     let taken = TcpListener::bind(("127.0.0.1", port + 10_000)).expect("it was free");
     let error = up::start(&options).expect_err("a bus port is taken").to_string();

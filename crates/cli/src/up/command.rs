@@ -16,6 +16,7 @@ use tessera_config::quote;
 
 use super::directory::Visited;
 use super::orphans::Reaper;
+use super::plan::BUS_OFFSET;
 use super::process::{Node, shell_word};
 use super::relay::{self, Relay};
 use super::watch;
@@ -460,7 +461,8 @@ pub(super) fn confirm(nodes: u16, yes: bool) -> Result<(), UpError> {
     }
 }
 
-/// Runs the command and gives the exit code. An error is one line on standard error.
+/// Runs the command and gives the exit code. An error is one line on standard error, and advice
+/// may follow it.
 pub fn main(mut args: UpArgs, program: PathBuf, program_args: Vec<String>) -> ExitCode {
     if args.watch && !(io::stdin().is_terminal() && io::stdout().is_terminal()) {
         return fail(&"--watch needs a terminal");
@@ -472,10 +474,21 @@ pub fn main(mut args: UpArgs, program: PathBuf, program_args: Vec<String>) -> Ex
         }
     }
     let options = args.clone().into_options(program, program_args);
-    match dispatch(&args, &options, &mut None) {
-        Ok(()) | Err(UpError::Interrupted) => ExitCode::SUCCESS,
-        Err(error) => fail(&error),
-    }
+    // The listener outlives a failure, so that its port is not proposed as a free one.
+    let mut listener = None;
+    let error = match dispatch(&args, &options, &mut listener) {
+        Ok(()) | Err(UpError::Interrupted) => return ExitCode::SUCCESS,
+        Err(error) => error,
+    };
+    let UpError::PortInUse { port, bus, .. } = error else { return fail(&error) };
+    let node = if bus { port - BUS_OFFSET } else { port };
+    let typed: Vec<_> = std::env::args_os().map(|word| word.to_string_lossy().into()).collect();
+    let advice = match args.action {
+        None => super::taken::advice(&typed, node, &options, args.sentinel),
+        // A cluster that runs cannot change its ports.
+        Some(_) => None,
+    };
+    fail(&format_args!("{error}\n{}", advice.as_deref().unwrap_or("Stop what listens there.")))
 }
 
 fn fail(error: &dyn Display) -> ExitCode {

@@ -32,6 +32,7 @@ mod proxy;
 mod relay;
 mod scale;
 mod sentinel;
+mod taken;
 pub mod watch;
 
 use std::io;
@@ -98,12 +99,14 @@ pub enum UpError {
     )]
     TooManyNodes(u32, u16),
     /// Somebody listens there.
-    #[error("port {port} is in use{}; stop what listens there or choose others with --port", bus_note(*.bus))]
+    #[error("port {port} is in use{}", port_note(*.bus, *.airplay))]
     PortInUse {
         /// The port that is in use.
         port: u16,
         /// Whether it is a bus port.
         bus: bool,
+        /// Whether the AirPlay Receiver of macOS is the likely listener.
+        airplay: bool,
     },
     /// The system does not let us listen there.
     #[error("cannot listen on port {port}: {source}")]
@@ -291,8 +294,14 @@ pub enum UpError {
     Interrupted,
 }
 
-fn bus_note(bus: bool) -> &'static str {
-    if bus { " (a cluster bus port: a node's port plus 10000)" } else { "" }
+fn port_note(bus: bool, airplay: bool) -> &'static str {
+    match (bus, airplay) {
+        (true, _) => " (a cluster bus port: a node's port plus 10000)",
+        (false, true) => {
+            ", probably by AirPlay Receiver, which you can turn off in System Settings"
+        }
+        (false, false) => "",
+    }
 }
 
 fn pid_note(pid: Option<u32>) -> String {

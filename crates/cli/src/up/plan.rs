@@ -1,12 +1,11 @@
 //! The nodes of a cluster, and the part of each.
 
 use std::fmt;
-use std::io::ErrorKind;
-use std::net::{Ipv4Addr, TcpListener};
 
 use tessera_admin::plan::Layout;
 use tessera_slot::{SLOT_COUNT, Slot};
 
+use super::taken::{check_port, is_free};
 use super::{Options, UpError, ports};
 
 /// How far a node's bus port is above its port.
@@ -147,19 +146,6 @@ impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (masters, replicas) = (self.masters, self.replicas);
         write!(f, "{masters} masters with {replicas} replicas each from port {} on", self.port)
-    }
-}
-
-/// Whether the port can be listened on.
-pub(super) fn is_free(port: u16) -> bool {
-    check_port(port, false).is_ok()
-}
-
-pub(super) fn check_port(port: u16, bus: bool) -> Result<(), UpError> {
-    match TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {
-        Ok(_) => Ok(()),
-        Err(error) if error.kind() == ErrorKind::AddrInUse => Err(UpError::PortInUse { port, bus }),
-        Err(source) => Err(UpError::PortDenied { port, source }),
     }
 }
 

@@ -5,8 +5,9 @@
 
 use super::UpError;
 use super::directory::{NodeFiles, set_directive};
-use super::plan::{BUS_OFFSET, METRICS_OFFSET, is_free};
+use super::plan::{BUS_OFFSET, METRICS_OFFSET};
 use super::process::configured;
+use super::taken::is_free;
 
 /// How far above its port a node has its spare ports. Users choose round ports, so these are not.
 const SPARE_BUS_OFFSET: u16 = 13_330;

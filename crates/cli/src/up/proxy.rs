@@ -4,12 +4,12 @@
 //! whose redis.conf names none gets it as an argument, and the file stays as it is.
 
 use super::directory::NodeFiles;
-use super::plan::is_free;
 use super::process::configured;
+use super::taken::is_free;
 
 /// How far above its port a node has its proxy port: above the metrics ports, and not a round
 /// number. Users choose round ports, and a second cluster must not find its bus ports taken.
-const OFFSET: u16 = 12_650;
+pub(super) const OFFSET: u16 = 12_650;
 
 /// The directive for a node's proxy port.
 pub(super) fn directive(files: &NodeFiles) -> &'static str {

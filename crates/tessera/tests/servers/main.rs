@@ -69,6 +69,7 @@ mod tools;
 mod up;
 mod up_listen;
 mod up_machine;
+mod up_taken;
 mod users;
 mod verify;
 mod voters;

@@ -14,8 +14,8 @@ use std::path::Path;
 
 use super::{NAME, SENTINELS, SERVERS};
 use crate::up::directory::{self, LOCK, NodeFiles, marker_value, read_text, set_directive};
-use crate::up::plan::check_port;
 use crate::up::process::Node;
+use crate::up::taken::check_port;
 use crate::up::{Options, UpError};
 
 /// The file that marks the directory. It says `formed yes` once all other files are written.
@@ -73,6 +73,12 @@ impl Directory {
         }
         Ok((Directory { resumed, _lock: lock }, nodes))
     }
+}
+
+/// Whether a run with these options resumes the processes of an earlier one.
+pub(in crate::up) fn resumes(options: &Options) -> Result<bool, UpError> {
+    let found = read_marker(&directory::root_of(options)?)?;
+    Ok(found.is_some_and(|(_, is_formed)| is_formed) && !options.reset)
 }
 
 /// The first port, and whether all files were written. `None`: the directory is empty or absent.

@@ -25,6 +25,7 @@ const NAME: &str = "mymaster";
 /// The servers take the first ports, and the Sentinels those that follow.
 const SERVERS: u16 = 3;
 const SENTINELS: u16 = 3;
+pub(super) const PROCESSES: u16 = SERVERS + SENTINELS;
 
 /// How often the processes are looked at.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
