@@ -14,7 +14,6 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use rustls::ClientConfig;
 use tessera_client::{Client, ClientError, ConnectOptions, Reply};
 
@@ -146,14 +145,7 @@ fn proxy_ports(
 
 /// Raises the limit of open files if it can, and returns the number of clients that fit.
 fn make_room_for_clients() -> usize {
-    let wanted = 2 * CLIENTS_MAX + RESERVED_FILES;
-    let limit = getrlimit(Resource::Nofile);
-    if limit.current.is_some_and(|current| current < wanted) {
-        let current = Some(limit.maximum.unwrap_or(wanted).min(wanted));
-        // A refusal only means fewer clients.
-        let _ = setrlimit(Resource::Nofile, Rlimit { current, ..limit });
-    }
-    let files = getrlimit(Resource::Nofile).current.unwrap_or(wanted);
+    let files = tessera_admin::raise_descriptor_limit() as u64;
     (files.saturating_sub(RESERVED_FILES) / 2).clamp(1, CLIENTS_MAX) as usize
 }
 

@@ -4,8 +4,8 @@ use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::PathBuf;
 
-use rustix::io::{FdFlags, fcntl_setfd};
-use rustix::net::{self, AddressFamily, SocketType, sockopt};
+use socket2::{Domain, Socket, Type};
+use tessera_platform::os::IS_MACOS;
 
 use super::directory::{plan_for, root_of};
 use super::plan::{BUS_OFFSET, METRICS_OFFSET, Plan};
@@ -30,7 +30,7 @@ enum System {
     Mac,
 }
 
-const THIS_SYSTEM: System = if cfg!(target_os = "macos") { System::Mac } else { System::Linux };
+const THIS_SYSTEM: System = if IS_MACOS { System::Mac } else { System::Linux };
 
 /// Whether the port can be listened on.
 pub(super) fn is_free(port: u16) -> bool {
@@ -62,11 +62,10 @@ fn in_use(system: System, port: u16, bus: bool) -> UpError {
 
 /// Binds without listening, so that no other host can connect.
 fn bind_wildcard(port: u16) -> io::Result<()> {
-    let socket = net::socket(AddressFamily::INET, SocketType::STREAM, None)?;
-    fcntl_setfd(&socket, FdFlags::CLOEXEC)?;
+    let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
     // The closed connections of an earlier run would otherwise count as a use.
-    sockopt::set_socket_reuseaddr(&socket, true)?;
-    Ok(net::bind(&socket, &SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)))?)
+    socket.set_reuse_address(true)?;
+    socket.bind(&SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)).into())
 }
 
 /// The advice for a user whose command line `typed` has failed at a node's port. It ends with a

@@ -14,6 +14,9 @@ pub use listener::Listener;
 #[cfg(target_os = "macos")]
 pub use macos::*;
 
+/// Whether this is macOS, for advice to users and for rules of the system that no call reveals.
+pub const IS_MACOS: bool = cfg!(target_os = "macos");
+
 /// A process that has not ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ProcessState {
