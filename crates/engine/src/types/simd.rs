@@ -56,6 +56,7 @@ pub(crate) type RunPlace = (usize, usize);
 /// them lie before `register`. Gives where that ends, and the place one step before, or the one
 /// where it began. `None`: this processor cannot.
 #[inline]
+#[cfg_attr(not(target_arch = "x86_64"), expect(unused_variables))]
 pub(crate) fn pass_runs(
     runs: &[u8],
     from: RunPlace,
