@@ -1,6 +1,6 @@
 //! Certificates and private keys from files in PEM.
 
-use pkcs8::{EncryptedPrivateKeyInfo, PrivateKeyInfo};
+use pkcs8::{EncryptedPrivateKeyInfoRef, PrivateKeyInfoRef};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use x509_cert::der::{Reader, SliceReader};
@@ -99,11 +99,11 @@ pub(crate) fn private_key(
 fn decrypt(bytes: &[u8], password: Option<&[u8]>) -> Result<Vec<u8>, FileError> {
     let password = password.ok_or(FileError::NoPassword)?;
     let encrypted =
-        EncryptedPrivateKeyInfo::try_from(bytes).map_err(|_| FileError::UnknownEncryption)?;
-    let key = encrypted.encryption_algorithm.decrypt(password, encrypted.encrypted_data);
+        EncryptedPrivateKeyInfoRef::try_from(bytes).map_err(|_| FileError::UnknownEncryption)?;
+    let key = encrypted.encryption_algorithm.decrypt(password, encrypted.encrypted_data.as_bytes());
     let key = key.map_err(|_| FileError::WrongPassword)?;
     // One wrong password in 256 gives bytes that look decrypted.
-    PrivateKeyInfo::try_from(key.as_slice()).map_err(|_| FileError::WrongPassword)?;
+    PrivateKeyInfoRef::try_from(key.as_slice()).map_err(|_| FileError::WrongPassword)?;
     Ok(key)
 }
 

@@ -7,7 +7,7 @@
 //!
 //! Not here: who speaks first, and what is done with those who do not know the secret.
 
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 
 /// Random bytes that each end gives.
@@ -169,6 +169,18 @@ impl Seal {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Other releases and processors must agree. The answers are from Python's `hmac`.
+    #[test]
+    fn proofs_and_records_have_known_bytes() {
+        let hex = |bytes: &[u8]| bytes.iter().map(|it| format!("{it:02x}")).collect::<String>();
+        let keys = LinkKeys { secret: b"k", opener: [1; 32], accepter: [2; 32] };
+        let proof = "0102f547adc269b34ee2ccb4dd8e1af313f496ed1c4eecfef3074a0c40299f32";
+        assert_eq!(hex(&keys.proof(End::Opener)), proof);
+        let mut seal = keys.seal(End::Opener);
+        assert_eq!(hex(&seal.close(b"one")), "000000036f6e650543627f9ff95323746da0018fa30996");
+        assert_eq!(hex(&seal.close(b"two")), "0000000374776f74136d8ff4c34165e15ec5840180d0b8");
+    }
 
     #[test]
     fn a_record_cannot_claim_much_memory() {

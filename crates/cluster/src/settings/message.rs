@@ -6,9 +6,8 @@
 //! packets leave an unchanged message out. A replayed message is as harmless as a late one.
 
 use super::document::{Change, Revision, Update};
-use aes_siv::KeyInit;
 use aes_siv::siv::Aes128Siv;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use serde::{Deserialize, Serialize};
 use sha2::Sha256;
 use tessera_slot::NodeId;
@@ -46,8 +45,7 @@ impl std::fmt::Debug for SettingsKey {
 impl SettingsKey {
     /// The key for a `cluster-bus-secret`.
     pub fn derive(secret: &[u8]) -> SettingsKey {
-        let code =
-            <Hmac<Sha256> as Mac>::new_from_slice(secret).expect("a key may have any length");
+        let code = Hmac::<Sha256>::new_from_slice(secret).expect("a key may have any length");
         SettingsKey(code.chain_update(b"key of shared settings").finalize().into_bytes().into())
     }
 
@@ -60,5 +58,27 @@ impl SettingsKey {
     /// `None`: the sender has another secret.
     pub(super) fn decrypt(&self, from: NodeId, to: NodeId, bytes: &[u8]) -> Option<Vec<u8>> {
         Aes128Siv::new(&self.0.into()).decrypt([from.0, to.0], bytes).ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use sha2::Digest;
+
+    use super::*;
+
+    /// Other releases and processors must agree. The answers are from Python's `cryptography`.
+    #[test]
+    fn encrypted_messages_have_known_bytes() {
+        let hex = |bytes: &[u8]| bytes.iter().map(|it| format!("{it:02x}")).collect::<String>();
+        let key = SettingsKey::derive(b"secret");
+        let (from, to) = (NodeId([1; 20]), NodeId([2; 20]));
+        let short = key.encrypt(from, to, b"short");
+        assert_eq!(hex(&short), "14b18bbf336b52095d1fbe6de1d30ae105e3744637");
+        // The processor encrypts the blocks of a long message in parallel.
+        let long = key.encrypt(from, to, &[b'x'; 5000]);
+        let digest = "53350786ef7c86f66aafd0046aca0c012ac138a149df685b88d3f148800604ec";
+        assert_eq!(hex(&Sha256::digest(&long)), digest);
+        assert_eq!(key.decrypt(from, to, &long), Some(vec![b'x'; 5000]));
     }
 }

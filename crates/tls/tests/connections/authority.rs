@@ -1,9 +1,8 @@
 //! An authority, and files in memory.
 
-use pkcs8::der::asn1::{BitString, UtcTime};
-use pkcs8::der::{Decode, Encode, pem};
+use pkcs8::der::asn1::OctetStringRef;
+use pkcs8::der::{Encode as _, pem};
 use pkcs8::pkcs5::{EncryptionScheme, pbes2};
-use pkcs8::spki::{AlgorithmIdentifierOwned, SubjectPublicKeyInfoOwned};
 use pkcs8::{EncryptedPrivateKeyInfo, LineEnding};
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, PublicKeyData,
@@ -16,8 +15,11 @@ use std::str::FromStr;
 use std::time::Duration;
 use tessera_tls::Files;
 use x509_cert::certificate::{CertificateInner, Rfc5280, TbsCertificateInner, Version};
+use x509_cert::der::asn1::{BitString, UtcTime};
+use x509_cert::der::{Decode, Encode};
 use x509_cert::name::Name;
 use x509_cert::serial_number::SerialNumber;
+use x509_cert::spki::{AlgorithmIdentifierOwned, SubjectPublicKeyInfoOwned};
 use x509_cert::time::{Time, Validity};
 
 /// Files by their paths.
@@ -149,11 +151,11 @@ impl Authority {
         let path = format!("{name}.key");
         let text = String::from_utf8(files.remove(&path).expect("it is there")).expect("text");
         let key = KeyPair::from_pem(&text).expect("a key").serialize_der();
-        let scheme = pbes2::Parameters::pbkdf2_sha256_aes256cbc(2048, &[5; 8], &[6; 16]);
+        let scheme = pbes2::Parameters::generate_pbkdf2_sha256_aes256cbc(2048, &[5; 8], [6; 16]);
         let scheme = EncryptionScheme::from(scheme.expect("good numbers"));
         let data = scheme.encrypt(password, &key).expect("encrypted");
-        let locked =
-            EncryptedPrivateKeyInfo { encryption_algorithm: scheme, encrypted_data: &data };
+        let encrypted_data = OctetStringRef::new(&data).expect("it is short");
+        let locked = EncryptedPrivateKeyInfo { encryption_algorithm: scheme, encrypted_data };
         let bytes = locked.to_der().expect("it has a form");
         let text = pem::encode_string("ENCRYPTED PRIVATE KEY", LineEnding::LF, &bytes);
         files.insert(&path, text.expect("it has a form"));
