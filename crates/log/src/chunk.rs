@@ -4,10 +4,12 @@
 
 use std::cell::UnsafeCell;
 use std::ops::Range;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use tessera_collections::SharedBytes;
 use tessera_collections::table::prefetch;
+
+use crate::sync::{Accesses, AtomicUsize};
 
 /// The distances from an append at which the space is prefetched, in bytes. A chunk is out of the
 /// cache when it is reused, and the end of an append waits for all stores.
@@ -19,6 +21,7 @@ pub(crate) struct Chunk {
     /// The bytes that it has when it is full. The log's end orders a change of it.
     len: AtomicUsize,
     bytes: Bytes,
+    accesses: Accesses,
 }
 
 enum Bytes {
@@ -39,7 +42,7 @@ impl Chunk {
             Box::into_raw(vec![0u8; capacity].into_boxed_slice()) as *mut [UnsafeCell<u8>];
         // SAFETY: `UnsafeCell<u8>` has the layout of `u8`, and the box was just released.
         let bytes = Bytes::Space(unsafe { Box::from_raw(bytes) });
-        Chunk { start, len: AtomicUsize::new(capacity), bytes }
+        Chunk { start, len: AtomicUsize::new(capacity), bytes, accesses: Accesses::new() }
     }
 
     /// A full chunk: this range of a buffer is the log from `start` on.
@@ -48,6 +51,7 @@ impl Chunk {
             start,
             len: AtomicUsize::new(range.len()),
             bytes: Bytes::Shared(owner, range, false.into()),
+            accesses: Accesses::new(),
         }
     }
 
@@ -103,6 +107,7 @@ impl Chunk {
         let at = (offsets.start - self.start) as usize..(offsets.end - self.start) as usize;
         match &self.bytes {
             Bytes::Space(space) => {
+                self.accesses.note_read(offsets);
                 let cells = &space[at];
                 // SAFETY: the cells are initialised, and nobody writes to them again before
                 // `reuse`, which needs the chunk for itself.
@@ -120,6 +125,7 @@ impl Chunk {
     #[allow(clippy::mut_from_ref, reason = "each writer has its own part")]
     pub(crate) unsafe fn space(&self, at: u64, len: usize) -> &mut [u8] {
         let Bytes::Space(space) = &self.bytes else { unreachable!("a shared chunk is full") };
+        self.accesses.note_write(at, len);
         let first = UnsafeCell::raw_get(space[(at - self.start) as usize..][..len].as_ptr());
         for distance in AHEAD {
             prefetch(first.wrapping_add(len + distance));

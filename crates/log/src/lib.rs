@@ -28,7 +28,11 @@ mod log;
 mod omission;
 mod reader;
 mod spill;
+#[cfg_attr(test, path = "tests/sync.rs")]
+mod sync;
 mod tail;
+#[cfg(test)]
+mod tests;
 
 pub use append::{Appender, encode_command};
 pub use identity::{CannotServe, Identity, ParseReplIdError, ReplId, SecondId};

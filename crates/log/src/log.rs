@@ -4,7 +4,6 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use parking_lot::{Mutex, MutexGuard};
 use tessera_collections::SharedBytes;
 use tessera_slot::Offset;
 
@@ -14,6 +13,7 @@ use crate::inner::{CHUNK, Inner};
 use crate::omission::is_for_nodes;
 use crate::reader::Reader;
 use crate::spill::Waker;
+use crate::sync::{Mutex, MutexGuard};
 use crate::tail::Tail;
 
 /// The state that readers and appenders share.

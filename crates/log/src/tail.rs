@@ -6,24 +6,20 @@
 //!
 //! An append that needs more than that takes the log's mutex and closes the end for its time. It
 //! may need a new chunk or a SELECT. The version then tells other writers to look again.
+//!
+//! The model in `tests/mod.rs` checks the orderings with loom.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{AcqRel, Acquire, Relaxed, Release};
-use std::sync::atomic::{AtomicU64, AtomicUsize, fence};
 
 use crossbeam_utils::CachePadded;
-use parking_lot::{Mutex, MutexGuard};
 
 use crate::chunk::Chunk;
 use crate::inner::Inner;
+use crate::sync::{AtomicU64, Mutex, MutexGuard, SHARDS, WRITERS, fence, thread_local};
 
-/// The number of shards. Further threads share them.
-const SHARDS: usize = 64;
 /// The bit of the end that says that nobody may reserve.
 const CLOSED: u64 = 1 << 63;
-
-/// The threads of the process that have appended to any log.
-static WRITERS: AtomicUsize = AtomicUsize::new(0);
 
 thread_local! {
     static SHARD: usize = WRITERS.fetch_add(1, Relaxed) % SHARDS;
