@@ -2,8 +2,8 @@
 
 use crate::{metadata, none, root};
 
-/// This one builds an earlier release, so it is run by hand (CONTRIBUTING.md).
-const OUTSIDE_CI: &str = "upgrade";
+/// These need an earlier release or a build for Arm, so they are run by hand (CONTRIBUTING.md).
+const OUTSIDE_CI: [&str; 2] = ["upgrade", "architectures"];
 
 #[test]
 fn the_full_tier_runs_the_programs_that_the_quick_tier_leaves_out() {
@@ -17,7 +17,7 @@ fn the_full_tier_runs_the_programs_that_the_quick_tier_leaves_out() {
         let name = target["name"].as_str().expect("names are text");
         let is_quick = target["test"] == true;
         let is_full = script.contains(&format!("--test {name}\n"));
-        if is_quick == is_full && name != OUTSIDE_CI {
+        if is_quick == is_full && !OUTSIDE_CI.contains(&name) {
             complaints.push(format!("{} is in both tiers or in neither", target["src_path"]));
         }
     }
