@@ -1,6 +1,6 @@
 //! The calls and files that have no portable form. `linux` and `macos` offer the same items.
 //!
-//! What a system lacks is `None`, or an error of the kind `Unsupported`.
+//! A missing feature gives `None`, or an error of the kind `Unsupported`.
 
 #[cfg(target_os = "linux")]
 mod linux;
