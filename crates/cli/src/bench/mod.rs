@@ -78,6 +78,7 @@ pub fn main_as(name: &str, args: Vec<OsString>, version: &str) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
+    tessera_admin::raise_descriptor_limit();
     match run(wanted) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
