@@ -350,9 +350,12 @@ fn greet(
         say(out, format_args!("{warning}"));
     }
     say(out, format_args!("Connect with: {}", client_for(cluster)));
-    let on_a_node = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-    let relayed = relay.map(|relay| relay.address);
-    if let Some(address) = relayed.or_else(|| cluster.proxy_port().map(on_a_node)) {
+    let on_loopback = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+    let relayed = relay.map(|relay| match relay.address {
+        address if address.ip() == Ipv4Addr::UNSPECIFIED => on_loopback(address.port()),
+        address => address,
+    });
+    if let Some(address) = relayed.or_else(|| cluster.proxy_port().map(on_loopback)) {
         let scheme = if cluster.authority().is_some() { "rediss" } else { "redis" };
         let purpose = "Proxy port, for programs that expect one server";
         say(out, format_args!("{purpose}: {scheme}://{address}"));

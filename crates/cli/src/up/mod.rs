@@ -596,7 +596,7 @@ impl RunningCluster {
     pub(crate) fn unsaved_keys(&mut self) -> Option<i64> {
         let mut keys = None;
         for node in &mut self.nodes {
-            if !node.is_replica() && !node.keeps_data() {
+            if !node.is_replica() && node.is_in_memory_only() {
                 keys = Some(keys.unwrap_or(0) + node.key_count());
             }
         }

@@ -396,14 +396,13 @@ impl Node {
         Ok(self.field(&["INFO", "persistence"], "aof_enabled")? == "1")
     }
 
-    /// Whether its data is on disk when it ends: in an append-only file, or in a snapshot.
-    pub(crate) fn keeps_data(&mut self) -> bool {
-        let is_rule = |reply: &Reply| matches!(reply, Reply::Bulk(rules) if !rules.is_empty());
-        self.has_append_only_file().unwrap_or(false)
-            || matches!(
-                self.ask(&["CONFIG", "GET", "save"]),
-                Ok(Reply::Array(pair)) if pair.get(1).is_some_and(is_rule)
-            )
+    /// Whether it says that it has neither an append-only file nor snapshots.
+    pub(crate) fn is_in_memory_only(&mut self) -> bool {
+        let has_no_rules = |reply: Reply| {
+            reply.field("save").and_then(Reply::text).is_some_and(|rules| rules.is_empty())
+        };
+        matches!(self.has_append_only_file(), Ok(false))
+            && self.ask(&["CONFIG", "GET", "save"]).is_ok_and(has_no_rules)
     }
 
     /// How many keys it holds; 0 if it does not reply.

@@ -658,7 +658,8 @@ fn a_cluster_that_has_lost_a_shard_says_that_it_is_down() {
         Err(_) => Ok(()),
     });
     up.signal(Signal::TERM);
-    up.await_end();
+    let text = up.await_end();
+    assert!(!text.contains("Lost keys"), "the dead node has its files: {text}");
 }
 
 #[test]
