@@ -30,7 +30,8 @@ bitflags::bitflags! {
         const OUT = 0x4;
         /// The connection has failed. This is always reported.
         const ERR = 0x8;
-        /// The connection is closed in both directions. This is always reported.
+        /// The connection is closed in both directions. epoll always reports this, and kqueue only
+        /// while `OUT` is wanted. Otherwise the next read finds the end.
         const HUP = 0x10;
         /// The peer sends no more, although its last bytes may be unread.
         const RDHUP = 0x2000;
