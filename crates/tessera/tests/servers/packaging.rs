@@ -224,7 +224,10 @@ fn the_debian_package_has_what_it_names() {
     let named: Vec<&str> = named.collect();
     assert!(named.len() > 5, "{named:?}");
     for path in named {
-        assert!(folder.join(path).exists(), "{path}");
+        // The pattern also matches the libraries' licenses, which scripts/release writes.
+        for path in ["MIT", "APACHE"].map(|license| path.replace('*', license)) {
+            assert!(folder.join(&path).exists(), "{path}");
+        }
     }
     for script in ["postinst", "prerm", "postrm"] {
         let path = root().join("packaging/debian").join(script);
