@@ -47,7 +47,7 @@ impl IoThread {
         Ok(())
     }
 
-    /// Has epoll tell of connections that arrive, or not.
+    /// Has the poller tell of connections that arrive, or not.
     pub(super) fn watch_listeners(&self, flags: EventFlags) {
         for (at, listener) in self.accepting.listeners.iter().enumerate() {
             let token = LISTENER + at as u64;

@@ -73,7 +73,7 @@ pub(crate) struct Conn {
     pub(super) counted_commands: u64,
     /// Epoll is to tell when the socket can be written to.
     pub(crate) wants_write: bool,
-    /// The input has ended while a reply is on its way, so epoll does not watch it.
+    /// The input has ended while a reply is on its way, so the poller does not watch it.
     pub(super) ignores_input: bool,
     /// Among the connections that the iteration flushes.
     pub(crate) dirty: bool,
@@ -140,12 +140,12 @@ impl Conn {
         }
     }
 
-    /// The descriptor, for epoll.
+    /// The descriptor, for the poller.
     pub(crate) fn descriptor(&self) -> &Pollable<OwnedFd> {
         self.socket.descriptor()
     }
 
-    /// The events that epoll is to report.
+    /// The events that the poller is to report.
     pub(super) fn wanted_events(&self) -> EventFlags {
         let mut flags = EventFlags::empty();
         flags.set(EventFlags::IN, !self.ignores_input && self.state != State::Throttled);

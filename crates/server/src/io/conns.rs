@@ -15,12 +15,12 @@ impl ConnId {
     pub(super) const FIRST: ConnId = ConnId(0);
     pub(super) const LAST: ConnId = ConnId(usize::MAX);
 
-    /// As epoll tells it.
+    /// As the poller tells it.
     pub(super) fn from_token(token: u64) -> ConnId {
         ConnId(token as usize)
     }
 
-    /// The token that epoll reports for this connection.
+    /// The token that the poller reports for this connection.
     pub(super) fn token(self) -> u64 {
         self.0 as u64
     }

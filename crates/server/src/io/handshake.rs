@@ -4,7 +4,7 @@
 //! A step of a handshake costs up to a millisecond of the processor, and everybody who reaches the
 //! port can ask for it. So a loop iteration makes few (`max-new-tls-connections-per-cycle`), and
 //! the thread's other clients are served in between. Those that wait come in the order in which
-//! epoll tells of them.
+//! the poller tells of them.
 //!
 //! Not here: the handshake itself (`tessera-tls`), and when one has taken too long (`timers.rs`).
 

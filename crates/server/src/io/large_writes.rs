@@ -2,8 +2,8 @@
 //!
 //! Input buffers count toward the limit. If all large writes were read at once, they would take the
 //! place of all keys. Only a few are therefore read at a time, and none while eviction is behind.
-//! The others stay in their sockets, which epoll reports again. A write does not wait while there
-//! is free memory for it, nor for writes that are much larger or that arrive slowly.
+//! The others stay in their sockets, which the poller reports again. A write does not wait while
+//! there is free memory for it, nor for writes that are much larger or that arrive slowly.
 
 use super::conn::{Conn, State};
 use super::conns::ConnId;

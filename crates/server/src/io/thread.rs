@@ -1,4 +1,4 @@
-//! The epoll loop of an I/O thread.
+//! The event loop of an I/O thread.
 
 use super::accepting::Accepting;
 use super::batch::Batch;
@@ -28,7 +28,7 @@ use tessera_engine::{ClientInfo, Limits, Mail, Park, Session, client_memory_limi
 use tessera_platform::poll::{EventFlags, Events, Poller};
 use tessera_slot::Millis;
 
-/// Events taken from epoll at a time.
+/// Events taken from the poller at a time.
 pub(super) const EVENTS: usize = 256;
 /// This many times 256 KiB of output is made in a loop iteration, 16 MiB, for the clients that ask
 /// for so much. Without the limit replies that are not read would cost the thread's other clients
@@ -241,7 +241,8 @@ impl IoThread {
         before_closing();
     }
 
-    /// Waits until something is to be done, and does it. `events` is room for what epoll tells.
+    /// Waits until something is to be done, and does it. `events` is room for what the poller
+    /// tells.
     pub(super) fn step(&mut self, events: &mut Events) -> rustix::io::Result<()> {
         let wait = if self.long.depth > 0 { 0 } else { self.wait_ms() };
         match self.poller.wait(events, Duration::from_millis(wait)) {
@@ -428,7 +429,8 @@ impl IoThread {
 
     fn on_input(&mut self, index: ConnId) {
         let Some(conn) = self.conns.get_mut(index) else { return };
-        // Without this limit the queue would grow without bound. epoll reports unread bytes again.
+        // Without this limit the queue would grow without bound. The poller reports unread bytes
+        // again.
         let is_large = conn.has_large_request();
         if matches!(conn.state, State::Resting | State::Throttled)
             || is_large && self.budget.read == 0
@@ -519,7 +521,7 @@ impl IoThread {
         }
     }
 
-    /// Tells epoll what a connection waits for.
+    /// Tells the poller what a connection waits for.
     pub(super) fn watch(&mut self, index: ConnId) {
         let Some(conn) = self.conns.get_mut(index) else { return };
         let token = index.token();
@@ -693,10 +695,10 @@ impl IoThread {
         self.close(index);
     }
 
-    /// Closes a connection. Its descriptor leaves epoll by being closed. Another thread may still
-    /// be sending a replica's stream: until it lets go of its copy of the descriptor, an event of
-    /// this socket may find the next connection with this index, which then reads and finds
-    /// nothing.
+    /// Closes a connection. Its descriptor leaves the poller by being closed. Another thread may
+    /// still be sending a replica's stream: until it lets go of its copy of the descriptor, an
+    /// event of this socket may find the next connection with this index, which then reads and
+    /// finds nothing.
     pub(super) fn close(&mut self, index: ConnId) {
         drop(self.forget(index));
     }

@@ -23,7 +23,7 @@ const BEFORE_HANDSHAKE: u64 = 120_000;
 pub(super) const PARKED_WAIT: u64 = 100;
 
 impl IoThread {
-    /// How long epoll may wait, in milliseconds.
+    /// How long the poller may wait, in milliseconds.
     pub(super) fn wait_ms(&mut self) -> u64 {
         if self.is_idle_admin() {
             return ADMIN_WAIT;

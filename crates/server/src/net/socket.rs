@@ -278,7 +278,7 @@ thread_local! {
 }
 
 /// As [`ClientSocket::receive`]. All that a session has decrypted goes into `buffer`, whatever room
-/// there was: epoll tells of the socket's bytes only.
+/// there was: the poller tells of the socket's bytes only.
 fn receive_encrypted(
     socket: &PlainSocket,
     session: &mut Session,
