@@ -4,7 +4,7 @@ use tessera_slot::Millis;
 
 use crate::encoder::{Encode, Encoder, Options};
 use crate::format::{ValueType, Version, opcode};
-use crate::strings::{put_length, put_string};
+use crate::strings::{Compression, put_length, put_string};
 
 /// Eviction's knowledge about a key. It is stored so that it survives a restart.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -77,7 +77,9 @@ pub fn encode_head(
         None => {}
     }
     out.push(value_type.to_byte());
-    put_string(out, key, options.compression);
+    // Short keys seldom get shorter, and trying takes a fifth of the time of saving small values.
+    let compression = if key.len() > 64 { options.compression } else { Compression::Off };
+    put_string(out, key, compression);
 }
 
 /// Appends an auxiliary field, which may stand between two entries.
