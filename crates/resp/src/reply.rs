@@ -211,7 +211,7 @@ impl Reply {
 
 #[inline]
 fn header(buf: &mut Vec<u8>, kind: u8, number: i64) {
-    // Lengths and small integers: two digits at the most, without a detour.
+    // Lengths and small integers: without a detour.
     if (0..100).contains(&number) {
         let (tens, ones) = (number as u8 / 10, number as u8 % 10);
         if tens == 0 {
@@ -220,6 +220,10 @@ fn header(buf: &mut Vec<u8>, kind: u8, number: i64) {
             buf.extend_from_slice(&[kind, b'0' + tens, b'0' + ones, b'\r', b'\n']);
         }
         return;
+    }
+    if (100..1000).contains(&number) {
+        let digit = |unit: u16| b'0' + (number as u16 / unit % 10) as u8;
+        return buf.extend_from_slice(&[kind, digit(100), digit(10), digit(1), b'\r', b'\n']);
     }
     buf.push(kind);
     buf.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
