@@ -43,26 +43,15 @@ impl Link {
     /// score stays as it is.
     #[inline]
     pub(super) unsafe fn to(member: &Member) -> Link {
-        Link::NONE.at(member.pointer(), member.score())
-    }
-
-    /// The link to the same member as it will be with another score.
-    ///
-    /// # Safety
-    /// As for [`Link::to`], from the moment on when the score is set.
-    pub(super) unsafe fn with_score(self, score: f64) -> Link {
-        self.at(self.pointer(), score)
-    }
-
-    #[inline]
-    fn at(self, member: NonNull<u8>, score: f64) -> Link {
-        let (prefix, address) = (prefix(score), member.as_ptr() as usize as u64);
+        let prefix = prefix(member.score());
+        let address = member.pointer().as_ptr() as usize as u64;
         assert!(address >> ADDRESS_BITS == 0, "an address of 48 bits");
         Link { high: (prefix >> LOW_BITS) as u32, word: prefix << ADDRESS_BITS | address }
     }
 
+    /// The part of the score that it holds. Links with different parts are in that order.
     #[inline]
-    fn prefix(self) -> u64 {
+    pub(super) fn prefix(self) -> u64 {
         u64::from(self.high) << LOW_BITS | self.word >> ADDRESS_BITS
     }
 
@@ -107,19 +96,15 @@ impl Link {
     /// The order of the set: by score, then by text.
     #[inline]
     pub(super) fn compare(self, other: Link) -> Ordering {
-        self.prefix().cmp(&other.prefix()).then_with(|| self.compare_closely(other, other.score()))
+        self.prefix().cmp(&other.prefix()).then_with(|| self.compare_closely(other))
     }
 
-    /// As [`Link::compare`] where the other member's score is about to become `score`.
-    pub(super) fn compare_to(self, other: Link, score: f64) -> Ordering {
-        self.compare_score(score).then_with(|| self.text().cmp(other.text()))
-    }
-
-    fn compare_closely(self, other: Link, score: f64) -> Ordering {
+    fn compare_closely(self, other: Link) -> Ordering {
         if self.is_same(other) {
             return Ordering::Equal;
         }
-        ordered(self.score()).cmp(&ordered(score)).then_with(|| self.text().cmp(other.text()))
+        let by_score = ordered(self.score()).cmp(&ordered(other.score()));
+        by_score.then_with(|| self.text().cmp(other.text()))
     }
 }
 
@@ -155,6 +140,5 @@ mod tests {
         assert_eq!(a.compare(b), Ordering::Greater);
         assert_eq!(a.compare_score(1.0), Ordering::Greater);
         assert_eq!(a.compare(a), Ordering::Equal);
-        assert_eq!(b.compare_to(a, 1.0), Ordering::Greater);
     }
 }

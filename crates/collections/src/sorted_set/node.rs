@@ -2,6 +2,7 @@
 
 use super::link::Link;
 use crate::defrag::Defrag;
+use crate::table::prefetch_whole;
 
 /// Links in a leaf: a node is then one kilobyte, a size class of its own.
 pub(super) const LEAF: usize = 83;
@@ -76,10 +77,6 @@ impl Leaf {
         self.links.copy_within(at + count..len, at);
         self.len -= count as u32;
     }
-
-    pub(super) fn replace(&mut self, at: usize, link: Link) {
-        self.links[at] = link;
-    }
 }
 
 impl Inner {
@@ -124,6 +121,13 @@ impl Inner {
     #[inline]
     pub(super) fn child(&self, at: usize) -> &Node {
         self.children[at].as_ref().expect("a child below len")
+    }
+
+    /// Prefetches a child that is about to be searched. The steps of a binary search would each
+    /// wait for a cache line of their own.
+    #[inline]
+    pub(super) fn prefetch_child(&self, at: usize) {
+        prefetch_whole(self.child(at));
     }
 
     #[inline]

@@ -71,19 +71,11 @@ impl Ordered {
                 set.tree().set_score(&member, hash, old)
             });
         }
-        // SAFETY: the old link leaves the tree before the score changes; the new one is compared
-        // only afterwards, but for `try_replace`, which is given the new score.
-        let (old, new) = unsafe {
-            let old = Link::to(&found);
-            (old, old.with_score(score))
-        };
-        if self.tree.try_replace(old, new, score) {
-            found.set_score(score);
-            return;
-        }
-        self.tree.remove(old);
+        // SAFETY: the old link leaves the tree before the score changes.
+        self.tree.remove(unsafe { Link::to(&found) });
         found.set_score(score);
-        self.tree.insert(new);
+        // SAFETY: as in `insert`.
+        self.tree.insert(unsafe { Link::to(&found) });
     }
 
     /// Removes a member; gives its score.

@@ -66,6 +66,7 @@ impl Tree {
                 Node::Inner(inner) => {
                     let at = inner.firsts().partition_point(|&link| before(link));
                     let Some(at) = at.checked_sub(1) else { return rank };
+                    inner.prefetch_child(at);
                     rank += sum(&inner.counts()[..at]);
                     node = inner.child(at);
                 }
@@ -73,9 +74,20 @@ impl Tree {
         }
     }
 
-    /// How many links stand before this one.
+    /// How many links stand before one that is there.
     pub(super) fn rank(&self, link: Link) -> usize {
-        self.partition(|other| other.compare(link) == Ordering::Less)
+        let (mut node, mut rank) = (&*self.root, 0);
+        loop {
+            match node {
+                Node::Leaf(leaf) => return rank + place(leaf.links(), link),
+                Node::Inner(inner) => {
+                    let at = choose(inner.firsts(), link);
+                    inner.prefetch_child(at);
+                    rank += sum(&inner.counts()[..at]);
+                    node = inner.child(at);
+                }
+            }
+        }
     }
 
     /// The leaf in which the link of this rank stands, and where; the rank is below the length.
@@ -104,6 +116,7 @@ impl Tree {
                 }
                 Node::Inner(inner) => {
                     let mut at = choose(inner.firsts(), link);
+                    inner.prefetch_child(at);
                     if inner.child(at).is_full() {
                         at_end &= at + 1 == inner.len() && is_behind(inner.child(at), link);
                         *nodes += usize::from(inner.make_room(at, at_end));
@@ -140,6 +153,7 @@ impl Tree {
                 }
                 Node::Inner(inner) => {
                     let mut at = choose(inner.firsts(), link);
+                    inner.prefetch_child(at);
                     if inner.child(at).is_small() {
                         *nodes -= usize::from(inner.fill(at));
                         at = choose(inner.firsts(), link);
@@ -231,33 +245,6 @@ impl Tree {
         }
     }
 
-    /// Puts the link with its member's next score in the place of the one with the present score,
-    /// if it stays between its neighbours in the leaf. Whether it does.
-    pub(super) fn try_replace(&mut self, old: Link, new: Link, score: f64) -> bool {
-        let mut node = &mut *self.root;
-        loop {
-            match node {
-                Node::Leaf(leaf) => {
-                    let links = leaf.links();
-                    let at = place(links, old);
-                    // The first or last link of a leaf could leave it.
-                    let stays = at > 0
-                        && at + 1 < links.len()
-                        && links[at - 1].compare_to(old, score).is_lt()
-                        && links[at + 1].compare_to(old, score).is_gt();
-                    if stays {
-                        leaf.replace(at, new);
-                    }
-                    return stays;
-                }
-                Node::Inner(inner) => {
-                    let at = choose(inner.firsts(), old);
-                    node = inner.child_mut(at);
-                }
-            }
-        }
-    }
-
     /// As [`Node::defrag`]. `left` may exceed the length.
     pub(super) fn defrag(
         &mut self,
@@ -320,9 +307,11 @@ fn is_behind(node: &Node, link: Link) -> bool {
     }
 }
 
-/// The position of a link in its leaf.
+/// The position of a link in its leaf. Among equal scores it is found by its address, because
+/// comparing would read each member.
+#[inline]
 fn place(links: &[Link], link: Link) -> usize {
-    let at = links.partition_point(|other| other.compare(link).is_lt());
-    assert!(links.get(at).is_some_and(|found| found.is_same(link)), "the link is in the tree");
-    at
+    let first = links.partition_point(|other| other.prefix() < link.prefix());
+    let among_equals = links[first..].iter().position(|other| other.is_same(link));
+    first + among_equals.expect("the link is in the tree")
 }
