@@ -1,8 +1,9 @@
 //! The hash: fields with values, some of which may expire.
 //!
-//! Few short fields are a listpack of names and values by turns. More, or longer ones, or fields
-//! that expire, are a table of fields with their values (`field.rs`, `fields.rs`). A table never
-//! becomes a listpack again, as in Redis.
+//! Few short fields are a listpack of names and values by turns, or of the values alone if many
+//! hashes have the same names (`shared.rs`). More, or longer ones, or fields that expire, are a
+//! table of fields with their values (`field.rs`, `fields.rs`). A table never becomes a listpack
+//! again, as in Redis.
 //!
 //! A field whose time has come stays until it is removed ([`Hash::retire`], [`Hash::sweep`]). The
 //! caller that removes it must tell replicas. Until then it counts in [`Hash::len`], and nothing
@@ -11,7 +12,9 @@
 
 mod field;
 mod fields;
+mod names;
 mod random;
+mod shared;
 
 use crate::capture::{OldParts, Part, Remains};
 use crate::collection::{AGING, Collection, Kind};
@@ -19,6 +22,8 @@ use crate::defrag::{Cursor, Defrag};
 use crate::hasher::HashCode;
 use crate::listpack::{Corrupt, Digits, Element, Listpack, Position, canonical_integer};
 pub use fields::Fields;
+use shared::Shared;
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::ptr::NonNull;
 
@@ -33,6 +38,8 @@ pub struct HashLimits {
 
 /// Bytes of a name and its value in a listpack beside their texts, at most.
 const PAIR_OVERHEAD: usize = 32;
+/// More than the bytes that shared names would take in a listpack.
+const NAMES_ROOM: usize = 2048;
 
 /// When a field that is set expires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -93,6 +100,8 @@ pub enum Changed {
 pub enum Hash {
     /// Few short fields: names and values by turns.
     Packed(Listpack),
+    /// The same, with names that other hashes have too.
+    Shared(Shared),
     /// Many, or long ones, or such that expire.
     Table(Box<Fields>),
 }
@@ -100,6 +109,7 @@ pub enum Hash {
 /// The numbers of the forms in an entry.
 const PACKED: u8 = 0;
 const TABLE: u8 = 1;
+const SHARED: u8 = 2;
 
 impl Default for Hash {
     fn default() -> Hash {
@@ -113,21 +123,50 @@ impl Hash {
         Hash::Packed(Listpack::new())
     }
 
+    /// A hash of these names and values, if many hashes have these names and the fields are short.
+    /// That is faster than setting them one by one.
+    pub fn with_shared_names<'a>(
+        fields: impl ExactSizeIterator<Item = (&'a [u8], &'a [u8])> + Clone,
+        limits: HashLimits,
+    ) -> Option<Hash> {
+        let is_short = |(name, value): (&[u8], &[u8])| name.len().max(value.len()) <= limits.value;
+        if fields.len() > limits.entries || !fields.clone().all(is_short) {
+            return None;
+        }
+        Hash::try_share(fields.map(|(name, value)| (Element::Bytes(name), Element::Bytes(value))))
+    }
+
+    fn try_share<'a>(
+        fields: impl Iterator<Item = (Element<'a>, Element<'a>)> + Clone,
+    ) -> Option<Hash> {
+        Shared::of(fields).filter(|shared| shared.0.has_room(NAMES_ROOM)).map(Hash::Shared)
+    }
+
     /// Takes names and values by turns in.
     ///
     /// # Errors
     /// [`Corrupt`] if a value is missing, or a name is there twice.
     pub fn from_listpack(listpack: Listpack, limits: HashLimits) -> Result<Hash, Corrupt> {
         let len = listpack.len();
+        let is_small = len / 2 <= limits.entries;
         // Numbers are looked for as numbers.
         let is_ours = listpack.iter().all(|element| match element {
             Element::Integer(_) => true,
             Element::Bytes(text) => canonical_integer(text).is_none(),
         });
-        if !len.is_multiple_of(2) || has_doubles(&listpack, is_ours) {
+        if !len.is_multiple_of(2) {
             return Err(Corrupt);
         }
-        let is_small = len / 2 <= limits.entries;
+        let fields = || pairs(&listpack).map(|field| (field.name, field.value));
+        if is_small
+            && is_ours
+            && let Some(hash) = Hash::try_share(fields())
+        {
+            return Ok(hash);
+        }
+        if has_doubles(&listpack, is_ours) {
+            return Err(Corrupt);
+        }
         let mut hash = Hash::Packed(listpack);
         if !is_small || !is_ours {
             hash.unpack();
@@ -136,9 +175,10 @@ impl Hash {
     }
 
     /// The listpack, if the hash is one: names and values by turns, as RDB files have it.
-    pub fn as_listpack(&self) -> Option<&Listpack> {
+    pub fn as_listpack(&self) -> Option<Cow<'_, Listpack>> {
         match self {
-            Hash::Packed(listpack) => Some(listpack),
+            Hash::Packed(listpack) => Some(Cow::Borrowed(listpack)),
+            Hash::Shared(shared) => Some(Cow::Owned(shared.to_listpack())),
             Hash::Table(_) => None,
         }
     }
@@ -160,6 +200,7 @@ impl Hash {
     pub fn live_len(&self, as_of: u64) -> usize {
         match self {
             Hash::Packed(listpack) => listpack.len() / 2,
+            Hash::Shared(shared) => shared.len(),
             Hash::Table(fields) => fields.live_len(as_of),
         }
     }
@@ -169,6 +210,7 @@ impl Hash {
     pub fn get(&self, name: &[u8], as_of: u64) -> Option<Element<'_>> {
         match self {
             Hash::Packed(listpack) => find(listpack, name).map(|(_, value)| listpack.get(value)),
+            Hash::Shared(shared) => shared.find(name).map(|value| shared.0.get(value)),
             Hash::Table(fields) => fields.get(name, as_of).map(|field| field.value),
         }
     }
@@ -176,7 +218,7 @@ impl Hash {
     /// When a field expires, Unix ms (`Some(None)`: never); `None`: there is no such field.
     pub fn expiry(&self, name: &[u8], as_of: u64) -> Option<Option<u64>> {
         match self {
-            Hash::Packed(listpack) => find(listpack, name).map(|_| None),
+            Hash::Packed(_) | Hash::Shared(_) => self.get(name, as_of).map(|_| None),
             Hash::Table(fields) => fields.get(name, as_of).map(|field| field.expiry),
         }
     }
@@ -189,7 +231,7 @@ impl Hash {
         mut texts: impl Iterator<Item = &'a [u8]>,
         limits: HashLimits,
     ) {
-        let Hash::Packed(listpack) = self else { return };
+        let (Hash::Packed(listpack) | Hash::Shared(Shared(listpack))) = self else { return };
         let mut bytes = 0usize;
         let is_short = fields <= limits.entries
             && texts.all(|text| {
@@ -210,48 +252,89 @@ impl Hash {
         as_of: u64,
         limits: HashLimits,
     ) -> bool {
-        if let Hash::Packed(listpack) = self {
+        if let Hash::Packed(listpack) | Hash::Shared(Shared(listpack)) = self {
             let is_short = name.len().max(value.len()) <= limits.value;
-            let has_room = || listpack.has_room(name.len() + value.len() + PAIR_OVERHEAD);
-            if !is_short || matches!(expiry, Expiry::At(_)) || !has_room() {
+            let bytes = name.len() + value.len() + PAIR_OVERHEAD + NAMES_ROOM;
+            if !is_short || matches!(expiry, Expiry::At(_)) || !listpack.has_room(bytes) {
                 self.unpack();
             }
         }
-        match self {
-            Hash::Table(fields) => fields.set(name, value, expiry, as_of),
+        let (listpack, found) = match self {
+            Hash::Table(fields) => return fields.set(name, value, expiry, as_of),
             Hash::Packed(listpack) => {
-                if let Some((_, at)) = find(listpack, name) {
-                    listpack.replace(at, value);
-                    return false;
-                }
-                let pair = [name, value].map(Element::Bytes);
-                let is_added = listpack.extend(pair.into_iter());
-                assert!(is_added, "there is room: just looked at");
-                if listpack.len() / 2 > limits.entries {
-                    self.unpack();
-                }
-                true
+                let found = find(listpack, name).map(|(_, value)| value);
+                (listpack, found)
             }
+            Hash::Shared(shared) => {
+                let found = shared.find(name);
+                (&mut shared.0, found)
+            }
+        };
+        if let Some(at) = found {
+            listpack.replace(at, value);
+            return false;
+        }
+        self.push(name, value);
+        if self.len() > limits.entries {
+            self.unpack();
+        }
+        true
+    }
+
+    /// Adds a new field to a listpack that has room for it. A hash that has once had names of its
+    /// own keeps them, so hashes whose names are data are looked up only while they begin.
+    fn push(&mut self, name: &[u8], value: &[u8]) {
+        let pair = [name, value].map(Element::Bytes);
+        if let Hash::Shared(shared) = self
+            && shared.try_add(name, value)
+        {
+            return;
+        }
+        if self.is_empty()
+            && let Some(hash) = Hash::try_share(std::iter::once(pair.into()))
+        {
+            *self = hash;
+            return;
+        }
+        let is_added = self.own_names().extend(pair.into_iter());
+        assert!(is_added, "the caller has looked for room");
+    }
+
+    /// The listpack of names and values of a hash that is not a table.
+    fn own_names(&mut self) -> &mut Listpack {
+        if let Hash::Shared(shared) = self {
+            *self = Hash::Packed(shared.to_listpack());
+        }
+        match self {
+            Hash::Packed(listpack) => listpack,
+            Hash::Shared(_) | Hash::Table(_) => unreachable!("it was a listpack"),
         }
     }
 
     /// Removes a field. Whether there was one.
     pub fn remove(&mut self, name: &[u8], as_of: u64) -> bool {
         match self {
-            Hash::Packed(listpack) => {
-                let found = find(listpack, name);
-                found.is_some_and(|(name, _)| listpack.remove_range(name, 2) > 0)
-            }
             Hash::Table(fields) => {
-                fields.remove_if(name, |field| !fields::is_expired(field, as_of))
+                return fields.remove_if(name, |field| !fields::is_expired(field, as_of));
             }
+            Hash::Shared(shared) => {
+                if shared.find(name).is_none() {
+                    return false;
+                }
+                if shared.try_remove(name) {
+                    return true;
+                }
+            }
+            Hash::Packed(_) => {}
         }
+        let listpack = self.own_names();
+        find(listpack, name).is_some_and(|(name, _)| listpack.remove_range(name, 2) > 0)
     }
 
     /// Removes a field if it has expired. Whether it has.
     pub fn retire(&mut self, name: &[u8], as_of: u64) -> bool {
         match self {
-            Hash::Packed(_) => false,
+            Hash::Packed(_) | Hash::Shared(_) => false,
             Hash::Table(fields) => fields.remove_if(name, |field| fields::is_expired(field, as_of)),
         }
     }
@@ -260,7 +343,7 @@ impl Hash {
     /// Whether there may be more.
     pub fn sweep(&mut self, as_of: u64, buckets: usize, see: impl FnMut(&[u8])) -> bool {
         match self {
-            Hash::Packed(_) => false,
+            Hash::Packed(_) | Hash::Shared(_) => false,
             Hash::Table(fields) => fields.sweep(as_of, buckets, see),
         }
     }
@@ -297,6 +380,7 @@ impl Hash {
     pub fn for_each(&self, as_of: u64, mut see: impl FnMut(FieldRef<'_>)) {
         match self {
             Hash::Packed(listpack) => pairs(listpack).for_each(see),
+            Hash::Shared(shared) => shared.fields().for_each(see),
             Hash::Table(fields) => fields.table().for_each(|field| {
                 if !fields::is_expired(field, as_of) {
                     see(FieldRef::of(field));
@@ -309,8 +393,8 @@ impl Hash {
     /// 0 at the end. Every field that is there throughout is shown at least once.
     pub fn scan(&self, cursor: u64, as_of: u64, mut see: impl FnMut(FieldRef<'_>)) -> u64 {
         match self {
-            Hash::Packed(listpack) => {
-                pairs(listpack).for_each(see);
+            Hash::Packed(_) | Hash::Shared(_) => {
+                self.for_each(as_of, see);
                 0
             }
             Hash::Table(fields) => fields.table().scan(cursor, |field| {
@@ -323,18 +407,18 @@ impl Hash {
 
     /// Makes a table of it.
     fn unpack(&mut self) -> &mut Fields {
-        if let Hash::Packed(listpack) = self {
+        if !matches!(self, Hash::Table(_)) {
             let mut fields = Box::<Fields>::default();
             let mut digits = [Digits::default(), Digits::default()];
-            for FieldRef { name, value, .. } in pairs(listpack) {
+            self.for_each(0, |FieldRef { name, value, .. }| {
                 let [first, second] = &mut digits;
                 fields.push(name.text(first), value.text(second), None);
-            }
+            });
             *self = Hash::Table(fields);
         }
         match self {
             Hash::Table(fields) => fields,
-            Hash::Packed(_) => unreachable!("just made a table"),
+            Hash::Packed(_) | Hash::Shared(_) => unreachable!("just made a table"),
         }
     }
 }
@@ -388,7 +472,7 @@ fn has_doubles(listpack: &Listpack, is_ours: bool) -> bool {
     !pairs(listpack).all(|field| names.insert(field.name.to_vec()))
 }
 
-fn pairs(listpack: &Listpack) -> impl Iterator<Item = FieldRef<'_>> {
+fn pairs(listpack: &Listpack) -> impl Iterator<Item = FieldRef<'_>> + Clone {
     let mut elements = listpack.iter();
     std::iter::from_fn(move || {
         let (name, value) = (elements.next()?, elements.next()?);
@@ -400,9 +484,11 @@ fn pairs(listpack: &Listpack) -> impl Iterator<Item = FieldRef<'_>> {
 unsafe impl Collection for Hash {
     const KIND: Kind = Kind::Hash;
 
+    #[inline]
     fn into_parts(self) -> (u8, NonNull<u8>) {
         match self {
             Hash::Packed(listpack) => (PACKED, listpack.into_raw()),
+            Hash::Shared(shared) => (SHARED, shared.0.into_raw()),
             Hash::Table(fields) => {
                 let form = if fields.is_aging() { AGING } else { TABLE };
                 (form, NonNull::from(Box::leak(fields)).cast())
@@ -410,53 +496,57 @@ unsafe impl Collection for Hash {
         }
     }
 
+    #[inline]
     unsafe fn from_parts(form: u8, pointer: NonNull<u8>) -> Hash {
         // SAFETY: by the caller's promise the pointer is what this form has.
         unsafe {
             match form {
                 PACKED => Hash::Packed(Listpack::from_raw(pointer)),
+                SHARED => Hash::Shared(Shared(Listpack::from_raw(pointer))),
                 _ => Hash::Table(Box::from_raw(pointer.as_ptr().cast())),
             }
         }
     }
 
+    #[inline]
     fn len(&self) -> usize {
         match self {
             Hash::Packed(listpack) => listpack.len() / 2,
+            Hash::Shared(shared) => shared.len(),
             Hash::Table(fields) => fields.table().len(),
         }
     }
 
     fn memory(&self, samples: usize) -> usize {
         match self {
-            Hash::Packed(listpack) => listpack.memory(),
+            Hash::Packed(listpack) | Hash::Shared(Shared(listpack)) => listpack.memory(),
             Hash::Table(fields) => fields.memory(samples),
         }
     }
 
     fn free_effort(&self) -> usize {
         match self {
-            Hash::Packed(_) => 1,
+            Hash::Packed(_) | Hash::Shared(_) => 1,
             Hash::Table(fields) => fields.table().len(),
         }
     }
 
     fn extent(&self) -> usize {
         match self {
-            Hash::Packed(listpack) => listpack.byte_len(),
+            Hash::Packed(listpack) | Hash::Shared(Shared(listpack)) => listpack.byte_len(),
             Hash::Table(fields) => fields.table().len(),
         }
     }
 
     fn fit(&mut self) {
-        if let Hash::Packed(listpack) = self {
+        if let Hash::Packed(listpack) | Hash::Shared(Shared(listpack)) = self {
             listpack.fit();
         }
     }
 
     fn defrag(&mut self, cursor: &mut Cursor, defrag: &mut Defrag) -> bool {
         match self {
-            Hash::Packed(listpack) => listpack.defrag(defrag),
+            Hash::Packed(listpack) | Hash::Shared(Shared(listpack)) => listpack.defrag(defrag),
             Hash::Table(fields) => {
                 if fields.defrag(cursor, defrag) {
                     return true;
@@ -486,13 +576,13 @@ unsafe impl Collection for Hash {
     fn end_capture(&mut self) -> Remains {
         match self {
             Hash::Table(fields) => fields.end_capture(),
-            Hash::Packed(_) => Remains::none(),
+            Hash::Packed(_) | Hash::Shared(_) => Remains::none(),
         }
     }
 
     fn encoding(&self) -> &'static str {
         match self {
-            Hash::Packed(_) => "listpack",
+            Hash::Packed(_) | Hash::Shared(_) => "listpack",
             Hash::Table(_) => "hashtable",
         }
     }
@@ -500,7 +590,7 @@ unsafe impl Collection for Hash {
     #[inline]
     fn prefetch(&self, step: u8, member: HashCode) -> bool {
         match self {
-            Hash::Packed(listpack) => listpack.prefetch(),
+            Hash::Packed(listpack) | Hash::Shared(Shared(listpack)) => listpack.prefetch(),
             Hash::Table(fields) => return fields.prefetch(step, member),
         }
         false

@@ -20,6 +20,7 @@ impl Hash {
                 let mut elements = listpack.iter_from(at);
                 Some(FieldRef { name: elements.next()?, value: elements.next()?, expiry: None })
             }
+            Hash::Shared(shared) => shared.fields().nth((random() >> 16) as usize % shared.len()),
             Hash::Table(fields) => {
                 for _ in 0..RETRY_LIMIT {
                     let field = fields.table().draw_item(&mut random)?;

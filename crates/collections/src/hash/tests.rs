@@ -149,7 +149,7 @@ proptest! {
             let before = hash.encoding();
             apply(op, &mut hash, &mut model, &mut now);
             prop_assert!(before == "listpack" || hash.encoding() == "hashtable");
-            if let Hash::Packed(_) = hash {
+            if let Hash::Packed(_) | Hash::Shared(_) = hash {
                 let longest = model.iter().map(|(n, (v, _))| n.len().max(v.len())).max();
                 prop_assert!(hash.len() <= LIMITS.entries && longest.unwrap_or(0) <= LIMITS.value);
             }
@@ -329,4 +329,85 @@ fn a_scan_of_a_table_shows_every_field() {
     let mut seen = 0;
     assert_eq!(hash_of(5, LIMITS).scan(77, 1, |_| seen += 1), 0);
     assert_eq!(seen, 5);
+}
+
+/// Makes hashes with these names until they are shared.
+fn make_popular(names: &[&[u8]]) {
+    let fields = names.iter().map(|name| (*name, &b""[..]));
+    assert!((0..1000).any(|_| Hash::with_shared_names(fields.clone(), LIMITS).is_some()));
+}
+
+/// Few names, so that many of their lists are shared.
+const COMMON_NAMES: [&[u8]; 4] = [b"first", b"7", b"", b"007"];
+
+proptest! {
+    #[test]
+    fn shared_names_are_invisible(
+        steps in proptest::collection::vec((0usize..4, proptest::option::of(value())), 0..30),
+        last in op(),
+    ) {
+        for subset in 1..15 {
+            let is_in = |&(at, _): &(usize, _)| subset >> at & 1 == 1;
+            let names = COMMON_NAMES.into_iter().enumerate().filter(is_in).map(|(_, name)| name);
+            make_popular(&Vec::from_iter(names));
+        }
+        let (mut hash, mut model, mut now) = (Hash::new(), Model::new(), 1);
+        let mut order: Vec<Vec<u8>> = Vec::new();
+        for (name, value) in steps {
+            let name = COMMON_NAMES[name].to_vec();
+            let op = match value {
+                Some(mut value) => {
+                    value.truncate(LIMITS.value);
+                    order.extend((!order.contains(&name)).then(|| name.clone()));
+                    Op::Set(name, value, Expiry::Never)
+                }
+                None => {
+                    order.retain(|other| *other != name);
+                    Op::Remove(name)
+                }
+            };
+            apply(op, &mut hash, &mut model, &mut now);
+            agree(&hash, &model, now);
+            let mut expected = Listpack::new();
+            order.iter().flat_map(|name| [name, &model[name].0]).for_each(|it| expected.push(it));
+            prop_assert_eq!(&*hash.as_listpack().expect("it is small"), &expected);
+            prop_assert_eq!(hash.encoding(), "listpack");
+            prop_assert!(hash.pick(now, || 1 << 16).is_none() == model.is_empty());
+            agree(&Hash::from_listpack(expected, LIMITS).expect("no name twice"), &model, now);
+        }
+        let (form, pointer) = hash.into_parts();
+        // SAFETY: the parts are those just made, and used once.
+        let mut hash = unsafe { Hash::from_parts(form, pointer) };
+        apply(last, &mut hash, &mut model, &mut now);
+        agree(&hash, &model, now);
+    }
+}
+
+#[test]
+fn hashes_with_the_same_names_store_only_their_values() {
+    let names = Vec::from_iter((0..10).map(|n| format!("attribute:{n}").into_bytes()));
+    let field_by_field = |_| {
+        let mut hash = Hash::new();
+        names.iter().for_each(|name| _ = hash.set(name, b"value", Expiry::Never, 0, LIMITS));
+        hash
+    };
+    let hashes = Vec::from_iter((0..1000).map(field_by_field));
+    let (first, last) = (&hashes[0], &hashes[999]);
+    assert_eq!(first.memory(0), 7 + 10 * (13 + 7));
+    assert!(last.memory(0) <= 7 + 3 + 10 * 7, "{}", last.memory(0));
+    assert_eq!(first.as_listpack(), last.as_listpack());
+    let loaded = Hash::from_listpack(first.as_listpack().unwrap().into_owned(), LIMITS).unwrap();
+    assert_eq!(loaded.memory(0), last.memory(0));
+}
+
+#[test]
+fn names_that_are_data_or_repeated_are_not_shared() {
+    for n in 0..100_000 {
+        // Each list comes back too, but only among many others.
+        let name = format!("visitor:{}", n % 5000);
+        let unique = [(name.as_bytes(), &b"1"[..])];
+        assert!(Hash::with_shared_names(unique.into_iter(), LIMITS).is_none(), "{name}");
+    }
+    let twice = [(&b"twice"[..], &b"1"[..]); 2];
+    assert!((0..1000).all(|_| Hash::with_shared_names(twice.into_iter(), LIMITS).is_none()));
 }

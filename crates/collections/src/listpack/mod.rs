@@ -23,6 +23,7 @@ use crate::growth;
 use crate::table::prefetch_start;
 pub use element::{Digits, Element, canonical_integer, widen_back_lens};
 use element::{Encoded, read, size_at};
+use smallvec::SmallVec;
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error, realloc};
 use std::ptr::NonNull;
 
@@ -68,6 +69,24 @@ impl Listpack {
         empty[0] = HEADER as u8 + 1;
         empty[HEADER] = END;
         Listpack::copy_of(&empty)
+    }
+
+    /// A listpack of these elements, without room to grow. `None`: they are too many bytes.
+    pub(crate) fn of<'e>(elements: impl Iterator<Item = Element<'e>>) -> Option<Listpack> {
+        let mut bytes = SmallVec::<[u8; 512]>::from_slice(&[0; HEADER]);
+        let mut count = 0usize;
+        for element in elements {
+            let (encoded, at) = (Encoded::from(element), bytes.len());
+            bytes.resize(Some(at + encoded.size()).filter(|&len| Listpack::may_have(len))?, 0);
+            encoded.write(&mut bytes[at..]);
+            count += 1;
+        }
+        bytes.push(END);
+        let len = bytes.len() as u32;
+        bytes[..4].copy_from_slice(&len.to_le_bytes());
+        let mut listpack = Listpack::copy_of(&bytes);
+        listpack.set_count(count);
+        Some(listpack)
     }
 
     /// Prefetches its beginning, without reading it.
@@ -425,6 +444,9 @@ impl Listpack {
     fn splice(&mut self, at: usize, old: usize, new: usize) {
         let before = self.byte_len();
         let after = before - old + new;
+        if old == new {
+            return;
+        }
         assert!(after <= MAX_BYTES + 64, "who adds has asked for room");
         debug_assert!(at >= HEADER && at + old < before);
         if after > before {

@@ -76,11 +76,10 @@ impl<T: Item> Word<T> {
         super::prefetch(self.address().wrapping_add(SHORT));
     }
 
-    /// Prefetches a small item. Its key and value lie on two lines.
+    /// Prefetches a small item.
     #[inline]
     pub(super) fn prefetch_whole(&self) {
-        super::prefetch(self.address());
-        super::prefetch(self.address().wrapping_add(64));
+        T::prefetch(self.address());
     }
 
     /// The first byte of the item; 0 where there is none.

@@ -67,6 +67,13 @@ pub unsafe trait Item: Sized {
     fn is_aging(&self) -> bool {
         false
     }
+
+    /// Prefetches the key and a small value of the item at this address, without reading it.
+    #[inline]
+    fn prefetch(address: *const u8) {
+        prefetch(address);
+        prefetch(address.wrapping_add(64));
+    }
 }
 
 /// Buckets in a segment: 64 KiB.

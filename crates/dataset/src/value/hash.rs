@@ -16,7 +16,7 @@ const LATEST_IN_REDIS: u64 = (1 << 48) - 1;
 
 pub(super) fn value_type(hash: &Hash, version: Version) -> ValueType {
     match hash {
-        Hash::Packed(_) => ValueType::HashListpack,
+        Hash::Packed(_) | Hash::Shared(_) => ValueType::HashListpack,
         Hash::Table(_) => table_type(hash.is_aging(), version),
     }
 }

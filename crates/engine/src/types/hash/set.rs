@@ -38,13 +38,18 @@ fn set_all(
     let key = db.key(bytes, 0);
     db.retire_fields(key, args.from(2).step_by(2));
     let (as_of, limits) = (db.field_time(), limits(cx));
-    let mut found = db.find_or_make(key, Hash::new)?;
-    let is_new = found.get().is_empty();
-    let mut hash = found.edit();
-    hash.expect(fields, args.from(2), limits);
-    let mut made = 0;
-    for at in (2..args.len()).step_by(2) {
-        made += i64::from(hash.set(args.at(at), args.at(at + 1), Expiry::Never, as_of, limits));
+    let pairs = (0..fields).map(|field| (args.at(2 + 2 * field), args.at(3 + 2 * field)));
+    let mut is_new = false;
+    let mut found = db.find_or_make(key, || {
+        is_new = true;
+        Hash::with_shared_names(pairs.clone(), limits).unwrap_or_default()
+    })?;
+    let mut made = fields as i64;
+    if !is_new || found.get().is_empty() {
+        let mut hash = found.edit();
+        hash.expect(fields, args.from(2), limits);
+        let set = |(name, value)| i64::from(hash.set(name, value, Expiry::Never, as_of, limits));
+        made = pairs.map(set).sum();
     }
     if is_new {
         cx.notify_new(bytes);
