@@ -5,6 +5,7 @@
 mod memory;
 mod shape;
 
+use crate::alloc::size_at;
 use crate::growth;
 use crate::hash::KeyHash;
 use crate::journal::Journal;
@@ -91,12 +92,22 @@ unsafe impl Item for Entry {
 
     #[inline]
     fn is_marked(&self) -> bool {
-        self.header().flags & HAS_EXPIRY != 0
+        self.header().has(HAS_EXPIRY)
     }
 
     #[inline]
     fn is_aging(&self) -> bool {
-        self.header().form.within() == AGING
+        self.header().form().within() == AGING
+    }
+
+    /// The allocator knows the entry's size without touching it.
+    #[inline]
+    fn prefetch(address: *const u8) {
+        const LINE: usize = 64;
+        let last = size_at(address).unwrap_or(2 * LINE).min(4 * LINE) - 1;
+        for offset in [0, LINE, 2 * LINE, 3 * LINE, last] {
+            prefetch(address.wrapping_add(offset.min(last)));
+        }
     }
 }
 
@@ -182,7 +193,7 @@ impl<T: Collection> Drop for CollectionMut<'_, T> {
         }
         // SAFETY: the collection goes back into its entry; `self.collection` is not used again.
         let (form, pointer) = unsafe { ManuallyDrop::take(&mut self.collection) }.into_parts();
-        self.entry.header_mut().form = Form::of(T::KIND, form);
+        self.entry.header_mut().set_form(Form::of(T::KIND, form));
         self.entry.set_pointer(pointer);
         if let Some(journal) = &mut self.journal {
             journal.after_elements(&self.entry);
@@ -255,7 +266,6 @@ impl Entry {
             return Entry::with_boxed(key, bytes.to_vec().into(), expiry, access);
         }
         let mut entry = Entry::allocate(shape, key, expiry, access);
-        entry.set_value_len(bytes.len());
         // SAFETY: the value's place lies within the allocation, by `Shape`.
         unsafe {
             std::ptr::copy_nonoverlapping(
@@ -264,9 +274,7 @@ impl Entry {
                 bytes.len(),
             );
         }
-        if edited {
-            entry.header_mut().flags |= EDITED;
-        }
+        entry.header_mut().set_flag(EDITED, edited);
         entry
     }
 
@@ -285,14 +293,7 @@ impl Entry {
 
     /// An entry whose value is still to be written.
     fn allocate(shape: Shape, key: &[u8], expiry: Option<Millis>, access: u32) -> Entry {
-        let header = Header {
-            form: shape.form,
-            flags: if expiry.is_some() { HAS_EXPIRY } else { 0 }
-                | if shape.is_wide() { WIDE } else { 0 },
-            epoch: 0,
-            key_len: u8::try_from(key.len()).unwrap_or(0),
-            access,
-        };
+        let header = Header::new(shape, access);
         // SAFETY: the layout has room for a header at least; the expiry and key lie within it by
         // `Shape`.
         unsafe {
@@ -327,7 +328,7 @@ impl Entry {
 
     #[inline]
     fn is_wide(&self) -> bool {
-        self.header().flags & WIDE != 0
+        self.header().has(WIDE)
     }
 
     #[inline]
@@ -340,10 +341,10 @@ impl Entry {
             usize::from(header.key_len)
         };
         Shape {
-            form: header.form,
-            has_expiry: header.flags & HAS_EXPIRY != 0,
+            form: header.form(),
+            has_expiry: header.has(HAS_EXPIRY),
             key_len,
-            value_len: if header.form == Form::EMBEDDED { self.value_len() } else { 0 },
+            value_len: header.embedded_len(),
         }
     }
 
@@ -361,36 +362,22 @@ impl Entry {
         unsafe { std::slice::from_raw_parts(self.at(shape.key_offset()), shape.key_len) }
     }
 
-    /// The position of the value's length, the integer or the pointer.
+    /// The position of the integer or the pointer.
     #[inline]
     fn word_at(&self) -> *mut u8 {
         self.at(Shape::word_offset(self.is_wide()))
     }
 
     #[inline]
-    fn value_len(&self) -> usize {
-        debug_assert!(self.header().form == Form::EMBEDDED);
-        // SAFETY: this form has the length here, set at creation.
-        usize::from(unsafe { self.word_at().cast::<u16>().read_unaligned() })
-    }
-
-    #[inline]
-    fn set_value_len(&mut self, len: usize) {
-        debug_assert!(self.header().form == Form::EMBEDDED && len <= MAX_EMBEDDED);
-        // SAFETY: this form has the length here.
-        unsafe { self.word_at().cast::<u16>().write_unaligned(len as u16) }
-    }
-
-    #[inline]
     fn integer(&self) -> i64 {
-        debug_assert!(self.header().form == Form::INTEGER);
+        debug_assert!(self.header().form() == Form::INTEGER);
         // SAFETY: this form has an integer here, set at creation.
         unsafe { self.word_at().cast::<i64>().read_unaligned() }
     }
 
     #[inline]
     fn set_integer(&mut self, number: i64) {
-        debug_assert!(self.header().form == Form::INTEGER);
+        debug_assert!(self.header().form() == Form::INTEGER);
         // SAFETY: this form has an integer here.
         unsafe { self.word_at().cast::<i64>().write_unaligned(number) }
     }
@@ -398,7 +385,7 @@ impl Entry {
     /// The pointer to the value; not for embedded values and integers.
     #[inline]
     fn pointer(&self) -> NonNull<u8> {
-        debug_assert!(![Form::EMBEDDED, Form::INTEGER].contains(&self.header().form));
+        debug_assert!(![Form::EMBEDDED, Form::INTEGER].contains(&self.header().form()));
         // SAFETY: the other forms have the six bytes of an address here, set at creation.
         let (low, high) = unsafe {
             let at = self.word_at();
@@ -410,7 +397,7 @@ impl Entry {
 
     #[inline]
     fn set_pointer(&mut self, pointer: NonNull<u8>) {
-        debug_assert!(![Form::EMBEDDED, Form::INTEGER].contains(&self.header().form));
+        debug_assert!(![Form::EMBEDDED, Form::INTEGER].contains(&self.header().form()));
         let address = pointer.as_ptr() as usize as u64;
         assert!(address >> (8 * POINTER) == 0, "a 48-bit address");
         // SAFETY: the other forms have the six bytes of an address here.
@@ -424,20 +411,20 @@ impl Entry {
     /// The string of an entry whose form is `BOXED`.
     #[inline]
     fn boxed(&self) -> ManuallyDrop<SharedBytes> {
-        assert!(self.header().form == Form::BOXED);
+        assert!(self.header().form() == Form::BOXED);
         // SAFETY: the pointer of this form came from `into_raw`, and the result is not dropped.
         ManuallyDrop::new(unsafe { SharedBytes::from_raw(self.pointer()) })
     }
 
     /// The string for a further owner, if it has an allocation of its own.
     pub fn shared(&self) -> Option<SharedBytes> {
-        (self.header().form == Form::BOXED).then(|| SharedBytes::clone(&self.boxed()))
+        (self.header().form() == Form::BOXED).then(|| SharedBytes::clone(&self.boxed()))
     }
 
     /// The type of the value.
     #[inline]
     pub fn kind(&self) -> Kind {
-        self.header().form.kind()
+        self.header().form().kind()
     }
 
     /// The name that TYPE answers.
@@ -472,8 +459,9 @@ impl Entry {
     }
 
     /// The value, if it is a collection.
+    #[inline]
     pub fn any_collection(&self) -> Option<CollectionRef<'_, AnyCollection>> {
-        let (form, kind) = (self.header().form, self.kind());
+        let (form, kind) = (self.header().form(), self.kind());
         if kind == Kind::String {
             return None;
         }
@@ -484,12 +472,11 @@ impl Entry {
 
     /// Whether it is noted that the value has grown ([`crate::rest`]).
     pub(crate) fn is_noted(&self) -> bool {
-        self.header().flags & NOTED != 0
+        self.header().has(NOTED)
     }
 
     pub(crate) fn set_noted(&mut self, is_noted: bool) {
-        let flags = &mut self.header_mut().flags;
-        *flags = if is_noted { *flags | NOTED } else { *flags & !NOTED };
+        self.header_mut().set_flag(NOTED, is_noted);
     }
 
     /// As [`Collection::fit`]; a string that is edited in place gives up the room that it had to
@@ -506,7 +493,7 @@ impl Entry {
         // SAFETY: the entry owns this allocation, and nothing in it points into it.
         self.0 = unsafe { defrag.block(self.0.cast(), self.shape().layout()) }.cast();
         // A snapshot knows a large string by its address.
-        if self.header().form == Form::BOXED && self.boxed().len() < LARGE {
+        if self.header().form() == Form::BOXED && self.boxed().len() < LARGE {
             let mut bytes = ManuallyDrop::into_inner(self.boxed());
             bytes.defrag(defrag);
             self.set_pointer(bytes.into_raw());
@@ -522,7 +509,7 @@ impl Entry {
 
     /// As [`Collection::extent`], of what may have room to grow.
     pub(crate) fn extent(&self) -> Option<usize> {
-        match self.header().form {
+        match self.header().form() {
             Form::BOXED => Some(self.boxed().len()),
             _ => self.any_collection().map(|any| any.extent()),
         }
@@ -533,7 +520,7 @@ impl Entry {
         &mut self,
         edit: impl FnOnce(&mut AnyCollection) -> R,
     ) -> Option<R> {
-        let form = self.header().form;
+        let form = self.header().form();
         if form.kind() == Kind::String {
             return None;
         }
@@ -549,7 +536,7 @@ impl Entry {
     /// The address of the value's allocation, if it has one of its own: it stays with the value
     /// from entry to entry.
     pub(crate) fn value_address(&self) -> Option<usize> {
-        match self.header().form {
+        match self.header().form() {
             Form::INTEGER | Form::EMBEDDED => None,
             _ => Some(self.pointer().as_ptr() as usize),
         }
@@ -558,7 +545,7 @@ impl Entry {
     /// As [`Collection::prefetch`], of the value.
     #[inline]
     pub(crate) fn prefetch_value(&self, step: u8, member: HashCode) -> bool {
-        match self.header().form {
+        match self.header().form() {
             Form::INTEGER | Form::EMBEDDED => false,
             Form::BOXED if step == 0 => {
                 prefetch(self.pointer().as_ptr());
@@ -579,7 +566,7 @@ impl Entry {
     /// gone back into it.
     #[inline]
     pub(crate) unsafe fn alias<T: Collection>(&self) -> Option<ManuallyDrop<T>> {
-        let form = self.header().form;
+        let form = self.header().form();
         if form.kind() != T::KIND {
             return None;
         }
@@ -590,7 +577,7 @@ impl Entry {
     /// The expiry time, Unix ms.
     #[inline]
     pub fn expiry(&self) -> Option<Millis> {
-        if self.header().flags & HAS_EXPIRY == 0 {
+        if !self.header().has(HAS_EXPIRY) {
             return None;
         }
         let at = self.at(self.shape().expiry_offset());
@@ -600,14 +587,14 @@ impl Entry {
 
     /// Whether the string has been changed in place, or is long: Redis' encoding `raw`.
     pub fn is_raw(&self) -> bool {
-        self.header().flags & EDITED != 0 || self.header().form == Form::BOXED
+        self.header().has(EDITED) || self.header().form() == Form::BOXED
     }
 
     /// About how many allocations are freed with the entry, or as many as take the system as long:
     /// it unmaps a long string page by page.
     #[inline]
     pub fn free_effort(&self) -> usize {
-        match self.header().form {
+        match self.header().form() {
             Form::INTEGER | Form::EMBEDDED => 1,
             Form::BOXED => 1 + self.boxed().memory() / growth::PER_ALLOCATION,
             _ => self.any_collection().map_or(1, |any| any.free_effort()),
@@ -626,6 +613,7 @@ impl Entry {
         self.header_mut().access = access;
     }
 
+    #[inline]
     pub(crate) fn epoch(&self) -> u8 {
         self.header().epoch
     }
@@ -662,8 +650,8 @@ impl Entry {
         if new.size() != old.size() || canonical_integer(bytes).is_some() {
             return false;
         }
-        self.set_value_len(bytes.len());
-        self.header_mut().flags &= !EDITED;
+        self.header_mut().set_embedded(bytes.len());
+        self.header_mut().set_flag(EDITED, false);
         // SAFETY: the new value fits the allocation, whose rounded size is the same.
         unsafe {
             std::ptr::copy_nonoverlapping(bytes.as_ptr(), self.at(new.value_offset()), bytes.len());
@@ -698,14 +686,14 @@ impl Entry {
 
     /// Takes the value out; the key is freed.
     pub(crate) fn into_value(self) -> Value {
-        let form = self.header().form;
+        let form = self.header().form();
         let value = match form {
             Form::INTEGER => Value::Integer(self.integer()),
             Form::EMBEDDED => {
                 let Some(StringRef::Bytes(bytes)) = self.string() else {
                     unreachable!("embedded values are bytes")
                 };
-                Value::Bytes(bytes.into(), self.header().flags & EDITED != 0)
+                Value::Bytes(bytes.into(), self.header().has(EDITED))
             }
             // `free` below leaves the string alone.
             Form::BOXED => Value::Boxed(ManuallyDrop::into_inner(self.boxed())),
@@ -720,15 +708,13 @@ impl Entry {
 
     /// A copy of the value.
     pub fn clone_value(&self) -> Value {
-        let form = self.header().form;
+        let form = self.header().form();
         match self.string() {
             Some(StringRef::Integer(number)) => Value::Integer(number),
             Some(StringRef::Bytes(bytes)) if form == Form::BOXED => {
                 Value::Boxed(bytes.to_vec().into())
             }
-            Some(StringRef::Bytes(bytes)) => {
-                Value::Bytes(bytes.into(), self.header().flags & EDITED != 0)
-            }
+            Some(StringRef::Bytes(bytes)) => Value::Bytes(bytes.into(), self.header().has(EDITED)),
             None => {
                 let any = self.any_collection().expect("what is no string is a collection");
                 Value::Collection((*any).clone())
@@ -738,7 +724,7 @@ impl Entry {
 
     /// The string as bytes which can be edited, if it has that form already and no other owner.
     pub(crate) fn editable(&mut self) -> Option<&mut Vec<u8>> {
-        if self.header().form != Form::BOXED {
+        if self.header().form() != Form::BOXED {
             return None;
         }
         let bytes = std::ptr::from_mut(self.boxed().editable()?);

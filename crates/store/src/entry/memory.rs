@@ -8,7 +8,7 @@ impl Entry {
     /// [`tessera_collections::Collection::memory`].
     pub fn memory(&self, samples: usize) -> usize {
         let own = self.shape().size();
-        match self.header().form {
+        match self.header().form() {
             Form::INTEGER | Form::EMBEDDED => own,
             Form::BOXED => own + self.boxed().memory(),
             _ => own + self.any_collection().map_or(0, |any| any.memory(samples)),

@@ -4,9 +4,18 @@ use super::*;
 use proptest::prelude::*;
 
 #[test]
-fn the_benchmark_key_takes_96_bytes() {
+fn the_benchmark_key_takes_88_bytes() {
     let entry = Entry::new(&[b'k'; 16], NewValue::String(&[b'v'; 64]), None, 0);
-    assert_eq!(entry.memory(0), 96);
+    assert_eq!(entry.memory(0), 88);
+}
+
+#[test]
+fn lengths_around_the_largest_embedded_value_are_not_taken_for_forms() {
+    for len in MAX_EMBEDDED - 20..4100 {
+        let value = vec![b'v'; len];
+        let entry = Entry::new(b"", NewValue::String(&value), None, 0);
+        assert_eq!(entry.string(), Some(StringRef::Bytes(&value)), "{len}");
+    }
 }
 
 proptest! {
