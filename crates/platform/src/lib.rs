@@ -10,6 +10,7 @@
 compile_error!("Tessera runs on Linux and macOS only");
 
 pub mod file;
+pub mod huge_pages;
 pub mod memory;
 pub mod mutex;
 pub mod os;

@@ -14,28 +14,6 @@ pub fn total() -> u64 {
     u64::try_from(pages).unwrap_or(0) * rustix::param::page_size() as u64
 }
 
-/// Advises the system whether to use huge pages for a range, where it has them.
-///
-/// # Safety
-/// The range is mapped, and starts at a page.
-pub unsafe fn advise_huge_pages(start: *mut u8, len: usize, is_wanted: bool) {
-    #[cfg(not(portable))]
-    {
-        use rustix::mm::{Advice, madvise};
-        let advice = if is_wanted { Advice::LinuxHugepage } else { Advice::LinuxNoHugepage };
-        // SAFETY: the advice does not change any content.
-        let _ = unsafe { madvise(start.cast(), len, advice) };
-    }
-    #[cfg(portable)]
-    let _ = (start, len, is_wanted);
-}
-
-/// Turns huge pages off for the process, whatever is advised.
-pub fn disable_huge_pages() {
-    #[cfg(not(portable))]
-    let _ = nix::sys::prctl::set_thp_disable(true);
-}
-
 /// Returns pages to the system. They stay writable, and read as zeros.
 ///
 /// # Safety

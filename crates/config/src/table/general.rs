@@ -202,9 +202,8 @@ family! {
         /// here.
         oom_score_adj_values: OomScores = OomScores::default(),
             "oom-score-adj-values", super::LIST.takes(Effect::OomScore);
-        /// Turn transparent huge pages off for this process. They raise pipelined throughput by a
-        /// fifth, but allocating one on a page fault can take the kernel more than ten
-        /// milliseconds.
+        /// Keep page faults from allocating transparent huge pages, which can take the kernel more
+        /// than ten milliseconds. See also `collapse-huge-pages`.
         disable_thp: bool = true, "disable-thp", FLAG.immutable().effective();
         /// CPUs for the threads that serve clients; empty: all.
         server_cpulist: String = String::new(),

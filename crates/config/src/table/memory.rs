@@ -84,6 +84,10 @@ family! {
         /// Let the allocator purge in a thread of its own.
         jemalloc_bg_thread: bool = true,
             "jemalloc-bg-thread", FLAG.ignored("the allocator is not jemalloc");
+        /// Move densely used memory into huge pages in the background, which speeds up commands on
+        /// large data sets. It needs `disable-thp yes`, Linux 6.1, and transparent huge pages set
+        /// to `madvise` or `always`.
+        collapse_huge_pages: bool = true, "collapse-huge-pages", FLAG.effective();
         /// Defragment memory while running.
         activedefrag: bool = true, "activedefrag", FLAG.effective();
         /// Bytes of waste below which there is no defragmentation.

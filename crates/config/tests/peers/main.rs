@@ -35,6 +35,7 @@ const OURS_ONLY: &[&str] = &[
     "repl-spill",
     "repl-spill-limit",
     "admin-port",
+    "collapse-huge-pages",
     "admin-socket",
     "cluster-bus-secret",
     "cluster-bus-trusted",

@@ -1,5 +1,7 @@
-//! The thread that returns memory to the system: active defragmentation, and purging.
+//! The thread that returns memory to the system: active defragmentation, and purging. It also
+//! makes huge pages.
 
+use super::huge_pages::HugePages;
 use super::purge::PURGE_PERIOD;
 use crate::server::Server;
 use crate::system::time;
@@ -30,8 +32,10 @@ pub(crate) fn run(server: &Server, thread: usize) {
     let mut backoff = Duration::ZERO;
     let mut ended = Instant::now();
     let mut left = 0;
+    let mut huge_pages = HugePages::new();
     while !server.stop.wait_for(PERIOD) {
         defragmenter.purge_if_due();
+        huge_pages.take_turn(server);
         let before = fragmented_memory();
         let is_due = effort(&server.engine.config().memory, before, used_memory()).is_some();
         if !is_due || ended.elapsed() < backoff && before <= left + left / 4 {

@@ -3,6 +3,7 @@
 pub(crate) mod deferred;
 pub(crate) mod defrag;
 pub(crate) mod expire;
+mod huge_pages;
 pub(crate) mod purge;
 pub(crate) mod share;
 mod shared_changes;

@@ -196,7 +196,7 @@ fn make_io_threads(
 /// Sets the process' page size, directory and limits.
 fn prepare_process(config: &mut Config, warnings: &mut Vec<String>) -> Result<()> {
     if config.general.disable_thp {
-        tessera_platform::memory::disable_huge_pages();
+        tessera_platform::huge_pages::disable_on_faults();
     }
     enter_dir(config)?;
     raise_descriptor_limit(config, warnings)

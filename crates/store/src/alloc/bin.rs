@@ -72,11 +72,14 @@ impl Drop for Deferred {
 
 /// Allocates at least one block into `blocks`, and returns their number. 0: there is no span.
 pub(super) fn take(class: Class, blocks: &mut [*mut u8]) -> usize {
-    let count = Bin::lock(class).take(blocks);
+    let mut bin = Bin::lock(class);
+    let count = bin.take(blocks);
+    let spans = bin.spans.count;
+    drop(bin);
     if count > 0 {
         return count;
     }
-    let Some(span) = Span::take() else { return 0 };
+    let Some(span) = Span::take(class, spans) else { return 0 };
     // SAFETY: this thread has the span for itself, and gives it this class.
     let bitmap = unsafe { span.bitmap(class) };
     memcheck::unpoison(bitmap.as_ptr().cast(), size_of_val(bitmap));

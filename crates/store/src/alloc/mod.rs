@@ -8,7 +8,7 @@
 //!
 //! Spans belong to no thread and know how full they are. Any thread can therefore empty sparse ones
 //! ([`compact`]). mimalloc also serves small blocks if there are no addresses for spans.
-//! Debug builds describe their blocks to valgrind ([`memcheck`]).
+//! Dense spans get [`huge`] pages. Debug builds describe their blocks to valgrind ([`memcheck`]).
 
 mod bin;
 mod cache;
@@ -16,6 +16,7 @@ mod class;
 pub(crate) mod compact;
 mod counters;
 mod heap;
+mod huge;
 mod mapped;
 mod memcheck;
 mod recycled;
@@ -24,6 +25,7 @@ mod span;
 pub use cache::flush_thread_cache;
 pub use compact::fragmented_memory;
 pub use counters::{taken_by, taken_by_thread, thread_counter, used_memory};
+pub use huge::Collapser;
 pub use recycled::renew_recycled;
 
 use class::{Class, LARGEST, with_room};
@@ -44,6 +46,13 @@ pub struct CountingAlloc;
 #[inline]
 pub(crate) fn block_size(bytes: usize) -> usize {
     if bytes <= LARGEST { Class::of(bytes).size() } else { bytes }
+}
+
+/// The size of the block at an address, if that lies in a span. It is only a hint unless the block
+/// is in use.
+#[inline]
+pub(crate) fn size_at(address: *const u8) -> Option<usize> {
+    Span::at(address).map(|span| span.class().size())
 }
 
 /// Returns empty spans to the system, and what is free in the calling thread's mimalloc heap.

@@ -4,16 +4,16 @@
 //! header in arrays of their own. The tag names its class and is read without a lock. Everything
 //! else is guarded by the mutex of the span's bin, or of the pool while it has no class.
 
-use super::class::Class;
+use super::class::{CLASSES, Class};
 use super::memcheck;
 use rustix::mm::{MapFlags, MprotectFlags, ProtFlags, mmap_anonymous, mprotect};
 use rustix::process::{Resource, getrlimit};
 use std::ops::Range;
 use std::ptr::null_mut;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
-use std::sync::atomic::{AtomicPtr, AtomicU16, AtomicU32, AtomicU64, AtomicUsize};
-use tessera_platform::memory;
+use std::sync::atomic::{AtomicBool, AtomicPtr, AtomicU16, AtomicU32, AtomicU64, AtomicUsize};
 use tessera_platform::mutex::StaticMutex;
+use tessera_platform::{huge_pages, memory};
 
 /// The size of a span in bytes.
 pub(super) const SPAN: usize = 128 << 10;
@@ -27,6 +27,13 @@ const MOST: usize = 1 << 44;
 const SHARE_OF_LIMIT: usize = 4;
 /// Bytes that are made writable at once.
 const STEP: usize = 16 << 20;
+
+/// The spans in a huge page. They are made together, for one owner.
+pub(super) const GROUP: usize = 16;
+/// Owners take each other's free spans when more than this many, and half of all, are free.
+const MANY_FREE: usize = 64 * GROUP;
+/// The owner of the spans of all classes that have only a few.
+const COMMON: usize = CLASSES;
 
 /// The bits of a tag above the class.
 const IN_USE: u16 = 1 << 8;
@@ -50,16 +57,55 @@ static RANGE: Reserved = Reserved {
 };
 
 /// The spans without a class. They have no memory.
+///
+/// A class with many spans owns whole groups, and gets their free spans back. Otherwise a class
+/// that shrinks would leave gaps among the others, which could then not have huge pages.
 struct Pool {
     /// Whether the system was asked for the range.
     has_reserved: bool,
     /// Spans from this number on have never been used.
     made: usize,
-    free: List,
+    /// The free spans of each class, and of [`COMMON`].
+    free: [List; CLASSES + 1],
 }
 
 static POOL: StaticMutex<Pool> =
-    StaticMutex::new(Pool { has_reserved: false, made: 0, free: List::EMPTY });
+    StaticMutex::new(Pool { has_reserved: false, made: 0, free: [List::EMPTY; CLASSES + 1] });
+
+impl Pool {
+    /// Adds a group of spans that have never been used. `None`: the range is used up.
+    fn grow(&mut self, owner: usize) -> Option<()> {
+        if self.made * SPAN == RANGE.length.load(Relaxed) {
+            return None;
+        }
+        if self.made.is_multiple_of(STEP / SPAN) {
+            let start = Span(self.made as u32).start();
+            let flags = MprotectFlags::READ | MprotectFlags::WRITE;
+            // SAFETY: these addresses are reserved, and not used yet.
+            unsafe { mprotect(start.cast(), STEP, flags) }.ok()?;
+            memcheck::poison(start, STEP);
+            if self.made > 0 {
+                // `disable-thp` overrides this advice.
+                // SAFETY: these addresses are reserved.
+                unsafe { huge_pages::advise(start, STEP, true) };
+            }
+        }
+        let numbers = self.made..self.made + GROUP;
+        numbers.for_each(|number| self.free[owner].push(Span(number as u32)));
+        self.made += GROUP;
+        Some(())
+    }
+
+    fn take(&mut self, owner: usize) -> Option<Span> {
+        if self.free[owner].len() == 0 {
+            let free: usize = self.free.iter().map(List::len).sum();
+            if free > MANY_FREE.max(self.made / 2) || self.grow(owner).is_none() {
+                return self.free.iter_mut().max_by_key(|list| list.len())?.pop();
+            }
+        }
+        self.free[owner].pop()
+    }
+}
 
 /// A number in a header. A mutex orders all accesses.
 pub(super) struct Count(AtomicU16);
@@ -87,6 +133,10 @@ pub(super) struct Header {
     pub(super) resident: Count,
     /// The words of the bitmap before this one are full.
     pub(super) first_word: Count,
+    /// The list of the pool to which it returns.
+    owner: Count,
+    /// Whether the span lies in a huge page that `huge.rs` has made. No mutex guards this.
+    is_huge: AtomicBool,
 }
 
 /// A span of the reserved range, by its number.
@@ -107,33 +157,16 @@ impl Span {
         (numbers.start..numbers.end.min(POOL.lock().made)).map(|number| Span(number as u32))
     }
 
-    /// Takes a span of zeros from the pool. `None`: the range is used up, or there is none.
-    pub(super) fn take() -> Option<Span> {
+    /// Takes a span of zeros from the pool, for a class that has so many. `None`: the range is used
+    /// up, or there is none.
+    pub(super) fn take(class: Class, spans: usize) -> Option<Span> {
         let mut pool = POOL.lock();
         if !pool.has_reserved {
             pool.has_reserved = true;
             reserve();
         }
-        if let Some(span) = pool.free.pop() {
-            return Some(span);
-        }
-        if pool.made * SPAN == RANGE.length.load(Relaxed) {
-            return None;
-        }
-        let span = Span(pool.made as u32);
-        if pool.made.is_multiple_of(STEP / SPAN) {
-            let flags = MprotectFlags::READ | MprotectFlags::WRITE;
-            // SAFETY: these addresses are reserved, and not used yet.
-            unsafe { mprotect(span.start().cast(), STEP, flags) }.ok()?;
-            memcheck::poison(span.start(), STEP);
-            if pool.made > 0 {
-                // `disable-thp` overrides this advice.
-                // SAFETY: these addresses are reserved.
-                unsafe { memory::advise_huge_pages(span.start(), STEP, true) };
-            }
-        }
-        pool.made += 1;
-        Some(span)
+        let owner = if spans >= GROUP / 2 { class.index() } else { COMMON };
+        pool.take(owner).inspect(|span| span.header().owner.set(owner))
     }
 
     /// Returns a span to the pool, and its memory to the system.
@@ -144,7 +177,7 @@ impl Span {
         // SAFETY: the caller's promise.
         unsafe { self.clear(0..SPAN) };
         memcheck::poison(self.start(), SPAN);
-        POOL.lock().free.push(self);
+        POOL.lock().free[self.header().owner.get()].push(self);
     }
 
     /// Returns whole pages to the system. They read as zeros afterwards.
@@ -161,6 +194,22 @@ impl Span {
                 memcheck::poison(start, bytes.len());
             }
         }
+        self.set_huge(false);
+    }
+
+    pub(super) fn is_huge(self) -> bool {
+        self.header().is_huge.load(Relaxed)
+    }
+
+    pub(super) fn set_huge(self, is_huge: bool) {
+        self.header().is_huge.store(is_huge, Relaxed);
+    }
+
+    /// About how many bytes of a span in use have memory; 0 if it is not in use.
+    pub(super) fn resident_bytes(self) -> usize {
+        let class = self.class();
+        let blocks = if self.is_used_for(class) { self.header().resident.get() } else { 0 };
+        blocks * SPAN / class.blocks()
     }
 
     #[inline]
@@ -282,7 +331,7 @@ fn reserve() {
         let start = unsafe { mmap_anonymous(null_mut(), bytes, protection, flags) }.ok()?;
         // A huge page for a few blocks would be a waste, and its fault takes long.
         // SAFETY: the range was just mapped.
-        unsafe { memory::advise_huge_pages(start.cast(), bytes, false) };
+        unsafe { huge_pages::advise(start.cast(), bytes, false) };
         Some(start.cast::<u8>())
     };
     let memory = memory::total() as usize;

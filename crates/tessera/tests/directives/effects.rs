@@ -172,6 +172,7 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
         "active-expire-effort",
         By("crates/server/src/background/expire.rs", "hz_and_effort_set_the_pace"),
     ),
+    ("collapse-huge-pages", Started(collapse_huge_pages)),
     ("activedefrag", By(IN_CACHE, "memory_of_all_types_comes_back_during_a_snapshot")),
     ("active-defrag-ignore-bytes", By(IN_DEFRAG, "the_effort_rises_between_the_thresholds")),
     ("active-defrag-threshold-lower", By(IN_DEFRAG, "the_effort_rises_between_the_thresholds")),

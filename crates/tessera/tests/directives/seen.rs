@@ -246,6 +246,52 @@ pub(crate) fn disable_thp() {
     assert_eq!(enabled("no"), Some(true));
 }
 
+/// The server's resident memory and the part of it in huge pages, in KiB.
+fn resident_and_huge(server: &Server) -> [u64; 2] {
+    let rollup = std::fs::read_to_string(format!("/proc/{}/smaps_rollup", server.pid()));
+    let rollup = rollup.expect("it runs");
+    ["Rss:", "AnonHugePages:"].map(|name| {
+        let line = rollup.lines().find_map(|line| line.strip_prefix(name)).expect("it is listed");
+        line.trim().trim_end_matches(" kB").parse().expect("a number")
+    })
+}
+
+/// Whether the kernel has MADV_COLLAPSE, and its administrator allows huge pages of 2 MiB.
+fn can_collapse() -> bool {
+    let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
+    let release = read("/proc/sys/kernel/osrelease");
+    let version = Vec::from_iter(release.split('.').take(2).map(|it| it.parse().unwrap_or(0)));
+    version >= vec![6, 1]
+        && read("/sys/kernel/mm/transparent_hugepage/hpage_pmd_size").trim() == "2097152"
+        && !read("/sys/kernel/mm/transparent_hugepage/enabled").contains("[never]")
+}
+
+pub(crate) fn collapse_huge_pages() {
+    let (_temp, server) = start(&["--collapse-huge-pages", "no", "--enable-debug-command", "yes"]);
+    let mut wire = server.wire();
+    ok(&mut wire, "DEBUG POPULATE 40000 key 1000");
+    let digest = wire.say("DEBUG DIGEST").text();
+    let [before, huge] = resident_and_huge(&server);
+    assert_eq!(huge, 0);
+
+    ok(&mut wire, "CONFIG SET collapse-huge-pages yes");
+    if can_collapse() {
+        eventually("most values are in huge pages", || match resident_and_huge(&server) {
+            [_, huge] if huge > 24 << 10 => Ok(()),
+            [_, huge] => Err(format!("{huge} KiB")),
+        });
+    }
+    let [after, _] = resident_and_huge(&server);
+    assert!(after < before + (4 << 10), "{before} KiB have become {after}");
+    assert_eq!(wire.say("DEBUG DIGEST").text(), digest);
+
+    ok(&mut wire, "FLUSHALL SYNC");
+    eventually("the memory is returned", || match resident_and_huge(&server) {
+        [resident, _] if resident < before - (24 << 10) => Ok(()),
+        [resident, _] => Err(format!("{resident} of {before} KiB")),
+    });
+}
+
 /// A primary with a replica that follows it.
 pub(crate) fn pair(primary: &[&str], replica: &[&str]) -> ([tempfile::TempDir; 2], Server, Server) {
     let (first, primary) = start(primary);
