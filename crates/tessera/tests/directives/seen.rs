@@ -405,12 +405,18 @@ pub(crate) fn tcp_keepalive() {
         let mut wire = [socket];
         std::io::Write::write_all(&mut wire[0], b"PING\r\n").expect("sent");
         wire[0].read_exact(&mut [0; 7]).expect("an answer");
-        let ours = format!("{:04X}", wire[0].local_addr().expect("an address").port());
-        let table = std::fs::read_to_string("/proc/net/tcp").expect("a table");
-        let rows = table.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
-        let mut rows = rows.filter(|row| row.len() > 5 && row[2].ends_with(&format!(":{ours}")));
-        // Timer 2 is the one of keep-alive.
-        rows.next().expect("the server's end").get(5).is_some_and(|timer| timer.starts_with("02:"))
+        let ports = [server.port, wire[0].local_addr().expect("an address").port()];
+        let [local, remote] = ports.map(|port| format!(":{port:04X}"));
+        eventually("the reply is acknowledged", || {
+            let table = std::fs::read_to_string("/proc/net/tcp").expect("a table");
+            let mut rows = table.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
+            let row = rows.find(|row| row[1].ends_with(&local) && row[2].ends_with(&remote));
+            // Timer 1 retransmits, and hides timer 2, which is the one of keep-alive.
+            match row.map(|row| &row[5][..2]) {
+                None | Some("01") => Err("not yet".to_owned()),
+                Some(timer) => Ok(timer == "02"),
+            }
+        })
     };
     assert!(has_timer(300));
     assert!(!has_timer(0));
