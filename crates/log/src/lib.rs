@@ -21,6 +21,7 @@
 //! appender for longer than it takes to look up a chunk.
 
 mod append;
+mod batch;
 mod chunk;
 mod identity;
 mod inner;
@@ -35,6 +36,7 @@ mod tail;
 mod tests;
 
 pub use append::{Appender, encode_command};
+pub use batch::WriteBatch;
 pub use identity::{CannotServe, Identity, ParseReplIdError, ReplId, SecondId};
 pub use log::Log;
 pub use omission::{Omission, ends_import, import_end_in, is_for_nodes};

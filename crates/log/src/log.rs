@@ -8,6 +8,7 @@ use tessera_collections::SharedBytes;
 use tessera_slot::Offset;
 
 use crate::append::{Appender, encode_around, encode_command, encode_into, encoded_len};
+use crate::batch::WriteBatch;
 use crate::identity::{CannotServe, Identity, ReplId};
 use crate::inner::{CHUNK, Inner};
 use crate::omission::is_for_nodes;
@@ -95,6 +96,9 @@ impl Shared {
 /// megabytes must not stop the other writers of the node while it is copied.
 const ENCODE_BEFOREHAND: usize = CHUNK;
 
+const MULTI: &[&str] = &["MULTI"];
+const EXEC: &[&str] = &["EXEC"];
+
 /// The ordered log of writes. Cheap to clone; all clones are the same log.
 ///
 /// Appends of one key come in order because the caller holds the key's slot locked. The calls that
@@ -160,14 +164,6 @@ impl Log {
         self.append(|to| to.encoded(db, encoded))
     }
 
-    /// Adds small writes that [`encode_command`] has encoded. The log is active.
-    #[inline]
-    pub fn append_encoded(&self, db: u32, commands: &[u8]) -> Offset {
-        let fill = |space: &mut [u8]| space.copy_from_slice(commands);
-        let end = self.shared.tail.append(&self.shared.inner, (db, commands.len()), fill);
-        end.map_or_else(|| self.append(|to| to.copied(db, commands)), Offset)
-    }
-
     /// As [`Log::append_command`]. If `string` is one of the arguments, it is not copied.
     pub fn append_sharing(&self, db: u32, args: &[&[u8]], string: &SharedBytes) -> Offset {
         match encode_around(args, string).filter(|_| !is_for_nodes(args)) {
@@ -176,39 +172,64 @@ impl Log {
         }
     }
 
-    /// Adds writes, each with its database, between MULTI and EXEC.
-    pub fn append_transaction<A: AsRef<[u8]>>(&self, writes: &[(u32, Vec<A>)]) -> Offset {
-        const MULTI: &[&str] = &["MULTI"];
-        const EXEC: &[&str] = &["EXEC"];
-        let commands = || writes.iter().map(|(_, command)| &command[..]);
-        let len =
-            encoded_len(MULTI) + commands().map(encoded_len).sum::<usize>() + encoded_len(EXEC);
-        let has_omissions = commands().any(is_for_nodes);
-        let runs = || writes.chunk_by(|a, b| a.0 == b.0);
-        if len < ENCODE_BEFOREHAND && !has_omissions && runs().count() == 1 {
-            let fill = |space: &mut [u8]| {
-                encode_into(commands().fold(encode_into(space, MULTI), encode_into), EXEC);
-            };
-            if let Some(end) = self.shared.tail.append(&self.shared.inner, (writes[0].0, len), fill)
-            {
-                return Offset(end);
-            }
-        }
-        let encode = |run: &[(u32, Vec<A>)]| {
-            let mut bytes = Vec::with_capacity(run.iter().map(|it| encoded_len(&it.1)).sum());
-            run.iter().for_each(|(_, command)| encode_command(&mut bytes, command));
-            (run[0].0, bytes)
+    /// Adds the writes of a batch, and empties it. Returns the end of the log after them.
+    #[inline]
+    pub fn append_batch(&self, batch: &mut WriteBatch) -> Offset {
+        self.append_writes(batch, false)
+    }
+
+    /// As [`Log::append_batch`], between MULTI and EXEC if there are several writes.
+    pub fn append_transaction(&self, batch: &mut WriteBatch) -> Offset {
+        self.append_writes(batch, batch.len() > 1)
+    }
+
+    #[inline]
+    fn append_writes(&self, batch: &mut WriteBatch, is_framed: bool) -> Offset {
+        let end = if batch.is_empty() || !self.is_active() {
+            self.offset()
+        } else {
+            self.try_append_reserved(batch, is_framed)
+                .unwrap_or_else(|| self.append_locked(batch, is_framed))
         };
-        let encoded: Option<Vec<_>> =
-            (len >= ENCODE_BEFOREHAND && !has_omissions).then(|| runs().map(encode).collect());
+        batch.clear();
+        end
+    }
+
+    /// `None`: the batch needs the log's mutex.
+    #[inline]
+    fn try_append_reserved(&self, batch: &WriteBatch, is_framed: bool) -> Option<Offset> {
+        let db = batch.only_database().filter(|_| !batch.may_have_omissions())?;
+        let frame = if is_framed { encoded_len(MULTI) + encoded_len(EXEC) } else { 0 };
+        let fill = |mut space: &mut [u8]| {
+            if is_framed {
+                space = encode_into(space, MULTI);
+                encode_into(&mut space[batch.bytes().len()..], EXEC);
+            }
+            space[..batch.bytes().len()].copy_from_slice(batch.bytes());
+        };
+        let len = batch.bytes().len() + frame;
+        self.shared.tail.append(&self.shared.inner, (db, len), fill).map(Offset)
+    }
+
+    fn append_locked(&self, batch: &mut WriteBatch, is_framed: bool) -> Offset {
+        let has_omissions = batch.may_have_omissions();
+        let is_large = batch.bytes().len() >= ENCODE_BEFOREHAND && !has_omissions;
+        let large = if is_large { batch.take_runs() } else { Vec::new() };
         // MULTI comes before the SELECT of the first write, as in Redis' own stream.
         self.append(|to| {
-            to.control(MULTI);
-            match encoded {
-                Some(runs) => runs.into_iter().for_each(|(db, bytes)| to.encoded(db, bytes)),
-                None => writes.iter().for_each(|(db, command)| to.command(*db, command)),
+            if is_framed {
+                to.control(MULTI);
             }
-            to.control(EXEC);
+            if is_large {
+                large.into_iter().for_each(|(db, bytes)| to.encoded(db, bytes));
+            } else if has_omissions {
+                batch.writes().for_each(|(db, words)| to.command(db, &words));
+            } else {
+                batch.runs().for_each(|(db, bytes)| to.copied(db, bytes));
+            }
+            if is_framed {
+                to.control(EXEC);
+            }
         })
     }
 

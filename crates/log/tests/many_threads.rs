@@ -171,7 +171,12 @@ fn a_reader_never_sees_space_that_is_reserved_and_not_written() {
                 for number in 0..WRITES {
                     match number % 1000 {
                         0 => log.select_next(),
-                        500 => _ = log.append_transaction(&[(0, vec!["PING"]), (0, vec!["PING"])]),
+                        500 => {
+                            let mut batch = tessera_log::WriteBatch::default();
+                            batch.push(0, &["PING"]);
+                            batch.push(0, &["PING"]);
+                            log.append_transaction(&mut batch);
+                        }
                         _ => {}
                     }
                     log.append_command(0, &write(who, number));

@@ -21,7 +21,7 @@ impl KeyHash {
 
 /// The hash of a member of a collection, for
 /// [`Keyspace::prefetch_value`](crate::Keyspace::prefetch_value).
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemberHash(pub(crate) HashCode);
 
 impl MemberHash {

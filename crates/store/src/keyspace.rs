@@ -11,9 +11,10 @@ use crate::entry::Entry;
 use crate::hash::{KeyHash, MemberHash};
 use crate::held::{Held, Outside};
 use crate::hidden::HiddenSlots;
+use crate::many_slots::ManySlots;
 use crate::rest::Rest;
 use crate::sample::NoneExpires;
-use crate::slot::{ManySlots, SlotCell, SlotGuard, SlotHint};
+use crate::slot::{SlotCell, SlotGuard, SlotHint};
 use crate::snapshot::Snapshots;
 use crate::wait_budget::{
     Busy, GLOBAL_WAIT, LONG_GLOBAL_WAIT, LONGEST_GLOBAL_WAIT, WaitBudget, WantedStates,
@@ -120,6 +121,7 @@ impl Keyspace {
     }
 
     /// The number of databases.
+    #[inline]
     pub fn databases(&self) -> usize {
         self.databases
     }
@@ -164,13 +166,14 @@ impl Keyspace {
     /// Stages one to three for a batch of keys. Stage three is the entry in database 0. It takes
     /// two passes for the keys in overflow buckets.
     #[inline]
-    pub fn prefetch_entries(&self, hashes: impl Iterator<Item = KeyHash> + Clone) {
+    pub fn prefetch_entries(&self, hashes: &[KeyHash]) {
+        // Applications often send several commands for one key in a row.
+        let hashes = hashes.chunk_by(KeyHash::eq).map(|same| same[0]);
         hashes.clone().for_each(|hash| self.prefetch_slot(hash));
         hashes.clone().for_each(|hash| self.prefetch_bucket(hash));
-        let mut overflowed = SmallVec::<[KeyHash; 32]>::new();
+        let mut overflowed = SmallVec::<[KeyHash; 64]>::new();
         for hash in hashes {
-            if self.cell(hash.slot).prefetch_entry(hash) && overflowed.len() < overflowed.capacity()
-            {
+            if self.cell(hash.slot).prefetch_entry(hash) {
                 overflowed.push(hash);
             }
         }
@@ -192,7 +195,7 @@ impl Keyspace {
         if hashes.len() < 2 {
             return;
         }
-        self.prefetch_entries(hashes.iter().copied().take(MOST));
+        self.prefetch_entries(&hashes[..hashes.len().min(MOST)]);
     }
 
     /// Further stages, from step 0 on: what leads to this member of the value in database 0. False:
@@ -583,7 +586,7 @@ impl<'k> SharedGuard<'k> {
         SlotGuard::within(self.keyspace, slot, wait_budget)
     }
 
-    /// Locks several slots, in ascending order, each once.
+    /// Locks several slots, each once. If one is not free, they are waited for in ascending order.
     ///
     /// # Errors
     /// If somebody has one of them locked for longer than the thread waits; then none is.
@@ -592,13 +595,23 @@ impl<'k> SharedGuard<'k> {
         slots: &mut Vec<Slot>,
         wait_budget: &WaitBudget,
     ) -> Result<ManySlots<'w>, Busy> {
-        slots.sort_unstable();
-        slots.dedup();
-        let mut guards = Vec::with_capacity(slots.len());
-        for &slot in slots.iter() {
-            guards.push(SlotGuard::within(self.keyspace, slot, wait_budget)?);
+        let mut guards = ManySlots::with_capacity(slots.len().min(SLOT_COUNT));
+        let are_free = slots.iter().all(|&slot| match SlotGuard::try_new(self.keyspace, slot) {
+            Some(guard) => {
+                guards.add(guard);
+                true
+            }
+            None => guards.has(slot),
+        });
+        if !are_free {
+            guards.clear();
+            slots.sort_unstable();
+            slots.dedup();
+            for &slot in slots.iter() {
+                guards.add(SlotGuard::within(self.keyspace, slot, wait_budget)?);
+            }
         }
-        Ok(ManySlots(guards))
+        Ok(guards)
     }
 
     /// Locks all slots, one after another, and calls `see` with each; passes over those that

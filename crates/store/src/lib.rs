@@ -8,8 +8,8 @@
 //! has not reached hands it over first.
 //!
 //! The lock order is in the types: a [`SharedGuard`] comes first, and only one guard of slots can
-//! be taken from it at a time; [`SharedGuard::lock_many_within`] sorts. A thread that serves
-//! clients waits for a lock only for as long as its [`WaitBudget`] lasts.
+//! be taken from it at a time; [`SharedGuard::lock_many_within`] waits in order. A thread that
+//! serves clients waits for a lock only for as long as its [`WaitBudget`] lasts.
 //!
 //! Deliberately not here: commands, file formats, clocks, threads. Values other than strings are
 //! `tessera_collections`'. Everything public is safe to use.
@@ -27,6 +27,7 @@ mod hidden;
 mod journal;
 mod keyspace;
 mod lookup;
+mod many_slots;
 mod marks;
 mod reading;
 mod rest;
@@ -58,11 +59,12 @@ pub use keyspace::{
     SharedGuard,
 };
 pub use lookup::{Found, Lookup, Vacant};
+pub use many_slots::ManySlots;
 pub use marks::{Version, WaiterId};
 pub use reading::Reading;
 pub use sample::{Among, Sampled, Survey};
 pub use scan::ScanCursor;
-pub use slot::{ManySlots, SlotGuard};
+pub use slot::SlotGuard;
 pub use snapshot::{LargeHead, Shown, Snapshot, SnapshotBusy, SnapshotSink};
 pub use tessera_collections::table::prefetch_whole;
 pub use tessera_collections::{SharedBytes, canonical_integer};

@@ -426,6 +426,7 @@ impl<'k> SlotGuard<'k> {
     }
 
     /// The slot's number.
+    #[inline]
     pub fn slot(&self) -> Slot {
         Slot::from_low_bits(self.number as u16)
     }
@@ -595,48 +596,5 @@ impl<'k> SlotGuard<'k> {
     /// bucket, if that bucket has any.
     pub fn random_entry(&self, db: usize, random: u64, mut see: impl FnMut(&crate::Entry)) -> bool {
         self.data.table(db).is_some_and(|table| table.pick(random, |entry| see(entry)))
-    }
-}
-
-/// Several locked slots, in ascending order.
-#[derive(Default)]
-pub struct ManySlots<'k>(pub(crate) Vec<SlotGuard<'k>>);
-
-impl<'k> ManySlots<'k> {
-    /// These, and one that is not among them.
-    pub fn with(mut self, guard: SlotGuard<'k>) -> ManySlots<'k> {
-        let at = self.0.partition_point(|other| other.slot() < guard.slot());
-        self.0.insert(at, guard);
-        self
-    }
-
-    /// The guards of all locked slots.
-    pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut SlotGuard<'k>> {
-        self.0.iter_mut()
-    }
-
-    /// Whether this slot is among them.
-    pub fn has(&self, slot: Slot) -> bool {
-        self.0.binary_search_by_key(&slot, |guard| guard.slot()).is_ok()
-    }
-
-    /// The guard of one of the slots.
-    ///
-    /// # Panics
-    /// If the slot is not among them.
-    #[inline]
-    pub fn get(&mut self, slot: Slot) -> &mut SlotGuard<'k> {
-        let at = self.0.binary_search_by_key(&slot, |guard| guard.slot());
-        &mut self.0[at.expect("the slot was locked with the others")]
-    }
-
-    /// The guard of one of the slots, to be shared among readers.
-    ///
-    /// # Panics
-    /// If the slot is not among them.
-    #[inline]
-    pub fn peek(&self, slot: Slot) -> &SlotGuard<'k> {
-        let at = self.0.binary_search_by_key(&slot, |guard| guard.slot());
-        &self.0[at.expect("the slot was locked with the others")]
     }
 }

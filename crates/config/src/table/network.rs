@@ -84,7 +84,7 @@ family! {
         prefetch_batch_max_size: u16 = 16,
             "prefetch-batch-max-size", integer(0, 128).ignored("the size of batches is fixed");
         /// Commands of a pipeline that Redis 8 parses before it runs the first.
-        lookahead: u32 = 16,
+        lookahead_commands: u32 = 16,
             "lookahead", integer(1, INT_MAX).ignored("the size of batches is fixed");
         /// Connections accepted before clients are served again.
         max_new_connections_per_cycle: u32 = 10,

@@ -107,6 +107,23 @@ pub(super) fn admits(
         && check(engine, session, entry, args, iteration).is_ok()
 }
 
+/// As [`admits`], for a command of a pipeline. Only the rights and the mode are left to check.
+pub(super) fn admits_in_mode(
+    engine: &Engine,
+    session: &Session,
+    entry @ (command, _): (&'static Command, u32),
+    args: Args<'_>,
+    (mode, iteration): (Mode, &Iteration<'_>),
+) -> bool {
+    if mode.intersects(Mode::RESTRICTED)
+        && access::check_access(engine, session, entry, args).is_err()
+    {
+        return false;
+    }
+    mode.is_plain()
+        || check_mode(engine, command.keys, command.flags, false, mode, iteration, session).is_ok()
+}
+
 /// The part of [`check`] that depends on the mode of the node. For EXEC, `flags` are
 /// those of its commands.
 #[cold]

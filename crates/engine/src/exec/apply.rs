@@ -7,7 +7,8 @@
 //! timing of commands, which the driver does in its [`ApplyHooks`].
 
 use crate::{
-    Args, Cause, Engine, Hooks, Iteration, Mode, NotApplied, Prepared, Session, Stopwatch,
+    Args, Cause, Engine, Hooks, Iteration, KeyRange, Lookahead, Mode, NotApplied, Prepared,
+    Session, Stopwatch,
 };
 use std::sync::Arc;
 use tessera_config::Config;
@@ -20,9 +21,6 @@ use tessera_store::{KeyHash, SharedGuard, WaitBudget};
 
 /// A primary is trusted with any length that fits the parser.
 const LIMITS: Limits = Limits { max_bulk: u32::MAX as u64, authenticated: true };
-
-/// Commands that are looked up and prefetched together.
-const BATCH: usize = 32;
 
 /// After so many bytes of commands the global lock is released for a moment, for threads that want
 /// it exclusively.
@@ -54,7 +52,7 @@ pub struct StreamCommand<'a> {
     /// Its words.
     pub args: Args<'a>,
     /// Its entry in the command table.
-    pub prepared: Prepared,
+    pub prepared: &'a Prepared,
     /// Its bytes in the stream.
     pub raw: &'a [u8],
     /// The next command has the same name, so the two may be timed together.
@@ -125,6 +123,7 @@ pub struct Applier {
 struct Ahead {
     commands: Vec<Planned>,
     spans: Vec<Span>,
+    lookahead: Lookahead,
 }
 
 /// A command that is to be run.
@@ -134,6 +133,8 @@ struct Planned {
     len: usize,
     args: ArgRange,
     prepared: Prepared,
+    /// Its keys, if it can run in a pipeline.
+    keys: Option<KeyRange>,
 }
 
 /// The state of the input after the parsed commands.
@@ -157,25 +158,36 @@ impl Ahead {
     ) -> Rest {
         self.commands.clear();
         self.spans.clear();
+        self.lookahead.clear();
         let mut at = from;
         let rest = loop {
-            if self.commands.len() == BATCH {
+            if self.lookahead.is_full() {
                 break Rest::More;
             }
             match parser.next(&mut input[at..], LIMITS, &mut self.spans) {
                 Ok(Step::Command { len, args }) => {
                     let words = Args::new(&input[at..at + len], args.of(&self.spans));
                     let prepared = engine.prepare_replicated(words);
-                    self.commands.push(Planned { at, len, args, prepared });
+                    let keys = self.lookahead.add(engine, &prepared, words);
+                    self.commands.push(Planned { at, len, args, prepared, keys });
                     at += len;
                 }
                 Ok(Step::Incomplete { .. }) => break Rest::Incomplete,
                 Err(error) => break Rest::Broken(error),
             }
         };
-        let firsts = self.commands.iter().filter_map(|command| command.prepared.first);
-        engine.keyspace.prefetch_entries(firsts);
+        self.lookahead.prefetch(engine);
         rest
+    }
+
+    /// The command at this position.
+    #[inline]
+    fn command<'a>(&'a self, input: &'a [u8], position: usize) -> StreamCommand<'a> {
+        let Planned { at, len, args, ref prepared, .. } = self.commands[position];
+        let raw = &input[at..at + len];
+        let next = self.commands.get(position + 1).map(|next| next.prepared.index);
+        let is_repeated = next == Some(prepared.index);
+        StreamCommand { args: Args::new(raw, args.of(&self.spans)), prepared, raw, is_repeated }
     }
 }
 
@@ -211,22 +223,27 @@ impl Applier {
         let (mut done, mut global_since, mut ahead) = (0, 0, Ahead::default());
         'all: loop {
             let rest = ahead.look(&mut self.parser, &mut input, done, engine);
-            for (at, &Planned { at: start, len, args, prepared }) in
-                ahead.commands.iter().enumerate()
-            {
-                let raw = &input[start..start + len];
-                let args = Args::new(raw, args.of(&ahead.spans));
-                if run.must_wait(args) {
+            let mut next = 0;
+            while next < ahead.commands.len() {
+                let command = ahead.command(&input, next);
+                if run.must_wait(command.args) {
                     (self.is_held_back, self.parser) = (true, RequestParser::new());
                     break 'all;
                 }
-                let next = ahead.commands.get(at + 1).map(|next| next.prepared.index);
-                let is_repeated = next == Some(prepared.index);
-                self.take(&mut run, &StreamCommand { args, prepared, raw, is_repeated });
+                let count = match self.transaction {
+                    None => run.pipeline(&ahead, &input, next),
+                    Some(_) => 0,
+                };
+                if count == 0 {
+                    self.take(&mut run, &command);
+                }
+                next += count.max(1);
+                let last = &ahead.commands[next - 1];
                 if run.applied.halt.is_some() {
+                    done = last.at;
                     break 'all;
                 }
-                done += len;
+                done = last.at + last.len;
                 if done - global_since >= GLOBAL_HOLD_BYTES && self.transaction.is_none() {
                     run.release();
                     run.global = Some(engine.keyspace.enter(thread));
@@ -268,13 +285,10 @@ impl Applier {
         {
             run.applied.notice = Some(notice);
         } else {
-            run.begin(raw);
+            begin(run.engine, raw.len());
             // Without releasing the global lock in between.
-            let verdict = run.execute(command).map(|failure| run.judge(failure, false));
-            let omission = omission(args, 0, raw.len(), verdict == Some(Verdict::Skip));
-            if run.applied.halt.is_none() {
-                run.append(raw, omission);
-            }
+            let failure = run.execute(command);
+            run.settle(command, failure);
         }
     }
 }
@@ -329,12 +343,52 @@ impl<'a, H: ApplyHooks> Run<'a, H> {
         self.complaints.drain(..).for_each(|complaint| self.hooks.complain(&complaint));
     }
 
-    /// These bytes are about to run. Readers of their keys wait until they are committed.
-    #[inline]
-    fn begin(&self, raw: &[u8]) {
-        if self.engine.mode().intersects(Mode::IN_SYNC) {
-            let end = self.engine.log.offset().plus(raw.len() as u64);
-            self.engine.waits.slot_offsets.note_applying(end);
+    /// Runs commands from the position `first` on as a pipeline, and appends them to the log. A
+    /// command that fails is the last. Returns how many have run.
+    fn pipeline(&mut self, ahead: &Ahead, input: &[u8], first: usize) -> usize {
+        let (Some(global), Some(_)) = (&self.global, ahead.commands[first].keys) else { return 0 };
+        let wait_budget = WaitBudget::unlimited();
+        let hooks = Hooks { others: None, stopwatch: &self.stopwatch };
+        let (hashes, slots) = (&mut self.hashes, &mut self.slots);
+        let mut iteration =
+            Iteration::apart(self.thread, self.now, &self.config, &wait_budget, hashes, slots);
+        iteration.hooks = &hooks;
+        let start = ahead.commands[first].at;
+        let (mut end, mut count, mut failure) = (start, 0, None);
+        self.engine.pipeline(global, &iteration, self.session, |pipeline| {
+            while let Some(keys) = ahead.commands.get(first + count).and_then(|next| next.keys) {
+                let command = ahead.command(input, first + count);
+                let keys = ahead.lookahead.keys(keys);
+                begin(self.engine, end + command.raw.len() - start);
+                self.reply.buf.clear();
+                self.hooks.before(pipeline.session, &command);
+                if !pipeline.run(command.prepared, keys, command.args, &mut self.reply) {
+                    break;
+                }
+                self.hooks.after(pipeline.session, &command);
+                count += 1;
+                failure = NotApplied::of(command.args, &self.reply.buf);
+                if failure.is_some() {
+                    break;
+                }
+                end += command.raw.len();
+            }
+        });
+        if end > start {
+            self.append(&input[start..end], None);
+        }
+        if failure.is_some() {
+            self.settle(&ahead.command(input, first + count - 1), failure);
+        }
+        count
+    }
+
+    /// Appends a command that has run to the log, unless its failure halts the replica.
+    fn settle(&mut self, command: &StreamCommand<'_>, failure: Option<NotApplied>) {
+        let StreamCommand { args, raw, .. } = *command;
+        let verdict = failure.map(|failure| self.judge(failure, false));
+        if self.applied.halt.is_none() {
+            self.append(raw, omission(args, 0, raw.len(), verdict == Some(Verdict::Skip)));
         }
     }
 
@@ -366,7 +420,7 @@ impl<'a, H: ApplyHooks> Run<'a, H> {
     /// stands in between, and the engine runs them as one.
     fn transaction(&mut self, mut commands: Vec<Vec<u8>>) {
         let (bytes, last) = (commands.concat(), commands.len() - 1);
-        self.begin(&bytes);
+        begin(self.engine, bytes.len());
         let (mut spans, mut start) = (Vec::new(), 0);
         let (mut queued, mut omissions) = (Vec::new(), Vec::new());
         for (at, command) in commands.iter_mut().enumerate() {
@@ -374,8 +428,8 @@ impl<'a, H: ApplyHooks> Run<'a, H> {
             let parsed = RequestParser::new().next(command, LIMITS, &mut spans);
             debug_assert!(parsed.is_ok(), "it was parsed before");
             let (args, len) = (Args::new(command, &spans), command.len());
-            let (prepared, before) =
-                (self.engine.prepare_replicated(args), self.session.queued_bytes());
+            let prepared = &self.engine.prepare_replicated(args);
+            let before = self.session.queued_bytes();
             let failure =
                 self.execute(&StreamCommand { args, prepared, raw: command, is_repeated: false });
             let verdict = failure.map(|it| self.judge(it, false));
@@ -434,9 +488,18 @@ impl<'a, H: ApplyHooks> Run<'a, H> {
         self.reply.buf.clear();
         self.hooks.before(self.session, command);
         let (global, reply) = (&mut self.global, &mut self.reply);
-        self.engine.execute(global, &mut iteration, self.session, prepared, args, reply);
+        self.engine.execute(global, &mut iteration, self.session, *prepared, args, reply);
         self.hooks.after(self.session, command);
         NotApplied::of(args, &self.reply.buf)
+    }
+}
+
+/// Notes that `len` bytes after the end of the log are about to run. Readers of their keys wait
+/// until they are committed.
+#[inline]
+fn begin(engine: &Engine, len: usize) {
+    if engine.mode().intersects(Mode::IN_SYNC) {
+        engine.waits.slot_offsets.note_applying(engine.log.offset().plus(len as u64));
     }
 }
 

@@ -1,7 +1,6 @@
 //! The context of a command, beside its keys.
 
 use crate::exec::iteration::CallContext;
-use crate::keys::atomic_batch::AtomicBatch;
 use crate::keys::db::Key;
 use crate::push::events::{EventClass, Notifier};
 use crate::wait::blocking::{After, Blocked, ReadyKey, Request};
@@ -9,6 +8,7 @@ use crate::{Args, Db, Done, Engine, Hooks, Promise, Served, Session, ThreadStats
 use std::sync::Arc;
 use tessera_collections::Kind;
 use tessera_config::Config;
+use tessera_log::WriteBatch;
 use tessera_resp::Reply;
 use tessera_slot::Millis;
 use tessera_store::Busy;
@@ -124,14 +124,34 @@ pub(crate) enum Propagate {
     AsIs,
     /// This command instead.
     Instead(Vec<Vec<u8>>),
-    /// A plain SET of the command's first key.
-    Set(PlainSet),
+    /// This write of the command's first key instead. It needs no allocation.
+    Rewritten(Rewritten),
     /// These commands, as one.
     Many(Vec<Vec<Vec<u8>>>),
     /// These writes, in several databases, as one.
-    InDatabases(AtomicBatch),
+    InDatabases(WriteBatch),
     /// Nothing: what it has called was appended, or kept for the log, when it ran.
     Done,
+}
+
+/// A write that does what a command has done to its first key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Rewritten {
+    Set(PlainSet),
+    ExpireAt(Millis),
+}
+
+impl Rewritten {
+    /// Calls `take` with its words.
+    #[inline]
+    pub(crate) fn with_words<T>(self, args: Args<'_>, take: impl FnOnce(&[&[u8]]) -> T) -> T {
+        match self {
+            Rewritten::Set(set) => set.with_words(args, take),
+            Rewritten::ExpireAt(at) => {
+                take(&[b"PEXPIREAT", args.at(1), itoa::Buffer::new().format(at.0).as_bytes()])
+            }
+        }
+    }
 }
 
 /// The SET that does what a command has done to its first key.
@@ -277,7 +297,14 @@ impl Cx<'_> {
     /// As [`Cx::propagate_instead`] with a SET, whose value is not copied for that.
     pub(crate) fn propagate_set(&mut self, set: PlainSet) {
         if self.is_recorded() {
-            self.propagate = Propagate::Set(set);
+            self.propagate = Propagate::Rewritten(Rewritten::Set(set));
+        }
+    }
+
+    /// As [`Cx::propagate_instead`] with a PEXPIREAT of the first key.
+    pub(crate) fn propagate_expiry(&mut self, at: Millis) {
+        if self.is_recorded() {
+            self.propagate = Propagate::Rewritten(Rewritten::ExpireAt(at));
         }
     }
 

@@ -1,6 +1,6 @@
 //! From a request to its reply: what is common to all commands.
 
-use super::{admission, forwarded, plain, proxied, unknown};
+use super::{admission, forwarded, proxied, unknown};
 use crate::commands::index;
 use crate::exec::context::{Cx, Outcome, Park, Propagate};
 use crate::exec::iteration::{CallContext, Iteration};
@@ -189,8 +189,7 @@ impl Engine {
             );
         }
         if let Some(global) = global
-            && plain::answer_one(self, global, iteration, session, (prepared, args), reply)
-                .is_some()
+            && self.run_as_pipeline(global, iteration, session, (&prepared, args), reply)
         {
             return Outcome::Next;
         }
@@ -339,7 +338,7 @@ impl Engine {
     }
 
     /// The database of a client, with these locks, for commands with these flags.
-    #[inline]
+    #[inline(always)] // it would be moved otherwise, and it is large
     pub(crate) fn db<'w, 'k: 'w>(
         &'k self,
         iteration: &'w Iteration<'_>,
@@ -371,6 +370,7 @@ impl Engine {
             changed: Vec::new(),
             retired: Vec::new(),
             batch: None,
+            is_pipeline: false,
             undo: None,
         }
     }

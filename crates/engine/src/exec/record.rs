@@ -2,11 +2,10 @@
 
 use super::context::{Cx, Propagate};
 use super::effects;
-use crate::keys::atomic_batch::AtomicBatch;
 use crate::keys::db::Db;
 use crate::observe::slot_use;
 use crate::{Args, Engine, Mode};
-use tessera_slot::Offset;
+use tessera_log::WriteBatch;
 
 impl Engine {
     /// Counts the changes of a command that has run, and logs it.
@@ -31,42 +30,64 @@ impl Engine {
         }
         slot_use::charge_replicas(self, cx, db, args);
         let index = db.index;
-        if db.batch.is_none() {
-            // It is not moved: the processor would wait for the stores that have just made it.
-            match &mut cx.propagate {
-                Propagate::Done => {}
-                Propagate::AsIs => {
-                    self.append(index as u32, args);
-                    return;
-                }
-                Propagate::Instead(command) => {
-                    self.log.append_command(index as u32, command);
-                }
-                Propagate::Set(set) => {
-                    set.with_words(args, |words| self.append_words(index as u32, words, args));
-                }
-                Propagate::Many(commands) => {
-                    let mut batch = AtomicBatch::default();
-                    commands.drain(..).for_each(|command| batch.push(index, command));
-                    batch.append_to(&self.log);
-                }
-                Propagate::InDatabases(batch) => batch.append_to(&self.log),
-            }
-            cx.propagate = Propagate::default();
-            return;
-        }
-        let batch = db.batch.as_mut().expect("just looked at");
-        match std::mem::take(&mut cx.propagate) {
+        let batch = db.batch.as_deref_mut();
+        // It is not moved: the processor would wait for the stores that have just made it.
+        match &mut cx.propagate {
             Propagate::Done => {}
-            Propagate::AsIs => batch.push(index, args.from(0).map(<[u8]>::to_vec).collect()),
-            Propagate::Instead(command) => batch.push(index, command),
-            Propagate::Set(set) => set.with_words(args, |words| {
-                batch.push(index, words.iter().map(|word| word.to_vec()).collect());
-            }),
-            Propagate::Many(commands) => {
-                commands.into_iter().for_each(|command| batch.push(index, command));
+            Propagate::AsIs => match batch {
+                Some(batch) if db.is_pipeline => push_request(batch, index, args),
+                _ => args.with_words(|words| self.add_write(batch, index, words, args)),
+            },
+            Propagate::Instead(command) => match batch {
+                Some(batch) => batch.push(index, command),
+                None => drop(self.log.append_command(index as u32, command)),
+            },
+            Propagate::Rewritten(write) => {
+                write.with_words(args, |words| self.add_write(batch, index, words, args));
             }
-            Propagate::InDatabases(writes) => batch.extend(writes),
+            Propagate::Many(commands) => {
+                let mut writes = WriteBatch::default();
+                commands.drain(..).for_each(|command| writes.push(index, &command));
+                self.add_transaction(batch, db.is_pipeline, &mut writes);
+            }
+            Propagate::InDatabases(writes) => self.add_transaction(batch, db.is_pipeline, writes),
+        }
+        if !matches!(cx.propagate, Propagate::AsIs) {
+            cx.propagate = Propagate::AsIs;
+        }
+    }
+
+    /// Adds a write that is made of `args`. The log shares a large one of them.
+    #[inline]
+    fn add_write(
+        &self,
+        batch: Option<&mut WriteBatch>,
+        db: usize,
+        words: &[&[u8]],
+        args: Args<'_>,
+    ) {
+        match (batch, args.large()) {
+            (Some(batch), _) => batch.push(db, words),
+            (None, Some(large)) => drop(self.log.append_sharing(db as u32, words, large)),
+            (None, None) => drop(self.log.append_command(db as u32, words)),
+        }
+    }
+
+    /// Adds writes that replicas must apply as one.
+    fn add_transaction(
+        &self,
+        batch: Option<&mut WriteBatch>,
+        is_pipeline: bool,
+        writes: &mut WriteBatch,
+    ) {
+        match batch {
+            Some(batch) if !is_pipeline => batch.extend(writes),
+            // The batch of a pipeline is not a transaction, so its writes go first.
+            Some(batch) => {
+                self.log.append_batch(batch);
+                self.log.append_transaction(writes);
+            }
+            None => drop(self.log.append_transaction(writes)),
         }
     }
 
@@ -87,15 +108,13 @@ impl Engine {
         let outer = db.batch.replace(Box::default());
         self.record(cx, db, args);
         let own = std::mem::replace(&mut db.batch, outer).unwrap_or_default();
-        let mut batch = AtomicBatch::default();
-        for (index, words) in own.into_writes() {
+        let mut batch = WriteBatch::default();
+        for (index, words) in own.writes() {
+            let words = words.into_iter().map(<[u8]>::to_vec).collect();
             let writes = effects::by_key(db, (index as usize, words), is_on_copies);
-            writes.into_iter().for_each(|(index, words)| batch.push(index, words));
+            writes.into_iter().for_each(|(index, words)| batch.push(index, &words));
         }
-        match &mut db.batch {
-            Some(outer) => outer.extend(batch),
-            None => batch.append_to(&self.log),
-        }
+        self.add_transaction(db.batch.as_deref_mut(), false, &mut batch);
     }
 
     /// Appends what serving a waiting client has changed.
@@ -111,25 +130,13 @@ impl Engine {
             self.record(cx, db, Args::new(&[], &[]));
         }
     }
+}
 
-    /// Appends a command as it came. Short ones, which are nearly all, without an allocation.
-    fn append(&self, db: u32, args: Args<'_>) -> Offset {
-        const FEW: usize = 8;
-        let mut few: [&[u8]; FEW] = [&[]; FEW];
-        match few.get_mut(..args.len()) {
-            Some(few) => {
-                few.iter_mut().zip(args.from(0)).for_each(|(place, arg)| *place = arg);
-                self.append_words(db, few, args)
-            }
-            None => self.append_words(db, &args.to_vec(), args),
-        }
-    }
-
-    /// Appends a command that is made of `args`. A large one of them is not copied.
-    pub(super) fn append_words(&self, db: u32, words: &[&[u8]], args: Args<'_>) -> Offset {
-        match args.large() {
-            Some(large) => self.log.append_sharing(db, words, large),
-            None => self.log.append_command(db, words),
-        }
+/// Adds a client's request to the batch of its pipeline.
+#[inline]
+pub(super) fn push_request(batch: &mut WriteBatch, db: usize, args: Args<'_>) {
+    match args.as_array() {
+        Some(request) => batch.push_encoded(db, request),
+        None => args.with_words(|words| batch.push(db, words)),
     }
 }

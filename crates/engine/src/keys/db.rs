@@ -1,11 +1,10 @@
 //! The keys of a command, while their slots are locked.
 
-use crate::keys::atomic_batch::AtomicBatch;
 use crate::keys::undo::Undo;
 use crate::observe::stats::ThreadStats;
 use crate::push::events::{EventClass, Notifier};
 use tessera_collections::Kind;
-use tessera_log::Log;
+use tessera_log::{Log, WriteBatch};
 use tessera_slot::{Millis, Slot};
 use tessera_store::{
     AllSlots, Busy, ExclusiveGuard, Found, KeyHash, Keyspace, Lookup, ManySlots, SharedGuard,
@@ -14,6 +13,8 @@ use tessera_store::{
 
 /// The locks of a command.
 pub(crate) enum Locks<'w, 'k> {
+    /// No slot, between the commands of a pipeline.
+    Nothing,
     /// Only the global lock: the command locks slots by itself, one at a time.
     SharedGuard(&'w mut SharedGuard<'k>),
     /// The slot of its key.
@@ -35,7 +36,7 @@ impl<'w, 'k: 'w> Locks<'w, 'k> {
             Locks::One(guard) => guard,
             Locks::Many(guards) => guards.get(slot),
             Locks::All(all) => all.get(slot),
-            Locks::SharedGuard(_) => panic!("a command with keys"),
+            Locks::Nothing | Locks::SharedGuard(_) => panic!("a command with keys"),
         }
     }
 
@@ -50,7 +51,7 @@ impl<'w, 'k: 'w> Locks<'w, 'k> {
             Locks::One(guard) => guard,
             Locks::Many(guards) => guards.peek(slot),
             Locks::All(all) => all.peek(slot),
-            Locks::SharedGuard(_) => panic!("a command with keys"),
+            Locks::Nothing | Locks::SharedGuard(_) => panic!("a command with keys"),
         }
     }
 
@@ -59,14 +60,21 @@ impl<'w, 'k: 'w> Locks<'w, 'k> {
     /// # Errors
     /// If somebody has it locked for longer than is waited for.
     pub(crate) fn extend(&mut self, keyspace: &'k Keyspace, slot: Slot) -> Result<(), Busy> {
-        let further = keyspace.lock_further(slot)?;
-        *self = match std::mem::replace(self, Locks::Many(ManySlots::default())) {
-            Locks::SharedGuard(_) => Locks::One(further),
-            Locks::One(guard) => Locks::Many(ManySlots::default().with(guard).with(further)),
-            Locks::Many(guards) => Locks::Many(guards.with(further)),
-            all @ Locks::All(_) => all,
-        };
+        self.add(keyspace.lock_further(slot)?);
         Ok(())
+    }
+
+    /// Keeps one more slot locked.
+    #[inline]
+    pub(crate) fn add(&mut self, further: SlotGuard<'w>) {
+        if let Locks::Many(guards) = self {
+            return guards.add(further);
+        }
+        *self = match std::mem::replace(self, Locks::Nothing) {
+            Locks::Nothing | Locks::SharedGuard(_) => Locks::One(further),
+            Locks::One(guard) => Locks::Many([guard, further].into_iter().collect()),
+            other @ (Locks::Many(_) | Locks::All(_)) => other,
+        };
     }
 
     /// Takes the exclusive global lock, without letting go of a slot before that.
@@ -78,10 +86,10 @@ impl<'w, 'k: 'w> Locks<'w, 'k> {
             return slots.be_alone_again(thread);
         }
         let global = keyspace.upgrade(thread)?;
-        let slots = match std::mem::replace(self, Locks::Many(ManySlots::default())) {
-            Locks::One(guard) => ManySlots::default().with(guard),
+        let slots = match std::mem::replace(self, Locks::Nothing) {
+            Locks::One(guard) => ManySlots::from_iter([guard]),
             Locks::Many(guards) => guards,
-            Locks::SharedGuard(_) | Locks::All(_) => ManySlots::default(),
+            Locks::Nothing | Locks::SharedGuard(_) | Locks::All(_) => ManySlots::default(),
         };
         *self = Locks::All(AllSlots::holding(global, slots));
         Ok(())
@@ -92,17 +100,18 @@ impl<'w, 'k: 'w> Locks<'w, 'k> {
         match self {
             Locks::One(guard) => vec![guard.slot()],
             Locks::Many(guards) => guards.iter_mut().map(|guard| guard.slot()).collect(),
-            Locks::SharedGuard(_) | Locks::All(_) => Vec::new(),
+            Locks::Nothing | Locks::SharedGuard(_) | Locks::All(_) => Vec::new(),
         }
     }
 
     /// Whether a slot is locked.
+    #[inline]
     pub(crate) fn covers(&self, slot: Slot) -> bool {
         match self {
             Locks::One(guard) => guard.slot() == slot,
             Locks::Many(guards) => guards.has(slot),
             Locks::All(_) => true,
-            Locks::SharedGuard(_) => false,
+            Locks::Nothing | Locks::SharedGuard(_) => false,
         }
     }
 }
@@ -170,8 +179,10 @@ pub struct Db<'w, 'k> {
     pub(crate) changed: Vec<tessera_store::ChangedKey>,
     /// The recorded changes that no client has made: keys that expired, or were rolled back.
     pub(crate) retired: Vec<Box<[u8]>>,
-    /// In a transaction: what the log is to get of it.
-    pub(crate) batch: Option<Box<AtomicBatch>>,
+    /// In a transaction, a script or a pipeline: what the log is to get of it.
+    pub(crate) batch: Option<Box<WriteBatch>>,
+    /// The batch is that of a pipeline, whose writes replicas need not apply as one.
+    pub(crate) is_pipeline: bool,
     /// While this is set, every change of a key records its inverse here.
     pub(crate) undo: Option<Box<Undo>>,
 }
@@ -198,12 +209,12 @@ impl Observers<'_> {
 
     /// Notifies of a key whose time has come. The caller removes it under the same lock.
     #[cold]
-    pub(crate) fn expired(self, batch: Option<&mut AtomicBatch>, db: usize, key: &[u8]) {
+    pub(crate) fn expired(self, batch: Option<&mut WriteBatch>, db: usize, key: &[u8]) {
         self.stats.bump(|stats| &stats.expired, 1);
         self.note_change(key);
         let command = [deletion(self.lazy_expire), key];
         match batch {
-            Some(batch) => batch.push(db, command.map(<[u8]>::to_vec).to_vec()),
+            Some(batch) => batch.push(db, &command),
             None if self.log.is_active() => drop(self.log.append_command(db as u32, &command)),
             None => {}
         }
@@ -217,7 +228,7 @@ impl<'w, 'k> Db<'w, 'k> {
     pub(crate) fn unlock(self) -> Option<ExclusiveGuard<'k>> {
         match self.locks {
             Locks::All(all) => Some(all.into_shared()),
-            Locks::SharedGuard(_) | Locks::One(_) | Locks::Many(_) => None,
+            Locks::Nothing | Locks::SharedGuard(_) | Locks::One(_) | Locks::Many(_) => None,
         }
     }
 
@@ -228,7 +239,7 @@ impl<'w, 'k> Db<'w, 'k> {
         match &mut self.locks {
             Locks::One(guard) => guard.has_news(),
             Locks::Many(guards) => guards.iter_mut().any(|guard| guard.has_news()),
-            Locks::SharedGuard(_) | Locks::All(_) => false,
+            Locks::Nothing | Locks::SharedGuard(_) | Locks::All(_) => false,
         }
     }
 
@@ -236,7 +247,7 @@ impl<'w, 'k> Db<'w, 'k> {
     /// transaction.
     pub(crate) fn hear_all_changes(&mut self) {
         match &mut self.locks {
-            Locks::SharedGuard(_) => {}
+            Locks::Nothing | Locks::SharedGuard(_) => {}
             Locks::One(guard) => guard.hear_all_changes(),
             Locks::Many(guards) => guards.iter_mut().for_each(|guard| guard.hear_all_changes()),
             Locks::All(all) => Slot::all().for_each(|slot| all.get(slot).hear_all_changes()),
@@ -262,7 +273,7 @@ impl<'w, 'k> Db<'w, 'k> {
         match &mut self.locks {
             Locks::SharedGuard(global) => global,
             Locks::All(all) => all.global().as_shared(),
-            Locks::One(_) | Locks::Many(_) => panic!("a command without keys"),
+            Locks::Nothing | Locks::One(_) | Locks::Many(_) => panic!("a command without keys"),
         }
     }
 
@@ -444,7 +455,7 @@ impl<'w, 'k> Db<'w, 'k> {
         let global = match &mut self.locks {
             Locks::SharedGuard(global) => &mut **global,
             Locks::All(all) => all.global().as_shared(),
-            Locks::One(_) | Locks::Many(_) => panic!("a command without keys"),
+            Locks::Nothing | Locks::One(_) | Locks::Many(_) => panic!("a command without keys"),
         };
         // One that somebody has locked by now is left to others.
         let Some(mut guard) = global.try_lock(hash.slot()) else { return };

@@ -6,12 +6,12 @@
 
 use super::expire;
 use crate::Engine;
-use crate::keys::atomic_batch::AtomicBatch;
 use crate::keys::db::Observers;
 use crate::keys::db::{Db, ExpiredKeys, Key};
 use crate::keys::expire::ExpireCursor;
 use crate::push::events::EventClass;
 use tessera_collections::{Collection, Hash};
+use tessera_log::WriteBatch;
 use tessera_slot::{Millis, Slot};
 use tessera_store::{Found, Lookup, SharedGuard, SlotGuard};
 
@@ -56,7 +56,7 @@ impl Observers<'_> {
     #[cold]
     fn fields_expired<F: AsRef<[u8]>>(
         self,
-        batch: Option<&mut AtomicBatch>,
+        batch: Option<&mut WriteBatch>,
         db: usize,
         key: &[u8],
         fields: &[F],
@@ -68,7 +68,7 @@ impl Observers<'_> {
             let mut command: Vec<&[u8]> = vec![b"HDEL", key];
             command.extend(fields.iter().map(AsRef::as_ref));
             match batch {
-                Some(batch) => batch.push(db, command.iter().map(|arg| arg.to_vec()).collect()),
+                Some(batch) => batch.push(db, &command),
                 None => drop(self.log.append_command(db as u32, &command)),
             }
         }

@@ -1,6 +1,5 @@
 //! Keys as commands see them under their slots' locks, and their removal by expiry and eviction.
 
-pub(crate) mod atomic_batch;
 pub(crate) mod db;
 pub(crate) mod evict;
 pub(crate) mod expire;

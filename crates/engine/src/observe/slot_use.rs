@@ -242,9 +242,11 @@ fn count_propagated(engine: &Engine, cx: &Cx<'_>, db: &Db<'_, '_>, args: Args<'_
         Propagate::Done => 0,
         Propagate::AsIs => encoded_len(args.from(0)),
         Propagate::Instead(command) => len_of(command),
-        Propagate::Set(set) => set.with_words(args, |words| encoded_len(words.iter().copied())),
+        Propagate::Rewritten(write) => {
+            write.with_words(args, |words| encoded_len(words.iter().copied()))
+        }
         Propagate::Many(commands) => commands.iter().map(len_of).sum(),
-        Propagate::InDatabases(batch) => batch.commands().map(len_of).sum(),
+        Propagate::InDatabases(batch) => batch.bytes().len(),
     };
     let reply = bytes * engine.host().replica_count();
     cx.stats.slots.add(&SlotCall { slot, nanos: 0, request: 0, reply });

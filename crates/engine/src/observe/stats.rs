@@ -218,12 +218,15 @@ impl ThreadStats {
     ///
     /// Several calls count as equally long, unless that is much longer than usual: then one of them
     /// was held up.
+    #[inline]
     pub fn took(&self, index: u32, nanos: u64, calls: u64, tracks: bool) {
         let command = &self.by_command[index as usize];
         if tracks && calls > 0 {
             let histogram = self.histograms[index as usize].get_or_init(Box::default);
             let usual = if calls > 1 { command.usual_nanos() } else { u64::MAX };
-            if nanos / calls / HELD_UP < usual {
+            if calls == 1 {
+                histogram.add(nanos, 1);
+            } else if nanos / calls / HELD_UP < usual {
                 histogram.add(nanos / calls, calls);
             } else {
                 histogram.add(usual, calls - 1);

@@ -33,7 +33,7 @@ pub(crate) fn begin(engine: &Engine, db: &mut Db<'_, '_>, session: &Session) -> 
     }
     // The atomic batch has only deletions of expired keys so far. They are never undone.
     if let Some(batch) = &mut db.batch {
-        batch.append_to(db.observers.log);
+        db.observers.log.append_transaction(batch);
     }
     outbox::send(engine, engine.message_dependence());
     outbox::open();
@@ -79,6 +79,6 @@ pub(crate) fn roll_back(db: &mut Db<'_, '_>, session: &mut Session) {
     }
     undo.roll_back(db);
     if let Some(batch) = &mut db.batch {
-        batch.truncate(0);
+        batch.clear();
     }
 }

@@ -101,6 +101,28 @@ impl<'a> Args<'a> {
         self.from(0).collect()
     }
 
+    /// Calls `take` with all arguments. Short commands, which are nearly all, need no allocation.
+    #[inline]
+    pub(crate) fn with_words<T>(self, take: impl FnOnce(&[&[u8]]) -> T) -> T {
+        const FEW: usize = 8;
+        let mut few: [&[u8]; FEW] = [&[]; FEW];
+        match few.get_mut(..self.len()) {
+            Some(few) => {
+                few.iter_mut().zip(self.from(0)).for_each(|(place, arg)| *place = arg);
+                take(few)
+            }
+            None => take(&self.to_vec()),
+        }
+    }
+
+    /// The bytes of a whole request, if it came as a RESP array. The parser accepts only the
+    /// canonical form, which is also that of the log. Other arguments begin with their first word.
+    #[inline]
+    pub(crate) fn as_array(self) -> Option<&'a [u8]> {
+        let is_array = self.command.first() == Some(&b'*') && self.spans[0].start > 0;
+        is_array.then_some(self.command)
+    }
+
     /// Bytes of the request as a client has sent it.
     #[inline]
     pub(crate) fn wire_len(self) -> usize {

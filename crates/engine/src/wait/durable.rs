@@ -33,13 +33,14 @@ fn dependence(
         Locks::All(_) if has_changed => Slot::all().map(look_at).max(),
         // A script or a transaction may have looked.
         Locks::All(_) => (looks || !flags.contains(Flags::ADMIN)).then_some(end),
-        Locks::SharedGuard(_) => looks.then_some(end),
+        Locks::Nothing | Locks::SharedGuard(_) => looks.then_some(end),
     }
 }
 
 impl Engine {
     /// The end of the replication log, with the command that a replica is running.
-    fn shown_end(&self) -> Offset {
+    #[inline]
+    pub(crate) fn shown_end(&self) -> Offset {
         self.waits.slot_offsets.applying().max(self.log.offset())
     }
 
@@ -84,7 +85,7 @@ impl Engine {
             Locks::One(guard) => is_leaving(guard.state()),
             Locks::Many(guards) => guards.iter_mut().any(|guard| is_leaving(guard.state())),
             Locks::All(_) => !self.mode().intersects(Mode::REPLICA),
-            Locks::SharedGuard(_) => false,
+            Locks::Nothing | Locks::SharedGuard(_) => false,
         };
         if tells
             && self.mode().intersects(Mode::IN_SYNC)

@@ -29,6 +29,7 @@ mod newest;
 mod notify;
 mod parts;
 mod payloads;
+mod pipelines;
 mod propagation;
 mod pubsub;
 mod replicas;

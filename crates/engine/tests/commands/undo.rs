@@ -78,7 +78,7 @@ const IRREVERSIBLE: &str = "flushall flushdb swapdb migrate trimslots cluster|fl
 /// The lengths of values in their compact and in their large encodings.
 const LENGTHS: [usize; 2] = [6, 60];
 
-fn calls() -> impl Iterator<Item = &'static str> {
+pub(crate) fn calls() -> impl Iterator<Item = &'static str> {
     FAMILIES.iter().flat_map(|family| family.split("; "))
 }
 
@@ -96,7 +96,7 @@ fn shard(len: usize, padding: usize) -> Shard {
 }
 
 /// The commands of calls that have commas between them.
-fn commands(shard: &mut Shard, lines: &str) -> Vec<Vec<Vec<u8>>> {
+pub(crate) fn commands(shard: &mut Shard, lines: &str) -> Vec<Vec<Vec<u8>>> {
     let dump = shard.client.command(&["DUMP", "ints"]);
     let start = dump.iter().position(|&byte| byte == b'\n').expect("a line") + 1;
     let payload = dump.get(start..dump.len() - 2).unwrap_or_default();
@@ -113,7 +113,7 @@ fn commands(shard: &mut Shard, lines: &str) -> Vec<Vec<Vec<u8>>> {
 }
 
 /// All that a client can find out about the data, at a time before anything expires.
-fn state(shard: &mut Shard) -> Vec<String> {
+pub(crate) fn state(shard: &mut Shard) -> Vec<String> {
     let mut lines = vec!["DEBUG DIGEST".to_owned(), "DUMP stream".to_owned()];
     lines.extend(["XINFO STREAM stream", "XINFO STREAM stream FULL COUNT 0"].map(String::from));
     for key in KEYS {

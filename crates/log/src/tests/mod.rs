@@ -34,7 +34,11 @@ impl Write {
         let mut command = Vec::new();
         encode_command(&mut command, &["SET", key, &"v".repeat(len)]);
         let end = match self {
-            Write::Copied(..) => log.append_encoded(db, &command),
+            Write::Copied(..) => {
+                let mut batch = crate::WriteBatch::default();
+                batch.push_encoded(db as usize, &command);
+                log.append_batch(&mut batch)
+            }
             Write::Shared => log.append(|to| to.encoded(db, command.clone())),
         };
         (end.0, db, command)

@@ -161,6 +161,13 @@ impl HeldReplies {
         self.validate();
     }
 
+    /// The bytes of the last [`HeldReplies::hold`] have so many replies beyond the first.
+    #[inline]
+    pub fn count_more(&mut self, replies: u64) {
+        self.holds.back_mut().expect("a hold has just been made").count += replies;
+        self.count += replies;
+    }
+
     /// Lets go of the holds that the gate admits. `now` must have been read after their commands
     /// ran: a lease that covers it shows that no other node had served by then. `waited` gets the
     /// wait of each hold that did not pass at its first look.

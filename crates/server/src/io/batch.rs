@@ -12,14 +12,13 @@ use crate::system::logging::limited;
 use crate::system::ticks::Row;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use tessera_engine::{Args, Engine, FinishedCall, Hooks, Iteration, Outcome, Park, Prepared};
+use tessera_engine::{
+    Args, Engine, FinishedCall, Hooks, Iteration, KeyRange, Lookahead, Outcome, Park, Prepared,
+};
 use tessera_resp::{ArgRange, Span};
 use tessera_slot::Slot;
-use tessera_store::{KeyHash, MemberHash, SharedGuard};
+use tessera_store::{KeyHash, SharedGuard};
 
-/// Requests that are prefetched together: enough to hide the latency of memory, few enough for the
-/// first-level cache.
-const BATCH: usize = 32;
 /// Arguments kept from batch to batch; a larger list is given back.
 const KEEP_SPANS: usize = 4096;
 /// The arguments that slot migrations may run in one iteration. Their sources always have more, and
@@ -37,6 +36,8 @@ pub(super) struct Request {
     /// Its arguments, in `Batch::spans`.
     pub(super) args: ArgRange,
     pub(super) prepared: Prepared,
+    /// Its keys in `Batch::lookahead`, if it can run in a pipeline.
+    pub(super) keys: Option<KeyRange>,
 }
 
 impl Request {
@@ -89,17 +90,11 @@ pub(super) struct Batch {
     pub(super) spans: Vec<Span>,
     pub(super) hashes: Vec<KeyHash>,
     pub(super) slots: Vec<Slot>,
-    /// The values of which parts are still to be prefetched.
-    ahead: Vec<(KeyHash, MemberHash)>,
+    pub(super) lookahead: Lookahead,
     /// The first keys of requests whose clients have tracking on.
     tracked: Vec<KeyHash>,
     /// A client of the batch gets messages or invalidations among its replies.
     has_listeners: bool,
-    /// Room for the writes of a pipeline, as the log gets them.
-    pub(super) encoded: Vec<u8>,
-    /// The requests before this position run one by one.
-    pub(super) alone_until: usize,
-
     /// The commands that are being timed.
     pub(super) row: Row,
 }
@@ -110,7 +105,7 @@ impl Batch {
         self.requests.clear();
         self.tracked.clear();
         self.has_listeners = false;
-        self.alone_until = 0;
+        self.lookahead.clear();
         if self.spans.capacity() > KEEP_SPANS {
             self.spans = Vec::new();
         }
@@ -127,7 +122,7 @@ impl Batch {
         };
         let is_screened = conn.place.is_reserved();
         self.has_listeners |= conn.session.takes_pushes();
-        while self.requests.len() < BATCH && self.spans.len() < most_spans {
+        while !self.lookahead.is_full() && self.spans.len() < most_spans {
             if !conn.may_parse() {
                 return false;
             }
@@ -139,8 +134,10 @@ impl Batch {
                         continue;
                     }
                     let (bytes, _, _) = conn.parts(start, len);
-                    let prepared = engine.prepare(Args::new(bytes, args.of(&self.spans)));
-                    self.requests.push(Request { conn: index, start, len, args, prepared });
+                    let words = Args::new(bytes, args.of(&self.spans));
+                    let prepared = engine.prepare(words);
+                    let keys = self.lookahead.add(engine, &prepared, words);
+                    self.requests.push(Request { conn: index, start, len, args, prepared, keys });
                     if conn.session.has_tracking() {
                         self.tracked.extend(prepared.first);
                     }
@@ -158,24 +155,11 @@ impl Batch {
         true
     }
 
-    /// Passes over the batch, each of which asks for what the next one needs: three for the
-    /// entries, and more for those values that are not in their entries.
     #[inline]
     fn prefetch(&mut self, engine: &Engine) {
-        if self.requests.len() < 2 {
-            return;
-        }
-        let firsts = self.requests.iter().filter_map(|request| request.prepared.first);
-        engine.keyspace.prefetch_entries(firsts);
-        engine.keyspace.prefetch_tracked(&self.tracked);
-        let prepared = self.requests.iter().map(|request| &request.prepared);
-        self.ahead.clear();
-        self.ahead.extend(prepared.filter_map(|prepared| prepared.first.zip(prepared.member)));
-        for step in 0.. {
-            self.ahead.retain(|&(hash, member)| engine.keyspace.prefetch_value(hash, step, member));
-            if self.ahead.is_empty() {
-                break;
-            }
+        self.lookahead.prefetch(engine);
+        if self.tracked.len() > 1 {
+            engine.keyspace.prefetch_tracked(&self.tracked);
         }
     }
 }
@@ -221,7 +205,7 @@ impl IoThread {
             self.batch.clear();
             let mut more = std::mem::take(&mut self.lists.more);
             let mut taken = 0;
-            while taken < self.lists.ready.len() && self.batch.requests.len() < BATCH {
+            while taken < self.lists.ready.len() && !self.batch.lookahead.is_full() {
                 let index = self.lists.ready[taken];
                 taken += 1;
                 let is_screened =
@@ -298,7 +282,7 @@ impl IoThread {
         let (mut run, mut at, mut last) = (0, 0, 0);
         while at < self.batch.requests.len() {
             self.advance_row(&stopwatch, last, at);
-            if self.batch.begins_pipeline(at)
+            if self.batch.requests[at].keys.is_some()
                 && let count @ 1.. = self.run_pipeline(engine, &mut global, &hooks, at)
             {
                 (run, at, last) = (run + count as u64, at + count, at + count - 1);
@@ -346,10 +330,10 @@ impl IoThread {
                 // Nothing is locked while the end of a connection is logged.
                 global.take_if(|_| matches!(outcome, Outcome::Close | Outcome::Foreign));
                 self.lists.follow_up(request, conn, outcome, spans);
-                conn.hold_reply(before, &mut self.spare);
+                conn.hold_replies(before, 1, &mut self.spare);
                 continue;
             }
-            conn.hold_reply(before, &mut self.spare);
+            conn.hold_replies(before, 1, &mut self.spare);
             conn.executed(request.end());
             if conn.output.is_much() {
                 row.stop();

@@ -431,22 +431,23 @@ impl Conn {
         self.write_messages(engine, spare, |to, reply| engine.push.pubsub.write_pushes(to, reply));
     }
 
-    /// Holds the reply that begins at `start`, if it depends on the replication log.
+    /// Holds `count` replies that begin at `start`, if they depend on the replication log.
     #[inline]
-    pub(super) fn hold_reply(&mut self, start: usize, spare: &mut Spare) {
+    pub(super) fn hold_replies(&mut self, start: usize, count: u64, spare: &mut Spare) {
         if self.session.depends.is_some() {
-            self.hold_dependent(start, &mut spare.holding);
+            self.hold_dependent(start, count, &mut spare.holding);
         }
     }
 
     #[inline(never)]
-    fn hold_dependent(&mut self, start: usize, holding: &mut Holding) {
+    fn hold_dependent(&mut self, start: usize, count: u64, holding: &mut Holding) {
         let generation = self.ran_in.take().unwrap_or(holding.generation);
         if matches!(self.state, State::Waiting(_)) {
             // A parked command keeps its dependence until its reply comes.
             self.ran_in = Some(generation);
         } else if let Some(offset) = self.session.depends.take() {
             self.output.hold(Held::Reply, start, (generation, offset), holding);
+            self.output.held.count_more(count - 1);
             if std::mem::take(&mut self.session.has_messages_in_reply) {
                 // One error cannot stand for them. An empty hold that fails ends the connection.
                 self.output.hold(Held::Reply, usize::MAX, (generation, offset), holding);

@@ -98,7 +98,7 @@ impl IoThread {
         self.lists.follow_up(&batch.requests[at], &mut conn, outcome, &batch.spans);
         // The iterations for others may have seen a later one.
         let later = std::mem::replace(&mut self.spare.holding.generation, generation);
-        conn.hold_reply(start, &mut self.spare);
+        conn.hold_replies(start, 1, &mut self.spare);
         let away = self.long.away.pop().expect("it was pushed above");
         for message in away.kept {
             conn.write_messages(&server.engine, &mut self.spare, |to, reply| {

@@ -1,41 +1,25 @@
-//! The requests of a batch that run together: one client's series of the same common command.
+//! The driver of a [`Pipeline`](tessera_engine::Pipeline): one client's requests of a batch.
 
 use super::batch::{Batch, may_run};
 use super::thread::IoThread;
-use tessera_engine::{Args, Engine, Hooks, Iteration};
+use super::timing::finish;
+use tessera_engine::{Args, Engine, Hooks, Iteration, Outcome};
 use tessera_store::SharedGuard;
 
-/// Requests below this size run together with their neighbours in a pipeline.
-const SMALL_REQUEST: usize = 2048;
-/// The number of requests that run one by one after a pipeline could not run together.
-const RETRY_PIPELINE: usize = 8;
-
-impl Batch {
-    /// Whether two requests from `at` on come from one client, and name the same common command.
-    #[inline]
-    pub(super) fn begins_pipeline(&self, at: usize) -> bool {
-        let [first, second, ..] = &self.requests[at..] else { return false };
-        at >= self.alone_until
-            && first.conn == second.conn
-            && first.prepared.index == second.prepared.index
-            && first.prepared.has_fast_path()
-    }
-}
+/// A pipeline ends after so many bytes of replies, so that output can be sent and limited.
+const MOST_OUTPUT: usize = 64 << 10;
 
 impl IoThread {
-    /// Runs requests from `first` on by [`Engine::execute_pipeline`]; gives how many have run.
+    /// Runs requests from `first` on as a pipeline; gives how many have run.
     #[inline(never)]
-    pub(super) fn run_pipeline(
+    pub(super) fn run_pipeline<'k>(
         &mut self,
-        engine: &Engine,
-        global: &mut Option<SharedGuard<'_>>,
+        engine: &'k Engine,
+        global: &mut Option<SharedGuard<'k>>,
         hooks: &Hooks<'_>,
         first: usize,
     ) -> usize {
-        let Batch { requests, spans, hashes, slots, row, encoded, alone_until, .. } =
-            &mut self.batch;
-        // If none can run, the reason probably holds for the next requests too.
-        *alone_until = first + RETRY_PIPELINE;
+        let Batch { requests, spans, hashes, slots, row, lookahead, .. } = &mut self.batch;
         let index = requests[first].conn;
         let (Some(conn), Some(entered)) = (self.conns.get_mut(index).filter(may_run), &*global)
         else {
@@ -52,22 +36,47 @@ impl IoThread {
             slots,
         };
         let (input, session, reply) = conn.input_and_replies();
-
-        let pipeline = requests[first..]
-            .iter()
-            .take_while(|it| it.conn == index && it.len < SMALL_REQUEST && !row.times(it.len))
-            .map(|it| {
-                (&it.prepared, Args::new(input.command(it.start, it.len), it.args.of(spans)))
-            });
-        let count = engine.execute_pipeline(entered, &iteration, session, pipeline, reply, encoded);
-        if let Some(last) = requests[first..first + count].last() {
-            *alone_until = 0;
-            conn.executed(last.end());
-            conn.mark_dirty(index, &mut self.lists.dirty);
-            if conn.output.is_much() {
-                row.stop();
-                self.send_much(index, global);
+        let (requests, lookahead) = (&requests[first..], &*lookahead);
+        let keys_at = |at: usize| requests.get(at).filter(|it| it.conn == index)?.keys;
+        let (start, mut count) = (reply.buf.len(), 0);
+        engine.pipeline(entered, &iteration, session, |pipeline| {
+            while let Some(keys) = keys_at(count) {
+                let request = &requests[count];
+                let bytes = input.command(request.start, request.len);
+                let args = Args::new(bytes, request.args.of(spans));
+                let before = reply.buf.len();
+                if !pipeline.run(&request.prepared, lookahead.keys(keys), args, reply) {
+                    break;
+                }
+                count += 1;
+                let session = &mut *pipeline.session;
+                let is_last = reply.buf.len() - start >= MOST_OUTPUT
+                    // A later error would drop these strings with its own.
+                    || !session.shared.strings.is_empty();
+                let next = keys_at(count).filter(|_| !is_last).map(|_| &requests[count].prepared);
+                let other = next.filter(|next| row.ends_before(next));
+                let written = reply.buf.len() - before + session.shared.bytes();
+                let limits = &hooks.stopwatch.limits;
+                if other.is_some() || row.times(request.len) || written >= limits.reply {
+                    let call = request.finished(args, written);
+                    finish(engine, &iteration, row, session, Outcome::Next, call);
+                }
+                if let Some(other) = other {
+                    row.switch_to(other, limits, engine.stats.thread(iteration.thread));
+                }
+                if is_last {
+                    break;
+                }
             }
+        });
+        let Some(last) = requests[..count].last() else { return 0 };
+        conn.take_shared();
+        conn.hold_replies(start, count as u64, &mut self.spare);
+        conn.executed(last.end());
+        conn.mark_dirty(index, &mut self.lists.dirty);
+        if conn.output.is_much() {
+            row.stop();
+            self.send_much(index, global);
         }
         count
     }

@@ -173,7 +173,7 @@ impl IoThread {
         if !park.runs_again() {
             conn.session.settle_reply(&mut conn.output.reply, start);
             conn.info().activity.commands.fetch_add(1, Relaxed);
-            conn.hold_reply(start, &mut self.spare);
+            conn.hold_replies(start, 1, &mut self.spare);
         }
         let ignored_input = std::mem::take(&mut conn.ignores_input);
         self.unpark(park, index);

@@ -15,10 +15,10 @@ use std::time::Instant;
 use tessera_config::Config;
 use tessera_config::table::general::PropagationErrorBehavior;
 use tessera_dataset::{Expired, LoadOptions, ModuleDialect};
-use tessera_engine::{Args, Cause, NotApplied, Prepared};
+use tessera_engine::{Args, Cause, Lookahead, NotApplied, Prepared};
 use tessera_log::{Identity, ReplId};
 use tessera_persist::{
-    AofDir, AofFile, Batch, Command, CommandReader, Disk, Event, FileKind, ReadError, Start, Tail,
+    AofDir, AofFile, Batch, CommandReader, Disk, Event, FileKind, ReadError, Start, Tail,
 };
 use tessera_slot::Offset;
 
@@ -230,12 +230,14 @@ impl<'a> Replay<'a> {
     fn batch(&mut self, batch: Batch<'_>) -> Result<(), Fault> {
         let engine = &self.server.engine;
         self.prepared.clear();
-        let prepare = |command: Command<'_>| {
-            engine.prepare_replicated(Args::new(command.bytes, command.spans))
-        };
-        self.prepared.extend(batch.commands().map(prepare));
-        let firsts = self.prepared.iter().filter_map(|prepared| prepared.first);
-        engine.keyspace.prefetch_entries(firsts);
+        let mut lookahead = Lookahead::default();
+        for command in batch.commands() {
+            let args = Args::new(command.bytes, command.spans);
+            let prepared = engine.prepare_replicated(args);
+            lookahead.add(engine, &prepared, args);
+            self.prepared.push(prepared);
+        }
+        lookahead.prefetch(engine);
         let mut global = Some(engine.keyspace.enter(self.into.thread));
         let now = time::unix();
         let mut failures = Vec::new();

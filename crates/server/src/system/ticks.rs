@@ -58,13 +58,19 @@ impl Row {
 
     /// Commands like this one run from now on.
     pub(crate) fn begin(&mut self, command: &Prepared, limits: &Limits, stats: &ThreadStats) {
+        self.switch_to(command, limits, stats);
+        self.began = now();
+    }
+
+    /// As [`Row::begin`], at the moment of [`Row::end`], which saves reading the counter again.
+    #[inline]
+    pub(crate) fn switch_to(&mut self, command: &Prepared, limits: &Limits, stats: &ThreadStats) {
         self.single = usize::MAX;
         if let Some(entry) = command.command {
             self.single = limits.single(entry);
             self.runs = stats.runs(command.index);
         }
         self.index = command.index;
-        self.began = now();
     }
 
     /// The commands have run: their time is counted. Gives how long they took together, in

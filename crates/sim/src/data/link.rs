@@ -102,7 +102,7 @@ impl ApplyHooks for Seen {
     fn before(&mut self, _: &Session, _: &StreamCommand<'_>) {}
 
     fn after(&mut self, _: &mut Session, command: &StreamCommand<'_>) {
-        self.touched.note(&command.prepared, command.args);
+        self.touched.note(command.prepared, command.args);
     }
 
     fn pause(&mut self) {}

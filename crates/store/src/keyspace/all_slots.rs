@@ -2,7 +2,8 @@
 
 use super::{ExclusiveGuard, Hold, Keyspace, SharedGuard};
 use crate::held::Held;
-use crate::slot::{ManySlots, SlotGuard};
+use crate::many_slots::ManySlots;
+use crate::slot::SlotGuard;
 use crate::wait_budget::{Busy, GLOBAL_WAIT, LONG_GLOBAL_WAIT};
 use tessera_slot::Slot;
 
@@ -21,7 +22,7 @@ impl<'w, 'k: 'w> AllSlots<'w, 'k> {
 
     /// These slots were locked before [`Keyspace::upgrade`].
     pub fn holding(global: ExclusiveGuard<'k>, slots: ManySlots<'w>) -> AllSlots<'w, 'k> {
-        AllSlots { open: slots.0, global }
+        AllSlots { open: slots.into_sorted(), global }
     }
 
     /// The guard of a slot. It stays locked until the global lock is asked for.

@@ -2,12 +2,12 @@
 
 use super::{check_enabled, integer};
 use crate::exec::context::Propagate;
-use crate::keys::atomic_batch::AtomicBatch;
 use crate::keys::db::deletion;
 use crate::observe::slot_use;
 use crate::push::events::EventClass;
 use crate::{Args, Cx, Db, Done, Fail, Mode};
 use std::cmp::Reverse;
+use tessera_log::WriteBatch;
 use tessera_slot::{SLOT_COUNT, Slot, SlotRange, SlotSet, SlotState};
 use tessera_store::{Busy, ExclusiveGuard, Flushed, Lookup};
 
@@ -69,7 +69,7 @@ fn flush_slots(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, slots: &SlotSet) -> Done {
         return Err(Busy::slot(slot).into());
     }
     let verb = deletion(cx.config.memory.lazyfree_lazy_user_flush);
-    let (mut flushed, mut batch, mut count) = (Flushed::default(), AtomicBatch::default(), 0);
+    let (mut flushed, mut batch, mut count) = (Flushed::default(), WriteBatch::default(), 0);
     let is_cluster = cx.engine.mode().intersects(Mode::CLUSTER);
     let global = db.exclusive();
     // Outside a cluster the keys of a hash slot may be anywhere.
@@ -88,7 +88,7 @@ fn flush_slots(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, slots: &SlotSet) -> Done {
             cx.session.migrates_keys = false;
             count += keys.len() as u64;
             for keys in keys.chunks(KEYS_AT_ONCE) {
-                batch.push(db, [&[verb.to_vec()], keys].concat());
+                batch.push(db, &[&[verb.to_vec()], keys].concat());
             }
             if !is_cluster {
                 keys.iter().for_each(|key| delete(global, cx, db, key));

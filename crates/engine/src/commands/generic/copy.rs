@@ -2,12 +2,12 @@
 
 use super::{GENERIC, WRITE, WRITE_FAST};
 use crate::exec::context::Propagate;
-use crate::keys::atomic_batch::AtomicBatch;
 use crate::table::command::{Command, Flags, KeyUse};
 use crate::table::values::database;
 use crate::types::modules;
 use crate::{Args, Cx, Db, Done, EventClass, Fail};
 use tessera_collections::AnyCollection;
+use tessera_log::WriteBatch;
 use tessera_store::{Lookup, NewValue, Value};
 
 pub(super) const COPY: Command = Command::new("copy", -3, copy)
@@ -98,9 +98,9 @@ fn move_key(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     crate::keys::db::store(db.lookup_in(to_db, key), NewValue::Owned(value), expiry, access);
     if replace && cx.is_recorded() {
         // Older servers know no REPLACE.
-        let mut batch = AtomicBatch::default();
-        batch.push(to_db, vec![b"UNLINK".to_vec(), key.bytes.to_vec()]);
-        batch.push(from_db, [b"MOVE", key.bytes, args.at(2)].map(<[u8]>::to_vec).into());
+        let mut batch = WriteBatch::default();
+        batch.push(to_db, &[b"UNLINK", key.bytes]);
+        batch.push(from_db, &[b"MOVE", key.bytes, args.at(2)]);
         cx.propagate = Propagate::InDatabases(batch);
     }
     cx.changed(1);

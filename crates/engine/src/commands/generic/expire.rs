@@ -126,9 +126,7 @@ fn set_expiry(
         found.set_expiry(Some(at));
         cx.notify(EventClass::Generic, "expire", key);
         // Replicas get the moment, not the distance to it, and no condition.
-        cx.propagate_instead(|| {
-            vec![b"PEXPIREAT".to_vec(), key.to_vec(), at.to_string().into_bytes()]
-        });
+        cx.propagate_expiry(at);
     }
     cx.changed(1);
     cx.reply.integer(1);

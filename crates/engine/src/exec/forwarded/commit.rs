@@ -235,7 +235,7 @@ pub(in crate::exec) fn record_end(
     let end = Record::End(ending.id, ending.anchor, Ended::Committed(replies));
     let records: Vec<Record> = decision.map(Record::Decide).into_iter().chain([end]).collect();
     if let Some(batch) = db.batch.as_mut().filter(|_| engine.log.is_active()) {
-        batch.push(db.index, vec![b"PING".to_vec(), Record::note(&records)]);
+        batch.push(db.index, &[&b"PING"[..], &Record::note(&records)]);
     }
     Some(PartEnd(ending.id, records))
 }

@@ -8,13 +8,13 @@ use super::copies::load;
 use super::{Served, Serving};
 use crate::Engine;
 use crate::client::remote::Workspace;
-use crate::keys::atomic_batch::AtomicBatch;
 use crate::keys::db::{Hashes, Locks};
 use crate::peer::wire::{
     ByteBuf, Call, Detour, Evaluation, KeyCopy, KeyEvent, Name, Origin, Response, TOO_LONG,
 };
 use crate::push::outbox::{self, Held};
 use crate::table::command::Flags;
+use tessera_log::WriteBatch;
 use tessera_resp::Reply;
 use tessera_slot::Millis;
 use tessera_store::{AllSlots, Keyspace, KeyspaceOptions, Lookup, Placement};
@@ -65,7 +65,7 @@ impl Serving<'_, '_, '_> {
         keyspace: &Keyspace,
         copies: &[KeyCopy],
         calls: &[Call],
-    ) -> Result<(ByteBuf, AtomicBatch), Detour> {
+    ) -> Result<(ByteBuf, WriteBatch), Detour> {
         let entries =
             calls.iter().map(|call| self.entry_of(call)).collect::<Result<Vec<_>, _>>()?;
         let hashes: Vec<Vec<_>> = (calls.iter().zip(&entries))
@@ -124,11 +124,9 @@ fn empty<'n>(keyspace: &Keyspace, names: impl Iterator<Item = &'n Name>) {
 }
 
 /// The effects and the events of a run, from its writes and from all that it has `held` back.
-pub(super) fn effects_of(writes: AtomicBatch, held: Vec<Held>) -> (Vec<Call>, Vec<KeyEvent>) {
-    let effect = |(db, words): (u32, Vec<Vec<u8>>)| {
-        Call::new(db, Origin::Effect, words.iter().map(Vec::as_slice))
-    };
-    let mut effects: Vec<Call> = writes.into_writes().into_iter().map(effect).collect();
+pub(super) fn effects_of(writes: WriteBatch, held: Vec<Held>) -> (Vec<Call>, Vec<KeyEvent>) {
+    let effect = |(db, words): (u32, Vec<&[u8]>)| Call::new(db, Origin::Effect, words);
+    let mut effects: Vec<Call> = writes.writes().map(effect).collect();
     let mut events = Vec::new();
     for held in held {
         match held {

@@ -279,7 +279,7 @@ fn run_whole<'w>(
     let is_part = session.remote.is_some() && outcome.is_ok();
     let end = is_part.then(|| record_end(engine, db, session, &reply.buf[start..])).flatten();
     if let Some(mut batch) = db.batch.take() {
-        batch.append_to(&engine.log);
+        engine.log.append_transaction(&mut batch);
     }
     if let Some(end) = end {
         end_part(engine, end);

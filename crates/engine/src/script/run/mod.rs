@@ -12,7 +12,6 @@ use super::{Digest, slow};
 use crate::exec::context::Propagate;
 use crate::exec::execute::Called;
 use crate::exec::redirect::Holds;
-use crate::keys::atomic_batch::AtomicBatch;
 use crate::keys::db::{Hashes, Locks};
 use crate::table::command::{ChannelUse, Command, Flags, Keys, range_end};
 use crate::{Args, Cx, Db, Done, Fail, FinishedCall, Mode as Obstacles};
@@ -21,6 +20,7 @@ use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
+use tessera_log::WriteBatch;
 use tessera_resp::{Reply, Span};
 use tessera_script::{Arguments, BadCommand, Caller, Control, Refusal, ScriptError, ScriptFlags};
 use tessera_slot::{Slot, SlotState};
@@ -47,7 +47,7 @@ struct Rights {
 /// Room that a thread's runs need, kept from one to the next.
 #[derive(Default)]
 pub(super) struct Spare {
-    batch: Option<Box<AtomicBatch>>,
+    batch: Option<Box<WriteBatch>>,
     hashes: Vec<KeyHash>,
 }
 
@@ -324,7 +324,7 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
         if self.begins_batch
             && let Some(mut batch) = db.batch.take()
         {
-            batch.append_to(&cx.engine.log);
+            cx.engine.log.append_transaction(&mut batch);
             spare.batch = Some(batch);
         }
         if self.has_changed {

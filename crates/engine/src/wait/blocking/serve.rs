@@ -96,7 +96,7 @@ impl Engine {
             work.push_back(ReadyKey { db, bytes: key.into(), hash: keyspace.locate(key) });
         };
         match &mut db.locks {
-            Locks::SharedGuard(_) => {}
+            Locks::Nothing | Locks::SharedGuard(_) => {}
             Locks::One(guard) => guard.settle(has_changed, changed, &mut news),
             Locks::Many(guards) => {
                 guards.iter_mut().for_each(|guard| guard.settle(has_changed, changed, &mut news));

@@ -1,10 +1,15 @@
-//! Replicas are sent a write before its client gets the reply.
+//! Replicas are sent a write before its client gets the reply, which may wait for its commit.
 
 use super::spreading::two_threads;
-use super::{client, received, replica, step};
+use super::{client, received, replica, step, thread};
 use std::io::Write;
 use std::time::Duration;
+use tessera_config::Config;
+use tessera_engine::Mode;
+use tessera_log::ReplId;
 use tessera_platform::poll::{EventFlags, Events, Pollable, Poller};
+use tessera_replication::Gate;
+use tessera_slot::Offset;
 
 const REPLICA: u64 = 0;
 const WRITER: u64 = 1;
@@ -37,4 +42,22 @@ fn a_replica_of_any_thread_has_a_write_before_its_client_has_the_reply() {
             assert!(!received(&mut writer).unwrap().starts_with(b"-"));
         }
     }
+}
+
+#[test]
+fn each_reply_of_a_pipeline_fails_if_its_commit_does_not_come() {
+    let mut thread = thread(Config::default());
+    let gate = std::sync::Arc::clone(&thread.server.commits.gate);
+    thread.server.engine.log.activate(ReplId::from_random([1; 20]));
+    thread.server.engine.set_mode(Mode::DURABLE, true);
+    gate.set(Gate { offset: Some(Offset(0)), ..Gate::OPEN });
+    let mut far = client(&mut thread, b"SET a 1\r\nINCR a\r\nMGET a b\r\nPING\r\nGET a\r\n");
+    step(&mut thread);
+    assert_eq!(received(&mut far).unwrap(), b"");
+
+    gate.set(Gate { generation: 1, ..Gate::OPEN });
+    step(&mut thread);
+    let replies = String::from_utf8(received(&mut far).unwrap()).unwrap();
+    let codes: Vec<&str> = replies.lines().filter_map(|line| line.split(' ').next()).collect();
+    assert_eq!(codes, ["-UNCOMMITTED", "-UNCOMMITTED", "-UNCOMMITTED", "+PONG", "-UNCOMMITTED"]);
 }

@@ -45,8 +45,8 @@ impl ApplyHooks for Timing<'_> {
     fn before(&mut self, session: &Session, command: &StreamCommand<'_>) {
         // EXEC times the commands that were queued for it.
         let is_timed = !session.is_in_transaction() || command.args.is(0, "exec");
-        if is_timed && self.row.ends_before(&command.prepared) {
-            self.row.begin(&command.prepared, &self.stopwatch.limits, self.stats);
+        if is_timed && self.row.ends_before(command.prepared) {
+            self.row.begin(command.prepared, &self.stopwatch.limits, self.stats);
         }
         self.began = self.config.cluster.slot_stats_enabled.is_on().then(ticks::now);
     }
