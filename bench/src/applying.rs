@@ -1,7 +1,8 @@
 //! How fast a replica applies what its primary writes.
 //!
-//! The replica is halted while clients write to the primary at full speed. Then it goes on, and the
-//! time until it has all of it is measured. So each side has its core for itself.
+//! First clients write at full speed while the replica follows, which gives the primary's writes
+//! per CPU second. Then they write while the replica is halted, and the CPU time that it needs to
+//! catch up is measured. So the replica has its core for itself, and never waits for its primary.
 
 use std::time::{Duration, Instant};
 
@@ -9,7 +10,8 @@ use anyhow::{Context, Result, ensure};
 use tessera_cli::table::{Table, ratio, thousands};
 use tessera_load::{self as load, Load, Order};
 
-use crate::compare::median;
+use crate::compare::{self, median};
+use crate::durable::{SYNC_AT_ONCE, with};
 use crate::server::{Program, Server};
 use crate::workload::{Workload, set_all};
 
@@ -17,8 +19,7 @@ use crate::workload::{Workload, set_all};
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The options that make a primary buffer the whole stream for a halted replica.
-const KEEP_ALL: [&str; 4] =
-    ["--client-output-buffer-limit", "replica 0 0 0", "--repl-backlog-size", "4gb"];
+const KEEP_ALL: [&str; 2] = ["--client-output-buffer-limit", "replica 0 0 0"];
 
 /// The options of a measurement.
 #[derive(Clone, Debug)]
@@ -51,7 +52,7 @@ pub fn run(plan: &Plan) -> Result<()> {
         plan.duration.as_secs_f64(),
         plan.rounds
     );
-    let names = ["server", "pipeline", "k writes/s: primary", "replica", "ratio"];
+    let names = ["server", "pipeline", "k writes/CPU s: primary", "replica", "ratio"];
     let mut table = Table::new(&names);
     for program in &plan.programs {
         for &pipeline in &plan.pipelines {
@@ -76,13 +77,11 @@ pub fn run(plan: &Plan) -> Result<()> {
     Ok(())
 }
 
-/// Writes a second, on the primary and on the replica.
+/// Writes per CPU second, on the primary and on the replica.
 fn measure(plan: &Plan, program: &Program, pipeline: usize) -> Result<[f64; 2]> {
-    let mut program = program.clone();
-    program.extra.extend(KEEP_ALL.map(str::to_owned));
     let [one, other] = plan.cores.map_or([None; 2], |cores| cores.map(Some));
-    let primary = Server::start(&program, one, false)?;
-    let replica = Server::start(&program, other, false)?;
+    let primary = Server::start(&with(&with(program, &KEEP_ALL), &SYNC_AT_ONCE), one, false)?;
+    let replica = Server::start(program, other, false)?;
     let node = std::slice::from_ref(primary.node());
     let once = set_all(plan.keys, plan.value_size, plan.connections);
     load::run(node, &once)?;
@@ -90,7 +89,6 @@ fn measure(plan: &Plan, program: &Program, pipeline: usize) -> Result<[f64; 2]> 
     replica.say(&format!("REPLICAOF {} {}", address.ip(), address.port()))?;
     await_all(&primary, &replica)?;
 
-    replica.set_halted(true)?;
     let write = Load {
         templates: Workload::Set.templates(plan.value_size),
         pipeline,
@@ -98,14 +96,18 @@ fn measure(plan: &Plan, program: &Program, pipeline: usize) -> Result<[f64; 2]> 
         duration: Some(plan.duration),
         ..once
     };
-    let outcome = load::run(node, &write)?;
-    replica.set_halted(false)?;
-    let applying = Instant::now();
+    let accepted = compare::measure(&primary, &write)?.per_cpu_second;
     await_all(&primary, &replica)?;
-    let took = applying.elapsed().as_secs_f64();
+
+    replica.set_halted(true)?;
+    let outcome = load::run(node, &write)?;
+    let before = replica.cpu_time()?;
+    replica.set_halted(false)?;
+    await_all(&primary, &replica)?;
+    let applied = compare::sample(&outcome, replica.cpu_time()? - before).per_cpu_second;
     ensure!(replica.info("stats", "sync_full")? == "0", "the replica has begun anew");
     ensure!(primary.info("stats", "sync_full")? == "1", "the replica has synchronised in full");
-    Ok([outcome.throughput(), outcome.commands as f64 / took.max(1e-9)])
+    Ok([accepted, applied])
 }
 
 /// Waits until the replica has what the primary has now.
@@ -119,7 +121,7 @@ fn await_all(primary: &Server, replica: &Server) -> Result<()> {
         || offset(replica, "slave_repl_offset")? < wanted
     {
         ensure!(Instant::now() < deadline, "the replica does not catch up");
-        std::thread::sleep(Duration::from_millis(2));
+        std::thread::sleep(Duration::from_millis(20));
     }
     Ok(())
 }

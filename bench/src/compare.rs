@@ -145,16 +145,27 @@ pub(crate) fn measure_both(
 
 /// The same for any number of servers, each with its own load.
 pub(crate) fn measure_each(sides: &[(&Server, &Load)], duration: Duration) -> Result<Vec<Sample>> {
-    let slices = (duration.div_duration_f64(SLICE).round() as u32).max(1);
+    measure_in_slices(sides, duration, SLICE, |_| Ok(()))
+}
+
+/// The same in slices of this length. After each, `settle` is called with the number of its side.
+pub(crate) fn measure_in_slices(
+    sides: &[(&Server, &Load)],
+    duration: Duration,
+    slice: Duration,
+    settle: impl Fn(usize) -> Result<()>,
+) -> Result<Vec<Sample>> {
+    let slices = (duration.div_duration_f64(slice).round() as u32).max(1);
     let cpu_before =
         sides.iter().map(|(server, _)| server.cpu_time()).collect::<Result<Vec<_>>>()?;
     let mut outcomes = vec![Vec::new(); sides.len()];
     for slice in 0..slices as usize {
         for side in (0..sides.len()).map(|turn| (turn + slice) % sides.len()) {
             let (server, load) = sides[side];
-            let seed = load.seed ^ ((slice as u64) << 48);
+            let seed = load.seed ^ ((slice as u64) << 24);
             let load = Load { duration: Some(duration / slices), seed, ..load.clone() };
             outcomes[side].push(load::run(std::slice::from_ref(server.node()), &load)?);
+            settle(side)?;
         }
     }
     let total = |side: usize| -> Result<Sample> {

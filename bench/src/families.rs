@@ -180,6 +180,9 @@ const SCENARIOS: &[Scenario] = &[
         .greeting(&["HELLO 3", "CLIENT TRACKING ON"]),
 ];
 
+/// The time in which a server finishes rehashing, and returns the memory that it has freed.
+const AT_REST: Duration = Duration::from_millis(1500);
+
 /// Values of a type, for its memory.
 struct Content {
     name: &'static str,
@@ -189,6 +192,14 @@ struct Content {
 }
 
 const CONTENTS: &[Content] = &[
+    Content { name: "string of 64 B", elements: 1_000_000, command: "SET key:{n} {x64}" },
+    Content {
+        name: "user with 10 fields",
+        elements: 1_000_000,
+        command: "HSET user:{n} name u{n} email {x16} country DE language en plan free \
+                  status active logins 42 created_at 1798761600 last_login 1799020800 \
+                  referrer u{1000000}",
+    },
     // There are as many keys as of hashes, 100 k: the memory of the table of keys counts too.
     Content { name: "list of 100", elements: 10_000_000, command: "RPUSH list:{n/100} value:{n}" },
     Content {
@@ -268,26 +279,33 @@ pub fn run(plan: &Plan) -> Result<()> {
 /// Compares the memory of each type and prints the table.
 pub fn run_memory(plan: &Plan) -> Result<()> {
     let [ours, peer] = &plan.programs;
-    println!("bytes of used_memory per element, ratio {} / {}", ours.name, peer.name);
-    let mut table = Table::new(&["values", "elements", "ours", "peer", "ratio"]);
+    println!("bytes per element, ratios {} / {}", ours.name, peer.name);
+    let headings = ["values", "elements", "used", "peer", "ratio", "resident", "peer", "ratio"];
+    let mut table = Table::new(&headings);
     for content in CONTENTS.iter().filter(|content| is_wanted(plan, content.name)) {
         eprintln!("{}", content.name);
-        let bytes = |program: &Program| -> Result<f64> {
+        let bytes = |program: &Program| -> Result<[f64; 2]> {
             let server = Server::start(program, plan.server_core, false)?;
             // The memory that a server takes once, with its first client and value, does not belong
             // to the values.
             fill(&server, 1_000, "SET warm:{n%10} {x10}")?;
             let before = server.used_memory()?;
             fill(&server, content.elements, content.command)?;
-            Ok(server.used_memory()?.saturating_sub(before) as f64 / content.elements as f64)
+            std::thread::sleep(AT_REST);
+            let used = server.used_memory()?.saturating_sub(before);
+            Ok([used, server.resident_memory()?].map(|it| it as f64 / content.elements as f64))
         };
-        let (first, second) = (bytes(ours)?, bytes(peer)?);
+        let [used, resident] = bytes(ours)?;
+        let [peer_used, peer_resident] = bytes(peer)?;
         table.row([
             content.name.to_owned(),
             content.elements.to_string(),
-            format!("{first:.1}"),
-            format!("{second:.1}"),
-            ratio(first, second),
+            format!("{used:.1}"),
+            format!("{peer_used:.1}"),
+            ratio(used, peer_used),
+            format!("{resident:.1}"),
+            format!("{peer_resident:.1}"),
+            ratio(resident, peer_resident),
         ]);
     }
     print!("{table}");

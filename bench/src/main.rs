@@ -9,8 +9,8 @@ use clap::{Args, Parser, Subcommand};
 use tessera_bench::server::{self, Program};
 use tessera_bench::workload::Workload;
 use tessera_bench::{
-    appendfsync, applying, bus, cache, compare, durable, families, growth, loading, matrix, moving,
-    proxy, proxy_distance, proxy_sizes, saving, scaling, staleness,
+    appendfsync, applying, bus, cache, compare, durable, families, growth, loading, matrix, mixes,
+    moving, proxy, proxy_distance, proxy_sizes, report, saving, scaling, staleness,
 };
 
 #[derive(Parser)]
@@ -24,6 +24,8 @@ struct Cli {
 enum Command {
     /// Start two servers in turn, one core each way, and compare them.
     Compare(CompareArgs),
+    /// Compare the traffic of four applications, plain and in the production configuration.
+    Mixes(MixesArgs),
     /// Run the engine and the log on 1 to N threads, without sockets.
     Scaling(ScalingArgs),
     /// Compare commands of every family on two servers.
@@ -55,6 +57,8 @@ enum Command {
     Moving(MovingArgs),
     /// Measure the agreement, the idle traffic and the failovers of a large cluster.
     Bus(BusArgs),
+    /// Measure the tables and the chart of the manual again, and write them into its page.
+    Report(ReportArgs),
 }
 
 #[derive(Args)]
@@ -72,7 +76,7 @@ struct Servers {
     /// Our server: a path. A program called `tessera` is started as `tessera server`.
     #[arg(long)]
     server: PathBuf,
-    /// The server to compare with: any Redis-compatible program. `cache` and --matrix take several.
+    /// The server to compare with: any Redis-compatible program. Some commands take several.
     #[arg(long)]
     peer: Vec<PathBuf>,
     /// Another argument for our server, such as --server-arg=--io-threads --server-arg=1.
@@ -101,18 +105,26 @@ impl Servers {
     }
 
     fn peer(&self) -> Option<Program> {
-        self.peer.first().map(|path| program(path, &self.peer_arg))
+        self.peer.first().map(|path| self.peer_at(path))
+    }
+
+    fn peer_at(&self, path: &Path) -> Program {
+        let mut peer = program(path, &self.peer_arg);
+        if peer.name == self.ours().name {
+            peer.name.push_str(" (peer)");
+        }
+        peer
     }
 
     /// Our server, then all peers.
     fn all(&self) -> Vec<Program> {
-        let peers = self.peer.iter().map(|path| program(path, &self.peer_arg));
+        let peers = self.peer.iter().map(|path| self.peer_at(path));
         std::iter::once(self.ours()).chain(peers).collect()
     }
 
     /// Pins this thread as asked; the core for the servers.
     fn pin(&self) -> Result<Option<usize>> {
-        ensure!(self.peer.len() < 2, "only cache and compare --matrix take several peers");
+        ensure!(self.peer.len() < 2, "only cache, mixes and compare --matrix take several peers");
         self.pin_load()
     }
 
@@ -155,6 +167,33 @@ struct CompareArgs {
     /// Write a chart of the named and the lost cases to this file, as SVG.
     #[arg(long, requires = "matrix")]
     chart: Option<PathBuf>,
+}
+
+#[derive(Args)]
+struct MixesArgs {
+    #[command(flatten)]
+    servers: Servers,
+    /// The configurations of the servers.
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "plain,production")]
+    setups: Vec<mixes::Setup>,
+    /// Only these mixes: sessions, limiter, leaderboard, cache.
+    #[arg(long, value_delimiter = ',')]
+    only: Vec<String>,
+    /// The size of the data, relative to the usual one.
+    #[arg(long, default_value_t = 1.0)]
+    scale: f64,
+    /// Connections.
+    #[arg(short = 'c', long, default_value_t = 50)]
+    connections: usize,
+    /// Commands that a connection sends at once, rounded up to whole passes over a mix.
+    #[arg(short = 'P', long, default_value_t = 16)]
+    pipeline: usize,
+    /// How often each server is measured.
+    #[arg(long, default_value_t = 3)]
+    rounds: usize,
+    /// How many seconds each measurement takes.
+    #[arg(short = 's', long, default_value_t = 2.0)]
+    seconds: f64,
 }
 
 #[derive(Args)]
@@ -384,9 +423,32 @@ struct BusArgs {
     inside: Option<usize>,
 }
 
+#[derive(Args)]
+struct ReportArgs {
+    /// The build to publish, from scripts/dist.
+    #[arg(long)]
+    server: PathBuf,
+    /// Valkey's server, for $PAIR and $ALL.
+    #[arg(long)]
+    valkey: Option<PathBuf>,
+    /// Redis' server, for $ALL.
+    #[arg(long)]
+    redis: Option<PathBuf>,
+    /// Builds with --release and with --profile dist alone, for $RELEASE and $NO_PGO.
+    #[arg(long, num_args = 2, value_names = ["RELEASE", "NO_PGO"])]
+    builds: Vec<PathBuf>,
+    /// Only the measurements with this in their commands; may be repeated.
+    #[arg(long)]
+    only: Vec<String>,
+    /// The page.
+    #[arg(long, default_value = "docs/reference/measured.md")]
+    page: PathBuf,
+}
+
 fn main() -> Result<()> {
     match Cli::parse().command {
         Command::Compare(args) => run_compare(args),
+        Command::Mixes(args) => run_mixes(args),
         Command::Scaling(args) => {
             scaling::run(&scaling::Plan {
                 threads: args.threads.unwrap_or(std::thread::available_parallelism()?.get()).max(1),
@@ -428,6 +490,7 @@ fn main() -> Result<()> {
         }),
         Command::Moving(args) => run_moving(args),
         Command::Bus(args) => run_bus(&args),
+        Command::Report(args) => run_report(args),
     }
 }
 
@@ -449,14 +512,10 @@ fn seconds(seconds: f64) -> Result<Duration> {
 
 /// Our server and the one to compare it with.
 fn pair(servers: &Servers) -> Result<[Program; 2]> {
-    let ours = servers.ours();
-    let Some(mut peer) = servers.peer() else {
+    let Some(peer) = servers.peer() else {
         anyhow::bail!("--peer says what to compare with");
     };
-    if peer.name == ours.name {
-        peer.name.push_str(" (peer)");
-    }
-    Ok([ours, peer])
+    Ok([servers.ours(), peer])
 }
 
 fn families_plan(args: FamiliesArgs) -> Result<families::Plan> {
@@ -506,6 +565,26 @@ fn run_compare(args: CompareArgs) -> Result<()> {
         cluster: args.servers.cluster,
         server_core,
     })
+}
+
+fn run_mixes(args: MixesArgs) -> Result<()> {
+    ensure!(args.pipeline > 0, "a pipeline has at least one command");
+    ensure!(args.connections > 0, "there must be connections");
+    ensure!(args.scale > 0.0 && args.scale <= 1000.0, "the scale must be above 0 and at most 1000");
+    let servers = &args.servers;
+    let tables = mixes::run(&mixes::Plan {
+        programs: servers.all(),
+        setups: args.setups,
+        only: args.only,
+        scale: args.scale,
+        rounds: args.rounds.max(1),
+        duration: seconds(args.seconds)?,
+        connections: args.connections,
+        pipeline: args.pipeline,
+        cores: servers.pin_load()?.map(|server_core| [server_core, servers.load_core]),
+    })?;
+    tables.iter().for_each(|table| println!("{table}"));
+    Ok(())
 }
 
 fn run_growth(args: &GrowthArgs) -> Result<()> {
@@ -644,4 +723,39 @@ fn run_bus(args: &BusArgs) -> Result<()> {
         limit: seconds(args.limit)?,
     };
     args.inside.map_or_else(|| bus::run(&plan), |program| bus::run_inside(&plan, program))
+}
+
+fn run_report(args: ReportArgs) -> Result<()> {
+    let given = args.valkey.iter().chain(&args.redis).chain(&args.builds);
+    for path in given.chain([&args.server]) {
+        ensure!(path.is_file(), "{} is not a file", path.display());
+    }
+    // The measurements run in the page's directory.
+    let option = |name: &str, path: Option<&PathBuf>| {
+        let path = std::path::absolute(path?).ok()?;
+        Some(vec![format!("--{name}={}", path.display())])
+    };
+    let one_thread =
+        |name: &str| Some(vec![format!("--{name}=--io-threads"), format!("--{name}=1")]);
+    let join = |parts: &[Option<Vec<String>>]| {
+        parts.iter().cloned().collect::<Option<Vec<_>>>().map(|parts| parts.concat())
+    };
+    let ours = join(&[option("server", Some(&args.server)), one_thread("server-arg")]);
+    let pair = join(&[ours.clone(), option("peer", args.valkey.as_ref())]);
+    let all = join(&[pair.clone(), option("peer", args.redis.as_ref())]);
+    let build =
+        |at| join(&[ours.clone(), option("peer", args.builds.get(at)), one_thread("peer-arg")]);
+    report::run(&report::Plan {
+        page: args.page,
+        bench: std::env::current_exe()?,
+        variables: vec![
+            ("$RELEASE", build(0)),
+            ("$NO_PGO", build(1)),
+            ("$TESSERA", ours.clone()),
+            ("$PAIR", pair),
+            ("$ALL", all),
+        ],
+        only: args.only,
+        origin: report::origin(&args.server)?,
+    })
 }

@@ -28,6 +28,9 @@ const MANY: u64 = 10;
 const LOST: f64 = 0.95;
 /// SET of new keys at `maxmemory`. Fewer than half of the preloaded keys fit.
 const FULL_CACHE: Case = Case { is_full: true, ..Case::new(Command::Set, 200, 1_000_000, 16) };
+/// The same with MSET, of so many keys each.
+const FULL_BY_MSET: Case = Case { command: Command::Mset, pipeline: 1, ..FULL_CACHE };
+const MSET_KEYS: usize = 500;
 /// A key space so large that practically every random key is new.
 const NEW_KEYS: u64 = 1_000_000_000_000;
 
@@ -64,6 +67,7 @@ pub struct Plan {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Command {
     Set,
+    Mset,
     Get,
     Mget,
     Hgetall,
@@ -87,7 +91,10 @@ impl Case {
     }
 
     fn name(&self) -> String {
-        let command = format!("{:?}", self.command).to_uppercase();
+        let command = match self.command {
+            Command::Mset => format!("MSET {MSET_KEYS} x"),
+            other => format!("{other:?}").to_uppercase(),
+        };
         let size = match self.size {
             MB.. => format!("{} MB", self.size / MB),
             KB.. => format!("{} KB", self.size / KB),
@@ -106,6 +113,10 @@ impl Case {
     fn load(&self, connections: usize) -> Load {
         let text = match self.command {
             Command::Set => format!("SET key:{{n}} {{x{}}}", self.size),
+            Command::Mset => {
+                let pair = format!(" key:{{{NEW_KEYS}}} {{x{}}}", self.size);
+                format!("MSET{}", pair.repeat(MSET_KEYS))
+            }
             Command::Get => "GET key:{n}".to_owned(),
             Command::Mget => {
                 format!("MGET{}", format!(" key:{{{}}}", self.keys).repeat(MANY as usize))
@@ -151,6 +162,7 @@ fn named() -> Vec<Case> {
         Case::new(Command::Mget, KB, few, 1),
         Case::new(Command::Hgetall, KB, few, 1),
         FULL_CACHE,
+        FULL_BY_MSET,
     ]);
     cases
 }

@@ -8,10 +8,12 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use tessera_cli::table::{Table, ratio, thousands};
-use tessera_engine::{Args, ClientInfo, Engine, EngineOptions, Iteration, Session};
+use tessera_engine::{
+    Args, ClientInfo, Engine, EngineOptions, Iteration, Lookahead, Mode, Session,
+};
 use tessera_load::Random;
-use tessera_log::{Reader, ReplId};
-use tessera_resp::{Reply, Span};
+use tessera_log::{Reader, ReplId, encode_command};
+use tessera_resp::{Limits, Reply, RequestParser, Span};
 use tessera_slot::Millis;
 use tessera_store::WaitBudget;
 
@@ -20,9 +22,12 @@ use crate::compare::median;
 const BATCH: usize = 32;
 /// The requests that one client has in a batch.
 const PIPELINE: usize = 16;
-/// A request: three letters, a key of 16 bytes, and a value of 64.
-const SPANS: [Span; 3] =
-    [Span { start: 0, len: 3 }, Span { start: 3, len: 16 }, Span { start: 19, len: 64 }];
+/// A key, whose last eight bytes are replaced by its number.
+const KEY: &str = "key:000000000000";
+const VALUE: &str = "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+const SET: &[&str] = &["SET", KEY, VALUE];
+const HSET: &[&str] = &["HSET", KEY, "field", VALUE];
+const INCR: &[&str] = &["INCR", KEY];
 
 /// The options of the measurement.
 #[derive(Clone, Debug)]
@@ -37,48 +42,63 @@ pub struct Plan {
     pub duration: Duration,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Logging {
+    Off,
+    /// The log has a reader.
+    Read,
+    /// Each reply also gets the offset that it depends on.
+    Durable,
+}
+
+/// The name, the command that creates a key, the command that is measured, and its logging.
+type Case = (&'static str, &'static [&'static str], &'static [&'static str], Logging);
+
+const CASES: [Case; 6] = [
+    ("GET", SET, &["GET", KEY], Logging::Off),
+    ("SET", SET, SET, Logging::Off),
+    ("SET, log read", SET, SET, Logging::Read),
+    ("durable SET, log read", SET, SET, Logging::Durable),
+    ("HSET, log read", HSET, HSET, Logging::Read),
+    ("INCR, log read", INCR, INCR, Logging::Read),
+];
+
 /// The work of the threads of one measurement.
 #[derive(Clone, Copy)]
 struct Work<'a> {
     engine: &'a Engine,
-    is_write: bool,
+    command: &'a [&'a str],
     keys: u64,
     reader: Option<&'a Mutex<Reader>>,
 }
 
 /// Measures all cases and prints their table.
 pub fn run(plan: &Plan) {
-    let name = ReplId::from_random([7; 20]);
-    let engine = &Engine::new(EngineOptions {
-        config: Default::default(),
-        threads: plan.threads,
-        seed: 7,
-        replication_id: name,
-        now: Millis(0),
-    });
-    let mut loaded = 0..plan.keys;
-    let writes = Work { engine, is_write: true, keys: plan.keys, reader: None };
-    writes.run(0, || loaded.next().unwrap_or_default(), |done| done < plan.keys);
-    let mut table = Table::new(&["case", "threads", "k ops/s", "to one thread", "for each thread"]);
-    for (is_write, has_reader) in [(false, false), (true, false), (true, true)] {
-        let reader = has_reader.then(|| {
-            engine.log.activate(name);
+    let headings =
+        ["command", "threads", "k ops/s", "to one thread", "on one key", "to one thread"];
+    let mut table = Table::new(&headings);
+    for (name, fill, command, logging) in CASES {
+        let id = ReplId::from_random([7; 20]);
+        let engine = &Engine::new(EngineOptions {
+            config: Default::default(),
+            threads: plan.threads,
+            seed: 7,
+            replication_id: id,
+            now: Millis(0),
+        });
+        let mut loaded = 0..plan.keys;
+        let fill = Work { engine, command: fill, keys: plan.keys, reader: None };
+        fill.run(0, || loaded.next().unwrap_or_default(), |done| done < plan.keys);
+        let reader = (logging != Logging::Off).then(|| {
+            engine.log.activate(id);
             Mutex::new(engine.log.start_full_sync().1)
         });
-        for (keys, spread) in [(plan.keys, "uniform keys"), (1, "one hot key")] {
-            let work = Work { is_write, keys, reader: reader.as_ref(), ..writes };
-            let round =
-                |_| (1..=plan.threads).map(|threads| work.rate(threads, plan.duration)).collect();
-            let rounds: Vec<Vec<f64>> = (0..plan.rounds).map(round).collect();
-            let (command, log) =
-                (if is_write { "SET" } else { "GET" }, if has_reader { ", log read" } else { "" });
-            for at in 0..plan.threads {
-                let rate = median(&rounds.iter().map(|rates| rates[at]).collect::<Vec<_>>());
-                let gain =
-                    median(&rounds.iter().map(|rates| rates[at] / rates[0]).collect::<Vec<_>>());
-                let (name, threads) = (format!("{command}, {spread}{log}"), at + 1);
-                let each = ratio(gain, threads as f64);
-                table.row([name, threads.to_string(), thousands(rate), ratio(gain, 1.0), each]);
+        engine.set_mode(Mode::DURABLE | Mode::IN_SYNC, logging == Logging::Durable);
+        let work = Work { command, reader: reader.as_ref(), ..fill };
+        let [uniform, hot] = [plan.keys, 1].map(|keys| Work { keys, ..work }.cells(plan));
+        for (threads, (uniform, hot)) in (1..).zip(uniform.into_iter().zip(hot)) {
+            if threads > 1 || plan.threads == 1 {
+                table.row([[name.to_owned(), threads.to_string()], uniform, hot].concat());
             }
         }
     }
@@ -86,6 +106,19 @@ pub fn run(plan: &Plan) {
 }
 
 impl Work<'_> {
+    /// For each number of threads: their rate, and its ratio to that of one thread.
+    fn cells(self, plan: &Plan) -> Vec<[String; 2]> {
+        let round =
+            |_| (1..=plan.threads).map(|threads| self.rate(threads, plan.duration)).collect();
+        let rounds: Vec<Vec<f64>> = (0..plan.rounds).map(round).collect();
+        let cells = |at: usize| {
+            let rates: Vec<f64> = rounds.iter().map(|rates| rates[at]).collect();
+            let gains: Vec<f64> = rounds.iter().map(|rates| rates[at] / rates[0]).collect();
+            [thousands(median(&rates)), ratio(median(&gains), 1.0)]
+        };
+        (0..plan.threads).map(cells).collect()
+    }
+
     /// The commands a second of so many threads together.
     fn rate(self, threads: usize, duration: Duration) -> f64 {
         let began = Instant::now();
@@ -110,62 +143,74 @@ impl Work<'_> {
         let (engine, config) = (self.engine, self.engine.config());
         let info = ClientInfo::new(thread as u64 + 1, String::new(), String::new(), 0, thread, 0);
         let (mut session, mut reply) = (Session::new(Arc::new(info), true), Reply::default());
-        let (name, spans) =
-            if self.is_write { (b"SET", &SPANS[..]) } else { (b"GET", &SPANS[..2]) };
-        let mut requests = [[b'x'; 83]; BATCH];
+        let (request, spans) = encode(self.command);
+        let number_at = (spans[1].start + spans[1].len) as usize - 8;
+        let mut requests: [Vec<u8>; BATCH] = std::array::from_fn(|_| request.clone());
         let (mut hashes, mut slots, mut done) = (Vec::new(), Vec::new(), 0);
-        let mut encoded = Vec::new();
+        let mut lookahead = Lookahead::default();
         while goes_on(done) {
-            let prepared = requests.each_mut().map(|request| {
-                request[..3].copy_from_slice(name);
-                request[11..19].copy_from_slice(&key().to_le_bytes());
-                engine.prepare(Args::new(request, spans))
+            lookahead.clear();
+            let calls = requests.each_mut().map(|request| {
+                request[number_at..][..8].copy_from_slice(&key().to_le_bytes());
+                let args = Args::new(request, &spans);
+                let prepared = engine.prepare(args);
+                (prepared, lookahead.add(engine, &prepared, args).expect("a usual command"), args)
             });
-            engine.keyspace.prefetch_entries(prepared.iter().filter_map(|it| it.first));
+            lookahead.prefetch(engine);
             let mut global = Some(engine.keyspace.enter(thread));
             let budget = WaitBudget::unlimited();
             let mut iteration =
                 Iteration::apart(thread, Millis(0), &config, &budget, &mut hashes, &mut slots);
             reply.buf.clear();
-            let call = |at: usize| (&prepared[at], Args::new(&requests[at], spans));
             let mut at = 0;
-            while at < BATCH
-                && let Some(entered) = &global
-            {
-                let pipeline = (at..(at + 1).next_multiple_of(PIPELINE)).map(call);
-                let count = engine.execute_pipeline(
-                    entered,
-                    &iteration,
-                    &mut session,
-                    pipeline,
-                    &mut reply,
-                    &mut encoded,
-                );
-                if count == 0 {
-                    let (&prepared, args) = call(at);
+            while at < BATCH {
+                let entered = global.as_ref().expect("no command leaves the global lock");
+                let end = (at + 1).next_multiple_of(PIPELINE);
+                engine.pipeline(entered, &iteration, &mut session, |pipeline| {
+                    for (prepared, keys, args) in &calls[at..end] {
+                        if !pipeline.run(prepared, lookahead.keys(*keys), *args, &mut reply) {
+                            break;
+                        }
+                        at += 1;
+                    }
+                });
+                if let Some(&(prepared, _, args)) = calls[at..end].first() {
+                    let session = &mut session;
                     engine.execute(
                         &mut global,
                         &mut iteration,
-                        &mut session,
+                        session,
                         prepared,
                         args,
                         &mut reply,
                     );
+                    at += 1;
                 }
-                at += count.max(1);
             }
-            assert_eq!(at, BATCH);
             drop(global);
-            assert!(reply.buf.starts_with(if self.is_write { b"+OK" } else { b"$64" }));
+            assert!(!reply.buf.starts_with(b"-") && !reply.buf.starts_with(b"$-1"));
             done += BATCH as u64;
-            if let Some(mut reader) = self.reader.and_then(|reader| reader.try_lock().ok()) {
-                let bytes = reader.peek().expect("the log stays");
-                // A socket would copy them.
-                black_box(bytes.iter().step_by(64).fold(0, |all, byte| all ^ byte));
-                let count = bytes.len();
-                reader.advance(count);
-            }
+            self.read_log();
         }
         done
     }
+
+    fn read_log(self) {
+        if let Some(mut reader) = self.reader.and_then(|reader| reader.try_lock().ok()) {
+            let bytes = reader.peek().expect("the log stays");
+            // A socket would copy them.
+            black_box(bytes.iter().step_by(64).fold(0, |all, byte| all ^ byte));
+            let count = bytes.len();
+            reader.advance(count);
+        }
+    }
+}
+
+/// A request as a client sends it, and the places of its words.
+fn encode(command: &[&str]) -> (Vec<u8>, Vec<Span>) {
+    let (mut request, mut spans) = (Vec::new(), Vec::new());
+    encode_command(&mut request, command);
+    let limits = Limits { max_bulk: u64::MAX, authenticated: true };
+    RequestParser::new().next(&mut request, limits, &mut spans).expect("it is a request");
+    (request, spans)
 }

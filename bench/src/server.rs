@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, WaitOptions};
 use tempfile::TempDir;
-use tessera_client::Client;
-use tessera_load::{self as load, Node};
+use tessera_client::{Client, ConnectOptions};
+use tessera_load::{self as load, Greeting, Node};
 use tessera_platform::os;
 use tessera_slot::SLOT_COUNT;
 
@@ -34,6 +34,13 @@ impl Program {
     }
 }
 
+/// The way in for clients. The default is a plain port without a password.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Access {
+    pub(crate) connect_options: ConnectOptions,
+    pub(crate) password: Option<String>,
+}
+
 /// How long a server may take to load its data.
 const LOADING_MAX: Duration = Duration::from_secs(600);
 
@@ -41,6 +48,7 @@ const LOADING_MAX: Duration = Duration::from_secs(600);
 pub struct Server {
     process: Child,
     node: Node,
+    access: Access,
     program: Program,
     core: Option<usize>,
     /// Its working directory, removed with it.
@@ -55,6 +63,17 @@ impl Server {
         if cluster {
             form(std::slice::from_ref(&server)).with_context(|| program.name.clone())?;
         }
+        Ok(server)
+    }
+
+    /// Starts a cluster of one node, whose arguments ask for TLS or a password.
+    pub(crate) fn start_guarded(
+        program: &Program,
+        core: Option<usize>,
+        access: &Access,
+    ) -> Result<Server> {
+        let server = Server::launch(program, core, true, access.clone())?;
+        form(std::slice::from_ref(&server)).with_context(|| program.name.clone())?;
         Ok(server)
     }
 
@@ -92,7 +111,8 @@ impl Server {
         let process = on_core(core, || command.stdin(Stdio::null()).stderr(Stdio::null()).spawn())?
             .with_context(|| format!("cannot start {}", path.display()))?;
         let program = Program { name: "twemproxy".into(), path: path.into(), extra: Vec::new() };
-        let mut server = Server { process, node: load::single(&address)?, program, core, dir };
+        let node = load::single(&address)?;
+        let mut server = Server { process, node, access: Access::default(), program, core, dir };
         server.await_ready(TIMEOUT).context("twemproxy")?;
         Ok(server)
     }
@@ -107,14 +127,15 @@ impl Server {
         command.args(["-l", "127.0.0.1", "-p", &port, "-t", "1", "-u", "nobody"]);
         let process = on_core(core, || command.stdin(Stdio::null()).spawn())?
             .with_context(|| format!("cannot start {}", program.path.display()))?;
-        let server = Server { process, node, program: program.clone(), core, dir };
+        let program = program.clone();
+        let server = Server { process, node, access: Access::default(), program, core, dir };
         eventually(|| Ok(TcpStream::connect(server.node.address).map(drop)?))?;
         Ok(server)
     }
 
     /// Starts a replica of this node of a cluster, and waits until it has synchronised.
     pub(crate) fn start_replica(&self, core: Option<usize>) -> Result<Server> {
-        let replica = Server::start_node(&self.program, core, true)?;
+        let replica = Server::launch(&self.program, core, true, self.access.clone())?;
         let address = self.node.address;
         replica.say(&format!("CLUSTER MEET {} {}", address.ip(), address.port()))?;
         let id = self.client()?.command(&["CLUSTER", "MYID"])?.text().unwrap_or_default();
@@ -153,12 +174,25 @@ impl Server {
         core: Option<usize>,
         cluster: bool,
     ) -> Result<Server> {
+        Server::launch(program, core, cluster, Access::default())
+    }
+
+    fn launch(
+        program: &Program,
+        core: Option<usize>,
+        cluster: bool,
+        access: Access,
+    ) -> Result<Server> {
         let dir = TempDir::new()?;
         let port = free_port(cluster)?;
-        let more = ["--cluster-enabled", if cluster { "yes" } else { "no" }];
+        let tls_port = port.to_string();
+        let mut more = vec!["--cluster-enabled", if cluster { "yes" } else { "no" }];
+        if access.connect_options.tls.is_some() {
+            more.extend(["--port", "0", "--tls-port", &tls_port]);
+        }
         let process = spawn(program, core, dir.path(), port, &more)?;
-        let node = load::single(&format!("127.0.0.1:{port}"))?;
-        let mut server = Server { process, node, program: program.clone(), core, dir };
+        let node = Node::new(([127, 0, 0, 1], port).into(), access.connect_options.clone());
+        let mut server = Server { process, node, access, program: program.clone(), core, dir };
         server.await_ready(TIMEOUT).with_context(|| program.name.clone())?;
         Ok(server)
     }
@@ -222,7 +256,19 @@ impl Server {
 
     /// A connection to it.
     pub(crate) fn client(&self) -> Result<Client> {
-        Ok(Client::connect(self.node.address, TIMEOUT)?)
+        let options = self.access.connect_options.clone();
+        let mut client = Client::connect_by(self.node.address, TIMEOUT, options)?;
+        if let Some(password) = &self.access.password {
+            client.command(&["AUTH", password])?;
+        }
+        Ok(client)
+    }
+
+    /// The commands with which a load's connections log in.
+    pub(crate) fn greeting(&self) -> Greeting {
+        let mut greeting = Greeting::default();
+        self.access.password.iter().for_each(|password| greeting.say(&["AUTH", password]));
+        greeting
     }
 
     fn await_ready(&mut self, timeout: Duration) -> Result<()> {
@@ -262,7 +308,7 @@ impl Server {
         count.and_then(|count| u64::try_from(count).ok()).context("DBSIZE answers no number")
     }
 
-    /// The CPU time that it has used, of all its threads, in user and kernel.
+    /// The CPU time that it has used, in user and kernel, with the children that have ended.
     pub(crate) fn cpu_time(&self) -> Result<Duration> {
         let path = format!("/proc/{}/stat", self.process.id());
         let stat = std::fs::read_to_string(&path).with_context(|| path.clone())?;
@@ -351,14 +397,12 @@ fn is_multi_call(path: &Path) -> bool {
     path.file_name().is_some_and(|name| name == "tessera")
 }
 
-/// utime + stime of a line of /proc/<pid>/stat (proc(5)): fields 14 and 15. The second field, the
-/// name in parentheses, may itself hold anything.
+/// The sum of utime, stime, cutime and cstime in a line of /proc/<pid>/stat (proc(5)): fields 14 to
+/// 17. The second field, the name in parentheses, may itself hold anything.
 fn cpu_ticks(stat: &str) -> Option<u64> {
     let after_name = &stat[stat.rfind(')')? + 1..];
-    let mut fields = after_name.split_ascii_whitespace().skip(11);
-    let user: u64 = fields.next()?.parse().ok()?;
-    let kernel: u64 = fields.next()?.parse().ok()?;
-    Some(user + kernel)
+    let fields: Vec<&str> = after_name.split_ascii_whitespace().collect();
+    fields.get(11..15)?.iter().map(|ticks| ticks.parse::<u64>().ok()).sum()
 }
 
 fn ticks_to_time(ticks: u64) -> Duration {
@@ -398,8 +442,8 @@ mod tests {
 
     #[test]
     fn cpu_time_of_a_stat_line() {
-        let line = "12 (a ) b) S 1 12 12 0 -1 4194560 100 0 0 0 250 50 0 0 20 0 4 0 99 1000 10";
-        assert_eq!(cpu_ticks(line), Some(300));
+        let line = "12 (a ) b) S 1 12 12 0 -1 4194560 100 0 0 0 250 50 7 1 20 0 4 0 99 1000 10";
+        assert_eq!(cpu_ticks(line), Some(308));
         assert_eq!(cpu_ticks("12 (x"), None);
     }
 

@@ -30,6 +30,7 @@ mod hostile;
 mod image;
 mod lost_data;
 mod maintenance;
+mod mixes;
 mod module_dialects;
 mod module_memory;
 mod modules;

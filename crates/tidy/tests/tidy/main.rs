@@ -144,7 +144,13 @@ const MAY_USE: &[(&str, &[&str])] = &[
         ],
     ),
     ("tessera", &["server", "cli", "config", "store"]),
-    ("bench", &["platform", "cli", "load", "client", "slot", "engine", "log", "resp", "store"]),
+    (
+        "bench",
+        &[
+            "platform", "cli", "load", "client", "config", "slot", "engine", "log", "resp",
+            "store", "tls",
+        ],
+    ),
     (
         "fuzz",
         &[
