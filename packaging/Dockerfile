@@ -14,7 +14,7 @@ ARG PROGRAM=""
 FROM ${BUILDER} AS program
 WORKDIR /src
 COPY . .
-RUN cargo build --profile dist --locked && cp target/dist/tessera /tessera
+RUN rustup component add llvm-tools && scripts/dist && cp target/dist/tessera /tessera
 
 FROM scratch AS program-ready
 ARG PROGRAM

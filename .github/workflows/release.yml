@@ -37,6 +37,7 @@ jobs:
           apt-get install -q -y --no-install-recommends adduser dpkg-dev iproute2 python3-venv
       - name: Install the release tools
         run: |
+          rustup component add llvm-tools
           scripts/release-tools "$RUNNER_TEMP/tools"
           echo "$RUNNER_TEMP/tools/bin" >> "$GITHUB_PATH"
       - run: cargo test --workspace --locked
