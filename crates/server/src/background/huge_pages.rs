@@ -7,6 +7,8 @@ use tessera_store::Collapser;
 
 /// The longest work in one turn of the thread, whose turns are a quarter of a second apart.
 const TURN: Duration = Duration::from_millis(100);
+/// The same while commands arrive. A page can take milliseconds, on a core that clients may need.
+const BUSY_TURN: Duration = Duration::from_millis(5);
 /// The pause after the system had no huge page. It has searched for one, which is expensive.
 const BACKOFF: Duration = Duration::from_secs(10);
 
@@ -29,8 +31,10 @@ impl HugePages {
         if is_backing_off || !server.engine.config().memory.collapse_huge_pages {
             return;
         }
-        let started = Instant::now();
-        while started.elapsed() < TURN {
+        let commands = || server.engine.stats.sum(|stats| &stats.commands);
+        let (started, before) = (Instant::now(), commands());
+        let turn = || if commands() == before { TURN } else { BUSY_TURN };
+        while started.elapsed() < turn() {
             match collapser.step() {
                 // An I/O thread on the same core must not wait for the whole turn.
                 Ok(true) => std::thread::sleep(Duration::from_micros(200)),
