@@ -1,15 +1,15 @@
 //! The configuration that `tessera cluster init` writes, and the nearest one of Redis and Valkey.
 
-use std::io;
 use std::process::Command;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
 use tempfile::TempDir;
+use tessera_cli::Disk;
 use tessera_client::ConnectOptions;
 use tessera_config::split_args;
 use tessera_config::table::tls::Tls;
-use tessera_tls::{Files, tool_config};
+use tessera_tls::tool_config;
 
 use crate::server::{Access, Program};
 
@@ -102,16 +102,4 @@ fn with_directives<'a>(program: &Program, lines: impl Iterator<Item = &'a Vec<St
     }
     extra.extend_from_slice(&program.extra);
     Program { extra, ..program.clone() }
-}
-
-struct Disk;
-
-impl Files for Disk {
-    fn read(&self, path: &str) -> io::Result<Vec<u8>> {
-        std::fs::read(path)
-    }
-
-    fn list(&self, _: &str) -> io::Result<Vec<String>> {
-        Err(io::ErrorKind::Unsupported.into())
-    }
 }

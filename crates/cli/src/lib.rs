@@ -23,4 +23,6 @@ mod secret;
 pub mod table;
 pub mod up;
 
+pub use console::session::Disk;
+
 pub use console::screen::print;

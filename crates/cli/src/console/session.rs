@@ -545,7 +545,8 @@ fn replies_with_text(words: &[Vec<u8>]) -> bool {
 }
 
 /// Files on this machine.
-pub(crate) struct Disk;
+#[derive(Debug)]
+pub struct Disk;
 
 impl Files for Disk {
     fn read(&self, path: &str) -> io::Result<Vec<u8>> {
