@@ -1,0 +1,1 @@
+//! Search indexes: definitions, the query language, matching and scoring.

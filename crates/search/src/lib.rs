@@ -1,0 +1,1 @@
+//! Search commands: requests, aggregation, the shards' parts and replies.

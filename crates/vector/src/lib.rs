@@ -1,0 +1,1 @@
+//! Vector indexes: distances, exact search and HNSW graphs.
