@@ -1,10 +1,24 @@
 //! The index: vectors by id, and queries for the nearest.
+//!
+//! One read-write lock protects the nodes. Writes hold it for about a microsecond. Queries and
+//! linking share it, and let waiting writers in between their steps.
 
-use std::collections::BTreeMap;
+mod pairs;
+mod query;
+mod results;
+mod saved;
+mod state;
+mod work;
 
-use parking_lot::RwLock;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 
-use crate::options::{InvalidVector, Options};
+use parking_lot::{Mutex, RwLock};
+use state::State;
+
+use crate::exact::Vector;
+use crate::options::{InvalidVector, MAX_DIMENSION, Options};
+use crate::storage::Point;
 
 /// The ids that a query may return. Its methods are called with the index locked for reading, so
 /// they must not call the index, or wait for a thread that does.
@@ -44,37 +58,84 @@ pub enum QueryError {
 #[error("the saved vector graph is damaged or belongs to another index")]
 pub struct InvalidChunk;
 
+/// Copies of the numbers that callers read without waiting for the lock.
+#[derive(Default)]
+struct Figures {
+    ids: AtomicUsize,
+    memory: AtomicUsize,
+    unlinked: AtomicUsize,
+    /// The bytes of the chunks that wait for `finish_restoring`.
+    saved: AtomicUsize,
+}
+
 /// Vectors by id. All methods may be called from many threads at once.
 pub struct VectorIndex {
     options: Options,
-    vectors: RwLock<BTreeMap<u32, Vec<u8>>>,
+    seed: u64,
+    /// The chunks that are being restored. `work` reads this, so a writer has no work beside it.
+    /// It is locked before `state`.
+    saved: RwLock<Option<Vec<Vec<u8>>>>,
+    retiring: Mutex<()>,
+    state: RwLock<State>,
+    figures: Figures,
 }
 
 impl VectorIndex {
-    /// An empty index.
-    pub fn new(options: Options, _seed: u64) -> Self {
-        VectorIndex { options, vectors: RwLock::default() }
+    /// An empty index. `seed` draws the levels of its nodes.
+    ///
+    /// # Panics
+    /// If the dimension is 0 or above [`MAX_DIMENSION`].
+    pub fn new(options: Options, seed: u64) -> Self {
+        assert!((1..=MAX_DIMENSION).contains(&options.dimension), "the dimension is out of range");
+        VectorIndex {
+            options,
+            seed,
+            saved: RwLock::new(None),
+            retiring: Mutex::new(()),
+            state: RwLock::new(State::new(&options, seed)),
+            figures: Figures::default(),
+        }
     }
 
-    /// Replaces the vectors of `id` by one or more, back to back. An error changes nothing.
+    /// Replaces the vectors of `id` by one or more, back to back; none removes it. Queries find
+    /// them at once, and `work` links them later. An error changes nothing.
     pub fn set(&self, id: u32, vectors: &[u8]) -> Result<(), InvalidVector> {
-        vectors.chunks(self.options.vector_size()).try_for_each(|v| self.options.validate(v))?;
-        if vectors.is_empty() {
-            self.remove(id);
-        } else {
-            self.vectors.write().insert(id, vectors.to_vec());
+        let size = self.options.vector_size();
+        if !vectors.len().is_multiple_of(size) {
+            return Err(InvalidVector::Size { actual: vectors.len(), expected: size });
         }
+        let mut points = Vec::with_capacity(vectors.len() / size);
+        for vector in vectors.chunks(size) {
+            self.options.validate(vector)?;
+            points.push((state::hash(vector), Point::new(&self.options, vector)));
+        }
+        let mut state = self.state.write();
+        state.set(id, &points);
+        self.publish(&state);
         Ok(())
     }
 
-    /// Removes the vectors of `id`, if it has any.
+    /// Removes the vectors of `id`, if it has any. `work` frees their memory.
     pub fn remove(&self, id: u32) {
-        self.vectors.write().remove(&id);
+        if self.state.read().nodes_of_id.values(id).next().is_none() {
+            return;
+        }
+        let mut state = self.state.write();
+        state.set(id, &[]);
+        self.publish(&state);
+    }
+
+    fn publish(&self, state: &State) {
+        self.figures.ids.store(state.ids, Relaxed);
+        // Threads that link publish at the same time. The lock keeps them in order.
+        let backlog = state.backlog.lock();
+        self.figures.memory.store(state.memory(&backlog), Relaxed);
+        self.figures.unlinked.store(backlog.len(), Relaxed);
     }
 
     /// The ids that have vectors.
     pub fn len(&self) -> usize {
-        self.vectors.read().len()
+        self.figures.ids.load(Relaxed)
     }
 
     /// Whether no id has a vector.
@@ -82,71 +143,32 @@ impl VectorIndex {
         self.len() == 0
     }
 
-    /// The bytes in use.
+    /// The bytes in use. This takes no lock.
     pub fn memory(&self) -> usize {
-        self.len() * self.options.vector_size()
+        self.figures.memory.load(Relaxed) + self.figures.saved.load(Relaxed)
     }
 
-    /// The vectors that wait for `work`.
+    /// The vectors that wait for `work` to link them, and that every query scans until then. It is
+    /// 0 during a restore, when waiting for `work` would not help. This takes no lock.
     pub fn unlinked(&self) -> usize {
-        0
+        if self.figures.saved.load(Relaxed) > 0 { 0 } else { self.figures.unlinked.load(Relaxed) }
     }
 
-    /// Does one step of background work. Returns false if there was none.
-    pub fn work(&self) -> bool {
-        false
-    }
-
-    /// The distance from `query` to the nearest vector of `id`.
+    /// The distance from `query` to the nearest vector of `id`. `None` if it has none, or if the
+    /// query is invalid.
     pub fn distance(&self, id: u32, query: &[u8]) -> Option<f64> {
-        self.options.distance(query, self.vectors.read().get(&id)?)
+        self.options.validate(query).ok()?;
+        let query = Vector::new(self.options.element, query);
+        let state = self.state.read();
+        let nodes = state.nodes_of_id.values(id);
+        nodes.map(|node| state.storage.distance(query, node)).reduce(f64::min)
     }
 
-    /// The `k` nearest ids and all that tie with the last, by ascending distance and id.
-    pub fn nearest(
-        &self,
-        search: Search<'_>,
-        k: usize,
-        _ef: Option<usize>,
-    ) -> Result<Vec<(u32, f64)>, QueryError> {
-        let mut found = self.within(search, f64::INFINITY, None)?;
-        let last = found[..k.min(found.len())].last().map(|hit| hit.1);
-        found.retain(|hit| Some(hit.1) <= last);
-        Ok(found)
+    /// Checks all invariants, for tests. It holds the lock until it has seen every link.
+    ///
+    /// # Panics
+    /// If one does not hold.
+    pub fn validate(&self) {
+        self.state.write().validate();
     }
-
-    /// The ids at a distance of at most `radius`, by ascending distance and id.
-    pub fn within(
-        &self,
-        search: Search<'_>,
-        radius: f64,
-        _epsilon: Option<f64>,
-    ) -> Result<Vec<(u32, f64)>, QueryError> {
-        self.options.validate(search.query)?;
-        let mut found = Vec::new();
-        for (&id, vectors) in self.vectors.read().iter() {
-            if (search.stop)() {
-                return Err(QueryError::Stopped);
-            }
-            if search.filter.is_none_or(|filter| filter.contains(id)) {
-                let distance = self.options.distance(search.query, vectors);
-                found.extend(distance.filter(|&d| d <= radius).map(|d| (id, d)));
-            }
-        }
-        found.sort_by(|a, b| a.1.total_cmp(&b.1));
-        Ok(found)
-    }
-
-    /// The chunk of the graph at `cursor` (0 at first) and the next cursor, or `None` at the end.
-    pub fn save(&self, _cursor: u32) -> Option<(Vec<u8>, u32)> {
-        None
-    }
-
-    /// Takes a saved chunk. Linking pauses until `finish_restoring`.
-    pub fn restore(&self, _chunk: &[u8]) -> Result<(), InvalidChunk> {
-        Err(InvalidChunk)
-    }
-
-    /// Gives the saved links to the vectors that have been set.
-    pub fn finish_restoring(&self) {}
 }

@@ -119,6 +119,17 @@ impl Isa {
             Kind::Neon => unsafe { neon::dot_codes(a, b) },
         }
     }
+
+    /// `dot_codes` of each of `rows` with `b`.
+    #[inline]
+    pub(crate) fn dot_four_codes(self, rows: [&[Line]; 4], b: &[Line], sum_of_b: i32) -> [i32; 4] {
+        match self.0 {
+            #[cfg(target_arch = "x86_64")]
+            // SAFETY: `available` has detected AVX-512 F, BW and VNNI.
+            Kind::Avx512Vnni => unsafe { x86::dot_four_codes_vnni(rows, b, sum_of_b) },
+            _ => rows.map(|row| self.dot_codes(row, b, sum_of_b)),
+        }
+    }
 }
 
 /// Asks the processor to load the cache line at which `value` begins.

@@ -31,6 +31,10 @@ fn check_codes(pairs: &[(i8, i8)]) {
     let sum_of_b = pairs.iter().map(|&(_, y)| i32::from(y)).sum();
     for isa in Isa::available() {
         assert_eq!(isa.dot_codes(&a, &b, sum_of_b), expected, "{isa:?}");
+        let zero = vec![Line::default(); a.len()];
+        let opposite: Vec<Line> = a.iter().map(|line| Line(line.0.map(|code| -code))).collect();
+        let four = isa.dot_four_codes([&a, &zero, &opposite, &b], &b, sum_of_b);
+        assert_eq!(four, [expected, 0, -expected, portable::dot_codes(&b, &b)], "{isa:?}");
     }
 }
 

@@ -44,3 +44,27 @@ pub(super) fn dot_codes_vnni(a: &[Line], b: &[Line], sum_of_b: i32) -> i32 {
     }
     _mm512_reduce_add_epi32(sums) - 128 * sum_of_b
 }
+
+/// Four independent sums hide the latency of the multiplication, and share one reduction.
+#[target_feature(enable = "avx512f,avx512bw,avx512vnni")]
+pub(super) fn dot_four_codes_vnni(rows: [&[Line]; 4], b: &[Line], sum_of_b: i32) -> [i32; 4] {
+    let mut sums = [_mm512_setzero_si512(); 4];
+    let [w, x, y, z] = rows;
+    for ((((&w, &x), &y), &z), &b) in w.iter().zip(x).zip(y).zip(z).zip(b) {
+        // SAFETY: both types are 64 bytes of plain integers.
+        let [rows @ .., b] =
+            unsafe { std::mem::transmute::<[Line; 5], [__m512i; 5]>([w, x, y, z, b]) };
+        for row in 0..4 {
+            let unsigned = _mm512_xor_si512(rows[row], _mm512_set1_epi8(i8::MIN));
+            sums[row] = _mm512_dpbusd_epi32(sums[row], unsigned, b);
+        }
+    }
+    let [w, x, y, z] = sums;
+    let wx = _mm512_add_epi32(_mm512_unpacklo_epi32(w, x), _mm512_unpackhi_epi32(w, x));
+    let yz = _mm512_add_epi32(_mm512_unpacklo_epi32(y, z), _mm512_unpackhi_epi32(y, z));
+    let all = _mm512_add_epi32(_mm512_unpacklo_epi64(wx, yz), _mm512_unpackhi_epi64(wx, yz));
+    let half = _mm256_add_epi32(_mm512_castsi512_si256(all), _mm512_extracti64x4_epi64::<1>(all));
+    let four = _mm_add_epi32(_mm256_castsi256_si128(half), _mm256_extracti128_si256::<1>(half));
+    // SAFETY: both types are 16 bytes of plain integers.
+    unsafe { std::mem::transmute(_mm_sub_epi32(four, _mm_set1_epi32(128 * sum_of_b))) }
+}
