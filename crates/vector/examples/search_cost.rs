@@ -58,10 +58,10 @@ fn search(index: &VectorIndex, queries: &[&[u8]]) {
     println!("  scan: {rate:.0} queries/s");
     for ef in [10, 20, 30, 40, 80] {
         let (hits, rate) = run(Some(ef));
-        let correct = |(hits, exact): (&Vec<(u32, f64)>, &Vec<(u32, f64)>)| {
-            hits.iter().take(K).filter(|hit| exact.contains(hit)).count()
-        };
-        let correct: usize = hits.iter().zip(&exact).map(correct).sum();
+        let mut correct = 0;
+        for (hits, exact) in hits.iter().zip(&exact) {
+            correct += hits.iter().take(K).filter(|hit| exact.contains(hit)).count();
+        }
         let recall = correct as f64 / (K * queries.len()) as f64;
         println!("  ef {ef}: recall {recall:.3}, {:.0} queries/s", rate.max(run(Some(ef)).1));
     }

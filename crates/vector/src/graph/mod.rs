@@ -131,7 +131,7 @@ impl Graph {
 
     /// The list of a node in a layer. It is empty if either does not exist, as can happen to a walk
     /// that has paused.
-    #[inline]
+    #[inline(always)]
     fn list(&self, node: u32, level: usize) -> &[AtomicU32] {
         match level {
             _ if node >= self.len() => &[],

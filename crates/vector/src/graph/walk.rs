@@ -9,19 +9,20 @@ use crate::simd;
 /// The nodes that a walk expands before it lets its caller pause.
 const HOPS_PER_STEP: usize = 32;
 
-/// A node and its distance, packed so that integers compare by distance first.
+/// A node and its distance, packed so that integers compare by distance first. The lowest bit is
+/// set only within a walk, on nodes whose links it has followed. That leaves 31 bits for the node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Scored(i64);
 
 impl Scored {
     #[inline]
     pub(crate) fn new(distance: f32, node: u32) -> Self {
-        Scored(i64::from(reverse_negatives(distance.to_bits() as i32)) << 32 | i64::from(node))
+        Scored(i64::from(reverse_negatives(distance.to_bits() as i32)) << 32 | i64::from(node) << 1)
     }
 
     #[inline]
     pub(crate) fn node(self) -> u32 {
-        self.0 as u32
+        self.0 as u32 >> 1
     }
 
     pub(crate) fn distance(self) -> f32 {
@@ -69,9 +70,12 @@ pub(crate) struct Walk {
     /// Nodes that have been reached, and have no distance yet.
     fresh: Vec<u32>,
     scored: Vec<Scored>,
-    /// Nodes whose links have not been followed yet.
-    frontier: BinaryHeap<Reverse<Scored>>,
-    best: BinaryHeap<Scored>,
+    /// The nearest admitted nodes, sorted.
+    best: Vec<Scored>,
+    /// The links of all nodes before this position in `best` have been followed.
+    cursor: usize,
+    /// Nodes that are not admitted, and whose links have not been followed yet.
+    passing: BinaryHeap<Reverse<Scored>>,
     /// The farthest of `best` once it has `ef` nodes.
     limit: Scored,
     measured: usize,
@@ -93,8 +97,9 @@ impl Walk {
             visited,
             fresh,
             scored: Vec::with_capacity(2 * graph.m),
-            frontier: BinaryHeap::with_capacity(4 * ef),
-            best: BinaryHeap::with_capacity(ef),
+            best: Vec::with_capacity(ef + 1),
+            cursor: 0,
+            passing: BinaryHeap::new(),
             limit: Scored(i64::MAX),
             measured: 0,
         }
@@ -114,30 +119,50 @@ impl Walk {
         admits: impl Fn(u32) -> bool,
     ) -> bool {
         self.visited.resize(self.visited.len().max(graph.len().div_ceil(64) as usize), 0);
-        self.measure(target, &admits);
-        for _ in 0..HOPS_PER_STEP {
-            match self.frontier.pop() {
-                Some(Reverse(next)) if next <= self.limit => self.expand(graph, next.node()),
-                _ => return true,
+        self.measure(graph, target, &admits);
+        // Several nodes at once keep more loads from memory in flight. With many candidates,
+        // nearly all of them would get their turn anyway.
+        let width = (self.ef / 16).clamp(1, 4);
+        for _ in 0..HOPS_PER_STEP / width {
+            for taken in 0..width {
+                match self.take_next() {
+                    Some(node) => self.expand(graph, node),
+                    None if taken == 0 => return true,
+                    None => break,
+                }
             }
-            if let Some(Reverse(likely_next)) = self.frontier.peek() {
-                let list = graph.list(likely_next.node(), self.level);
-                list.iter().step_by(16).for_each(simd::prefetch);
-            }
-            self.measure(target, &admits);
+            self.measure(graph, target, &admits);
         }
         false
+    }
+
+    /// The nearest node whose links have not been followed, if it is within the limit.
+    #[inline]
+    fn take_next(&mut self) -> Option<u32> {
+        while self.best.get(self.cursor).is_some_and(|scored| scored.0 & 1 == 1) {
+            self.cursor += 1;
+        }
+        let admitted = self.best.get_mut(self.cursor);
+        let bound = admitted.as_deref().copied().unwrap_or(self.limit);
+        if self.passing.peek().is_some_and(|passing| passing.0 < bound) {
+            return self.passing.pop().map(|passing| passing.0.node());
+        }
+        admitted.map(|scored| {
+            scored.0 |= 1;
+            scored.node()
+        })
     }
 
     /// Collects the unvisited neighbors of `node`, without a branch that could be mispredicted.
     #[inline]
     fn expand(&mut self, graph: &Graph, node: u32) {
-        self.fresh.resize(2 * graph.m, 0);
-        let mut count = 0;
+        let mut count = self.fresh.len();
+        self.fresh.resize(count + 2 * graph.m, 0);
+        let (visited, fresh) = (&mut self.visited[..], &mut self.fresh[..]);
         for neighbor in graph.links(node, self.level) {
-            let word = &mut self.visited[neighbor as usize / 64];
+            let word = &mut visited[neighbor as usize / 64];
             let bit = 1 << (neighbor % 64);
-            self.fresh[count] = neighbor;
+            fresh[count] = neighbor;
             count += usize::from(*word & bit == 0);
             *word |= bit;
         }
@@ -145,33 +170,36 @@ impl Walk {
     }
 
     #[inline]
-    fn measure(&mut self, target: &impl Target, admits: &impl Fn(u32) -> bool) {
+    fn measure(&mut self, graph: &Graph, target: &impl Target, admits: &impl Fn(u32) -> bool) {
         self.measured += self.fresh.len();
         target.score(&self.fresh, &mut self.scored);
-        for &scored in &self.scored {
-            if scored >= self.limit {
-                continue;
-            }
-            self.frontier.push(Reverse(scored));
-            if !admits(scored.node()) {
-                continue;
-            }
-            if self.best.len() < self.ef {
-                self.best.push(scored);
-            } else if let Some(mut farthest) = self.best.peek_mut() {
-                *farthest = scored;
-            }
-            if self.best.len() == self.ef {
-                self.limit = self.best.peek().copied().unwrap_or(self.limit);
-            }
-        }
         self.fresh.clear();
+
+        // Few are within the limit, and no branch could predict which.
+        let scored = &mut self.scored[..];
+        let mut near = 0;
+        for at in 0..scored.len() {
+            scored[near] = scored[at];
+            near += usize::from(scored[at] < self.limit);
+        }
+        for &scored in &scored[..near] {
+            let list = graph.list(scored.node(), self.level);
+            list.iter().step_by(16).chain(list.last()).for_each(simd::prefetch);
+            if !admits(scored.node()) {
+                self.passing.push(Reverse(scored));
+                continue;
+            }
+            let at = self.best.partition_point(|&other| other < scored);
+            self.best.insert(at, scored);
+            self.cursor = self.cursor.min(at);
+        }
+        self.best.truncate(self.ef);
+        self.limit = self.best.get(self.ef - 1).copied().unwrap_or(self.limit);
     }
 
     /// The admitted nodes that were found, nearest first.
-    pub(crate) fn finish(self) -> Vec<Scored> {
-        let mut found = self.best.into_vec();
-        found.sort_unstable();
-        found
+    pub(crate) fn finish(mut self) -> Vec<Scored> {
+        self.best.iter_mut().for_each(|scored| scored.0 &= !1);
+        self.best
     }
 }

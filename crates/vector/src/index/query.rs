@@ -2,7 +2,7 @@
 //!
 //! A query holds the read lock, and lets waiting writers in every few microseconds. A scan goes by
 //! id, so it misses no id whose vector is replaced or renumbered meanwhile. A walk also looks at
-//! the nodes that were not linked when it began, and at those that have changed since.
+//! the nodes that were not linked when it began, and at the ids that have changed since.
 
 use parking_lot::RwLockReadGuard;
 
@@ -21,6 +21,9 @@ const DISTANCES_PER_CANDIDATE: usize = 12;
 
 /// The fewest candidates of a walk. With fewer, their spread says too little about the codes.
 const MIN_EF: usize = 10;
+
+/// The most candidates of a walk, which keeps them in a sorted array.
+const MAX_EF: usize = 32_768;
 
 /// The fewest candidates of a range query's first walk.
 const MIN_RANGE_EF: usize = 32;
@@ -134,10 +137,10 @@ impl Query<'_> {
     fn rank(&mut self, pairs: &mut Vec<(u32, u32)>) {
         let storage = &self.state.storage;
         pairs.iter().for_each(|&(_, node)| storage.prefetch(node));
+        pairs.retain(|&(_, node)| storage.may_be_within(&self.point, node, self.results.limit()));
+        pairs.iter().for_each(|&(_, node)| storage.prefetch_vector(node));
         for (id, node) in pairs.drain(..) {
-            if storage.may_be_within(&self.point, node, self.results.limit()) {
-                self.results.offer(id, storage.distance(self.point.vector, node));
-            }
+            self.results.offer(id, storage.distance(self.point.vector, node));
         }
         if self.results.should_cut() {
             self.cut();
@@ -186,27 +189,30 @@ impl Query<'_> {
         Ok(())
     }
 
-    /// Ranks the ids of those nodes that could be among the results.
+    /// Ranks the ids of `nodes`. The first k set a limit, which spares most of the others their
+    /// exact distance.
     fn rank_nodes(&mut self, nodes: &[u32]) -> Result<(), QueryError> {
-        let mut pairs = Vec::new();
-        let mut work = 0;
-        for &node in nodes {
-            let state = &*self.state;
-            if node < state.nodes.len()
-                && state.storage.may_be_within(&self.point, node, self.results.limit())
-            {
-                // The id may have a nearer vector, which the walk has missed.
-                for id in state.ids_of(node).filter(|&id| self.admits(id)) {
-                    pairs.extend(state.nodes_of_id.values(id).map(|node| (id, node)));
+        let mut pairs = Vec::with_capacity(nodes.len().min(self.batch));
+        let (first, rest) = nodes.split_at(nodes.len().min(self.results.k()));
+        for batch in first.chunks(self.batch).chain(rest.chunks(self.batch)) {
+            self.pause()?;
+            for &node in batch {
+                let state = &*self.state;
+                let ids = state.ids_of(node).filter(|&id| self.admits(id));
+                if state.nodes_of_id.len() == state.ids {
+                    pairs.extend(ids.map(|id| (id, node)));
+                } else {
+                    // An id may have a nearer vector, which the walk has missed.
+                    for id in ids {
+                        pairs.extend(state.nodes_of_id.values(id).map(|node| (id, node)));
+                    }
                 }
-                work += pairs.len();
-                self.rank(&mut pairs);
+                if pairs.len() > self.batch {
+                    self.rank(&mut pairs);
+                    self.pause()?;
+                }
             }
-            work += 1;
-            if work >= self.batch {
-                work = 0;
-                self.pause()?;
-            }
+            self.rank(&mut pairs);
         }
         Ok(())
     }
@@ -217,6 +223,7 @@ impl Query<'_> {
         let nodes = self.state.nodes.len() as usize - self.state.vacant.len();
         let distances = ef.saturating_mul(DISTANCES_PER_CANDIDATE).saturating_mul(nodes);
         self.admitted > ALWAYS_SCANNED
+            && ef <= MAX_EF
             && (distances / self.admitted).max(ef) < self.admitted.min(nodes)
     }
 
@@ -226,7 +233,7 @@ impl Query<'_> {
             return Ok(false);
         }
         let began = self.state.changes;
-        let mut others: Vec<u32> = {
+        let unlinked: Vec<u32> = {
             let backlog = self.state.backlog.lock();
             if backlog.len() > self.admitted / 2 {
                 return Ok(false);
@@ -254,10 +261,14 @@ impl Query<'_> {
                 return Ok(false);
             }
         }
-        self.rank_nodes(&others)?;
-        others.clear();
-        others.extend(self.state.changed_since(began));
-        self.rank_nodes(&others)?;
+        self.rank_nodes(&unlinked)?;
+
+        // There is no pause from here on, so no change can slip through.
+        let mut pairs = Vec::new();
+        for id in self.state.changed_since(began).filter(|&id| self.admits(id)) {
+            pairs.extend(self.state.nodes_of_id.values(id).map(|node| (id, node)));
+        }
+        self.rank(&mut pairs);
         Ok(true)
     }
 
@@ -317,10 +328,10 @@ impl Query<'_> {
         match goal {
             // Several nodes can belong to one id.
             Goal::Nearest(k) => {
-                self.results.limit() < f64::INFINITY || {
+                if self.results.limit() == f64::INFINITY {
                     self.cut();
-                    self.results.len() >= k
                 }
+                self.results.len() >= k
             }
             // A walk is least reliable for its farthest nodes, so half must lie outside.
             Goal::Within { horizon, .. } => {

@@ -16,6 +16,10 @@ impl Results {
         Results { k, limit: radius, hits: Vec::new(), cut_at: k }
     }
 
+    pub(super) fn k(&self) -> usize {
+        self.k
+    }
+
     pub(super) fn limit(&self) -> f64 {
         self.limit
     }

@@ -69,9 +69,9 @@ pub(super) struct State {
     pub(super) dead: BTreeSet<u32>,
     pub(super) vacant: BTreeSet<u32>,
     pub(super) backlog: Mutex<Backlog>,
-    /// Counts the times that a node has gained an id or a new number.
+    /// Counts the times that an id has got a new node, or its node a new number.
     pub(super) changes: u64,
-    /// The nodes of the latest changes, the newest last.
+    /// The ids of the latest changes, the newest last.
     recent: VecDeque<u32>,
     seed: u64,
 }
@@ -124,16 +124,16 @@ impl State {
         candidates.filter(move |&node| self.nodes.item(node).hash == hash)
     }
 
-    /// The nodes that have changed since `self.changes` was `then`, as far as they are remembered.
+    /// The ids that have changed since `self.changes` was `then`, as far as they are remembered.
     pub(super) fn changed_since(&self, then: u64) -> impl Iterator<Item = u32> {
         self.recent.iter().rev().take((self.changes - then) as usize).copied()
     }
 
-    fn note_change(&mut self, node: u32) {
+    fn note_change(&mut self, id: u32) {
         if self.recent.len() == RECENT_CHANGES {
             self.recent.pop_front();
         }
-        self.recent.push_back(node);
+        self.recent.push_back(id);
         self.changes += 1;
     }
 
@@ -188,7 +188,7 @@ impl State {
         if entry.ids == MAX_IDS_PER_NODE {
             self.by_hash.remove(entry.hash as u32, node);
         }
-        self.note_change(node);
+        self.note_change(id);
     }
 
     fn remove_id(&mut self, node: u32, id: u32) {
@@ -248,6 +248,7 @@ impl State {
         for id in self.ids_of(from).collect::<Vec<u32>>() {
             self.nodes_of_id.remove(id, from);
             self.nodes_of_id.insert(id, to);
+            self.note_change(id);
             if self.further_ids.remove(from, id) {
                 self.further_ids.insert(to, id);
             }
@@ -263,7 +264,6 @@ impl State {
         *self.nodes.item_mut(to) = entry;
         self.storage.copy(from, to);
         self.graph.iter_mut().for_each(|graph| graph.renumber(from, to));
-        self.note_change(to);
     }
 
     /// Panics unless the maps and the graph agree with the nodes.

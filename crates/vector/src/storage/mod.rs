@@ -14,7 +14,7 @@ use crate::pages::Pages;
 use crate::simd::{self, Isa, Line};
 
 /// The processor's own prefetcher takes over after this many cache lines of a row.
-const PREFETCHED_LINES: usize = 8;
+const PREFETCHED_LINES: usize = 24;
 
 /// A valid vector with all that is derived from it. Making one needs no lock.
 pub(crate) struct Point<'a> {
@@ -118,6 +118,12 @@ impl Storage {
     pub(crate) fn prefetch(&self, node: u32) {
         self.scales.row(node).iter().for_each(simd::prefetch);
         self.codes.row(node).iter().take(PREFETCHED_LINES).for_each(simd::prefetch);
+    }
+
+    /// Starts to load what `distance` will read.
+    pub(crate) fn prefetch_vector(&self, node: u32) {
+        simd::prefetch(self.norms.item(node));
+        self.bytes.row(node).iter().step_by(64).take(PREFETCHED_LINES).for_each(simd::prefetch);
     }
 
     /// Distances from `query` for a walk. They order nodes as the metric does, in other units.
