@@ -28,6 +28,7 @@ fuzz!(
     dump_payloads,
     restored_values,
     bloom_headers,
+    vector_graphs,
     bus_packets,
     compact_bus_packets,
     sealed_links,

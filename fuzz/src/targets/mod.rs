@@ -25,6 +25,7 @@ mod settings;
 mod sockets;
 mod tls;
 mod users;
+mod vectors;
 
 pub use aof::{aof_files, aof_manifests, journal_edits};
 pub use backup::{backup_files, s3_replies};
@@ -50,3 +51,4 @@ pub use settings::voters_and_settings;
 pub use sockets::socket_tables;
 pub use tls::tls_records;
 pub use users::acl_files;
+pub use vectors::vector_graphs;
