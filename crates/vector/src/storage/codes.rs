@@ -63,7 +63,7 @@ pub(super) fn quantize(element: Element, metric: Metric, vector: Vector<'_>) -> 
     (code, Scale { step, square, error, sum })
 }
 
-/// What two codes tell about their vectors.
+/// The distances between two vectors, as far as their codes tell.
 #[derive(Clone, Copy)]
 pub(super) struct Estimate {
     a: Scale,
@@ -117,7 +117,8 @@ impl Estimate {
             (Metric::Cosine, _) => f64::from(gap * gap / 2.0),
             (Metric::Ip, Some(dot)) => {
                 let error = a.error * b.square.sqrt() + b.error * (a.square.sqrt() + a.error);
-                f64::from(1.0 - (dot + error))
+                // A small product is partly lost when the reported distance is rounded.
+                1.0 - f64::from(dot + error) - f64::from(f32::EPSILON)
             }
         }
     }

@@ -81,3 +81,22 @@ fn scans_and_walks_stop_when_told() {
         assert_eq!(index.within(search, 100.0, None), Err(QueryError::Stopped));
     }
 }
+
+#[test]
+fn a_range_includes_its_edge_when_the_product_is_tiny() {
+    for element in [Element::F32, Element::F64] {
+        let options = Options { element, ..hnsw(1, Metric::Ip) };
+        let vector = |number: f64| {
+            let mut vector = Vec::new();
+            assert!(element.encode(number, &mut vector));
+            vector
+        };
+        let index = VectorIndex::new(options, 1);
+        index.set(1, &vector(1.0)).unwrap();
+        for step in -50..50 {
+            let query = vector(f64::from(step) * 1e-8);
+            let edge = index.distance(1, &query).unwrap();
+            assert_eq!(index.within(search(&query, None), edge, None), Ok(vec![(1, edge)]));
+        }
+    }
+}
