@@ -1,4 +1,4 @@
-//! What an index is created with, and the validation of vectors.
+//! The options of an index, and the validation of vectors.
 
 use crate::exact::{self, Vector};
 
@@ -75,8 +75,9 @@ impl Element {
 /// Rounds a number within the range of half precision to the nearest value, ties to even.
 fn to_half(number: f64) -> u16 {
     let exponent = ((number.abs().to_bits() >> 52) as i32 - 1023).max(-14);
+    let per_unit = f64::from_bits(((1023 + 10 - exponent) as u64) << 52);
     // The leading one of a normal number carries into the exponent's field.
-    let units = (number.abs() * 2f64.powi(10 - exponent)).round_ties_even() as u16;
+    let units = (number.abs() * per_unit).round_ties_even() as u16;
     u16::from(number.is_sign_negative()) << 15 | ((((exponent + 14) as u16) << 10) + units)
 }
 

@@ -69,6 +69,7 @@ pub(crate) struct Walk {
     visited: Vec<u64>,
     /// Nodes that have been reached, and have no distance yet.
     fresh: Vec<u32>,
+    /// Space for their distances.
     scored: Vec<Scored>,
     /// The nearest admitted nodes, sorted.
     best: Vec<Scored>,

@@ -1,7 +1,7 @@
 //! The index: vectors by id, and queries for the nearest.
 //!
-//! One read-write lock protects the nodes. Writes hold it for about a microsecond. Queries and
-//! linking share it, and let waiting writers in between their steps.
+//! One read-write lock protects the nodes. A write holds it only to store its vectors. Queries
+//! and linking share it, and let waiting writers in between their steps.
 
 mod pairs;
 mod query;
@@ -31,7 +31,7 @@ pub trait Filter {
     fn ids(&self) -> Box<dyn Iterator<Item = u32> + '_>;
 }
 
-/// What all queries have in common.
+/// The arguments that all queries have.
 #[derive(Clone, Copy)]
 pub struct Search<'a> {
     /// The bytes of one vector.

@@ -31,10 +31,16 @@ const MIN_RANGE_EF: usize = 32;
 /// The bytes of vectors that a scan reads between pauses.
 const BATCH_BYTES: usize = 128 * 1024;
 
+/// How many nodes ahead a scan starts to load codes.
+const CODES_AHEAD: usize = 8;
+
+/// How many nodes ahead a scan starts to load vectors.
+const VECTORS_AHEAD: usize = 2;
+
 /// More hits than this are sorted without the lock.
 const MAX_SORTED_UNDER_LOCK: usize = 4096;
 
-/// What a query looks for.
+/// The nodes that a query looks for.
 #[derive(Clone, Copy)]
 enum Goal {
     Nearest(usize),
@@ -136,10 +142,24 @@ impl Query<'_> {
     /// Ranks pairs of an id and a node, and empties the list. It holds all nodes of each id.
     fn rank(&mut self, pairs: &mut Vec<(u32, u32)>) {
         let storage = &self.state.storage;
-        pairs.iter().for_each(|&(_, node)| storage.prefetch(node));
-        pairs.retain(|&(_, node)| storage.may_be_within(&self.point, node, self.results.limit()));
-        pairs.iter().for_each(|&(_, node)| storage.prefetch_vector(node));
-        for (id, node) in pairs.drain(..) {
+        let limit = self.results.limit();
+        let mut near = Vec::with_capacity(pairs.len());
+        pairs.iter().take(CODES_AHEAD).for_each(|pair| storage.prefetch(pair.1));
+        for (at, &(id, node)) in pairs.iter().enumerate() {
+            if let Some(ahead) = pairs.get(at + CODES_AHEAD) {
+                storage.prefetch(ahead.1);
+            }
+            if storage.may_be_within(&self.point, node, limit) {
+                near.push((id, node));
+            }
+        }
+        pairs.clear();
+
+        near.iter().take(VECTORS_AHEAD).for_each(|pair| storage.prefetch_vector(pair.1));
+        for (at, &(id, node)) in near.iter().enumerate() {
+            if let Some(ahead) = near.get(at + VECTORS_AHEAD) {
+                storage.prefetch_vector(ahead.1);
+            }
             self.results.offer(id, storage.distance(self.point.vector, node));
         }
         if self.results.should_cut() {

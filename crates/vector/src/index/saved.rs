@@ -93,7 +93,8 @@ impl<'a> SavedNode<'a> {
 
 impl VectorIndex {
     /// The chunk of the graph at `cursor` (0 at first) and the next cursor, or `None` at the end.
-    /// A chunk has less than 300 KB. The index may change between calls.
+    /// A chunk has less than 300 KB. The index may change between calls. A call waits for a
+    /// running `finish_restoring`.
     pub fn save(&self, cursor: u32) -> Option<(Vec<u8>, u32)> {
         // Until its links are restored, the graph is what it was restored from.
         if let Some(chunks) = &*self.saved.read() {

@@ -1,4 +1,4 @@
-//! What the index's lock protects: the nodes, and which ids have which.
+//! The nodes and the ids that have them, which the index's lock protects.
 //!
 //! A node is one distinct vector, and is shared by the ids that have it. A node without ids is
 //! dead: walks still pass through it until it is retired. Its number is then vacant, until a new

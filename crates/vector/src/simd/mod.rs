@@ -28,7 +28,7 @@ impl Default for Line {
     }
 }
 
-/// What is added up for each pair of components.
+/// The term that is added for each pair of components.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Term {
     Product,

@@ -1,4 +1,4 @@
-//! What an index costs, and that it gives memory back.
+//! An index takes little memory, and gives it back.
 
 use super::*;
 
