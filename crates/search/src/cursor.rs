@@ -1,0 +1,171 @@
+//! The cursors of FT.AGGREGATE.
+//!
+//! A cursor holds the remaining rows of a finished request on the node that coordinated it. Later
+//! writes, slot moves and failovers of other nodes therefore do not affect what it returns.
+
+use crate::answer::{Content, CursorOptions, Layout, write_count};
+use crate::args::{Args, integer, is, wrong_arity};
+use crate::error::shown;
+use crate::value::Row;
+use crate::{Answer, Error};
+use std::sync::Arc;
+use tessera_resp::Reply;
+
+/// The bytes of all cursors of a node at most.
+const MEMORY_MAX: usize = 1 << 30;
+/// The cursors of a node at most.
+const CURSORS_MAX: usize = 8192;
+
+/// Who uses a cursor, and when.
+#[derive(Debug, Clone, Copy)]
+pub struct Caller<'a> {
+    /// The ACL user. Only the user who has opened a cursor can use it.
+    pub user: &'a [u8],
+    /// The name of the index, and not of an alias.
+    pub index: &'a [u8],
+    /// The time in milliseconds.
+    pub now_ms: u64,
+}
+
+/// The open cursors of a node.
+#[derive(Default)]
+pub struct Cursors {
+    open: Vec<Cursor>,
+}
+
+struct Cursor {
+    id: u64,
+    user: Vec<u8>,
+    index: Vec<u8>,
+    options: CursorOptions,
+    expires_ms: u64,
+    layout: Arc<Layout>,
+    total: u64,
+    rows: std::vec::IntoIter<Row>,
+    memory: usize,
+}
+
+impl Cursor {
+    /// Writes the next batch, and tells whether rows are left.
+    fn read(&mut self, now_ms: u64, reply: &mut Reply) -> bool {
+        let batch: Vec<Row> = self.rows.by_ref().take(self.options.count).collect();
+        // The list of all rows keeps its size.
+        self.memory -= batch.iter().map(|row| row.memory() - size_of::<Row>()).sum::<usize>();
+        self.expires_ms = now_ms.saturating_add(self.options.idle_ms);
+        let has_more = self.rows.len() > 0;
+        reply.array(2);
+        self.layout.write(self.total, &batch, reply);
+        write_count(if has_more { self.id } else { 0 }, reply);
+        has_more
+    }
+}
+
+impl Cursors {
+    /// Writes the first batch of an answer that wants a cursor, and keeps the rest under `id`,
+    /// which must be positive and unused.
+    pub fn open(
+        &mut self,
+        answer: Answer,
+        id: u64,
+        caller: Caller<'_>,
+        reply: &mut Reply,
+    ) -> Result<(), Error> {
+        let Content::Rows(table) = answer.0 else { return Err(Error::unsupported("WITHCURSOR")) };
+        let options = table.layout.cursor().ok_or_else(|| Error::unsupported("WITHCURSOR"))?;
+        let memory = table.rows.iter().map(Row::memory).sum();
+        self.expire(caller.now_ms);
+        if table.rows.len() > options.count {
+            self.check_room(caller.index, options.cursors_max, memory)?;
+        }
+        let mut cursor = Cursor {
+            id,
+            user: caller.user.to_vec(),
+            index: caller.index.to_vec(),
+            options,
+            expires_ms: 0,
+            layout: table.layout,
+            total: table.total,
+            rows: table.rows.into_iter(),
+            memory,
+        };
+        if cursor.read(caller.now_ms, reply) {
+            self.open.push(cursor);
+        }
+        Ok(())
+    }
+
+    fn check_room(&self, index: &[u8], max: usize, memory: usize) -> Result<(), Error> {
+        if self.open.iter().filter(|cursor| cursor.index == index).count() >= max {
+            return Err(Error::new(format!(
+                "INDEX_CURSOR_LIMIT of {max} has been reached for an index"
+            )));
+        }
+        if self.open.len() >= CURSORS_MAX || self.memory() + memory > MEMORY_MAX {
+            return Err(Error::new(format!(
+                "Could not allocate a cursor: a node keeps at most {CURSORS_MAX} cursors with \
+                 {MEMORY_MAX} bytes"
+            )));
+        }
+        Ok(())
+    }
+
+    /// The cursor that an FT.CURSOR command line names.
+    pub fn id_of(args: &[&[u8]]) -> Option<u64> {
+        u64::try_from(integer(args.get(3)?)?).ok()
+    }
+
+    /// Runs a whole FT.CURSOR command line: READ, DEL or GC.
+    pub fn command(
+        &mut self,
+        args: &[&[u8]],
+        caller: Caller<'_>,
+        reply: &mut Reply,
+    ) -> Result<(), Error> {
+        let [_, action, _, _, options @ ..] = args else { return Err(wrong_arity(args)) };
+        let id = Cursors::id_of(args).ok_or_else(|| Error::new("Bad cursor ID"))?;
+        let before = self.open.len();
+        self.expire(caller.now_ms);
+        let position = self.open.iter().position(|cursor| {
+            cursor.id == id && cursor.user == caller.user && cursor.index == caller.index
+        });
+        if is(action, "READ") {
+            let mut options = Args::new(options);
+            let count = if options.eat("COUNT") { options.count("COUNT")? } else { 0 };
+            if let Some(arg) = options.next() {
+                return Err(Error::new(format!("Unknown argument `{}`", shown(arg))));
+            }
+            let position =
+                position.ok_or_else(|| Error::new(format!("Cursor not found, id: {id}")))?;
+            let cursor = &mut self.open[position];
+            if count > 0 {
+                cursor.options.count = count;
+            }
+            if !cursor.read(caller.now_ms, reply) {
+                self.open.swap_remove(position);
+            }
+        } else if is(action, "DEL") {
+            self.open.swap_remove(position.ok_or_else(|| Error::new("Cursor does not exist"))?);
+            reply.ok();
+        } else if is(action, "GC") {
+            write_count((before - self.open.len()) as u64, reply);
+        } else {
+            return Err(Error::new("Unknown subcommand"));
+        }
+        Ok(())
+    }
+
+    /// Deletes the cursors that have been idle for too long.
+    pub fn expire(&mut self, now_ms: u64) {
+        self.open.retain(|cursor| now_ms <= cursor.expires_ms);
+    }
+
+    /// Deletes the cursors of an index.
+    pub fn drop_index(&mut self, name: &[u8]) {
+        self.open.retain(|cursor| cursor.index != name);
+    }
+
+    /// The bytes of all cursors' rows.
+    pub fn memory(&self) -> usize {
+        self.open.iter().map(|cursor| cursor.memory).sum()
+    }
+}

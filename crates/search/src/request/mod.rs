@@ -1,0 +1,198 @@
+//! Requests: the commands that every shard takes part in.
+
+mod aggregate;
+mod hybrid;
+mod info;
+mod options;
+mod search;
+mod selection;
+
+pub(crate) use info::Info;
+
+use crate::answer::{Answer, Content, Layout, Table};
+use crate::args::{Args, is, wrong_arity};
+use crate::error::shown;
+use crate::meter::Meter;
+use crate::pipeline::{self, Pipeline};
+use crate::value::Row;
+use crate::{Error, Part, Settings, Shard, Statistics};
+use hybrid::Hybrid;
+use options::Options;
+use selection::Selection;
+use std::sync::Arc;
+use std::time::Duration;
+use tessera_index::{Definition, Kind};
+use tessera_resp::Reply;
+
+/// A parsed FT.SEARCH, FT.AGGREGATE, FT.HYBRID, FT.TAGVALS or FT.INFO.
+pub struct Request {
+    definition: Arc<Definition>,
+    task: Task,
+    timeout_ms: usize,
+    bytes_max: usize,
+    rows_max: usize,
+}
+
+enum Task {
+    Rows(Box<Plan>),
+    Tags { field: usize },
+    Info,
+}
+
+/// How a command gets from documents to the rows of its reply.
+struct Plan {
+    selection: Selection,
+    /// In FT.HYBRID, `selection` is the text query and this is the rest.
+    hybrid: Option<Hybrid>,
+    pipeline: Pipeline,
+    layout: Arc<Layout>,
+}
+
+impl Request {
+    /// Parses a whole command line, for the index that its second argument names.
+    pub fn parse(
+        args: &[&[u8]],
+        definition: &Arc<Definition>,
+        settings: &Settings,
+    ) -> Result<Request, Error> {
+        let [command, _, rest @ ..] = args else { return Err(wrong_arity(args)) };
+        let mut options = Options::new(definition, settings);
+        let mut rows_max = usize::MAX;
+        let rows = |plan| Task::Rows(Box::new(plan));
+        let task = match *rest {
+            [_, ..] if is(command, "FT.SEARCH") => {
+                rows(search::parse(Args::new(rest), &mut options)?)
+            }
+            [_, ..] if is(command, "FT.AGGREGATE") => {
+                rows_max = settings.aggregate_results_max;
+                rows(aggregate::parse(Args::new(rest), &mut options)?)
+            }
+            [_, ..] if is(command, "FT.HYBRID") => {
+                rows(hybrid::parse(Args::new(rest), &mut options)?)
+            }
+            [name] if is(command, "FT.TAGVALS") => match definition.field(name) {
+                Some((field, it)) if matches!(it.kind, Kind::Tag { .. }) => Task::Tags { field },
+                Some(_) => return Err(Error::new("Not a tag field")),
+                None => return Err(Error::new("No such field")),
+            },
+            [] if is(command, "FT.INFO") => Task::Info,
+            _ => return Err(wrong_arity(args)),
+        };
+        Ok(Request {
+            definition: Arc::clone(definition),
+            task,
+            timeout_ms: options.timeout_ms,
+            bytes_max: settings.query_bytes_max,
+            rows_max,
+        })
+    }
+
+    /// Its time limit, if it has one.
+    pub fn timeout(&self) -> Option<Duration> {
+        (self.timeout_ms > 0).then(|| Duration::from_millis(self.timeout_ms as u64))
+    }
+
+    /// Whether its scores depend on the statistics of all shards.
+    pub fn needs_statistics(&self) -> bool {
+        matches!(&self.task, Task::Rows(plan) if plan.selection.needs_statistics())
+    }
+
+    /// The statistics of one shard.
+    pub fn statistics(&self, shard: &dyn Shard) -> Result<Statistics, Error> {
+        match &self.task {
+            Task::Rows(plan) if plan.selection.needs_statistics() => {
+                Ok(Statistics(shard.index().statistics(&plan.selection.query, &shard.scope())?))
+            }
+            _ => Ok(Statistics::default()),
+        }
+    }
+
+    /// Runs a shard's half. Without the sum of all statistics, the shard uses its own.
+    pub fn run(&self, shard: &dyn Shard, statistics: Option<&Statistics>) -> Result<Part, Error> {
+        let scope = shard.scope();
+        let meter = Meter::new(scope.stop, self.bytes_max);
+        let plan = match &self.task {
+            Task::Rows(plan) => plan,
+            Task::Info => return Ok(info::part(shard)),
+            Task::Tags { field } => {
+                let tags = shard.index().tag_values(*field, &scope)?.into_iter();
+                let rows: Vec<Row> = tags.map(|key| Row { key, values: Vec::new() }).collect();
+                rows.iter().try_for_each(|row| meter.hold(row.memory()))?;
+                return Ok(Part::of(rows));
+            }
+        };
+        let statistics = match statistics {
+            Some(statistics) => statistics,
+            None => &self.statistics(shard)?,
+        };
+        match &plan.hybrid {
+            Some(hybrid) => hybrid.run(plan, shard, statistics, &meter),
+            None => plan.selection.run(&plan.pipeline, shard, statistics, &meter),
+        }
+    }
+
+    /// Runs the coordinator's half, on the parts of all shards in any order.
+    pub fn finish(&self, parts: Vec<Part>, stop: &dyn Fn() -> bool) -> Result<Answer, Error> {
+        let meter = Meter::new(stop, self.bytes_max);
+        let mut part = Part::join(parts, &meter)?;
+        let plan = match &self.task {
+            Task::Rows(plan) => plan,
+            Task::Info => {
+                let info = Info::of(Arc::clone(&self.definition), &part)?;
+                return Ok(Answer(Content::Info(Box::new(info))));
+            }
+            Task::Tags { .. } => {
+                pipeline::sort(&mut part.rows, &[], true);
+                part.rows.dedup();
+                return Ok(Answer(Content::Tags(part.rows)));
+            }
+        };
+        let Part { total, rows, .. } = match &plan.hybrid {
+            Some(hybrid) => plan.pipeline.run(hybrid.fuse(plan, part, &meter)?, &meter)?,
+            None => plan.selection.merge(&plan.pipeline, part, &meter)?,
+        };
+        if rows.len() > self.rows_max {
+            let max = self.rows_max;
+            return Err(Error::new(format!(
+                "The result has more than {max} rows (MAXAGGREGATERESULTS)"
+            )));
+        }
+        // Rows do not hold the names that the reply repeats.
+        let names = rows.len().saturating_mul(plan.layout.output.name_bytes());
+        Meter::new(stop, self.bytes_max).check(names)?;
+        Ok(Answer(Content::Rows(Table { layout: Arc::clone(&plan.layout), total, rows })))
+    }
+}
+
+/// Runs a whole FT.EXPLAIN or FT.EXPLAINCLI command line, which needs no shard.
+pub fn explain(
+    args: &[&[u8]],
+    definition: &Arc<Definition>,
+    settings: &Settings,
+    reply: &mut Reply,
+) -> Result<(), Error> {
+    let [command, _, _, ..] = args else { return Err(wrong_arity(args)) };
+    let plan = search::parse(Args::new(&args[2..]), &mut Options::new(definition, settings))?;
+    let text = plan.selection.query.explain(definition);
+    if !is(command, "FT.EXPLAINCLI") {
+        reply.bulk(&text);
+        return Ok(());
+    }
+    let lines = text.split(|&byte| byte == b'\n');
+    reply.array(lines.clone().count());
+    lines.for_each(|line| write_name(line, reply));
+    Ok(())
+}
+
+/// Writes a simple string as Redis does, or a bulk string if the bytes cannot be one.
+fn write_name(bytes: &[u8], reply: &mut Reply) {
+    match std::str::from_utf8(bytes) {
+        Ok(text) if !text.contains(['\r', '\n']) => reply.simple(text),
+        _ => reply.bulk(bytes),
+    }
+}
+
+/// The error for an argument that a clause of FT.HYBRID does not know.
+fn unknown_in(arg: &[u8], clause: &str) -> Error {
+    Error::new(format!("Unknown argument `{}` in {clause}", shown(arg)))
+}
