@@ -15,6 +15,7 @@ mod bytes;
 mod definition;
 mod entry;
 mod error;
+pub mod foreign;
 mod geo;
 mod index;
 mod query;

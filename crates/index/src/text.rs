@@ -6,7 +6,7 @@ use rust_stemmers::{Algorithm, Stemmer};
 use std::ops::Range;
 
 /// Redis' default stop words, sorted.
-const STOP_WORDS: [&str; 33] = [
+pub(crate) const STOP_WORDS: [&str; 33] = [
     "a", "an", "and", "are", "as", "at", "be", "but", "by", "for", "if", "in", "into", "is", "it",
     "no", "not", "of", "on", "or", "such", "that", "the", "their", "then", "there", "these",
     "they", "this", "to", "was", "will", "with",

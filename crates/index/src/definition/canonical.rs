@@ -4,28 +4,28 @@ use super::{Definition, Field, KeyType, Kind, vectors};
 
 /// Arguments that are being written.
 #[derive(Default)]
-pub(crate) struct Words(pub(crate) Vec<Vec<u8>>);
+struct Words(Vec<Vec<u8>>);
 
 impl Words {
     /// Appends words that are separated by spaces.
-    pub(crate) fn text(&mut self, words: &str) {
+    fn text(&mut self, words: &str) {
         self.0.extend(words.split(' ').map(|word| word.as_bytes().to_vec()));
     }
 
-    pub(crate) fn flag(&mut self, name: &str, is_set: bool) {
+    fn flag(&mut self, name: &str, is_set: bool) {
         if is_set {
             self.text(name);
         }
     }
 
-    pub(crate) fn option(&mut self, name: &str, value: Option<&[u8]>) {
+    fn option(&mut self, name: &str, value: Option<&[u8]>) {
         if let Some(value) = value {
             self.text(name);
             self.0.push(value.to_vec());
         }
     }
 
-    pub(crate) fn list(&mut self, name: &str, values: &[Vec<u8>]) {
+    fn list(&mut self, name: &str, values: &[Vec<u8>]) {
         self.text(&format!("{name} {}", values.len()));
         self.0.extend_from_slice(values);
     }
@@ -59,7 +59,7 @@ impl Definition {
 }
 
 impl Field {
-    pub(crate) fn write(&self, out: &mut Words) {
+    fn write(&self, out: &mut Words) {
         out.0.push(self.identifier.clone());
         out.option("AS", Some(&self.name));
         out.text(self.kind.name());

@@ -5,6 +5,7 @@ mod canonical;
 mod parse;
 mod vectors;
 
+pub(crate) use vectors::hnsw;
 pub use vectors::{element_name, metric_name};
 
 use crate::Language;
@@ -120,6 +121,21 @@ impl Kind {
 }
 
 impl Field {
+    /// A field without options.
+    pub(crate) fn new(identifier: &[u8], name: &[u8], kind: Kind) -> Field {
+        Field {
+            identifier: identifier.to_vec(),
+            name: name.to_vec(),
+            kind,
+            sortable: false,
+            unnormalized: false,
+            no_index: false,
+            index_missing: false,
+            index_empty: false,
+            suffix_trie: false,
+        }
+    }
+
     /// Whether a hit knows the field's value, so that the document need not be loaded.
     pub fn is_stored(&self) -> bool {
         self.sortable || self.kind == Kind::Numeric

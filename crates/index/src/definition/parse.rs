@@ -148,17 +148,7 @@ fn field(identifier: &[u8], key_type: KeyType, args: &mut Arguments<'_>) -> Resu
     if key_type == KeyType::Json {
         check_path(identifier, name)?;
     }
-    let mut field = Field {
-        identifier: identifier.to_vec(),
-        name: name.to_vec(),
-        kind: kind(name, key_type, args)?,
-        sortable: false,
-        unnormalized: false,
-        no_index: false,
-        index_missing: false,
-        index_empty: false,
-        suffix_trie: false,
-    };
+    let mut field = Field::new(identifier, name, kind(name, key_type, args)?);
     while field_option(&mut field, args)? {}
     if field.no_index && field.index_missing {
         let name = shown(name);

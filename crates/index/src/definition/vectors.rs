@@ -27,12 +27,23 @@ pub fn metric_name(metric: Metric) -> &'static str {
     METRICS.iter().find(|it| it.1 == metric).expect("every metric has a name").0
 }
 
+/// A graph with these parameters. A zero stands for Redis' default.
+pub(crate) fn hnsw(m: usize, ef_construction: usize, ef_runtime: usize, epsilon: f64) -> Algorithm {
+    let or = |value, default| if value == 0 { default } else { value };
+    Algorithm::Hnsw {
+        m: or(m, 16),
+        ef_construction: or(ef_construction, 200),
+        ef_runtime: or(ef_runtime, 10),
+        epsilon: if epsilon == 0.0 { 0.01 } else { epsilon },
+    }
+}
+
 /// Parses what follows `VECTOR`.
 pub(super) fn parse(args: &mut Arguments<'_>) -> Result<Options> {
     let (name, algorithm) = if args.take("FLAT") {
         ("FLAT", Algorithm::Flat)
     } else if args.take("HNSW") {
-        ("HNSW", Algorithm::Hnsw { m: 16, ef_construction: 200, ef_runtime: 10, epsilon: 0.01 })
+        ("HNSW", hnsw(0, 0, 0, 0.0))
     } else if args.take("SVS-VAMANA") {
         return Err(unsupported("SVS-VAMANA"));
     } else {

@@ -22,13 +22,15 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 pub(crate) const PARTITIONS: usize = 16;
 
+type KeyTest<'a> = dyn Fn(&[u8]) -> bool + 'a;
+
 /// The documents that a query may see, and when it must end.
 #[derive(Clone, Copy)]
 pub struct Scope<'a> {
     /// The slots of their keys.
     pub slots: &'a SlotSet,
     /// Whether a key may be counted and returned. It does not affect term statistics.
-    pub may_read: Option<&'a dyn Fn(&[u8]) -> bool>,
+    pub may_read: Option<&'a KeyTest<'a>>,
     /// Polled during long work, which fails with a timeout once it returns true.
     pub stop: &'a dyn Fn() -> bool,
 }
