@@ -1,4 +1,4 @@
-//! What a shard sends to the coordinator, and its bytes.
+//! The parts and statistics that shards send, and their bytes.
 //!
 //! | item | layout |
 //! | --- | --- |

@@ -60,7 +60,7 @@ struct Reading {
 /// The best documents that a query should yield.
 #[derive(Clone, Copy)]
 pub(crate) struct Best<'a> {
-    /// What they are ordered by, and whether in descending order. Keys break ties.
+    /// The value that orders them, and whether the order is descending. Keys break ties.
     pub(crate) by: Option<(&'a Source, bool)>,
     pub(crate) count: usize,
     /// The number of leading documents that need no row.
@@ -84,7 +84,7 @@ impl Best<'_> {
     }
 }
 
-/// What has become of a hit when its document is loaded.
+/// The outcome of loading a hit's document.
 enum Loaded {
     Same(Row),
     /// It still matches, with this hit.

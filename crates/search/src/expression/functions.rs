@@ -27,9 +27,9 @@ pub(crate) struct Function {
 
 #[derive(Debug)]
 enum Body {
-    /// Of a number. Anything else gives NaN.
+    /// A function of a number. Anything else gives NaN.
     Math(fn(f64) -> f64),
-    /// Of a Unix time in seconds. Anything else gives null.
+    /// A function of a Unix time in seconds. Anything else gives null.
     Calendar(fn(&Time) -> i64),
     General(fn(&Call<'_>) -> Result<Value, Error>),
 }

@@ -40,7 +40,7 @@ pub(crate) enum Operator {
     Arithmetic(fn(f64, f64) -> f64),
 }
 
-/// What an expression is evaluated for.
+/// The row and the rules of one evaluation.
 pub(crate) struct Context<'a> {
     pub(crate) row: &'a Row,
     pub(crate) meter: &'a Meter<'a>,

@@ -37,7 +37,7 @@ enum Kind {
     Sample(usize),
 }
 
-/// What a reducer has seen of one group.
+/// A reducer's state for one group.
 #[derive(Debug)]
 pub(super) enum State {
     Moments {

@@ -363,7 +363,7 @@ impl Hybrid {
 }
 
 impl Method {
-    /// What a document gets from one of the two queries. Ranks count from 0.
+    /// The score that a document gets from one of the two queries. Ranks count from 0.
     fn share(self, query: usize, rank: usize, score: f64) -> f64 {
         match self {
             Method::Ranks { constant } => 1.0 / (constant + (rank + 1) as f64),

@@ -40,19 +40,22 @@ pub(super) fn parse<'a>(mut args: Args<'a>, options: &mut Options<'a>) -> Result
     let (offset, count) = search.limit.unwrap_or((0, options.settings.search_results_max.min(10)));
 
     let mut columns = Columns::new(Some(definition));
-    let sorted =
-        search.sort_by.map(|(name, _)| sort_source(name, query, definition)).transpose()?;
+    let nearest = query.nearest().map(|(_, position)| Source::Distance(position));
+    let (sorted, descending) = match search.sort_by {
+        Some((name, descending)) => (Some(sort_source(name, query, definition)?), descending),
+        // Neighbors need no scores, and so no statistics, unless the reply shows them.
+        None if !search.with_scores => (nearest.clone(), false),
+        None => (None, false),
+    };
     let has_scores = count > 0 && (search.with_scores || sorted.is_none());
     let score = columns.add(if has_scores { Source::Score } else { Source::Computed })?;
     let sort_column = columns.add(sorted.clone().unwrap_or(Source::Computed))?;
-    let key = match search.sort_by {
-        Some((_, descending)) => SortKey { column: sort_column, descending },
+    let key = match sorted {
+        Some(_) => SortKey { column: sort_column, descending },
         None => SortKey { column: score, descending: true },
     };
-    if let Some((_, position)) = query.nearest()
-        && sorted != Some(Source::Distance(position))
-    {
-        columns.add(Source::Distance(position))?;
+    if let Some(distance) = nearest.filter(|it| sorted.as_ref() != Some(it)) {
+        columns.add(distance)?;
     }
     let has_content =
         !search.no_content && search.returned.as_ref().is_none_or(|it| !it.is_empty());

@@ -1,4 +1,4 @@
-//! What is loaded, and documents that change between matching and loading.
+//! Loading of documents, including those that have changed since they matched.
 
 use crate::cluster::Cluster;
 use tessera_slot::{Slot, SlotSet};
