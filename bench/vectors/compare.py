@@ -90,20 +90,18 @@ def is_listening(port: int) -> bool:
 
 
 @contextlib.contextmanager
-def started(program: Path, port: int, pipeline: int) -> Iterator[Server]:
+def started(program: list[str], port: int, pipeline: int) -> Iterator[Server]:
     if is_listening(port):
         raise SystemExit(f"port {port} is in use")
     options = ["--bind", "127.0.0.1", "--port", str(port), "--save", "", "--appendonly", "no"]
     with (
         tempfile.TemporaryDirectory() as directory,
-        subprocess.Popen(
-            [program.absolute(), *options], cwd=directory, stdout=subprocess.DEVNULL
-        ) as process,
+        subprocess.Popen([*program, *options], cwd=directory, stdout=subprocess.DEVNULL) as process,
     ):
         try:
             while not is_listening(port):
                 if process.poll() is not None:
-                    raise SystemExit(f"{program} did not start")
+                    raise SystemExit(f"{program[0]} did not start")
                 time.sleep(0.05)
             yield Server(port, process.pid, pipeline)
         finally:
@@ -217,10 +215,11 @@ def main() -> None:
 
     with contextlib.ExitStack() as stack:
         contenders = []
-        servers = [(arguments.server, tessera), (arguments.peer, vector_sets)]
-        for port, (program, build) in enumerate(servers, arguments.port):
+        servers = [(arguments.server, ["server"], tessera), (arguments.peer, [], vector_sets)]
+        for port, (program, words, build) in enumerate(servers, arguments.port):
             if program:
-                server = stack.enter_context(started(program, port, arguments.pipeline))
+                command = [str(program.absolute()), *words]
+                server = stack.enter_context(started(command, port, arguments.pipeline))
                 contenders += build(server, vectors, queries)
         contenders += [library(f"HNSW{M},{kind}", vectors, queries) for kind in ("Flat", "SQ8")]
         report(contenders, vectors, queries)
