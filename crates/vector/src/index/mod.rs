@@ -3,6 +3,7 @@
 //! One read-write lock protects the nodes. A write holds it only to store its vectors. Queries
 //! and linking share it, and let waiting writers in between their steps.
 
+mod lock;
 mod pairs;
 mod query;
 mod results;
@@ -13,6 +14,7 @@ mod work;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
+use lock::Lock;
 use parking_lot::{Mutex, RwLock};
 use state::State;
 
@@ -76,7 +78,7 @@ pub struct VectorIndex {
     /// It is locked before `state`.
     saved: RwLock<Option<Vec<Vec<u8>>>>,
     retiring: Mutex<()>,
-    state: RwLock<State>,
+    state: Lock<State>,
     figures: Figures,
 }
 
@@ -92,7 +94,7 @@ impl VectorIndex {
             seed,
             saved: RwLock::new(None),
             retiring: Mutex::new(()),
-            state: RwLock::new(State::new(&options, seed)),
+            state: Lock::new(State::new(&options, seed)),
             figures: Figures::default(),
         }
     }

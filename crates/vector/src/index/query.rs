@@ -4,8 +4,7 @@
 //! id, so it misses no id whose vector is replaced or renumbered meanwhile. A walk also looks at
 //! the nodes that were not linked when it began, and at the ids that have changed since.
 
-use parking_lot::RwLockReadGuard;
-
+use super::lock::Reader;
 use super::results::Results;
 use super::state::State;
 use super::{Filter, QueryError, Search, VectorIndex};
@@ -111,7 +110,7 @@ impl VectorIndex {
 }
 
 struct Query<'a> {
-    state: RwLockReadGuard<'a, State>,
+    state: Reader<'a, State>,
     search: Search<'a>,
     point: Point<'a>,
     results: Results,
@@ -123,13 +122,13 @@ struct Query<'a> {
 
 impl Query<'_> {
     fn pause(&mut self) -> Result<(), QueryError> {
-        RwLockReadGuard::bump(&mut self.state);
+        self.state.pause();
         if (self.search.stop)() { Err(QueryError::Stopped) } else { Ok(()) }
     }
 
     fn cut(&mut self) {
         if self.results.len() > MAX_SORTED_UNDER_LOCK {
-            RwLockReadGuard::unlocked(&mut self.state, || self.results.cut());
+            self.state.unlocked(|| self.results.cut());
         } else {
             self.results.cut();
         }

@@ -16,8 +16,8 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use foldhash::fast::FixedState;
-use parking_lot::RwLockReadGuard;
 
+use super::lock::Reader;
 use super::state::State;
 use super::{InvalidChunk, VectorIndex};
 use crate::graph::MAX_LEVEL;
@@ -151,7 +151,7 @@ impl VectorIndex {
                 intact[node as usize] = restore_links(&state, &claims, node, &old);
             }
             if count % NODES_PER_STEP == 0 {
-                RwLockReadGuard::bump(&mut state);
+                state.pause();
             }
         }
         clear_reachable_from_backlog(&mut state, &intact);
@@ -192,7 +192,7 @@ fn restore_links(state: &State, claims: &Claims, node: u32, old: &SavedNode<'_>)
 }
 
 /// Chooses the entry, and takes the intact nodes that a walk can reach out of the backlog.
-fn clear_reachable_from_backlog(state: &mut RwLockReadGuard<'_, State>, intact: &[bool]) {
+fn clear_reachable_from_backlog(state: &mut Reader<'_, State>, intact: &[bool]) {
     let mut reached = vec![false; intact.len()];
     for node in 0..intact.len() as u32 {
         if intact[node as usize] {
@@ -202,7 +202,7 @@ fn clear_reachable_from_backlog(state: &mut RwLockReadGuard<'_, State>, intact: 
             state.backlog.lock().waiting.insert(node);
         }
         if (node as usize).is_multiple_of(NODES_PER_STEP) {
-            RwLockReadGuard::bump(state);
+            state.pause();
         }
     }
     let mut stack: Vec<u32> = state.hnsw().entry().into_iter().collect();
@@ -215,7 +215,7 @@ fn clear_reachable_from_backlog(state: &mut RwLockReadGuard<'_, State>, intact: 
         stack.extend(links.filter(|&n| !std::mem::replace(&mut reached[n as usize], true)));
         count += 1;
         if count.is_multiple_of(NODES_PER_STEP) {
-            RwLockReadGuard::bump(state);
+            state.pause();
         }
     }
 }

@@ -1,8 +1,7 @@
 //! Background work: linking new nodes, retiring dead ones, and giving memory back.
 
-use parking_lot::RwLockReadGuard;
-
 use super::VectorIndex;
+use super::lock::Reader;
 use super::state::State;
 use crate::graph::{Graph, Space, Walk};
 use crate::options::Algorithm;
@@ -59,7 +58,7 @@ impl VectorIndex {
     }
 
     /// Finds neighbors for `node` in each of its layers. It may have some links already.
-    fn link(&self, state: &mut RwLockReadGuard<'_, State>, node: u32) {
+    fn link(&self, state: &mut Reader<'_, State>, node: u32) {
         let Algorithm::Hnsw { m, ef_construction, .. } = self.options.algorithm else { return };
         let ef = ef_construction.max(m).clamp(8, MAX_EF_CONSTRUCTION);
         let graph = state.hnsw();
@@ -71,7 +70,7 @@ impl VectorIndex {
         for level in (0..=top).rev() {
             let mut walk = Walk::new(state.hnsw(), start, level, ef);
             while !walk.step(state.hnsw(), &state.storage.around(node), |other| other != node) {
-                RwLockReadGuard::bump(state);
+                state.pause();
             }
             let found = walk.finish();
             let mut present = found.iter().map(|scored| scored.node());
