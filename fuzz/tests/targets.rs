@@ -31,6 +31,7 @@ fuzz!(
     vector_graphs,
     bus_packets,
     compact_bus_packets,
+    search_catalogs,
     sealed_links,
     nodes_conf_text,
     voters_and_settings,

@@ -109,6 +109,11 @@ impl Cursors {
         Ok(())
     }
 
+    /// Whether a cursor of this number is open.
+    pub fn contains(&self, id: u64) -> bool {
+        self.open.iter().any(|cursor| cursor.id == id)
+    }
+
     /// The cursor that an FT.CURSOR command line names.
     pub fn id_of(args: &[&[u8]]) -> Option<u64> {
         u64::try_from(integer(args.get(3)?)?).ok()

@@ -9,11 +9,14 @@
 //! each column (`load.rs`), and rows pass through a pipeline (`pipeline/`). The result does not
 //! depend on how documents are spread over shards.
 //!
+//! A [`Catalog`] holds the definitions that all nodes share.
+//!
 //! Deliberately not here: the query language and scores (`tessera_index`), keys, locks, sockets,
 //! clocks and threads.
 
 mod answer;
 mod args;
+mod catalog;
 mod cursor;
 mod error;
 mod expression;
@@ -25,9 +28,11 @@ mod pipeline;
 mod request;
 mod settings;
 mod shard;
+mod takeover;
 mod value;
 
 pub use answer::Answer;
+pub use catalog::{Catalog, no_such_index};
 pub use cursor::{Caller, Cursors};
 pub use error::Error;
 pub use filter::Filter;
@@ -35,3 +40,4 @@ pub use part::{Part, Statistics};
 pub use request::{Request, explain};
 pub use settings::Settings;
 pub use shard::Shard;
+pub use takeover::Takeover;

@@ -4,6 +4,7 @@ use crate::Error;
 use crate::args::{Args, is, wrong_arity};
 use crate::error::shown;
 use std::ops::RangeInclusive;
+use std::time::Duration;
 use tessera_index::Scorer;
 use tessera_resp::{Protocol, Reply};
 
@@ -45,8 +46,6 @@ const ANY: usize = i64::MAX as usize;
 
 struct Setting {
     name: &'static str,
-    /// Its name in Redis 8's CONFIG GET and CONFIG SET.
-    config_name: &'static str,
     help: &'static str,
     kind: Kind,
 }
@@ -63,77 +62,62 @@ enum Kind {
 const SETTINGS: [Setting; 11] = [
     Setting {
         name: "TIMEOUT",
-        config_name: "search-timeout",
         help: "The time limit of a query in milliseconds, or 0 for none",
         kind: Kind::Number(|it| &mut it.timeout_ms, 0..=ANY),
     },
     Setting {
         name: "ON_TIMEOUT",
-        config_name: "search-on-timeout",
         help: "What a query does at its time limit. It always fails",
         kind: Kind::OnTimeout,
     },
     Setting {
         name: "DEFAULT_DIALECT",
-        config_name: "search-default-dialect",
         help: "The dialect of a query without DIALECT",
         kind: Kind::Number(|it| &mut it.dialect, 1..=4),
     },
     Setting {
         name: "DEFAULT_SCORER",
-        config_name: "search-default-scorer",
         help: "The scorer of a query without SCORER",
         kind: Kind::Scorer,
     },
     Setting {
         name: "BM25STD_TANH_FACTOR",
-        config_name: "search-bm25std-tanh-factor",
         help: "The divisor of scores in BM25STD.TANH",
         kind: Kind::Number(|it| &mut it.tanh_factor, 1..=10_000),
     },
     Setting {
         name: "MINPREFIX",
-        config_name: "search-min-prefix",
         help: "The minimum length of a prefix in a query",
         kind: Kind::Number(|it| &mut it.min_prefix, 1..=ANY),
     },
     Setting {
         name: "MAXSEARCHRESULTS",
-        config_name: "search-max-search-results",
         help: "The largest offset and count of LIMIT in FT.SEARCH and FT.HYBRID",
         kind: Kind::Results(|it| &mut it.search_results_max),
     },
     Setting {
         name: "MAXAGGREGATERESULTS",
-        config_name: "search-max-aggregate-results",
         help: "The maximum number of rows in the result of FT.AGGREGATE",
         kind: Kind::Results(|it| &mut it.aggregate_results_max),
     },
     Setting {
         name: "MAX_QUERY_MEMORY",
-        config_name: "search-max-query-memory",
         help: "The maximum bytes of one query's rows on one node",
         kind: Kind::Number(|it| &mut it.query_bytes_max, 1024..=ANY),
     },
     Setting {
         name: "CURSOR_MAX_IDLE",
-        config_name: "search-cursor-max-idle",
         help: "The milliseconds after which an unused cursor is deleted",
         kind: Kind::Number(|it| &mut it.cursor_idle_ms, 1..=ANY),
     },
     Setting {
         name: "INDEX_CURSOR_LIMIT",
-        config_name: "search-index-cursor-limit",
         help: "The maximum number of cursors of one index on one node",
         kind: Kind::Number(|it| &mut it.cursors_max, 0..=65_536),
     },
 ];
 
 impl Setting {
-    fn has_name(&self, name: &[u8]) -> bool {
-        is(name, self.name) || is(name, self.config_name)
-    }
-
     fn value(&self, settings: &Settings) -> String {
         match self.kind {
             Kind::Number(field, _) | Kind::Results(field) => {
@@ -146,25 +130,14 @@ impl Setting {
 }
 
 impl Settings {
-    /// The names of the options in CONFIG GET and CONFIG SET.
-    pub const CONFIG_NAMES: [&str; SETTINGS.len()] = {
-        let mut names = [""; SETTINGS.len()];
-        let mut position = 0;
-        while position < names.len() {
-            names[position] = SETTINGS[position].config_name;
-            position += 1;
-        }
-        names
-    };
-
-    /// The value of an option, by its name in FT.CONFIG or in CONFIG.
-    pub fn get(&self, name: &[u8]) -> Option<String> {
-        SETTINGS.iter().find(|setting| setting.has_name(name)).map(|setting| setting.value(self))
+    /// The time limit of a query without TIMEOUT.
+    pub fn timeout(&self) -> Option<Duration> {
+        (self.timeout_ms > 0).then(|| Duration::from_millis(self.timeout_ms as u64))
     }
 
-    /// Sets an option, by its name in FT.CONFIG or in CONFIG.
+    /// Sets an option.
     pub fn set(&mut self, name: &[u8], value: &[u8]) -> Result<(), Error> {
-        let Some(setting) = SETTINGS.iter().find(|setting| setting.has_name(name)) else {
+        let Some(setting) = SETTINGS.iter().find(|setting| is(name, setting.name)) else {
             return Err(Error::new(format!("Invalid option: {} is not supported", shown(name))));
         };
         let within = |range: &RangeInclusive<usize>| {
@@ -206,7 +179,7 @@ impl Settings {
     }
 
     fn describe(&self, name: &[u8], with_help: bool, reply: &mut Reply) {
-        let wanted = || SETTINGS.iter().filter(|setting| name == b"*" || setting.has_name(name));
+        let wanted = || SETTINGS.iter().filter(|setting| name == b"*" || is(name, setting.name));
         let is_resp3 = reply.protocol == Protocol::Resp3;
         if is_resp3 {
             reply.map(wanted().count())

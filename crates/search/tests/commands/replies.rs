@@ -302,7 +302,7 @@ fn config_sets_and_shows_options() {
         let args = words(&format!("FT.CONFIG {line}"));
         assert_eq!(written(protocol, |reply| settings.command(&borrowed(&args), reply)), expected);
     }
-    assert_eq!(settings.get(b"search-timeout").unwrap(), "5");
+    assert_eq!(settings.timeout(), Some(std::time::Duration::from_millis(5)));
 }
 
 #[test]
