@@ -43,6 +43,11 @@ impl Keyspace {
         self.counts().invalidate_all();
     }
 
+    /// Whether any slot is hidden.
+    pub fn hides_slots(&self) -> bool {
+        self.hidden().any.load(Relaxed)
+    }
+
     /// Whether a slot is hidden.
     #[inline]
     pub fn is_hidden(&self, slot: Slot) -> bool {

@@ -8,6 +8,7 @@ use crate::access::{AccessClock, Lfu, idle_for};
 use crate::counts::Counts;
 use crate::discard::Discards;
 use crate::entry::Entry;
+use crate::feed::Feed;
 use crate::hash::{KeyHash, MemberHash};
 use crate::held::{Held, Outside};
 use crate::hidden::HiddenSlots;
@@ -16,6 +17,7 @@ use crate::rest::Rest;
 use crate::sample::NoneExpires;
 use crate::slot::{SlotCell, SlotGuard, SlotHint};
 use crate::snapshot::Snapshots;
+use crate::states::StateStamps;
 use crate::wait_budget::{
     Busy, GLOBAL_WAIT, LONG_GLOBAL_WAIT, LONGEST_GLOBAL_WAIT, WaitBudget, WantedStates,
 };
@@ -86,6 +88,8 @@ pub struct Keyspace {
     rest: Rest,
     none_expires: NoneExpires,
     hidden: HiddenSlots,
+    pub(crate) feed: Feed,
+    stamps: StateStamps,
     /// Whether a database other than 0 was ever written to.
     has_others: AtomicBool,
 }
@@ -116,6 +120,8 @@ impl Keyspace {
             rest: Rest::default(),
             none_expires: NoneExpires::default(),
             hidden: HiddenSlots::default(),
+            feed: Feed::default(),
+            stamps: StateStamps::default(),
             has_others: AtomicBool::new(false),
         }
     }
@@ -495,6 +501,10 @@ impl Keyspace {
         &self.hidden
     }
 
+    pub(crate) fn stamps(&self) -> &StateStamps {
+        &self.stamps
+    }
+
     /// Whether database 0 had no keys in this slot when a thread last looked.
     pub(crate) fn seems_empty(&self, slot: Slot) -> bool {
         self.hint(slot).seems_empty()
@@ -682,18 +692,24 @@ impl<'k> ExclusiveGuard<'k> {
     /// Empties one database, or all. A running snapshot keeps the entries that it still needs.
     pub fn flush(&mut self, db: Option<usize>) -> Flushed {
         let mut flushed = Flushed::default();
+        if db.is_none_or(|db| db == 0) {
+            self.0.keyspace.feed.note_replaced();
+        }
         Slot::all().for_each(|slot| self.flush_slot(slot, db, &mut flushed));
         flushed
     }
 
     /// Empties one slot in one database, or in all.
     pub fn flush_slot(&mut self, slot: Slot, db: Option<usize>, flushed: &mut Flushed) {
-        let Keyspace { snapshots, databases, hasher, .. } = self.0.keyspace;
+        let Keyspace { snapshots, databases, hasher, feed, .. } = self.0.keyspace;
         let mut guard = self.lock(slot);
         let walked = guard.data.walked;
         for index in 0..guard.data.table_count() {
             if db.is_none_or(|db| db == index) && guard.len(index) > 0 {
                 guard.on_flush(index);
+                if index == 0 {
+                    feed.note_emptied(slot);
+                }
                 let table = guard.data.table_mut(index, *databases);
                 let mut table = std::mem::take(table);
                 flushed.keys += table.len();
@@ -711,6 +727,9 @@ impl<'k> ExclusiveGuard<'k> {
             return;
         }
         self.0.keyspace.mark_other_databases();
+        if a == 0 || b == 0 {
+            self.0.keyspace.feed.note_replaced();
+        }
         for slot in Slot::all() {
             let databases = self.0.keyspace.databases;
             let mut guard = self.lock(slot);

@@ -4,6 +4,7 @@
 use crate::alloc::taken_by_thread;
 use crate::discard::bytes_later;
 use crate::entry::{CollectionMut, CollectionRef, Entry, NewValue, StringRef, Value};
+use crate::feed::may_be_indexed;
 use crate::growth;
 use crate::hash::KeyHash;
 use crate::journal::Journal;
@@ -204,14 +205,23 @@ impl Found<'_, '_> {
         self.entry_mut().set_access(access);
     }
 
-    /// Notifies the clients that watch the key, or wait for it, of a change.
+    /// Notifies the clients that watch the key, or wait for it, and the indexes, of a change.
     #[cold]
     fn note(&mut self, change: Change) {
-        let key = self.entry().key().to_vec();
-        self.guard.on_change(self.db, &key, change);
+        let is_document = may_be_indexed(self.kind());
+        if !is_document && !self.guard.data.is_marked() {
+            return;
+        }
+        let key = SmallVec::<[u8; 128]>::from_slice(self.entry().key());
+        if is_document {
+            self.guard.feed(self.db, &key);
+        }
+        if self.guard.data.is_marked() {
+            self.guard.on_change(self.db, &key, change);
+        }
     }
 
-    /// Tells them that there is another value, or none.
+    /// Tells the clients that there is another value, or none.
     #[inline]
     fn on_new_value(&mut self) {
         if self.guard.data.is_marked() {
@@ -223,7 +233,7 @@ impl Found<'_, '_> {
     /// key know that it may.
     #[inline]
     fn preserve(&mut self) {
-        if self.guard.data.is_marked() {
+        if self.guard.data.is_noted() {
             self.note(Change::Edit);
         }
         let Some(epoch) = self.guard.keyspace.snapshots().pending(self.guard.data.walked) else {
@@ -257,6 +267,9 @@ impl Found<'_, '_> {
         let old = std::mem::replace(&mut *entry, new);
         keyspace.snapshots().on_value_placed(db, hash, &entry);
         drop(entry);
+        if self.guard.data.is_fed() && may_be_indexed(self.kind()) {
+            self.guard.feed(db, old.key());
+        }
         self.let_go(old);
     }
 
@@ -437,9 +450,10 @@ impl<'g, 'k> Vacant<'g, 'k, '_> {
         let table = guard.data.table_mut(db, keyspace.databases());
         let place = table.insert(hash.code, entry, keyspace.hasher());
         guard.publish_layout();
-        if guard.data.is_marked() {
-            guard.on_change(db, key, Change::New);
+        let mut found = Found { guard, db, hash, place, journal };
+        if found.guard.data.is_noted() {
+            found.note(Change::New);
         }
-        Found { guard, db, hash, place, journal }
+        found
     }
 }

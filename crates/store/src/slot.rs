@@ -81,6 +81,8 @@ bitflags::bitflags! {
         const TOUCHED = 1 << 3;
         /// The changes under way will be rolled back, and are not noted.
         const MUTED = 1 << 4;
+        /// Indexes want to know of changes (`feed.rs`). That asks nothing of a command.
+        const FED = 1 << 5;
     }
 }
 
@@ -222,11 +224,14 @@ impl SlotData {
         let wanted = keyspace.wanted_states();
         self.hear_all(wanted.hears_all());
         if let Some(state) = wanted.take(slot) {
-            self.set_state(keyspace, state);
+            self.set_state(keyspace, slot, state);
         }
     }
 
-    fn set_state(&mut self, keyspace: &Keyspace, state: SlotState) {
+    fn set_state(&mut self, keyspace: &Keyspace, slot: Slot, state: SlotState) {
+        if self.state.as_deref().unwrap_or(&SlotState::Served) != &state {
+            keyspace.stamps().note(slot, state);
+        }
         self.state = (state != SlotState::Served).then(|| keyspace.share_state(state));
     }
 
@@ -263,7 +268,7 @@ impl SlotData {
         let Some(rare) = &mut self.rare else { return };
         if rare.others.iter().all(|table| table.bucket_count() == 0) {
             rare.others = Vec::new();
-            if self.marked.is_empty() {
+            if self.marked.difference(Noted::FED).is_empty() {
                 self.rare = None;
             }
         }
@@ -338,9 +343,23 @@ impl SlotData {
         self.marked.contains(Noted::MUTED)
     }
 
-    /// Whether changes of keys are noted.
+    pub(crate) fn set_fed(&mut self, on: bool) {
+        self.marked.set(Noted::FED, on);
+    }
+
+    pub(crate) fn is_fed(&self) -> bool {
+        self.marked.contains(Noted::FED)
+    }
+
+    /// Whether changes of keys are noted for clients.
     #[inline]
     pub(crate) fn is_marked(&self) -> bool {
+        !self.marked.difference(Noted::FED).is_empty()
+    }
+
+    /// Whether changes of keys are noted for clients, or for indexes.
+    #[inline]
+    pub(crate) fn is_noted(&self) -> bool {
         !self.marked.is_empty()
     }
 
@@ -439,7 +458,8 @@ impl<'k> SlotGuard<'k> {
 
     /// Changes what this node may do with the slot's keys.
     pub fn set_state(&mut self, state: SlotState) {
-        self.data.set_state(self.keyspace, state);
+        let slot = self.slot();
+        self.data.set_state(self.keyspace, slot, state);
     }
 
     /// The databases that may have keys here are those below this number.

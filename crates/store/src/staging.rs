@@ -27,6 +27,7 @@ impl ExclusiveGuard<'_> {
         let keyspace = self.keyspace();
         let databases = keyspace.databases();
         keyspace.snapshots().abandon(other.snapshots());
+        keyspace.feed().note_replaced();
         let mut flushed = Flushed::default();
         for slot in Slot::all() {
             self.flush_slot(slot, None, &mut flushed);
