@@ -18,6 +18,7 @@ class Options:
     fill_percent: int = 80
     keys: int = 1_500_000
     members: int = 1_000_000
+    documents: int = 100_000
     write_mb: int = 5
     transfer_seconds: int = 120
     down_seconds: int = 10
@@ -39,6 +40,7 @@ SMALL = Options(
     fill_percent=50,
     keys=6000,
     members=10_000,
+    documents=1000,
     write_mb=1,
     transfer_seconds=5,
     down_seconds=1,
@@ -57,6 +59,7 @@ NUMBERS = {
     "fill_percent": "the fullest shard's share of maxmemory",
     "keys": "small keys in the cluster",
     "members": "members of the sorted set",
+    "documents": "documents in the search index",
     "write_mb": "MB written per second",
     "transfer_seconds": "how long a throttled transfer should take",
     "down_seconds": "how long a restarted node stays down",

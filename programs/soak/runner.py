@@ -43,6 +43,7 @@ def run(steps: Steps, options: Options) -> None:
     # It would take the eviction of its keys for lost writes.
     verifier = None if options.is_cache else Verifier(steps.cluster)
     writers = Writers(steps.cluster, steps.data, steps.history, report)
+    steps.documents.begin_queries(steps.cluster)
     for name in options.steps:
         if name == "restore":
             continue
@@ -53,10 +54,12 @@ def run(steps: Steps, options: Options) -> None:
         queue.finish(deadline, is_planned=name not in ("sicken", "replace"))
         if not report.step.written_bytes:
             report.fail("no load", "no write was acknowledged")
+        steps.documents.check(steps.cluster, deadline)
         end_step(steps)
 
     report.begin_step("check")
     deadline = Deadline(options.step_limit)
+    steps.documents.is_querying = False
     writers.stop(deadline)
     verdict = verifier.finish(deadline, report) if verifier else "cluster verify has not run"
     steps.check_data(deadline, time.monotonic())

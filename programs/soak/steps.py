@@ -16,6 +16,7 @@ from monitor import MIB, Monitor, chart_limit
 from network import CLIENTS, Network
 from options import MB, Options
 from report import Report
+from search import Documents
 from services import DESTINATION, await_minio
 from tenants import Tenants
 from writers import TIMEOUT_SECONDS
@@ -35,6 +36,7 @@ class Steps:
         self.network = network
         self.report = report
         self.data = Dataset(options)
+        self.documents = Documents(options, report)
         self.history = History(options.is_cache)
         self.cluster = Deployment("prod", ["host1", "host2", "host3"], options.shards, logs)
         self.monitor = Monitor(self.cluster, report, options.is_cache)
@@ -49,6 +51,7 @@ class Steps:
         cluster.await_shape(self.options.shards, deadline)
         for name, value in self.options.directives.items():
             cluster.tool(deadline, "config", "set", name, value)
+        self.documents.fill(cluster, deadline)
         self.data.fill(cluster, deadline)
         sizes = self._sizes()
         limit = math.ceil(max(sizes) * 100 / self.options.fill_percent / MIB) * MIB
@@ -183,6 +186,7 @@ class Steps:
             self.report.fail("lost write", loss)
         for damage in self.data.damaged_constants(self.cluster, deadline):
             self.report.fail("lost write", damage)
+        self.documents.check(self.cluster, deadline)
 
     def restore(self, deadline: Deadline) -> None:
         old = self.cluster
