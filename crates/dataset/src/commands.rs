@@ -120,7 +120,7 @@ pub fn translate(
             }
             Item::End => break,
             Item::SlotImport { slots, .. } => observer.notice(Notice::SlotImport(&slots)),
-            Item::ModuleAux(id) => observer.notice(Notice::ModuleAux(id)),
+            Item::ModuleAux(aux) => observer.notice(Notice::ModuleAux(aux.id)),
             Item::ResizeDb { .. } | Item::SlotInfo { .. } => {}
         }
         let bytes = reader.offset();
@@ -298,7 +298,9 @@ impl<W: FnMut(&[u8]) -> IoResult<()>> Commands<'_, W> {
                 self.end_command()?;
                 self.bytes.extend_from_slice(value);
             }
-            _ if name == crate::TRANSACTIONS.as_bytes() => self.command(&[b"PING", value])?,
+            _ if [crate::TRANSACTIONS, crate::INDEXES].map(str::as_bytes).contains(&name) => {
+                self.command(&[b"PING", value])?;
+            }
             _ => {}
         }
         Ok(())

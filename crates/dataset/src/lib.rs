@@ -22,9 +22,9 @@ mod version;
 
 pub use commands::{Purpose, TranslateError, translate};
 pub use load::{
-    Batch, BatchReader, Existing, Expired, LoadError, LoadOptions, Loaded, MODULE_DIALECT,
-    ModuleDialect, Notice, OF_REDIS, OWN_CHANGES, Observer, Origin, Progress, TRANSACTIONS, Target,
-    WRITER, load,
+    Batch, BatchReader, Existing, Expired, GRAPH, INDEXES, LoadError, LoadOptions, Loaded,
+    MODULE_DIALECT, ModuleDialect, Notice, OF_REDIS, OWN_CHANGES, Observer, Origin, Progress,
+    TRANSACTIONS, Target, WRITER, load,
 };
 pub use neutral::{left_out, neutral_payload, split_aging};
 pub use snapshot::{EncodedBatch, EntryFormat, PreservedEntries, SnapshotEncoder};

@@ -9,7 +9,8 @@ mod origin;
 pub(crate) use batch::LONGEST_STRING;
 pub use batch::{Batch, BatchReader};
 pub use origin::{
-    MODULE_DIALECT, ModuleDialect, OF_REDIS, OWN_CHANGES, Origin, TRANSACTIONS, WRITER,
+    GRAPH, INDEXES, MODULE_DIALECT, ModuleDialect, OF_REDIS, OWN_CHANGES, Origin, TRANSACTIONS,
+    WRITER,
 };
 
 use crate::{Refused, Thresholds};
@@ -98,7 +99,7 @@ pub enum Notice<'a> {
     /// Slots that were being imported when a Valkey 9 server wrote the file, as first and last of
     /// each range: some of their keys may be loaded.
     SlotImport(&'a [(Slot, Slot)]),
-    /// A module's auxiliary data, such as its search indexes, with the type that has written it.
+    /// A module's auxiliary data, such as its dictionaries, with the type that has written it.
     ModuleAux(ModuleId),
     /// The protection from eviction that Redis' BLESS has given to so many keys.
     Protection(u64),

@@ -88,6 +88,8 @@ pub struct Engine {
     pub(crate) tentative: Mutex<BTreeMap<TransactionId, Box<Undo>>>,
     /// The scripts and the function libraries.
     pub scripting: Scripting,
+    /// The search indexes.
+    pub search: crate::indexes::Search,
     /// The users and their rights.
     pub acl: crate::client::acl::Acl,
     /// The users and directives that the cluster shares.
@@ -185,6 +187,7 @@ impl Engine {
             tentative: Mutex::default(),
             keys: KeyRemoval::new(options.threads),
             scripting: Scripting::default(),
+            search: Default::default(),
             acl: crate::client::acl::Acl::new(&options.config),
             shared: Default::default(),
             observed: Default::default(),

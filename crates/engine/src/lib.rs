@@ -16,6 +16,7 @@ pub mod commands;
 mod engine;
 mod exec;
 mod host;
+mod indexes;
 mod keys;
 mod migration;
 mod mode;
@@ -23,6 +24,7 @@ mod observe;
 mod peer;
 mod push;
 mod script;
+pub mod search;
 mod table;
 mod types;
 mod wait;
@@ -66,6 +68,7 @@ pub use host::{
     ReplicaStatus, Replication, ReplicationHost, SaveStatus, SentinelHost, SetAsideStatus,
     SettingsError, SettingsHost, ShutdownMode, ThreadHost,
 };
+pub use indexes::Search;
 pub use keys::KeyRemoval;
 pub use keys::db::{Db, Key, deletion};
 pub use keys::evict::{Room, admits_writers, make_room, make_room_in_background};

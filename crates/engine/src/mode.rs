@@ -66,6 +66,8 @@ bitflags::bitflags! {
         const SPILL_BEHIND = 1 << 26;
         /// The node is shutting down, and prepares no further part of a transaction across shards.
         const STOPPING = 1 << 27;
+        /// The search indexes do not keep up: writes to the keys that they cover wait.
+        const INDEXES_BEHIND = 1 << 28;
     }
 }
 

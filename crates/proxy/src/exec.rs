@@ -8,7 +8,7 @@ use crate::link::{Lane, Unreachable};
 use crate::search::Search;
 use crate::task::{Failure, Lost, Task, lost_link, name};
 use crate::transaction::{self, Setback};
-use crate::{LinkId, everywhere, foreign, reply, route_of};
+use crate::{LinkId, everywhere, foreign, query, reply, route_of};
 use std::collections::BTreeSet;
 use tessera_engine::Route;
 use tessera_engine::wire::{Call, Name, Response, Verb};
@@ -84,8 +84,8 @@ async fn watch_by(
     }
 }
 
-/// Runs the forwarded calls of a transaction. Those that concern the nodes themselves are no part
-/// of it: SCRIPT LOAD runs before, and the others after.
+/// Runs the forwarded calls of a transaction. Searches, and those that concern the nodes
+/// themselves, are no part of it: SCRIPT LOAD runs before, and the others after.
 pub(crate) async fn exec(
     task: &Task,
     mut calls: Vec<Option<Call>>,
@@ -98,7 +98,7 @@ pub(crate) async fn exec(
             Route::Nodes if name(&call) == "load" && call.args().is(0, "script") => {
                 replies[at] = Some(on_nodes(task, &call).await)
             }
-            Route::Nodes | Route::Primaries => later.push((at, call)),
+            Route::Nodes | Route::Primaries | Route::Search => later.push((at, call)),
             _ => {
                 positions.push(at);
                 inner.push(call);
@@ -145,7 +145,9 @@ pub(crate) async fn exec(
 }
 
 async fn on_nodes(task: &Task, call: &Call) -> Vec<u8> {
-    everywhere::run(task, call, route_of(call))
-        .await
-        .unwrap_or_else(|failure| task.reply_to(&failure))
+    let done = match route_of(call) {
+        Route::Search => query::run(task, call).await,
+        route => everywhere::run(task, call, route).await,
+    };
+    done.unwrap_or_else(|failure| task.reply_to(&failure))
 }

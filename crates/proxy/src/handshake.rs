@@ -61,11 +61,12 @@ impl Handshake {
             }
             send(Step::Identity, &[b"CLUSTER", b"MYID"]);
         }
+        if lane.is_plain() && !is_stock {
+            send(Step::Introduction, &[b"PEER", b"NODE", &self.me.to_hex()]);
+        }
         match lane {
+            Lane::Search(_) => {}
             Lane::Plain { db, is_resp3 } | Lane::Own { db, is_resp3, .. } => {
-                if !is_stock {
-                    send(Step::Introduction, &[b"PEER", b"NODE", &self.me.to_hex()]);
-                }
                 send(Step::Setting, &[b"HELLO", if is_resp3 { b"3" } else { b"2" }]);
                 send(Step::Setting, &[b"SELECT", db.to_string().as_bytes()]);
             }

@@ -55,6 +55,8 @@ pub(crate) struct Client {
     /// When it was told to forget all keys, if it has had no job since.
     pub(crate) emptied: Option<Millis>,
     pub(crate) is_gone: bool,
+    /// It is on a normal port, and is forgotten after its job.
+    pub(crate) is_single: bool,
     pub(crate) cancellation: Cancellation,
     /// When its blocking command stops waiting for keys that others hold, and finds nothing.
     pub(crate) contends_until: Option<Millis>,
@@ -325,9 +327,11 @@ impl Hub {
         }
         client.cancellation.end_command();
         self.released.extend(client.invalidations.drain(..).map(|note| (id, note)));
-        match client.is_gone {
-            true => self.disconnect(id),
-            false => self.effects.push(Effect::Done { client: id, result }),
+        if !client.is_gone {
+            self.effects.push(Effect::Done { client: id, result });
+        }
+        if client.is_gone || client.is_single {
+            self.disconnect(id);
         }
     }
 

@@ -18,6 +18,7 @@
 //! | `blocking.rs`, `pop_queue.rs` | blocking commands |
 //! | `exec.rs` | WATCH and EXEC |
 //! | `everywhere.rs`, `info.rs`, `scan.rs`, `slow_log.rs`, `wait.rs` | cluster-wide commands |
+//! | `query/` | search commands |
 //! | `access.rs` | changes of users and passwords |
 //! | `listen.rs` | keyspace events, shard channels, invalidations and MONITOR |
 //! | `foreign.rs` | shards that have no links |
@@ -39,6 +40,7 @@ mod info;
 mod link;
 mod listen;
 mod pop_queue;
+mod query;
 mod recovery;
 mod reply;
 mod round_trip;
@@ -171,7 +173,7 @@ impl Proxy {
 
     /// Begins a client's job. It has no other. Without `has_room` it waits for [`Proxy::resume`].
     pub fn submit(&mut self, job: Job, has_room: bool) {
-        let Job { caller, is_restricted, is_watching, work } = job;
+        let Job { caller, is_restricted, is_watching, is_single, work } = job;
         let mut hub = self.shared.hub();
         if !is_watching {
             hub.unwatch(caller.client);
@@ -179,6 +181,7 @@ impl Proxy {
         let client = hub.clients.entry(caller.client).or_default();
         (client.is_busy, client.lacks_room, client.is_unblocked) = (true, !has_room, None);
         client.is_withdrawn = false;
+        client.is_single = is_single;
         client.emptied = None;
         client.timings.clear();
         let task = Task { shared: Arc::clone(&self.shared), caller, is_restricted };
@@ -312,6 +315,7 @@ async fn run_one(task: &Task, call: &Call) -> Vec<u8> {
         Route::Scan => scan::scan(task, call).await,
         Route::RandomKey => scan::random_key(task, call).await,
         Route::Publish => everywhere::publish(task, call).await,
+        Route::Search => query::run(task, call).await,
         Route::Wait => wait::run(task, call).await,
         route @ (Route::Nodes | Route::Primaries) => everywhere::run(task, call, route).await,
         Route::Here | Route::Refused => unreachable!("it is not forwarded"),

@@ -38,6 +38,8 @@ const IDLE: u64 = 60_000;
 const LOOK_EVERY: u64 = 100;
 /// The most links for scripts to one node.
 const SCRIPT_LANES: u8 = 4;
+/// The most links for search to one node. So many of a thread's queries run there at once.
+const SEARCH_LANES: u8 = 16;
 /// An empty buffer keeps so many bytes.
 const KEEP_BUFFER: usize = 32 << 10;
 
@@ -54,11 +56,13 @@ pub(crate) enum Lane {
     Plain { db: u32, is_resp3: bool },
     /// The same for one client, whose commands may block.
     Own { client: u64, db: u32, is_resp3: bool },
+    /// The requests of search commands, which may take long.
+    Search(u8),
 }
 
 impl Lane {
-    fn is_plain(self) -> bool {
-        matches!(self, Lane::Plain { .. } | Lane::Own { .. })
+    pub(crate) fn is_plain(self) -> bool {
+        matches!(self, Lane::Plain { .. } | Lane::Own { .. } | Lane::Search(_))
     }
 }
 
@@ -203,6 +207,21 @@ impl Hub {
             })
         };
         (0..SCRIPT_LANES).map(Lane::Scripts).find(is_free).unwrap_or(Lane::Scripts(0))
+    }
+
+    /// The first lane for search that is free, or else the one with the fewest requests.
+    pub(crate) fn search_lane(&self, node: NodeId) -> Lane {
+        let load = |lane: &Lane| {
+            let link = self.links.by_lane.get(&(node, *lane)).map(|id| &self.links.by_id[id]);
+            link.map_or((false, 0), |link| match link.handshake.is_done() {
+                true => (link.is_stalled(self.now), link.pending.len()),
+                // Further links to a node that does not reply would not reply either.
+                false => (false, usize::from(!link.is_stalled(self.now)) * link.waiting.len()),
+            })
+        };
+        let lanes = (0..SEARCH_LANES).map(Lane::Search);
+        let free = lanes.clone().find(|lane| load(lane) == (false, 0));
+        free.or_else(|| lanes.min_by_key(load)).expect("there are lanes")
     }
 
     /// The link of a lane, if it takes requests. `None`: the current task is woken when it may.
@@ -530,7 +549,8 @@ impl Hub {
             link.is_silent_for(
                 match link.lane {
                     _ if !link.handshake.is_done() => HANDSHAKE,
-                    Lane::Own { .. } if serves => u64::MAX,
+                    Lane::Own { .. } | Lane::Search(_) if serves => u64::MAX,
+                    Lane::Search(_) if link.node == view.myself().id => u64::MAX,
                     _ if serves || link.node == view.myself().id => timeout,
                     _ => 4 * STALLED,
                 },

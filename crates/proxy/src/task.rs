@@ -267,6 +267,19 @@ impl Task {
         self.until(deadline, |hub| hub.take_arrived(ticket.0)).await
     }
 
+    /// The same, and `None` also when the client is gone.
+    pub(crate) async fn arrival_while_connected(
+        &self,
+        ticket: Ticket,
+        deadline: Option<Millis>,
+    ) -> Option<Arrived> {
+        let arrived = self.until(deadline, |hub| {
+            let is_gone = hub.waiting_client(self.caller.client).is_some_and(|it| it.is_gone);
+            hub.take_arrived(ticket.0).map(Some).or(is_gone.then_some(None))
+        });
+        arrived.await.flatten()
+    }
+
     /// The response to a request. A link ends if it owes one for too long.
     pub(crate) async fn response(&self, ticket: Ticket) -> Result<Response, Lost> {
         match self.arrival(ticket, None).await {

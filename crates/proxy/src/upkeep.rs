@@ -1,12 +1,13 @@
 //! The work of a node's first thread that no client has asked for.
 //!
 //! It drives the recovery of transactions (`recovery.rs`). It also gives a primary that joins the
-//! cluster what clients of the proxy port have set on the others.
+//! cluster what clients of the proxy port have set on the others, and starts the comparison of the
+//! definitions of indexes.
 
 use crate::blocking::RENEW;
 use crate::recovery::Recovery;
-use crate::reply;
 use crate::task::{Task, owners, primaries};
+use crate::{query, reply};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tessera_cluster::RoutingView;
@@ -23,7 +24,12 @@ pub(crate) async fn run(task: Task) {
     let (mut welcomed, mut seen) = (BTreeSet::new(), None);
     let mut recovery = Recovery::default();
     let mut next_wake = task.now();
+    let mut compares_catalogs = false;
     loop {
+        if !compares_catalogs && task.shared.engine.search.is_used() {
+            compares_catalogs = true;
+            task.hub().spawn(query::catalog::keep_in_step(task.clone()));
+        }
         if task.now() >= next_wake {
             next_wake = task.now().plus(RENEW);
             task.shared.engine.wake_displaced(task.shared.thread);

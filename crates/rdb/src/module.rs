@@ -1,11 +1,11 @@
-//! Data of modules. A value is read as its items, and all else is read past.
+//! Data of modules. Values and definitions of indexes are read as items, and all else is skipped.
 //!
 //! Sources: the RDB files of Redis 4.0 to 8.10; key metadata as public parsers of Redis 8.6's files
 //! read it (librdb 93). Not verified against a server.
 
 use std::io::Read;
 
-use tessera_collections::module::{Item, Module, ModuleId};
+use tessera_collections::module::{AuxItem, Item, Module, ModuleAux, ModuleId};
 
 use crate::encoder::Encoder;
 use crate::error::Error;
@@ -18,16 +18,47 @@ const CLASSES_MAX: u64 = 7;
 /// Name, version and flags of a class, packed.
 const CLASS_SPEC_LEN: usize = 4;
 
-/// Reads past what a module has written beside the keys: the module's id; as a number with its
-/// opcode, when it is to be loaded; the data. Returns the id.
-pub(crate) fn skip_aux<R: Read>(input: &mut Input<R>) -> Result<ModuleId, Error> {
+/// The most bytes that are kept of a module's definitions of indexes.
+const AUX_BYTES_MAX: usize = 64 << 20;
+/// valkey-search writes each graph as strings that end with an empty one. The definitions are among
+/// the first strings behind that.
+const LEADING_STRINGS: usize = 8;
+
+/// Reads what a module has written beside the keys: the module's id; as a number with its opcode,
+/// when it is to be loaded; the data.
+pub(crate) fn parse_aux<R: Read>(input: &mut Input<R>) -> Result<ModuleAux, Error> {
     let id = ModuleId(input.plain_length()?);
     if input.plain_length()? != module::UINT {
         return Err(input.corrupt("data of a module that does not say when it is to be loaded"));
     }
     input.plain_length()?;
-    skip_parts(input)?;
-    Ok(id)
+    let mut items = Vec::new();
+    if !id.has_indexes() {
+        skip_parts(input)?;
+        return Ok(ModuleAux { id, items });
+    }
+    let has_graphs = id.name() == "Vk-Search";
+    let (mut bytes, mut strings) = (0, 0);
+    loop {
+        let item = match input.plain_length()? {
+            module::EOF => return Ok(ModuleAux { id, items }),
+            module::SINT => AuxItem::Signed(input.plain_length()?.cast_signed()),
+            module::UINT => AuxItem::Unsigned(input.plain_length()?),
+            module::FLOAT => AuxItem::Float(u32::from_le_bytes(input.array()?)),
+            module::DOUBLE => AuxItem::Double(u64::from_le_bytes(input.array()?)),
+            module::STRING => AuxItem::Text(input.string()?),
+            _ => return Err(input.corrupt("data of a module in an unknown form")),
+        };
+        let len = if let AuxItem::Text(text) = &item { text.len() } else { 0 };
+        strings = if len == 0 { 0 } else { strings + 1 };
+        if has_graphs && strings > LEADING_STRINGS {
+            continue;
+        }
+        bytes += size_of::<AuxItem>() + len;
+        if bytes <= AUX_BYTES_MAX {
+            items.push(item);
+        }
+    }
 }
 
 /// Reads past what modules know about the key that follows: a count, then for each class of

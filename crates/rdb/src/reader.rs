@@ -5,7 +5,7 @@ mod pieces;
 use std::io::Read;
 use std::ops::Range;
 
-use tessera_collections::module::ModuleId;
+use tessera_collections::module::ModuleAux;
 use tessera_slot::{Millis, SLOT_COUNT, Slot};
 
 use crate::encode::Eviction;
@@ -115,8 +115,8 @@ pub enum Item {
     },
     /// A library of functions: its source text.
     Function(Vec<u8>),
-    /// A module's auxiliary data, which has been skipped, with the type that has written it.
-    ModuleAux(ModuleId),
+    /// A module's auxiliary data.
+    ModuleAux(ModuleAux),
     /// A key with its value.
     Entry(Entry),
     /// The stream is complete and its checksum right. Nothing follows.
@@ -421,7 +421,7 @@ impl<R: Read> Reader<R> {
             opcode::FUNCTION_PRE_GA => {
                 Err(unsupported("functions of a release candidate of Redis 7.0"))
             }
-            opcode::MODULE_AUX => module::skip_aux(&mut self.input).map(Item::ModuleAux),
+            opcode::MODULE_AUX => module::parse_aux(&mut self.input).map(Item::ModuleAux),
             // Both are Valkey's here.
             opcode::KEY_META_OR_SLOT_IMPORT => self.parse_slot_import(),
             opcode::HASH_TEMPLATE_OR_UPDATE => {

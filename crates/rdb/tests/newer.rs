@@ -75,10 +75,9 @@ const PARTS: &[u8] = b"\x01\x81\xff\xff\xff\xff\xff\xff\xff\xff\x02\x02\x03\0\0\
 fn the_data_of_modules_beside_keys_is_read_past() {
     let aux = [&b"\xf7\x81\x00\x00\x00\x00\x00\x00\x00\x2a\x02\x02"[..], PARTS].concat();
     let items = read(b"REDIS0011", &[&aux, KEY].concat()).expect("it is read past");
-    assert_eq!(
-        items,
-        [Item::ModuleAux(tessera_collections::module::ModuleId(42)), string(b"k", b"v")]
-    );
+    let id = tessera_collections::module::ModuleId(42);
+    let skipped = tessera_collections::module::ModuleAux { id, items: Vec::new() };
+    assert_eq!(items, [Item::ModuleAux(skipped), string(b"k", b"v")]);
     assert_eq!(read_packed(b"VALKEY080", &[&aux, KEY].concat()).expect("the same"), 1);
 
     let wrong = message(b"REDIS0011", b"\xf7\x01\x02\x02\x06");

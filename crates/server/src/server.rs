@@ -1,6 +1,7 @@
 //! The state that the threads of the server share.
 
 pub(crate) mod commit;
+pub(crate) mod searches;
 pub(crate) mod sentinel;
 pub(crate) mod transit;
 
@@ -79,6 +80,9 @@ pub(crate) struct Server {
     pub(crate) deferred: crate::background::deferred::DeferredQueue,
     /// The queue of the thread that sends keys to other servers.
     pub(crate) migrations: crate::background::deferred::DeferredQueue,
+    pub(crate) searches: searches::Searches,
+    /// The threads that keep the search indexes current are running.
+    pub(crate) has_indexers: AtomicBool,
     pub(crate) migrate_connections: crate::migration::by_key::Connections,
     pub(crate) failover: crate::replication::failover::Failover,
     pub(crate) monitoring: crate::monitoring::Monitoring,
@@ -136,6 +140,8 @@ impl Server {
             log_closed: AtomicBool::new(false),
             deferred: Default::default(),
             migrations: Default::default(),
+            searches: Default::default(),
+            has_indexers: AtomicBool::new(false),
             migrate_connections: Default::default(),
             failover: Default::default(),
             monitoring: Default::default(),

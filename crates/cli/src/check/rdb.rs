@@ -119,7 +119,9 @@ fn say_item(out: &mut dyn Write, offset: u64, item: &Item) {
             say(out, offset, format_args!("AUX FIELD {} = '{}'", shown(name), shown(value)));
         }
         Item::SelectDb(db) => say(out, offset, format_args!("Selecting DB ID {db}")),
-        Item::ModuleAux(id) => say(out, offset, format_args!("MODULE AUX data, passed over: {id}")),
+        Item::ModuleAux(aux) => {
+            say(out, offset, format_args!("MODULE AUX data, passed over: {}", aux.id));
+        }
         Item::SlotImport { slots, .. } => {
             say(out, offset, format_args!("An import of {} slot ranges goes on", slots.len()));
         }

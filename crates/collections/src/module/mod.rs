@@ -3,6 +3,7 @@
 //! A capture is a copy of the value. So a type shares the parts of a large value between its
 //! copies, and copies a part before it changes it.
 
+mod aux_data;
 mod capture;
 
 use crate::capture::{OldParts, Part, Remains};
@@ -17,6 +18,7 @@ use std::fmt::{self, Debug};
 use std::ptr::NonNull;
 use std::sync::Arc;
 
+pub use aux_data::{AuxItem, ModuleAux};
 pub use capture::CopyCount;
 
 /// The characters of a type's name, by their six bits.

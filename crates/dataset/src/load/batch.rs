@@ -154,7 +154,8 @@ impl<R: Read> BatchReader<R> {
                 self.origin.note_import(&job, &slots);
                 observer.notice(Notice::SlotImport(&slots));
             }
-            Item::ModuleAux(id) => observer.notice(Notice::ModuleAux(id)),
+            Item::ModuleAux(aux) if aux.id.has_indexes() => self.origin.module_aux.push(aux),
+            Item::ModuleAux(aux) => observer.notice(Notice::ModuleAux(aux.id)),
             Item::ResizeDb { .. } | Item::SlotInfo { .. } => {}
         }
         Ok(())

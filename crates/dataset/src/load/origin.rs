@@ -1,5 +1,6 @@
 //! The origin of a file, as its auxiliary fields record it.
 
+use tessera_collections::module::ModuleAux;
 use tessera_slot::{Millis, NodeId, Offset, Slot};
 
 /// Hexadecimal digits of a replication id.
@@ -13,6 +14,11 @@ pub const OWN_CHANGES: &str = "tessera-own-changes";
 /// The auxiliary field with the open transactions that span shards. Its value is the argument of a
 /// PING of the replication log.
 pub const TRANSACTIONS: &str = "tessera-transactions";
+
+/// The auxiliary field with the definitions of search indexes. Its value is such an argument too.
+pub const INDEXES: &str = "tessera-indexes";
+/// The auxiliary fields with the chunks of vector graphs. They follow the keys.
+pub const GRAPH: &str = "tessera-graph";
 
 /// The auxiliary field with the version of the Tessera server that has written a file.
 pub const WRITER: &str = "tessera-ver";
@@ -76,6 +82,12 @@ pub struct Origin {
     pub slot_imports: Option<String>,
     /// [`TRANSACTIONS`].
     pub transactions: Option<Vec<u8>>,
+    /// [`INDEXES`].
+    pub indexes: Option<Vec<u8>>,
+    /// Each [`GRAPH`].
+    pub graphs: Vec<Vec<u8>>,
+    /// The definitions of other servers' search indexes.
+    pub module_aux: Vec<ModuleAux>,
     /// [`OWN_CHANGES`].
     pub own_changes: bool,
     /// [`OF_REDIS`].
@@ -131,6 +143,8 @@ impl Origin {
             b"cluster-slots-spared" => self.retained_slots = String::from_utf8(value.to_vec()).ok(),
             b"cluster-slot-imports" => self.slot_imports = String::from_utf8(value.to_vec()).ok(),
             name if name == TRANSACTIONS.as_bytes() => self.transactions = Some(value.to_vec()),
+            name if name == INDEXES.as_bytes() => self.indexes = Some(value.to_vec()),
+            name if name == GRAPH.as_bytes() => self.graphs.push(value.to_vec()),
             name if name == OF_REDIS.as_bytes() => self.of_redis = Some(number(value) == Some(1)),
             name if name == OWN_CHANGES.as_bytes() => self.own_changes = number(value) == Some(1),
             name if name == WRITER.as_bytes() => {
@@ -198,6 +212,9 @@ mod tests {
             open_slots: Some("7>0123,".to_owned()),
             stale_claimants: Some("0123:7".to_owned()),
             transactions: None,
+            indexes: None,
+            graphs: Vec::new(),
+            module_aux: Vec::new(),
             retained_slots: Some("9-12".to_owned()),
             slot_imports: Some("x 1-2;".to_owned()),
             own_changes: true,

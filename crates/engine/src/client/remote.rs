@@ -69,6 +69,8 @@ pub struct Job {
     pub is_restricted: bool,
     /// Its earlier WATCH commands still count.
     pub is_watching: bool,
+    /// The client is on a normal port, so the coordinator forgets it after this job.
+    pub is_single: bool,
     /// The work.
     pub work: Work,
 }

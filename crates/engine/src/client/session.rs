@@ -95,6 +95,8 @@ pub struct Session {
     pub(crate) side: Option<Box<super::remote::Side>>,
     /// It acts for a client of another node's proxy port.
     pub(crate) remote: Option<Box<super::remote::Remote>>,
+    /// The search command that a normal port of a cluster has left for the coordinator.
+    pub(crate) search_call: Option<Box<crate::peer::wire::Call>>,
     /// The present command is an effect of a run on copies.
     pub(crate) applies_effect: bool,
     /// The present command adds or removes keys that only change nodes.
@@ -160,6 +162,7 @@ impl Session {
             mail_seen: 0,
             side: None,
             remote: None,
+            search_call: None,
             applies_effect: false,
             migrates_keys: false,
             metered: Default::default(),

@@ -3,11 +3,13 @@
 //!
 //! Handlers do not need it, but for those of COMMAND, INFO and the like, which show all commands.
 
-use super::{cluster, connection, generic, peer, pubsub, scripting, sentinel, server, transaction};
+use super::{
+    cluster, connection, generic, peer, pubsub, scripting, search, sentinel, server, transaction,
+};
 use crate::Args;
 use crate::table::command::{Categories, Command};
 use crate::types::modules::TYPES;
-pub(crate) use crate::types::modules::loaders;
+pub(crate) use crate::types::modules::{families, loaders};
 use crate::types::{bitmap, geo, hash, hyperloglog, list, set, sorted_set, stream, string};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -45,7 +47,8 @@ pub(super) struct Indexed {
 pub(super) static ALL: LazyLock<Vec<Indexed>> = LazyLock::new(|| {
     let mut all = Vec::new();
     let of_modules = TYPES.iter().map(|registered| registered.commands);
-    let families = FAMILIES.iter().copied().chain(of_modules).chain([sentinel::COMMANDS]);
+    let families =
+        FAMILIES.iter().copied().chain(of_modules).chain([search::COMMANDS, sentinel::COMMANDS]);
     for command in families.flatten() {
         let at = all.len() as u32;
         all.push(Indexed { command, parent: None });
@@ -130,7 +133,7 @@ pub(super) fn by_name(name: &[u8]) -> Option<u32> {
 
 /// The names of all ACL categories, each with the `@`.
 pub(crate) fn categories() -> impl Iterator<Item = &'static str> {
-    Categories::all().words().chain(TYPES.iter().map(|registered| registered.family.category))
+    Categories::all().words().chain(families().map(|family| family.category))
 }
 
 /// The number of commands and subcommands: indices are below.

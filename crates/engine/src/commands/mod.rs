@@ -12,6 +12,7 @@ mod peer;
 mod pubsub;
 mod renamed;
 mod scripting;
+mod search;
 mod sentinel;
 mod server;
 mod transaction;

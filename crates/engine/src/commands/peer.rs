@@ -1,8 +1,10 @@
 //! PEER: a node of the cluster turns its connection into a link (`peer/wire.rs`). The requests of a
 //! link do not come here (see `exec/forwarded`). With PEER NODE it only says who it is, so that its
-//! connection for ordinary commands does not count toward `maxclients`.
+//! connection for ordinary commands does not count toward `maxclients`. PEER SEARCH has a request of
+//! the coordinator of a search command (`indexes/wire.rs`).
 
 use crate::client::remote::{Link, Side};
+use crate::indexes::job::Source;
 use crate::peer::wire::{VERSIONS, proof_of_names};
 use crate::table::command::{Command, Flags, Group, Role};
 use crate::table::values::integer;
@@ -28,6 +30,10 @@ pub(super) const COMMANDS: &[Command] = &[Command::new("peer", -2, hello)
 /// Replies with the epoch of the node's transactions.
 fn hello(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     super::cluster::check_enabled(cx)?;
+    if args.is(1, "search") && args.len() == 3 {
+        check_rights(cx)?;
+        return super::search::defer(cx, Source::Coordinator(args.at(2).to_vec()));
+    }
     let is_known = |id: NodeId| cx.engine.host().routing().is_some_and(|it| it.node(id).is_some());
     let is_hello = args.is(1, "hello") && args.len() <= 5;
     let id = match is_hello {
@@ -38,11 +44,7 @@ fn hello(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     if node.is_none() || cx.session.remote.is_some() {
         return Err(Fail::text("ERR PEER is for the nodes of this cluster only"));
     }
-    // A link acts for any user. So nobody gains a right by it.
-    if !cx.engine.acl.of(cx.session).is_unrestricted() {
-        let text = "NOPERM The user of a link (primaryuser) needs all commands, keys and channels";
-        return Err(Fail::text(text));
-    }
+    check_rights(cx)?;
     cx.session.info.options.is_node.store(true, Relaxed);
     if !is_hello {
         cx.reply.ok();
@@ -63,5 +65,14 @@ fn hello(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     cx.session.info.options.no_evict.store(true, Relaxed);
     cx.session.info.set_kind(crate::ClientKind::Link);
     cx.reply.integer(cx.engine.transactions.lock().epoch.cast_signed());
+    Ok(())
+}
+
+/// A link acts for any user. So nobody gains a right by it.
+fn check_rights(cx: &Cx<'_>) -> Done {
+    if !cx.engine.acl.of(cx.session).is_unrestricted() {
+        let text = "NOPERM The user of a link (primaryuser) needs all commands, keys and channels";
+        return Err(Fail::text(text));
+    }
     Ok(())
 }

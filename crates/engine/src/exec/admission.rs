@@ -65,10 +65,15 @@ pub(crate) fn check(
     {
         return Err(Fail::text(CommandError::SetSlotOnReplica.to_string()).into());
     }
+    if mode.intersects(Mode::INDEXES_BEHIND) && engine.waits_for_indexes(session, command, args) {
+        return Err(Refusal::Wait(Park::Memory { since: iteration.now }));
+    }
     // The state of the shards counts for these, and not this node's. Only its pause does.
-    let mode = match session.is_proxied()
-        && (command.role == Role::Exec || Route::of(entry, args).is_forwarded())
-    {
+    let is_forwarded = match session.is_proxied() {
+        true => command.role == Role::Exec || Route::of(entry, args).is_forwarded(),
+        false => mode.intersects(Mode::CLUSTER) && Route::of(entry, args) == Route::Search,
+    };
+    let mode = match is_forwarded {
         true => mode.intersection(Mode::PAUSED),
         false => mode,
     };
@@ -118,6 +123,9 @@ pub(super) fn admits_in_mode(
     if mode.intersects(Mode::RESTRICTED)
         && access::check_access(engine, session, entry, args).is_err()
     {
+        return false;
+    }
+    if mode.intersects(Mode::INDEXES_BEHIND) && engine.waits_for_indexes(session, command, args) {
         return false;
     }
     mode.is_plain()

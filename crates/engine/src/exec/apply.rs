@@ -476,6 +476,7 @@ impl<'a, H: ApplyHooks> Run<'a, H> {
         if args.is(0, "ping") {
             let note = args.get(1)?;
             self.engine.migration.doubts.take_note(note);
+            self.engine.take_search_note(note);
             return self.engine.take_transaction_note(note).err().map(NotApplied::from);
         }
         let (wait_budget, hashes, slots) =

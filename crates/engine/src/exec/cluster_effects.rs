@@ -131,6 +131,7 @@ fn drop_all_keys(engine: &Engine, host: &mut impl EffectHost) {
         engine.log.append_control(&[&b"PING"[..], &note]);
     }
     engine.replace_transactions(None);
+    engine.forget_indexes();
     engine.log.append_control(&["FLUSHALL"]);
     engine.end_inherited_imports(|_| false, &SlotSet::FULL);
     host.note_flushed();

@@ -37,7 +37,7 @@ pub enum Park {
     /// The threads whose clients are to get its message have too much to do: it runs again when
     /// they have less.
     Crowded,
-    /// Eviction has fallen behind. The command runs again in a later millisecond.
+    /// Eviction or indexing has fallen behind. The command runs again in a later millisecond.
     Memory {
         /// When it last tried, Unix ms.
         since: Millis,

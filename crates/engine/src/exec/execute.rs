@@ -597,6 +597,10 @@ impl Engine {
         if crate::exec::http::is_http(args) {
             return Outcome::Foreign;
         }
+        if session.follows() && self.follow_search_command(iteration.thread, session, args) {
+            reply.ok();
+            return Outcome::Next;
+        }
         let fail = unknown::missing_error(self, session, args);
         self.refuse(session, reply, iteration, None, fail)
     }

@@ -36,6 +36,7 @@ impl Engine {
         let flushed = global.flush(None);
         self.invalidate_all(global);
         self.scripting.functions.flush_libraries();
+        self.search.clear();
         self.replace_transactions(None);
         self.log.adopt(id, Offset(0), 0);
         flushed
@@ -58,6 +59,7 @@ impl Engine {
             self.keys.replica.note_change();
         }
         self.replace_transactions(origin.transactions.as_deref());
+        self.adopt_indexes(origin);
         if let Some(tell_core) = tell_core {
             tell_core(Event::Synchronised {
                 open_slots: origin.open_slots.clone().unwrap_or_default(),

@@ -199,16 +199,18 @@ impl Engine {
 
     /// The job of a client that was parked with [`Park::Proxy`].
     pub fn take_job(&self, session: &mut Session) -> Option<Job> {
+        let search = session.search_call.take().map(|call| Work::Calls(vec![*call]));
         let account = self.acl.of(session);
         let is_restricted = !account.is_unrestricted();
         let is_script = |call: &Call| call.entry().is_some_and(|it| it.0.role.is_script());
-        let has_script = match session.side.as_deref()? {
-            Side::Proxied(it) => match it.work.as_ref()? {
-                Work::Calls(calls) => is_script(&calls[0]),
-                Work::Exec(calls) => calls.iter().flatten().any(is_script),
-                Work::Listen(..) | Work::Info(_) => false,
-            },
-            Side::Link(_) => return None,
+        let work = match session.side.as_deref() {
+            Some(Side::Proxied(proxied)) => proxied.work.as_ref(),
+            _ => search.as_ref(),
+        };
+        let has_script = match work? {
+            Work::Calls(calls) => is_script(&calls[0]),
+            Work::Exec(calls) => calls.iter().flatten().any(is_script),
+            Work::Listen(..) | Work::Info(_) => false,
         };
         let caller = Caller {
             rights: has_script.then(|| account.digest_of_rights()),
@@ -220,12 +222,15 @@ impl Engine {
             is_kept: session.has_tracking(),
         };
         session.info.buffers.job_bytes.store(0, Relaxed);
+        if let Some(work) = search {
+            return Some(Job { caller, is_restricted, is_watching: false, is_single: true, work });
+        }
         let proxied = session.proxied()?;
         let (work, is_watching) = (proxied.work.take()?, proxied.is_watching);
         if let Work::Calls(calls) = &work {
             proxied.is_watching |= calls[0].args().is(0, "watch");
             session.end_caching(None);
         }
-        Some(Job { caller, is_restricted, is_watching, work })
+        Some(Job { caller, is_restricted, is_watching, is_single: false, work })
     }
 }

@@ -35,6 +35,8 @@ pub enum Route {
     Nodes,
     /// At each primary.
     Primaries,
+    /// A search command. It has this route on the normal ports of a cluster too.
+    Search,
 }
 
 /// The commands whose route does not follow from their entry in the table.
@@ -100,6 +102,7 @@ static ROUTES: LazyLock<Box<[Route]>> = LazyLock::new(|| {
         let names_it = |names: &str| names.split(' ').any(|name| name == full || name == family);
         match NAMED.iter().find(|(_, names)| names_it(names)) {
             Some((route, _)) => *route,
+            None if command.name.starts_with("ft.") => Route::Search,
             None if command.role.is_script() => Route::Script,
             None if matches!(command.keys, Keys::None) => Route::Here,
             None if command.flags.contains(Flags::BLOCKING) => Route::Blocking,

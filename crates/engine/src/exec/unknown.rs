@@ -19,7 +19,7 @@ pub(crate) fn missing_error(engine: &Engine, session: &Session, args: Args<'_>) 
         return if session.authenticated { fail } else { not_authenticated() };
     }
     match engine.parent_of_missing(args) {
-        None => unknown(args),
+        None => unsupported_search(args).unwrap_or_else(|| unknown(args)),
         Some(parent) if is_denied(engine, session, parent, args) => {
             let user = &engine.acl.of(session).name;
             Fail::text(format!("NOPERM {}", Denied::Command.in_words(user, parent)))
@@ -53,6 +53,15 @@ fn is_denied(engine: &Engine, session: &Session, parent: &'static Command, args:
 
 pub(crate) fn not_authenticated() -> Fail {
     Fail::text("NOAUTH Authentication required.")
+}
+
+/// The error for a search command of Redis that is left out.
+fn unsupported_search(args: Args<'_>) -> Option<Fail> {
+    const LEFT_OUT: &str = "sugadd sugdel sugget suglen synupdate syndump spellcheck dictadd \
+                            dictdel dictdump profile add del get mget";
+    let name = shown(args.at(0), 128).to_ascii_lowercase();
+    LEFT_OUT.split(' ').find(|it| name.strip_prefix("ft.") == Some(it))?;
+    Some(Fail::text(format!("ERR unsupported command '{}'", name.to_ascii_uppercase())))
 }
 
 /// The error for a command that nobody knows.

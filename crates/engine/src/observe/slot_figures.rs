@@ -163,7 +163,7 @@ impl SlotSurveyor {
         }
         while self.position.is_some() && has_time() {
             let Some(global) = enter() else { return };
-            if !self.walk(&engine.observed.slots, &global) {
+            if !self.walk(engine, &global) {
                 return;
             }
         }
@@ -200,7 +200,8 @@ impl SlotSurveyor {
     }
 
     /// Measures some buckets of a slot. False if it is locked.
-    fn walk(&mut self, figures: &SlotFigures, global: &SharedGuard<'_>) -> bool {
+    fn walk(&mut self, engine: &Engine, global: &SharedGuard<'_>) -> bool {
+        let figures = &engine.observed.slots;
         let Some(position) = &mut self.position else { return false };
         let Some(slot) = Slot::new(position.slot) else {
             self.position = None;
@@ -218,6 +219,7 @@ impl SlotSurveyor {
         }
         let tables = guard.table_memory() as u64;
         drop(guard);
+        let tables = tables + engine.search.slot_memory(slot);
         let next = Position { slot: position.slot + 1, ..Position::default() };
         let Position { keys, bytes, largest, .. } = std::mem::replace(position, next);
         let mut table = figures.table.lock();

@@ -447,6 +447,13 @@ impl Queue {
         self.has_conflict(key, &[Kind::Held], true)
     }
 
+    /// Whether an intent that has tentative writes covers a key.
+    pub(super) fn has_writes_on(&self, key: &[u8]) -> bool {
+        let lines = self.by_key.get(serde_bytes::Bytes::new(key)).into_iter().chain([&self.wide]);
+        let mut holders = lines.flat_map(|line| line.tickets(Kind::Held, true));
+        holders.any(|ticket| self.by_ticket[&ticket].has_writes())
+    }
+
     /// Whether a new intent on a key would have to wait.
     pub(super) fn is_wanted(&self, key: &[u8], is_exclusive: bool) -> bool {
         self.has_conflict(key, &[Kind::Held], is_exclusive)

@@ -170,6 +170,28 @@ impl Transactions {
         self.may_be_in(slot) && self.table.lock().queue.holds(key)
     }
 
+    /// Whether a key of a locked slot may have a write that will be rolled back.
+    pub(crate) fn may_be_tentative(&self, slot: Slot, key: &[u8]) -> bool {
+        self.may_be_in(slot) && self.table.lock().queue.has_writes_on(key)
+    }
+
+    /// The prepared transactions that may write to a key for which `is_meant` holds.
+    pub(crate) fn prepared_writers(&self, is_meant: impl Fn(&[u8]) -> bool) -> Vec<TransactionId> {
+        if self.is_idle() {
+            return Vec::new();
+        }
+        let writes = |Scope { keys, is_wide, is_exclusive }: &Scope| {
+            *is_exclusive && (*is_wide || keys.iter().any(|key| is_meant(key)))
+        };
+        let parts = self.lock().prepared();
+        parts.iter().filter(|it| writes(&it.scope)).map(|it| it.part.id).collect()
+    }
+
+    /// Whether a transaction has a prepared part here.
+    pub(crate) fn is_prepared(&self, id: TransactionId) -> bool {
+        self.lock().prepared.contains_key(&id)
+    }
+
     /// How many of the first keys a new intent would get at once. Their slots are locked.
     pub(crate) fn count_free<'k>(
         &self,

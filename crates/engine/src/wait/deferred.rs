@@ -14,13 +14,16 @@ use crate::client::shared::change::{Change, not_shared};
 use crate::client::shared::report::Report;
 use crate::commands::UserQuery;
 use crate::commands::{key_sizes, server_config as config};
+use crate::indexes::job::{Driver, Job};
 use crate::migration::by_key::Migration;
 use crate::table::args::OwnedArgs;
-use crate::{Cx, DebugRequest, DelayedReply, Done, Engine, Fail, FailoverRequest, Outcome, Park};
+use crate::{ClientInfo, Cx, DebugRequest, DelayedReply, Done, Engine, Fail, FailoverRequest};
+use crate::{Mode, Outcome, Park};
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_cluster::{ChangeError, Edit};
 use tessera_config::SetContext;
+use tessera_log::ReplId;
 use tessera_resp::{Protocol, Reply};
 
 /// A task that a command defers.
@@ -60,6 +63,8 @@ pub(crate) enum Task {
     ReportShared(Report),
     /// SENTINEL, or PUBLISH to a Sentinel.
     Sentinel(Vec<Vec<u8>>),
+    /// A search command, or the request of its coordinator.
+    Search(Box<Job>),
 }
 
 /// A task, and where its reply belongs.
@@ -86,6 +91,8 @@ pub struct Deferred {
     count: Option<usize>,
     /// The outcome of that change, once it is known.
     outcome: Option<Done>,
+    /// The log whose writes a search has seen.
+    history: Option<ReplId>,
     /// The client is not to be answered before the cluster is as its transaction wants it.
     pub(crate) concerns_cluster: bool,
 }
@@ -99,6 +106,7 @@ impl Deferred {
             gaps: gaps.into(),
             count: None,
             outcome: None,
+            history: None,
             concerns_cluster: false,
         }
     }
@@ -129,11 +137,53 @@ impl Deferred {
             // The keys were deleted since the client's command ran.
             (delayed.offset, delayed.depends) = (engine.log.offset(), engine.whole_dependence());
         }
-        if reply.buf.get(start) == Some(&b'-') {
-            let stats = engine.stats.thread(thread);
-            engine.stats.note_error(stats, &reply.buf[start + 1..]);
-            crate::observe::stats::bump(&stats.by_command[index].failed, 1);
+        count_failure(engine, thread, index, &reply.buf[start..]);
+    }
+
+    /// Whether the next task is one for a search thread.
+    pub fn is_search(&self) -> bool {
+        self.gaps.front().is_some_and(|gap| matches!(gap.task, Task::Search(_)))
+    }
+
+    /// Runs the next task, which [is a search](Deferred::is_search), with nothing locked. False: it
+    /// has to wait, and is still the next.
+    pub fn search(&mut self, engine: &Engine, thread: usize, driver: &dyn Driver) -> bool {
+        let Deferred { delayed, reply, gaps, .. } = self;
+        let Some(Gap { at, index, task: Task::Search(job) }) = gaps.front_mut() else {
+            unreachable!("the next task is a search")
+        };
+        reply.buf.extend_from_slice(&delayed.bytes[self.copied..*at]);
+        self.copied = *at;
+        let (start, history) = (reply.buf.len(), engine.log.identity().id);
+        let Some(depends) = job.run(engine, (thread, driver), reply) else { return false };
+        delayed.offset = engine.log.offset();
+        delayed.depends = delayed.depends.max(depends);
+        self.history = depends.and(Some(history));
+        count_failure(engine, thread, *index, &reply.buf[start..]);
+        gaps.pop_front();
+        true
+    }
+
+    /// Sends the reply after a search. If other tasks are left, it gives them back instead.
+    pub fn send(self, engine: &Engine, thread: usize, client: &ClientInfo) -> Option<Deferred> {
+        if !self.gaps.is_empty() {
+            return Some(self);
         }
+        let history = self.history.filter(|_| engine.mode().intersects(Mode::IN_SYNC));
+        let mut reply = self.into_reply();
+        // The reply must reach its thread before a change of the role does. Otherwise it would be
+        // released by the commits of another primary, which may lack the writes that it shows.
+        let _global = history.map(|_| engine.keyspace.enter(thread));
+        if let Some(history) = history
+            && (engine.mode().intersects(Mode::REPLICA | Mode::CHANGING_ROLE)
+                || history != engine.log.identity().id)
+        {
+            reply.bytes =
+                b"-UNCOMMITTED The node has lost its role during this command\r\n".to_vec();
+            reply.depends = None;
+        }
+        engine.host().send_reply(client, reply);
+        None
     }
 
     fn into_reply(mut self) -> DelayedReply {
@@ -152,6 +202,15 @@ impl Deferred {
     pub fn is_lengthy(&self) -> bool {
         let is_lengthy = |gap: &Gap| matches!(gap.task, Task::Migrate(_) | Task::KeySizes { .. });
         !self.gaps.is_empty() && self.gaps.iter().all(is_lengthy)
+    }
+}
+
+/// Counts the reply of the command with this index, if it is an error.
+fn count_failure(engine: &Engine, thread: usize, index: usize, reply: &[u8]) {
+    if let Some(error) = reply.strip_prefix(b"-") {
+        let stats = engine.stats.thread(thread);
+        engine.stats.note_error(stats, error);
+        crate::observe::stats::bump(&stats.by_command[index].failed, 1);
     }
 }
 
@@ -220,6 +279,10 @@ impl Task {
             Task::ChangeShared(_) => return Err(not_shared()),
             Task::ReportShared(report) => report.send_reply(engine, reply),
             Task::Sentinel(words) => reply.value(&engine.host().sentinel(words.clone())),
+            Task::Search(job) => {
+                let mut job = job.clone();
+                while job.run(engine, (thread, &()), reply).is_none() {}
+            }
             Task::SaveUsers => {
                 let saved = engine.host().save_users(&file_lines(engine));
                 saved.map_err(|reason| Fail::text(format!("ERR {reason}")))?;
@@ -304,11 +367,17 @@ pub enum Progress {
     Done(DelayedReply),
     /// The rest waits for the outcome of these edits of the shared settings.
     Proposes(Deferred, Vec<Edit>),
+    /// The rest begins with a task for a search thread.
+    Searches(Deferred),
 }
 
 /// As [`carry_out`], for a host that can change the shared settings.
 pub fn advance(engine: &Engine, thread: usize, mut deferred: Deferred) -> Progress {
     while let Some(gap) = deferred.gaps.pop_front() {
+        if matches!(gap.task, Task::Search(_)) {
+            deferred.gaps.push_front(gap);
+            return Progress::Searches(deferred);
+        }
         if let (Task::ChangeShared(change), None) = (&gap.task, &deferred.outcome) {
             match change.propose(engine) {
                 Ok(proposal) => {

@@ -5,7 +5,27 @@ use tessera_resp::Protocol;
 
 /// One call of every command, with the beginning of its reply.
 pub(crate) const CALLS: &[(&str, &str)] = &[
-    ("acl cat", "*23"),
+    ("acl cat", "*24"),
+    (
+        "ft.create index PREFIX 1 doc: SCHEMA t TAG v VECTOR FLAT 6 TYPE INT8 DIM 2 DISTANCE_METRIC L2",
+        "+OK",
+    ),
+    ("ft.alter index SCHEMA ADD n NUMERIC", "+OK"),
+    ("ft.aliasadd alias index", "+OK"),
+    ("ft.aliasupdate alias index", "+OK"),
+    ("ft.aliasdel alias", "+OK"),
+    ("ft._list", "*1|"),
+    ("ft.config get timeout", "*1|"),
+    ("ft.info index", "*"),
+    ("ft.tagvals index t", "*0"),
+    ("ft.search index *", "*1|:0"),
+    ("ft.aggregate index *", "*1|:"),
+    ("ft.hybrid index SEARCH * VSIM @v $v PARAMS 2 v ab", "*"),
+    ("ft.cursor read index 1", "-"),
+    ("ft.explain index *", "$"),
+    ("ft.explaincli index *", "*"),
+    ("ft.dropindex index", "+OK"),
+    ("ft.drop index", "-ERR no such index"),
     ("bf.reserve bloom 0.1 10", "+OK"),
     ("bf.add bloom a", ":1"),
     ("bf.madd bloom a", "*1|:0"),
@@ -265,7 +285,7 @@ pub(crate) const CALLS: &[(&str, &str)] = &[
     ("debug populate 2", "+OK"),
     ("debug hold k 0", "+OK"),
     ("module help", "*"),
-    ("module list", "*2"),
+    ("module list", "*3"),
     (
         "module load x.so",
         "-ERR Error loading the extension: this server has no interface for modules",

@@ -36,6 +36,7 @@ mod replicas;
 mod roles;
 mod routing;
 mod scripts;
+mod search;
 mod server;
 mod sets;
 mod sort;

@@ -156,6 +156,7 @@ impl Worker<'_> {
                 engine.host().after_cluster(&client, reply)
             }
             Progress::Done(reply) => Some(reply),
+            Progress::Searches(deferred) => return self.server.searches.push((client, deferred)),
             Progress::Proposes(deferred, edits) => {
                 let ticket = self.changes.add(Request { client, deferred, refused_at });
                 self.notify_core(Event::ChangeSettings { ticket, edits });

@@ -92,8 +92,8 @@ impl Rounds {
     }
 }
 
-/// Runs until the server stops. `thread` is its shard of the global lock.
-pub(crate) fn run(server: &Server, thread: usize) {
+/// Runs until the server stops. `thread` is its shard of the global lock. It also calls `tick`.
+pub(crate) fn run(server: &Server, thread: usize, tick: impl Fn()) {
     let mut cursor = ExpireCursor::default();
     let mut pause = Pace::of(&server.engine.config()).period;
     let mut purged = 0;
@@ -123,6 +123,7 @@ pub(crate) fn run(server: &Server, thread: usize) {
             expired
         };
         server.sample();
+        tick();
         let fitting = Instant::now();
         let is_growing =
             server.engine.keyspace.fit_rested(thread, || fitting.elapsed() < pace.fitting);

@@ -5,5 +5,6 @@ pub(crate) mod defrag;
 pub(crate) mod expire;
 mod huge_pages;
 pub(crate) mod purge;
+pub(crate) mod search;
 pub(crate) mod share;
 mod shared_changes;

@@ -41,6 +41,10 @@ impl ThreadHost for ServerHost {
 
     fn defer(&self, client: &Arc<ClientInfo>, deferred: Deferred) -> Option<Deferred> {
         let server = self.server();
+        if deferred.is_search() {
+            server.searches.push((Arc::clone(client), deferred));
+            return None;
+        }
         let queue = if deferred.is_lengthy() { &server.migrations } else { &server.deferred };
         queue.push(Arc::clone(client), deferred);
         None

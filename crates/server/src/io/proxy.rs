@@ -89,8 +89,9 @@ impl IoThread {
     pub(super) fn advance_coordinator(&mut self) {
         let has_upkeep = |thread: &IoThread| {
             let (mode, ports) = (thread.server.engine.mode(), &thread.settings.config.proxy);
-            mode.intersects(Mode::INTENTS)
-                || (ports.port | ports.tls_port) != 0 && mode.intersects(Mode::CLUSTER)
+            let has_news =
+                (ports.port | ports.tls_port) != 0 || thread.server.engine.search.is_used();
+            mode.intersects(Mode::INTENTS) || has_news && mode.intersects(Mode::CLUSTER)
         };
         if let Some(coordinator) = &mut self.coordinator {
             coordinator.proxy.advance(self.clock.steady, self.clock.now);

@@ -724,7 +724,7 @@ impl IoThread {
             State::Waiting(park) => self.unpark(park, index),
             State::Open | State::Held | State::Resting | State::Throttled | State::Closing => {}
         }
-        if let Some(coordinator) = self.coordinator.as_mut().filter(|_| conn.session.is_proxied()) {
+        if let Some(coordinator) = &mut self.coordinator {
             IoThread::end_job(&self.server, &mut conn);
             coordinator.proxy.disconnect(conn.info().id);
         }

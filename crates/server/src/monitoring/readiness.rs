@@ -26,6 +26,9 @@ pub(super) fn obstacles(server: &Server) -> Vec<String> {
     if mode.intersects(Mode::LOADING) {
         all.push(loading(server));
     }
+    if let Some(percent) = server.engine.search.rebuild_progress() {
+        all.push(format!("the search indexes are being rebuilt: {percent} %"));
+    }
     if let Some(error) = server.receiver.error() {
         all.push(format!("this replica cannot apply what its primary sends: {error}"));
     }

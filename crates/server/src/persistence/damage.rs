@@ -34,6 +34,7 @@ pub(super) fn start_empty(server: &Arc<Server>, error: Option<Error>) -> Result<
     let flushed = global.flush(None);
     engine.scripting.functions.flush_libraries();
     engine.replace_transactions(None);
+    engine.search.clear();
     engine.adopt_imports(Default::default());
     engine.keys.replica.take_own_changes();
     *engine.module_dialect.lock() = ModuleDialect::Tessera;

@@ -104,6 +104,7 @@ impl FileClient {
             return;
         }
         for (at, note) in self.notes.drain(..) {
+            engine.take_search_note(&note);
             if let Err(error) = engine.take_transaction_note(&note) {
                 failures.push((at, error.into()));
             }

@@ -385,6 +385,7 @@ fn note_loaded(server: &Server, loaded: &Loaded) {
         server.engine.adopt_imports(imports);
     }
     server.engine.replace_transactions(origin.transactions.as_deref());
+    server.engine.adopt_indexes(origin);
     server.engine.is_of_redis.store(origin.is_of_redis(), Relaxed);
     *server.engine.module_dialect.lock() = origin.module_dialect();
     if origin.own_changes {

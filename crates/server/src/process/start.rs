@@ -2,7 +2,7 @@
 
 use crate::VERSION;
 use crate::background::share::{Share, Work};
-use crate::background::{deferred, expire};
+use crate::background::{deferred, expire, search};
 use crate::bus::{ClusterHandle, Control, NodesFile, SettingsFile, cluster_config};
 use crate::host::ServerHost;
 use crate::io::{IoThread, Mailbox, Message};
@@ -34,7 +34,8 @@ use tessera_slot::{Slot, SlotState};
 /// Threads beside the I/O threads that run commands, walk the keyspace or count: the one for
 /// administrators, the import thread, the receiver, the control thread, the applier's, the snapshot
 /// thread, the expiry thread, the one for deferred commands, and the one that sends keys to others.
-const OTHER_THREADS: usize = 9;
+/// All search threads count as one more.
+const OTHER_THREADS: usize = 10;
 
 /// Why the server did not start, or stopped by itself. Printed as it is.
 #[derive(Debug, thiserror::Error)]
@@ -578,7 +579,11 @@ fn spawn_others(
     let sync = shared();
     threads.spawn("snapshot".to_owned(), move || sync.snapshots.run(&sync.engine, first + 3))?;
     let expiry = shared();
-    threads.spawn("expire".to_owned(), move || expire::run(&expiry, first + 4))?;
+    // Definitions of indexes may come with loaded data, or from a primary.
+    let expire =
+        move || expire::run(&expiry, first + 4, || search::start_indexers(&expiry, first + 7));
+    threads.spawn("expire".to_owned(), expire)?;
+    search::add_searcher(server, first + 7);
     let moving = shared();
     // It runs no commands, so it can share a shard of the global lock.
     threads

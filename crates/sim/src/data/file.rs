@@ -119,6 +119,7 @@ impl Node {
             let origin = loaded.expect("it was loaded before").origin;
             engine.adopt_imports(origin.slot_imports.as_deref().unwrap_or_default());
             engine.replace_transactions(origin.transactions.as_deref());
+            engine.adopt_indexes(&origin);
         }
         let (mut applier, mut session) = (Applier::default(), primary_session());
         applier.receive(&file.bytes);

@@ -53,6 +53,8 @@ pub(crate) struct Noted {
     pub(crate) committed: Option<Offset>,
     /// The replies to clients that were blocked.
     pub(crate) replies: Vec<(u64, DelayedReply)>,
+    /// The search commands that wait for a thread.
+    pub(crate) searches: Vec<(Arc<ClientInfo>, Deferred)>,
     /// For names that nobody can guess.
     pub(crate) names: Option<Rng>,
 }
@@ -349,8 +351,12 @@ impl ThreadHost for SimHost {
 
     fn end_wait(&self, _: &ClientInfo) {}
 
-    fn defer(&self, _: &Arc<ClientInfo>, deferred: Deferred) -> Option<Deferred> {
-        Some(deferred)
+    fn defer(&self, client: &Arc<ClientInfo>, deferred: Deferred) -> Option<Deferred> {
+        if !deferred.is_search() {
+            return Some(deferred);
+        }
+        self.noted().searches.push((Arc::clone(client), deferred));
+        None
     }
 
     fn purge_memory(&self) {}

@@ -17,6 +17,7 @@
 //! | `keys.rs` | keys that move one by one |
 //! | `commit.rs` | durable writes |
 //! | `proxy.rs` | the proxy port |
+//! | `search.rs` | search threads, and clients that query |
 //! | `file.rs` | the append-only file |
 //! | `client.rs`, `workload.rs` | simulated clients, and their requests |
 //! | `transactors.rs` | the clients of transactions that span shards |
@@ -40,6 +41,7 @@ mod link;
 mod node;
 pub(crate) mod oracle;
 mod proxy;
+mod search;
 mod sender;
 mod slots;
 mod spill;
@@ -254,6 +256,7 @@ impl Simulation {
         node.advance_coordinator(&ctx);
         act(node, &mut ctx);
         node.settle(&mut ctx);
+        node.run_searches(&mut ctx);
         node.run_coordinator(&mut ctx);
         node.begin_exports(&mut ctx);
         node.close_killed(&mut ctx);
@@ -514,6 +517,7 @@ impl Simulation {
     pub fn stop_clients(&mut self) {
         if let Some(data) = &mut self.data {
             data.clients.stop();
+            data.oracle.are_searchers_stopped = true;
             data.transactors.iter_mut().for_each(|all| all.are_stopped = true);
         }
     }

@@ -48,6 +48,8 @@ pub(crate) struct Node {
     pub(crate) request: Option<(LinkId, Vec<u8>)>,
     /// The replies so far of the connections whose pipelines are being timed.
     pub(super) timed_replies: BTreeMap<LinkId, Vec<u8>>,
+    /// The request of the host's client in a run with search.
+    pub(super) search_request: Option<super::search::Pending>,
     pub(crate) receiver: Option<Receiver>,
     /// The snapshot under way, and the replicas that wait for the next one.
     pub(crate) job: Option<Job>,
@@ -143,6 +145,7 @@ impl Node {
             conns: BTreeMap::new(),
             request: None,
             timed_replies: BTreeMap::new(),
+            search_request: None,
             receiver: None,
             job: None,
             waiting: Vec::new(),
@@ -248,6 +251,7 @@ impl Node {
         self.walk(ctx);
         self.spill(ctx);
         self.tick_exports(ctx);
+        self.tick_search(ctx);
         self.pump_senders(ctx);
         self.look_at_parked(ctx);
         self.send_to_all(ctx);
@@ -376,6 +380,7 @@ impl Node {
     pub(crate) fn flush(&mut self) {
         drop(self.engine.enter_exclusive().flush(None));
         self.engine.replace_transactions(None);
+        self.engine.search.clear();
         self.digest = Digest::default();
     }
 
@@ -404,7 +409,7 @@ impl Node {
         if let Some(now) = self.host.noted().now.filter(|_| conn.sender.is_some()) {
             self.commit.lost(number_of(link), now.mono);
         }
-        if let Some(coordinator) = self.coordinator.as_mut().filter(|_| conn.session.is_proxied()) {
+        if let Some(coordinator) = &mut self.coordinator {
             coordinator.proxy.disconnect(number_of(link));
         }
         self.engine.forget(0, &mut conn.session);

@@ -361,6 +361,20 @@ fn another_cluster_at_the_address_of_a_dead_node_gets_no_keys() {
 }
 
 #[test]
+fn search_indexes_come_back_with_a_backup() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let (source, target) = (cluster::<2>(&temp), cluster::<3>(&temp));
+    source[0].run_all(&["FT.CREATE docs SCHEMA n NUMERIC", "HSET b n 1"]);
+    source[1].run_all(&["FT.ALIASADD alias docs", "FT.CONFIG SET TIMEOUT 77777", "HSET a n 2"]);
+    let path = temp.path().join("backup");
+    assert_eq!(run("backup", &source[0], &path, &[])["problems"], json!([]));
+    restore(&target[0], &path, &[]);
+    assert_eq!(target[2].say("FT.SEARCH alias * LIMIT 0 0").array()[0].integer(), 2);
+    let option = target[1].say("FT.CONFIG GET TIMEOUT");
+    assert_eq!(option.array()[0].array()[1].text(), "77777");
+}
+
+#[test]
 fn a_module_whose_indexes_are_left_out_is_named_once() {
     let temp = tempfile::tempdir().expect("a directory");
     let [node] = &cluster(&temp);

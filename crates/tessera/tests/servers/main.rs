@@ -48,6 +48,7 @@ mod pubsub;
 mod replication;
 mod script_undo;
 mod scripts;
+mod search;
 mod secrets;
 mod sentinel;
 mod server;

@@ -163,6 +163,33 @@ fn the_log_names_a_module_whose_indexes_are_dropped() {
 }
 
 #[test]
+fn a_replica_takes_over_the_indexes_of_a_stream_and_keeps_them_in_its_file() {
+    let (_temp, mut replica) = start(&["--appendonly", "yes", "--appendfsync", "always"]);
+    let mut primary = lead(&replica, &snapshot(REDIS_8));
+    let lines = [
+        "_FT._CREATEIFNX a SKIPINITIALSCAN SCHEMA t TAG",
+        "_FT._ALTERIFNX a SCHEMA ADD n NUMERIC",
+        "_FT._ALIASADDIFNX alias a",
+        "FT._CREATEIFNX dropped SCHEMA t TAG",
+        "_FT._DROPINDEXIFX dropped _FORCEKEEPDOCS",
+        "_FT._CREATEIFNX shapes SCHEMA g GEOSHAPE",
+        "FT.SYNUPDATE a group one two",
+        "FT.CREATE valkey SCHEMA n NUMERIC",
+        "HSET k t x n 1",
+    ];
+    primary.write_all(&stream(&lines)).unwrap();
+    await_reply(&replica, "EXISTS k", "1");
+    replica.await_log("The search index 'shapes' is not taken over whole");
+    replica.await_log("synonyms are left out");
+    replica.run_all(&["REPLICAOF NO ONE", "FT.DROPINDEX valkey"]);
+    replica.kill();
+    replica.restart();
+    assert_eq!(replica.say("FT._LIST").array().len(), 1);
+    let found = replica.wire().ask(&["FT.SEARCH", "alias", "@n:[1 1] @t:{x}", "NOCONTENT"]);
+    assert_eq!(found.array()[1].text(), "k");
+}
+
+#[test]
 fn an_import_from_valkey_keeps_a_document_that_is_emptied() {
     let valkey = crate::common::valkey_server();
     let flags = ["--cluster-enabled", "yes", "--appendonly", "yes"];

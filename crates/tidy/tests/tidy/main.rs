@@ -108,7 +108,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "client",
         ],
     ),
-    ("admin", &["platform", "slot", "plan", "client", "config", "rdb", "persist"]),
+    ("admin", &["platform", "slot", "plan", "client", "config", "rdb", "persist", "search"]),
     (
         "sim",
         &[

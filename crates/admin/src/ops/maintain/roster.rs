@@ -206,6 +206,13 @@ fn describe(
     if is_set("loading") {
         return Ok(Some(Reason::Loading(name_of(member))));
     }
+    let search = link.call(&["INFO", "search"])?.text().unwrap_or_default();
+    if info_field(&search, "search_rebuilding") == Some("1") {
+        let documents = info_field(&search, "search_documents").and_then(|it| it.parse().ok());
+        picture.is_busy = true;
+        picture.progress.push((format!("{} documents", member.id), documents.unwrap_or(0)));
+        return Ok(Some(Reason::Indexing(name_of(member))));
+    }
     let (mut status, seen) = survey::ask(link, &member.host, member.port)?;
     if status.id != member.id {
         return Ok(Some(Reason::NotJoined(name_of(member))));

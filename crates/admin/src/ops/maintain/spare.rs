@@ -20,6 +20,9 @@ pub enum Reason {
     /// A member reads its files or its primary's snapshot.
     #[error("{0} is loading its data")]
     Loading(String),
+    /// A member has loaded its data, and cannot answer searches yet.
+    #[error("{0} is rebuilding its search indexes")]
+    Indexing(String),
     /// A node has lost its nodes.conf, or was forgotten.
     #[error("{0} has not joined the cluster under its new id")]
     NotJoined(String),

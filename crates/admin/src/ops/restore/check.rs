@@ -9,6 +9,7 @@ use std::time::Instant;
 
 use sha2::{Digest as _, Sha256};
 use tessera_rdb::{Item, Piece, Reader, Step};
+use tessera_search::{Catalog, Takeover};
 use tessera_slot::{Millis, Slot};
 
 use super::super::manifest::{Hasher, Sum};
@@ -34,6 +35,8 @@ pub(super) struct Contents {
     duplicates: u64,
     /// The code of the function libraries, by their names.
     pub(super) functions: BTreeMap<String, Vec<u8>>,
+    /// The definitions of search indexes.
+    pub(super) indexes: Catalog,
     /// The longest thing that the cluster must take as one string: its bytes, and its key.
     pub(super) longest: (u64, String),
     /// A key with hash fields that expire.
@@ -172,6 +175,7 @@ impl Contents {
             left_out: 0,
             duplicates: 0,
             functions: BTreeMap::new(),
+            indexes: Catalog::default(),
             longest: (0, String::new()),
             expiring_hash: None,
             modules: BTreeMap::new(),
@@ -251,19 +255,33 @@ impl Contents {
                     ));
                 }
             }
-            Item::ModuleAux(id) => {
+            Item::Aux { name, value } if name == b"tessera-indexes" => {
+                let unreadable =
+                    || Error::Said(format!("{path}: its search indexes are from a newer release."));
+                self.indexes.merge(Catalog::decode(&value).ok_or_else(unreadable)?);
+            }
+            Item::ModuleAux(aux) if aux.id.has_indexes() => {
+                let takeover = Takeover::of_aux(&self.indexes, &aux);
+                self.indexes.apply(takeover.changes);
+                takeover.warnings.into_iter().for_each(|warning| self.warn_once(warning));
+            }
+            Item::ModuleAux(aux) => {
+                let id = aux.id;
                 let module = id.describe_module();
-                let warning = format!(
+                self.warn_once(format!(
                     "Left out the auxiliary data of {module}, of the type {id}. Any indexes or \
                      settings that it holds are not restored. The keys are not affected."
-                );
-                if !self.warnings.contains(&warning) {
-                    self.warnings.push(warning);
-                }
+                ));
             }
             _ => {}
         }
         Ok(())
+    }
+
+    fn warn_once(&mut self, warning: String) {
+        if !self.warnings.contains(&warning) {
+            self.warnings.push(warning);
+        }
     }
 
     fn note_needs(&mut self, key: &[u8], facts: &Facts) {

@@ -11,6 +11,7 @@ mod append_only;
 mod check;
 mod commands;
 mod counts;
+mod indexes;
 mod links;
 mod list;
 mod load;
@@ -254,6 +255,7 @@ pub fn run(
     if let Some((_, why)) = pipeline.end_round()? {
         return Err(Error::Said(format!("{why}. Its successor may lack writes.")));
     }
+    indexes::create(cx, &mut pipeline.links, &contents.indexes)?;
     marker.remove(&mut pipeline)
 }
 

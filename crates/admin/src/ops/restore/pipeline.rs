@@ -355,7 +355,7 @@ impl Pipeline {
     }
 }
 
-fn is_transient(why: &str) -> bool {
+pub(super) fn is_transient(why: &str) -> bool {
     why.split(' ').next().is_some_and(|code| code == UNCOMMITTED || TRANSIENT.contains(&code))
         && !why.contains("may lack this data type")
 }

@@ -19,6 +19,7 @@ mod databases;
 pub(crate) mod lines;
 mod log;
 mod ordered;
+mod reader;
 mod revoke;
 mod selector;
 mod user;
@@ -28,6 +29,7 @@ pub(crate) use databases::Selected;
 pub(crate) use lines::is_name;
 pub use lines::{Users, UsersError};
 pub(crate) use log::{Context, Log};
+pub(crate) use reader::Reader;
 pub(crate) use selector::Selector;
 pub(crate) use user::User;
 

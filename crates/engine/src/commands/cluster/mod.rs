@@ -257,10 +257,11 @@ const SUBCOMMANDS: &[Command] = &[
         "Sets or clears this node's primary.",
         "<node-id|NO ONE>",
     ),
-    sub(
+    here(
         "reset",
         -2,
         ADMIN.union(Flags::NOSCRIPT),
+        reset,
         "3.0.0",
         "Makes this node forget the cluster.",
         "[HARD|SOFT]",
@@ -381,6 +382,17 @@ fn readwrite(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
 fn to_the_core(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     check_enabled(cx)?;
     cx.outcome = cx.engine.host().cluster(&cx.session.info, args, cx.may_block, cx.reply);
+    Ok(())
+}
+
+/// A replica forgets its indexes later, together with its keys.
+fn reset(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
+    let (start, is_replica) =
+        (cx.reply.buf.len(), cx.engine.mode().intersects(crate::Mode::REPLICA));
+    to_the_core(db, cx, args)?;
+    if !is_replica && cx.reply.buf.get(start) != Some(&b'-') {
+        cx.engine.forget_indexes();
+    }
     Ok(())
 }
 

@@ -59,6 +59,9 @@ fn flush(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>, index: Option<usi
     let flushed = db.exclusive().flush(index);
     cx.engine.invalidate_all(db.exclusive());
     cx.engine.fail_flushed_imports(&tessera_slot::SlotSet::FULL);
+    if index.is_none_or(|index| index == 0) {
+        cx.engine.note_flush_for_indexes(cx.session, cx.now);
+    }
     // Replicas get it even if there was nothing here.
     cx.changed((flushed.keys() as u64).max(1));
     cx.engine.log_flush(cx.session, index, flushed.keys());

@@ -3,7 +3,9 @@
 use super::IN_MEMORY;
 use crate::Engine;
 use std::sync::atomic::Ordering::Relaxed;
-use tessera_dataset::{MODULE_DIALECT, ModuleDialect, OF_REDIS, OWN_CHANGES, TRANSACTIONS, WRITER};
+use tessera_dataset::{
+    INDEXES, MODULE_DIALECT, ModuleDialect, OF_REDIS, OWN_CHANGES, TRANSACTIONS, WRITER,
+};
 use tessera_log::Identity;
 use tessera_rdb::{Checksum, Compression, Version, Writer};
 use tessera_slot::{Millis, Offset};
@@ -39,6 +41,8 @@ pub struct Head {
     pub(super) functions: Vec<Vec<u8>>,
     /// The open transactions that span shards.
     pub(super) transactions: Option<Vec<u8>>,
+    /// The definitions of search indexes.
+    pub(super) indexes: Option<Vec<u8>>,
 }
 
 impl Head {
@@ -53,7 +57,8 @@ impl Head {
             has_aging,
         };
         let functions = engine.scripting.functions.codes();
-        Head { moment, now, functions, transactions: engine.transactions.note() }
+        let transactions = engine.transactions.note();
+        Head { moment, now, functions, transactions, indexes: engine.search.note() }
     }
 
     /// Begins an RDB file. Nothing may be locked, since the cluster core is asked.
@@ -68,6 +73,9 @@ impl Head {
         }
         if let Some(note) = &self.transactions {
             writer.aux(TRANSACTIONS.as_bytes(), note).expect(IN_MEMORY);
+        }
+        if let Some(note) = &self.indexes {
+            writer.aux(INDEXES.as_bytes(), note).expect(IN_MEMORY);
         }
         for code in &self.functions {
             writer.function(code, Compression::Off).expect(IN_MEMORY);

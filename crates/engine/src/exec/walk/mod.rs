@@ -7,10 +7,11 @@ mod head;
 
 pub use head::{Head, Moment};
 
+use crate::indexes::SavedGraphs;
 use crate::{Engine, Mode};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use tessera_dataset::{EncodedBatch, EntryFormat, PreservedEntries, SnapshotEncoder};
+use tessera_dataset::{EncodedBatch, EntryFormat, GRAPH, PreservedEntries, SnapshotEncoder};
 use tessera_rdb::{Compression, Version, Writer};
 use tessera_slot::{Millis, SlotSet};
 use tessera_store::{ExclusiveGuard, Snapshot, SnapshotBusy, SnapshotSink, WaitBudget};
@@ -29,7 +30,7 @@ pub enum Extent<'a> {
     All,
     /// The keys of these slots, which become commands before they leave the process.
     Slots(&'a SlotSet),
-    /// The functions, and the keys that clients can reach at this node.
+    /// The functions, the definitions of indexes, and the keys that clients can reach at this node.
     Cut,
 }
 
@@ -86,6 +87,8 @@ pub struct Walk {
     slots: SlotSet,
     preserved: Arc<PreservedEntries>,
     head: Head,
+    /// They follow the keys.
+    graphs: Option<SavedGraphs>,
     /// `None` until the head is written.
     writer: Option<Writer<Vec<u8>>>,
     db: Option<usize>,
@@ -110,6 +113,7 @@ impl Walk {
             Extent::Slots(slots) => {
                 format.options.compression = Compression::Off;
                 head.functions.clear();
+                head.indexes = None;
                 head.transactions = None;
                 slots.clone()
             }
@@ -128,6 +132,7 @@ impl Walk {
             Encoding::CommandFile => SnapshotEncoder::for_translation(format, &mut snapshot),
             Encoding::Commands => SnapshotEncoder::for_commands(format, &mut snapshot),
         };
+        let has_graphs = matches!(plan.extent, Extent::All) && plan.encoding == Encoding::Rdb;
         Ok(Walk {
             engine: Arc::clone(engine),
             version: plan.version,
@@ -136,6 +141,7 @@ impl Walk {
             preserved,
             encoder,
             head,
+            graphs: has_graphs.then(|| engine.search.graphs()),
             writer: None,
             db: None,
             has_more: true,
@@ -207,7 +213,9 @@ impl Walk {
         }
         // No old value is added after the last step, since every slot has been walked.
         if !self.has_more && !self.encoder.has_deferred() {
-            return None;
+            let chunk = self.graphs.as_mut()?.next()?;
+            self.writer().aux(GRAPH.as_bytes(), &chunk).expect(IN_MEMORY);
+            return Some(0);
         }
         let mut batch = EncodedBatch::default();
         // A script may hold the global lock for long, and have a module's value copied meanwhile.

@@ -14,7 +14,7 @@ mod cycle;
 mod pool;
 mod usage;
 
-pub(crate) use usage::uncounted_memory;
+pub(crate) use usage::{excess, uncounted_memory};
 
 use crate::table::command::{Command, Role};
 use crate::{Engine, Flags, Iteration, Mode, Session};

@@ -33,6 +33,11 @@ impl Usage {
     }
 }
 
+/// The counted bytes above `maxmemory`, which is set.
+pub(crate) fn excess(engine: &Engine, config: &Config) -> u64 {
+    of(engine, config).to_evict()
+}
+
 pub(super) fn of(engine: &Engine, config: &Config) -> Usage {
     let limit = config.memory.maxmemory.0;
     if let Some(left) = limit.checked_sub(used_memory() as u64) {

@@ -12,6 +12,7 @@ mod durable;
 mod exposition;
 pub(crate) mod families;
 mod proxy;
+mod search;
 mod sentinel;
 mod stats;
 mod table;
@@ -25,6 +26,7 @@ pub(crate) use autopilot::AUTOPILOT;
 pub(crate) use durable::DURABLE;
 pub use exposition::Exposition;
 pub(crate) use proxy::PROXY;
+pub(crate) use search::SEARCH;
 pub(crate) use sentinel::SENTINEL;
 pub(crate) use stats::STATS;
 use std::cell::OnceCell;
@@ -355,6 +357,7 @@ pub(crate) const SECTIONS: &[(&str, Metrics)] = &[
     ("transfers", TRANSFERS),
     ("replication", DURABLE),
     ("cpu", CPU),
+    ("search", SEARCH),
     ("cluster", AUTOPILOT),
     ("sentinel", SENTINEL),
 ];

@@ -138,6 +138,11 @@ impl<T: DataType> Stored<T> {
     }
 }
 
+/// The value in `module`; `None`: it is of another type.
+pub(crate) fn value_of<T: DataType>(module: &Module) -> Option<&T> {
+    module.get::<Stored<T>>().map(|stored| &stored.0)
+}
+
 impl<T: DataType> ModuleValue for Stored<T> {
     fn type_name(&self) -> &'static str {
         T::NAME

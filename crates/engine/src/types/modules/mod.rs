@@ -11,19 +11,33 @@ mod keys;
 mod memory;
 
 pub use census::{Census, ModuleType, TYPE_COUNT};
-pub(crate) use data_type::{DataType, Items, Registered, Text};
+pub(crate) use data_type::{DataType, Items, Registered, Text, value_of};
 pub(crate) use keys::check_replicas;
 pub(crate) use memory::{allocate_copy, check_growth};
 pub use tessera_collections::module::{Module, ModuleId};
 pub use tessera_dataset::ModuleDialect;
 
 use crate::Cx;
+use crate::table::command::Family;
 use std::sync::LazyLock;
 use tessera_collections::module::Loader;
 use tessera_config::{ModuleLine, ParseError};
 
 /// All such types.
 pub(crate) const TYPES: &[Registered] = &[bloom::TYPE, json::TYPE];
+
+/// The module that has the search commands in Redis. It adds no type.
+pub(crate) const SEARCH: Family = Family {
+    name: "search",
+    version: 80800,
+    category: "@search",
+    files: &["redisearch", "search", "module-oss"],
+};
+
+/// All modules that are built in.
+pub(crate) fn families() -> impl Iterator<Item = &'static Family> {
+    TYPES.iter().map(|registered| registered.family).chain([&SEARCH])
+}
 
 /// The way from their values in files to values in the keyspace.
 pub fn loaders() -> &'static [Loader] {
@@ -53,9 +67,8 @@ fn dialect(cx: &Cx<'_>) -> Option<ModuleDialect> {
 /// If the line names another module. Its users may rely on it, so the server does not start.
 pub fn check_line(line: &ModuleLine) -> Result<String, ParseError> {
     let stem = line.stem();
-    let families = || TYPES.iter().map(|registered| registered.family);
     let Some(family) = families().find(|family| family.files.contains(&stem.as_str())) else {
-        let names = families().map(|family| family.name).collect::<Vec<_>>().join(" and ");
+        let names = families().map(|family| family.name).collect::<Vec<_>>().join(", ");
         let why = format!("modules are not available in this version. Only {names} are built in");
         return Err(line.refused(why));
     };

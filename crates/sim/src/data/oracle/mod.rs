@@ -37,6 +37,7 @@
 //! `cutover.rs` tells what holds for slots that move to another shard.
 
 mod cutover;
+pub(crate) mod documents;
 pub(crate) mod logs;
 pub(crate) mod promises;
 mod reads;
@@ -82,6 +83,8 @@ pub enum Rule {
     Durable,
     /// Transactions are strictly serializable through all faults, and get no error of a cluster.
     Serializable,
+    /// Queries count each key once, and show acknowledged writes and no others that get lost.
+    Exact,
 }
 
 /// A rule that was broken.
@@ -114,6 +117,8 @@ pub struct Counts {
     pub runs_on_copies: u64,
     /// Logged steps in the recovery of transactions that were in doubt.
     pub recovery_steps: u64,
+    /// Search queries that had a result.
+    pub queries: u64,
     /// Operations that were refused.
     pub refused: u64,
     /// Operations whose outcome is unknown.
@@ -267,6 +272,9 @@ pub(crate) struct Reign {
 /// The record of a run.
 #[derive(Debug, Default)]
 pub(crate) struct Oracle {
+    /// The documents of a run with search, and whether their clients begin nothing more.
+    pub(crate) documents: Option<documents::Documents>,
+    pub(crate) are_searchers_stopped: bool,
     /// Counts what is recorded.
     step: u64,
     pub(crate) operations: Vec<Operation>,

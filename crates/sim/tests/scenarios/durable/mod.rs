@@ -4,6 +4,7 @@
 //! `anomalies.rs` a scenario for each anomaly that such protocols are known for.
 //! `coincidences.rs` scripts what random runs rarely reach.
 //! `transactions.rs` has the transactions that span shards, and `distance.rs` their round trips.
+//! `search.rs` adds an index and queries to those runs.
 //! `nemesis.rs` chooses the random faults, and `tally.rs` counts what the runs have reached.
 //! `handover.rs` scripts faults at the steps of a slot's handover.
 //! `sick_hosts.rs` has machines that stay sick, and `disks.rs` copied, old and damaged disks.
@@ -24,6 +25,7 @@ mod one_machine;
 mod operator;
 mod random;
 mod relay;
+mod search;
 mod sick_hosts;
 mod sweep;
 mod tally;

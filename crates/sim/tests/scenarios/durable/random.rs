@@ -252,6 +252,13 @@ impl Run {
         slots
     }
 
+    /// Completes the moves that go key by key.
+    pub(super) fn finish_moves(&self, sim: &mut Simulation) {
+        for moving in &self.moving {
+            moving.must_finish(sim, self.setup);
+        }
+    }
+
     /// Ends the run. False if an operator had to accept the loss of a shard.
     pub(super) fn end(&self, sim: &mut Simulation) -> bool {
         let mut is_kept = true;
@@ -271,9 +278,7 @@ impl Run {
             }
             is_kept = false;
         }
-        for moving in &self.moving {
-            moving.must_finish(sim, self.setup);
-        }
+        self.finish_moves(sim);
         must_end_well(sim);
         await_that(sim, "the voters are settled", are_settled);
         if self.shares_settings {

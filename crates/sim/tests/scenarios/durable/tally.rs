@@ -12,6 +12,7 @@ pub(super) struct Tally {
     acknowledged: u64,
     pub(super) spanning: u64,
     pub(super) batched: u64,
+    pub(super) queries: u64,
     /// The ways of transactions across shards, in the order of [`WAYS`].
     ways: [u64; WAYS.len()],
     promotions: u64,
@@ -31,6 +32,7 @@ impl Tally {
         self.acknowledged += counts.acknowledged;
         self.spanning += counts.spanning;
         self.batched += counts.batched;
+        self.queries += counts.queries;
         let ways = [counts.contended, counts.scripts, counts.dry_runs, counts.runs_on_copies];
         self.ways.iter_mut().zip(ways).for_each(|(sum, count)| *sum += count);
         self.promotions += sim.marks.count(Mark::Promotion);
@@ -77,13 +79,13 @@ impl Tally {
 impl std::fmt::Display for Tally {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Tally { runs, kept, acknowledged, spanning, batched, promotions, moves, .. } = self;
-        let Tally { spilled, read_back, aborted, marks, .. } = self;
+        let Tally { queries, spilled, read_back, aborted, marks, .. } = self;
         write!(
             f,
             "{runs} seeds passed, {kept} with a copy of every shard left: {acknowledged} \
              operations, {spanning} commits across shards, {batched} batched commands, \
-             {promotions} promotions, {moves} moves; {spilled} runs have spilled, with \
-             {read_back} reads and {aborted} aborted transfers\n{marks}"
+             {queries} search queries, {promotions} promotions, {moves} moves; {spilled} runs \
+             have spilled, with {read_back} reads and {aborted} aborted transfers\n{marks}"
         )?;
         self.ways.iter().zip(WAYS).try_for_each(|(count, way)| writeln!(f, "{count:>10} {way}"))
     }

@@ -16,6 +16,7 @@ mod others;
 mod pipelines;
 mod places;
 mod scripts;
+mod search;
 mod security;
 mod settings;
 mod steps;

@@ -32,6 +32,7 @@ pub(super) const SECTIONS: &[Section] = &[
     section("transfers", "Transfers", false, transfers),
     section("cpu", "CPU", true, cpu),
     section("modules", "Modules", true, modules),
+    section("search", "Search", false, |_, source, lines| lines.metrics(metrics::SEARCH, source)),
     section("commandstats", "Commandstats", false, command_stats),
     section("errorstats", "Errorstats", true, error_stats),
     section("latencystats", "Latencystats", false, latency_stats),
@@ -51,7 +52,7 @@ pub(super) fn exists(section: &Section, is_sentinel: bool) -> bool {
 }
 
 fn modules(_: &mut Db<'_, '_>, _: &Source<'_>, lines: &mut Lines) {
-    for family in crate::modules::TYPES.iter().map(|registered| registered.family) {
+    for family in crate::modules::families() {
         let (name, version) = (family.name, family.version);
         let rest = "api=1,filters=0,usedby=[],using=[],options=[]";
         lines.add("module", format!("name={name},ver={version},{rest}"));

@@ -1,0 +1,91 @@
+//! A search command on its way to a search thread.
+
+use super::backlog::Position;
+use super::wire::Command;
+use crate::Args;
+use crate::peer::wire::TransactionId;
+
+/// The thread that runs a job.
+pub trait Driver {
+    /// Called often during long work. False: the client is gone.
+    fn is_wanted(&self) -> bool;
+    /// Waits for a moment. False: this thread cannot, and the job starts again later.
+    fn wait(&self) -> bool;
+}
+
+/// A thread that never waits.
+impl Driver for () {
+    fn is_wanted(&self) -> bool {
+        true
+    }
+
+    fn wait(&self) -> bool {
+        false
+    }
+}
+
+/// What a search command needs.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Purpose {
+    /// It changes the catalog.
+    Change,
+    /// It deletes an index's documents, and then changes the catalog.
+    Delete,
+    /// It reads the catalog.
+    Describe,
+    /// It reads the indexes of all shards.
+    Query,
+    /// It reads a cursor.
+    Cursor,
+}
+
+impl Purpose {
+    /// The purpose of a search command, under its name in the command table. `None`: it has
+    /// arguments that say none.
+    pub fn of(args: Args<'_>) -> Option<Purpose> {
+        let has_only = |word: &str| args.len() == 3 && args.is(2, word);
+        Some(match &args.at(0).to_ascii_lowercase()[..] {
+            b"ft.dropindex" if has_only("dd") => Purpose::Delete,
+            b"ft.drop" if has_only("keepdocs") => Purpose::Change,
+            // Clients send an empty word in the place of an option.
+            b"ft.dropindex" | b"ft.drop" if args.len() > 2 && !has_only("") => return None,
+            b"ft.drop" => Purpose::Delete,
+            b"ft.config" if args.is(1, "set") => Purpose::Change,
+            b"ft.config" | b"ft._list" | b"ft.explain" | b"ft.explaincli" => Purpose::Describe,
+            b"ft.cursor" => Purpose::Cursor,
+            b"ft.search" | b"ft.aggregate" | b"ft.hybrid" | b"ft.info" | b"ft.tagvals" => {
+                Purpose::Query
+            }
+            _ => Purpose::Change,
+        })
+    }
+}
+
+/// The work of a job.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Source {
+    /// The command of a client, outside a cluster.
+    Client(Command),
+    /// The argument of PEER SEARCH.
+    Coordinator(Vec<u8>),
+}
+
+/// A search command that waits for its reply.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Job {
+    pub(crate) source: Source,
+    /// When it arrived, by the monotonic clock in microseconds.
+    pub(crate) begun: u64,
+    pub(crate) progress: Option<Box<Progress>>,
+}
+
+/// What a query waits for. It is fixed when the query begins, so that later writes do not delay it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Progress {
+    pub(crate) position: Position,
+    pub(crate) now: u64,
+    /// Their clients may have been told that they have committed.
+    pub(crate) prepared: Vec<TransactionId>,
+    /// The version of the slots' states for which this holds.
+    pub(crate) states: u32,
+}

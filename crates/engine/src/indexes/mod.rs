@@ -1,0 +1,81 @@
+//! The search state of a node: its catalog, its indexes, and how far they have followed the feed.
+//!
+//! Not here: the work on it (`search/`).
+
+pub(crate) mod backlog;
+mod definitions;
+mod instance;
+pub(crate) mod job;
+pub mod wire;
+
+pub(crate) use definitions::{Definitions, SavedGraphs};
+pub(crate) use instance::{Graphs, Instance};
+
+use arc_swap::{ArcSwap, ArcSwapOption};
+use backlog::Indexer;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use tessera_search::{Catalog, Cursors, Settings};
+use tessera_slot::Slot;
+use tessera_store::SlotStates;
+
+/// The search state of a node.
+///
+/// The lock order is `retired`, a part of the feed, the global lock, slots, `definitions`, the log.
+/// The locks of an index are taken under a part of the feed only, and never under a slot.
+#[derive(Default)]
+pub struct Search {
+    pub(crate) definitions: Mutex<Definitions>,
+    /// The catalog has had an entry.
+    pub(crate) is_used: AtomicBool,
+    /// It is replaced under `retired`.
+    pub(crate) current: ArcSwap<Current>,
+    /// The indexes that a background thread is to free.
+    pub(crate) retired: Mutex<Vec<Arc<Instance>>>,
+    pub(crate) indexer: Indexer,
+    pub(crate) states: ArcSwapOption<SlotStates>,
+    /// A leaf.
+    pub(crate) cursors: Mutex<Cursors>,
+}
+
+/// The indexes of one state of the catalog.
+#[derive(Default)]
+pub(crate) struct Current {
+    pub(crate) catalog: Arc<Catalog>,
+    pub(crate) settings: Settings,
+    /// By name. A definition that this release cannot read has none.
+    pub(crate) instances: BTreeMap<Vec<u8>, Arc<Instance>>,
+}
+
+impl Search {
+    /// Whether this node has ever had an index. Until then search needs no thread.
+    #[inline]
+    pub fn is_used(&self) -> bool {
+        self.is_used.load(Relaxed)
+    }
+
+    /// The percentage that is indexed, while the indexes of loaded data are being built.
+    pub fn rebuild_progress(&self) -> Option<u32> {
+        if !self.is_used() {
+            return None;
+        }
+        if self.definitions.lock().awaits_rebuild() {
+            return Some(0);
+        }
+        let current = self.current.load();
+        let rebuilt = current.instances.values().filter(|instance| instance.is_of_load);
+        rebuilt.filter_map(|instance| instance.progress()).map(|it| (it * 100.0) as u32).min()
+    }
+
+    /// The sum of a figure over all indexes.
+    pub(crate) fn sum(&self, figure: impl Fn(&Instance) -> usize) -> u64 {
+        self.current.load().instances.values().map(|instance| figure(instance) as u64).sum()
+    }
+
+    /// The bytes that the indexes take for the keys of a slot.
+    pub(crate) fn slot_memory(&self, slot: Slot) -> u64 {
+        self.sum(|instance| instance.index.slot_memory(slot))
+    }
+}

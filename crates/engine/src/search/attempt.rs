@@ -1,0 +1,311 @@
+//! A client's search command, or a coordinator's request, on a search thread.
+//!
+//! A job runs with nothing locked. One that has to wait gives its thread up, and starts again.
+
+use super::{deletion, part};
+use crate::indexes::Current;
+use crate::indexes::job::{Driver, Job, Progress, Purpose, Source};
+use crate::indexes::wire::{self, CATALOG_SLOT, CURSOR_BITS, Command, Request, Response};
+use crate::peer::wire::{ByteBuf, Call};
+use crate::table::command::Flags;
+use crate::{Engine, Mode};
+use std::cell::Cell;
+use std::sync::Arc;
+use std::time::Duration;
+use tessera_index::Definition;
+use tessera_resp::{Protocol, Reply};
+use tessera_search::{Answer, Caller, Catalog, Error, Part, no_such_index};
+use tessera_slot::{Offset, SlotState};
+
+/// Why a job has no result.
+#[derive(Debug)]
+pub(super) enum Setback {
+    /// It has to wait, and runs again.
+    Later,
+    /// Nothing was done, and this node may serve later.
+    Unavailable(String),
+    /// The client gets this error.
+    Refused(String),
+}
+
+impl From<Error> for Setback {
+    fn from(error: Error) -> Setback {
+        Setback::Refused(error.to_string())
+    }
+}
+
+/// One attempt at a job.
+pub(super) struct Attempt<'a> {
+    pub(super) engine: &'a Engine,
+    pub(super) thread: usize,
+    pub(super) driver: &'a dyn Driver,
+    /// When the client's command began, and when its time is up, as [`Job::begun`].
+    begun: Cell<u64>,
+    deadline: Cell<u64>,
+}
+
+impl Job {
+    /// Appends the reply, and returns the offset that it depends on. `None`: the job has to wait.
+    pub(crate) fn run(
+        &mut self,
+        engine: &Engine,
+        (thread, driver): (usize, &dyn Driver),
+        reply: &mut Reply,
+    ) -> Option<Option<Offset>> {
+        let (begun, deadline) = (Cell::new(self.begun), Cell::new(u64::MAX));
+        let attempt = Attempt { engine, thread, driver, begun, deadline };
+        let payload = match &self.source {
+            Source::Coordinator(payload) => payload,
+            Source::Client(command) => {
+                match attempt.run_alone(command, &mut self.progress, reply) {
+                    Ok(()) => {}
+                    Err(Setback::Later) => return None,
+                    Err(Setback::Unavailable(text) | Setback::Refused(text)) => reply.error(text),
+                }
+                return Some(engine.whole_dependence());
+            }
+        };
+        let response = match attempt.serve(payload, &mut self.progress) {
+            Ok(response) => response,
+            Err(Setback::Later) => return None,
+            Err(Setback::Unavailable(why)) => Response::Unavailable(why),
+            Err(Setback::Refused(text)) => Response::Refused(text),
+        };
+        let shows_data = matches!(response, Response::Part(_) | Response::Holdings(_));
+        reply.bulk(&wire::to_bytes(&response));
+        Some(engine.whole_dependence().filter(|_| shows_data))
+    }
+}
+
+impl Attempt<'_> {
+    /// Whether the work must end: the time is up, or the client is gone.
+    pub(super) fn must_stop(&self) -> bool {
+        self.engine.host().clock_us() >= self.deadline.get() || !self.driver.is_wanted()
+    }
+
+    pub(super) fn limit_to(&self, timeout: Option<Duration>) {
+        let micros = timeout.map_or(u64::MAX, |it| it.as_micros().try_into().unwrap_or(u64::MAX));
+        self.deadline.set(self.begun.get().saturating_add(micros));
+    }
+
+    /// The command has taken so many milliseconds before this job.
+    pub(super) fn backdate(&self, millis: u64) {
+        self.begun.set(self.begun.get().saturating_sub(millis.saturating_mul(1000)));
+    }
+
+    /// Runs a command outside a cluster.
+    fn run_alone(
+        &self,
+        command: &Command,
+        progress: &mut Option<Box<Progress>>,
+        reply: &mut Reply,
+    ) -> Result<(), Setback> {
+        let purpose = Purpose::of(command.call.args());
+        match purpose.ok_or_else(|| Setback::Refused("ERR syntax error".to_owned()))? {
+            Purpose::Query => {
+                let (name, answer) = part::run_alone(self, command, progress)?;
+                return self.write_answer(command, &name, answer, reply);
+            }
+            Purpose::Describe | Purpose::Cursor => {
+                return self.finish(command, &self.engine.search.catalog(), &[], reply);
+            }
+            Purpose::Delete => deletion::run_alone(self, command, progress)?,
+            Purpose::Change => {}
+        }
+        let _global = self.engine.keyspace.enter(self.thread);
+        self.check_writable()?;
+        self.change(&command.call)?;
+        reply.ok();
+        Ok(())
+    }
+
+    fn serve(
+        &self,
+        payload: &[u8],
+        progress: &mut Option<Box<Progress>>,
+    ) -> Result<Response, Setback> {
+        let engine = self.engine;
+        let unreadable = || Setback::Refused("ERR This node cannot read the search request".into());
+        match wire::decode(payload).ok_or_else(unreadable)? {
+            Request::Digest => Ok(Response::Digest(engine.search.digest())),
+            Request::Merge(catalog) => self.merge(catalog, None),
+            Request::Change(catalog, command) => {
+                check_command(&command)?;
+                self.merge(catalog, Some(&command.call))
+            }
+            Request::Part(request) => {
+                check_command(&request.command)?;
+                Ok(Response::Part(Box::new(part::run_for_slots(self, &request, progress)?)))
+            }
+            Request::Finish { command, catalog, parts, elapsed } => {
+                check_command(&command)?;
+                self.backdate(elapsed);
+                let protocol = if command.is_resp3 { Protocol::Resp3 } else { Protocol::Resp2 };
+                let mut reply = Reply::new(protocol);
+                self.finish(&command, &catalog, &parts, &mut reply)?;
+                Ok(Response::Reply(reply.buf.into()))
+            }
+        }
+    }
+
+    /// Fails unless this node has its data, and in a cluster is a primary.
+    pub(super) fn check_role(&self) -> Result<(), Setback> {
+        let mode = self.engine.mode();
+        if mode.intersects(Mode::LOADING) {
+            return Err(Setback::Unavailable(
+                "LOADING Redis is loading the dataset in memory".into(),
+            ));
+        }
+        if mode.intersects(Mode::CLUSTER) && mode.intersects(Mode::REPLICA | Mode::CHANGING_ROLE) {
+            return Err(Setback::Unavailable("CLUSTERDOWN The shard has no primary".into()));
+        }
+        Ok(())
+    }
+
+    /// Fails unless this node may add to its log. That holds for as long as the global lock does.
+    fn check_writable(&self) -> Result<(), Setback> {
+        self.check_role()?;
+        let (engine, mode) = (self.engine, self.engine.mode());
+        let is_paused = mode
+            .intersects(Mode::WRITES_PAUSED | Mode::AWAITS_DISK | Mode::CHANGING_ROLE)
+            || mode.intersects(Mode::PAUSED)
+                && engine.is_held_back(Flags::WRITE, engine.host().now());
+        let why = if mode.intersects(Mode::READ_ONLY) {
+            "READONLY You can't write against a read only replica.".to_owned()
+        } else if mode.intersects(Mode::DISK_ERROR) {
+            engine.host().disk_error()
+        } else if let Some(error) = mode.lack_of_replicas() {
+            error.to_owned()
+        } else if is_paused && mode.intersects(Mode::CLUSTER) {
+            "CLUSTERDOWN A shard has paused its writes".to_owned()
+        } else if is_paused && self.driver.is_wanted() {
+            return Err(Setback::Later);
+        } else if is_paused {
+            return Err(Error::Timeout.into());
+        } else {
+            return Ok(());
+        };
+        Err(Setback::Unavailable(why))
+    }
+
+    fn change(&self, call: &Call) -> Result<(), Error> {
+        let (args, now) = (call.args().to_vec(), self.engine.host().now().0);
+        if call.db != 0 && call.args().is(0, "ft.create") {
+            return Err(Error::Message("Cannot create index on db != 0".to_owned()));
+        }
+        self.engine.change_catalog(self.thread, |catalog| catalog.changes_of(&args, now))
+    }
+
+    /// Takes the newer entries of a coordinator, and then runs a client's change, if there is one.
+    fn merge(&self, offered: Catalog, call: Option<&Call>) -> Result<Response, Setback> {
+        let engine = self.engine;
+        let mut global = engine.keyspace.enter(self.thread);
+        self.check_role()?;
+        let news = engine.search.catalog().news_in(offered);
+        if !news.is_empty() || call.is_some() {
+            self.check_writable()?;
+            engine.change_catalog(self.thread, |catalog| Ok(catalog.news_in(news)))?;
+        }
+        if let Some(call) = call {
+            let refusal = engine.host().routing().and_then(|it| it.refusal(CATALOG_SLOT, true));
+            let guard = global.lock_or_yield(CATALOG_SLOT);
+            let state = guard.as_ref().map(|guard| guard.state());
+            let is_owner = matches!(state, Some(SlotState::Served | SlotState::Migrating { .. }));
+            if refusal.is_some() || !is_owner {
+                let why = refusal.unwrap_or("CLUSTERDOWN Hash slot not served");
+                return Err(Setback::Unavailable(why.to_owned()));
+            }
+            self.change(call)?;
+        }
+        Ok(Response::Holdings(engine.search.holdings(engine.host().now())))
+    }
+
+    /// Writes the reply of a command that needs no more than the catalog and the shards' parts.
+    fn finish(
+        &self,
+        command: &Command,
+        catalog: &Catalog,
+        parts: &[ByteBuf],
+        reply: &mut Reply,
+    ) -> Result<(), Setback> {
+        let (args, words) = (command.call.args(), command.call.args().to_vec());
+        if args.is(0, "ft._list") {
+            reply.set(catalog.indexes().count());
+            catalog.indexes().for_each(|(name, _)| reply.bulk(name));
+            return Ok(());
+        }
+        if args.is(0, "ft.config") {
+            return Ok(catalog.settings().command(&words, reply)?);
+        }
+        if args.is(0, "ft.cursor") {
+            let name = args.get(2).unwrap_or_default();
+            let index = catalog.resolve(name).map_or(name, |(index, _)| index);
+            let caller = self.caller(command, index);
+            return Ok(self.engine.search.cursors.lock().command(&words, caller, reply)?);
+        }
+        let (name, definition) =
+            self.engine.search.current.load().definition(catalog, args.at(1))?;
+        let settings = catalog.settings();
+        if Purpose::of(args) == Some(Purpose::Describe) {
+            return Ok(tessera_search::explain(&words, &definition, &settings, reply)?);
+        }
+        let request = tessera_search::Request::parse(&words, &definition, &settings)?;
+        self.limit_to(request.timeout());
+        let parts = parts.iter().map(|part| Part::decode(part)).collect::<Result<_, _>>()?;
+        let answer = request.finish(parts, &|| self.must_stop())?;
+        self.write_answer(command, name, answer, reply)
+    }
+
+    fn caller<'c>(&self, command: &'c Command, index: &'c [u8]) -> Caller<'c> {
+        let user = if command.user.is_empty() { b"default" } else { &command.user[..] };
+        Caller { user, index, now_ms: self.engine.host().now().0 }
+    }
+
+    fn write_answer(
+        &self,
+        command: &Command,
+        index: &[u8],
+        answer: Answer,
+        reply: &mut Reply,
+    ) -> Result<(), Setback> {
+        let engine = self.engine;
+        if !answer.wants_cursor() {
+            let elapsed = engine.host().clock_us().saturating_sub(self.begun.get());
+            answer.write(reply, Duration::from_micros(elapsed));
+            return Ok(());
+        }
+        let tag = engine.host().routing().map_or(0, |view| wire::cursor_tag(view.myself().id));
+        let mut cursors = engine.search.cursors.lock();
+        let mut ids =
+            std::iter::repeat_with(|| tag << CURSOR_BITS | engine.random() >> CURSOR_BITS);
+        let id = ids.find(|&id| id != 0 && !cursors.contains(id)).expect("the ids do not end");
+        // Background threads end the cursors that are not read.
+        engine.search.is_used.store(true, std::sync::atomic::Ordering::Relaxed);
+        Ok(cursors.open(answer, id, self.caller(command, index), reply)?)
+    }
+}
+
+/// Fails unless a coordinator has sent a search command with enough arguments.
+fn check_command(command: &Command) -> Result<(), Setback> {
+    let args = command.call.args();
+    let is_search = |name: &str| name.starts_with("ft.");
+    match !args.is_empty() && command.call.entry().is_some_and(|(it, _)| is_search(it.name)) {
+        true => Ok(()),
+        false => Err(Setback::Refused("ERR This node does not know the search command".into())),
+    }
+}
+
+impl Current {
+    /// The real name and the definition of an index in some catalog.
+    pub(super) fn definition<'c>(
+        &self,
+        catalog: &'c Catalog,
+        name: &'c [u8],
+    ) -> Result<(&'c [u8], Arc<Definition>), Error> {
+        let (name, words) = catalog.resolve(name).ok_or_else(|| no_such_index(name))?;
+        match self.instances.get(name).filter(|instance| instance.words == words) {
+            Some(instance) => Ok((name, Arc::clone(instance.index.definition()))),
+            None => Ok((name, Arc::new(Definition::parse(words)?))),
+        }
+    }
+}

@@ -1,0 +1,351 @@
+//! Keeping the indexes current: the feed, expiry, scans, sweeps and the linking of vectors.
+//!
+//! Background threads take these steps, and so does a query that needs them first. A key is read
+//! and indexed under the mutex of its part of the feed, so an older value never replaces a newer.
+
+use super::records::{self, Unreadable, Wanted};
+use crate::indexes::Instance;
+use crate::indexes::backlog::{Keys, Part, Position};
+use crate::keys::evict;
+use crate::table::command::{Command, Flags, Group};
+use crate::{Args, Engine, Mode, Session};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use tessera_slot::{Slot, SlotSet};
+use tessera_store::{FEED_PARTS, Feed};
+
+/// About so many keys are indexed in one step.
+const STEP_KEYS: usize = 16;
+/// A step of a scan visits at most so many slots, and so many buckets of one.
+const STEP_SLOTS: usize = 512;
+const STEP_BUCKETS: usize = 4;
+/// Writers wait while more keys are in the feed. A query has to index them before it runs.
+const MOST_BACKLOG: usize = 2048;
+/// Writers wait when they have added so many more vectors than were linked. Queries scan those.
+const MOST_UNLINKED: usize = 8192;
+/// While the feed has keys, one in so many background steps does other work.
+const OTHER_WORK_EVERY: usize = 8;
+/// A scan pauses when memory exceeds `maxmemory` by this part of it. Without the margin a full
+/// node could not build its indexes again after a restart.
+const MEMORY_MARGIN: u64 = 10;
+
+/// Why an index is not current.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Lag {
+    /// There is more to index.
+    Work,
+    /// Other threads, a script or a transaction must finish first.
+    Others,
+    /// Its scan has paused.
+    Memory,
+}
+
+/// A thread that indexes.
+#[derive(Clone, Copy)]
+pub(super) struct Worker<'e> {
+    pub(super) engine: &'e Engine,
+    pub(super) thread: usize,
+}
+
+/// Takes a short step of the background work. False: there is none now. `thread` is the calling
+/// thread's shard of the global lock. Any number of threads may do this at once.
+pub fn work(engine: &Engine, thread: usize) -> bool {
+    let worker = Worker { engine, thread };
+    let current = engine.current_indexes();
+    let step = engine.search.indexer.steps.fetch_add(1, Relaxed);
+    let mut has_worked = worker.follow_any_part(step);
+    if !has_worked || step.is_multiple_of(OTHER_WORK_EVERY) {
+        let instances = current.instances.values();
+        let first = step / OTHER_WORK_EVERY % current.instances.len().max(1);
+        let mut in_turn = instances.clone().skip(first).chain(instances.take(first));
+        has_worked |= in_turn.any(|instance| worker.maintain(instance));
+        worker.free_retired();
+        engine.search.cursors.lock().expire(engine.host().now().0);
+    }
+    worker.review_backlog(current.instances.values());
+    has_worked
+}
+
+impl Worker<'_> {
+    fn part(&self, part: usize) -> &Part {
+        &self.engine.search.indexer.parts[part]
+    }
+
+    fn feed(&self) -> &Feed {
+        self.engine.keyspace.feed()
+    }
+
+    pub(super) fn position(&self) -> Position {
+        std::array::from_fn(|part| self.feed().last(part))
+    }
+
+    /// Takes one step toward an index that has all changes up to `position` in these slots, and no
+    /// document that has expired by `now`.
+    pub(super) fn catch_up(
+        &self,
+        instance: &Instance,
+        slots: &SlotSet,
+        (position, now): (&Position, u64),
+    ) -> Result<(), Lag> {
+        if !instance.is_complete_for(slots) {
+            let has_worked = self.sweep(instance) || self.scan(instance)?;
+            return Err(if has_worked { Lag::Work } else { Lag::Others });
+        }
+        self.follow_feed(position)?;
+        self.expire(instance, now)?;
+        for (number, last) in position.iter().enumerate() {
+            if !self.part(number).has_postponed.load(SeqCst) {
+                continue;
+            }
+            let mut keys = self.part(number).keys.lock();
+            let is_needed = |key: &[u8], change| change <= *last && instance.covers(key);
+            self.retry_postponed(number, &mut keys, is_needed)?;
+        }
+        Ok(())
+    }
+
+    /// Takes one step toward indexes that have all readable changes up to `position`.
+    pub(super) fn follow_feed(&self, position: &Position) -> Result<(), Lag> {
+        let is_behind = |part: &usize| self.part(*part).applied.load(SeqCst) < position[*part];
+        let behind = (0..FEED_PARTS).filter(is_behind);
+        let free = behind.clone().find_map(|part| Some((part, self.part(part).keys.try_lock()?)));
+        let wait = |part| (part, self.part(part).keys.lock());
+        let Some((part, mut keys)) = free.or_else(|| behind.clone().next().map(wait)) else {
+            return Ok(());
+        };
+        self.follow(part, &mut keys);
+        Err(Lag::Work)
+    }
+
+    fn follow_any_part(&self, step: usize) -> bool {
+        (step..step + FEED_PARTS).map(|it| it % FEED_PARTS).any(|number| {
+            let part = self.part(number);
+            let is_behind = part.applied.load(SeqCst) < self.feed().last(number);
+            let has_work = is_behind || part.has_postponed.load(SeqCst);
+            let Some(mut keys) = has_work.then(|| part.keys.try_lock()).flatten() else {
+                return false;
+            };
+            let _ = self.retry_postponed(number, &mut keys, |_, _| true);
+            self.follow(number, &mut keys);
+            is_behind
+        })
+    }
+
+    /// Indexes some keys of a part of the feed.
+    fn follow(&self, number: usize, keys: &mut Keys) {
+        if keys.taken.is_empty() {
+            let changes = self.feed().take(number);
+            keys.taken = changes.keys;
+            keys.last = changes.last;
+        }
+        for _ in 0..STEP_KEYS {
+            let Some((key, change)) = keys.taken.pop_first() else { break };
+            if self.refresh_all(&key).is_err() {
+                self.postpone(number, keys, &key, change);
+            }
+        }
+        self.part(number).taken.store(keys.taken.len(), Relaxed);
+        if keys.taken.is_empty() {
+            self.part(number).applied.store(keys.last, SeqCst);
+        }
+    }
+
+    fn postpone(&self, number: usize, keys: &mut Keys, key: &[u8], change: u64) {
+        let first = keys.postponed.entry(key.into()).or_insert(change);
+        *first = change.min(*first);
+        self.part(number).has_postponed.store(true, SeqCst);
+    }
+
+    /// Indexes the postponed keys that are needed, up to the first that is still unreadable.
+    fn retry_postponed(
+        &self,
+        number: usize,
+        keys: &mut Keys,
+        is_needed: impl Fn(&[u8], u64) -> bool,
+    ) -> Result<(), Lag> {
+        let mut result = Ok(());
+        keys.postponed.retain(|key, change| {
+            if result.is_err() || !is_needed(key, *change) {
+                return true;
+            }
+            result = self.refresh_all(key).map_err(|Unreadable| Lag::Others);
+            result.is_err()
+        });
+        self.part(number).has_postponed.store(!keys.postponed.is_empty(), SeqCst);
+        result
+    }
+
+    /// The indexes are looked up after the key was taken. A newer one finds it by its scan.
+    fn refresh_all(&self, key: &[u8]) -> Result<(), Unreadable> {
+        let current = self.engine.search.current.load();
+        let mut covering = current.instances.values().filter(|instance| instance.covers(key));
+        covering.try_for_each(|instance| self.refresh(instance, key))
+    }
+
+    /// Indexes the present value of a key. Its part of the feed is locked.
+    fn refresh(&self, instance: &Instance, key: &[u8]) -> Result<(), Unreadable> {
+        let key_type = instance.index.definition().key_type;
+        let wanted = Wanted { key_type, fields: Some(&instance.fields) };
+        let record = records::read(self.engine, self.thread, key, wanted)?;
+        instance.update(key, self.engine.keyspace.locate(key).slot(), record);
+        Ok(())
+    }
+
+    /// Indexes a key that does not come from the feed. False: it is postponed.
+    fn refresh_or_postpone(&self, instance: &Instance, key: &[u8]) -> bool {
+        let number = Feed::part_of(self.engine.keyspace.locate(key).slot());
+        let mut keys = self.part(number).keys.lock();
+        let is_read = self.refresh(instance, key).is_ok();
+        if !is_read {
+            self.postpone(number, &mut keys, key, 0);
+        }
+        is_read
+    }
+
+    /// Reads some documents again that have expired by `now`, in whole or in part.
+    fn expire(&self, instance: &Instance, now: u64) -> Result<(), Lag> {
+        let due = instance.index.due(now, STEP_KEYS);
+        match due.iter().filter(|key| self.refresh_or_postpone(instance, key)).count() {
+            _ if due.is_empty() => Ok(()),
+            0 => Err(Lag::Others),
+            _ => Err(Lag::Work),
+        }
+    }
+
+    /// Takes a step of an index's scan. False: there is none for this thread.
+    fn scan(&self, instance: &Instance) -> Result<bool, Lag> {
+        let (mut indexed, mut has_worked) = (0, false);
+        for _ in 0..STEP_SLOTS {
+            let Some((slot, cursor)) = instance.begin_scan_step() else { break };
+            match self.scan_slot(instance, slot, cursor) {
+                Ok((count, next)) => {
+                    instance.end_scan_step(slot, (next != 0).then_some(next));
+                    indexed += count + usize::from(next != 0);
+                    has_worked = true;
+                }
+                Err(lag) => {
+                    instance.end_scan_step(slot, Some(cursor));
+                    return Err(lag);
+                }
+            }
+            if indexed >= STEP_KEYS {
+                break;
+            }
+        }
+        Ok(has_worked)
+    }
+
+    /// Indexes some buckets of a slot. Returns the number of documents, and the next cursor.
+    fn scan_slot(&self, instance: &Instance, slot: Slot, cursor: u64) -> Result<(usize, u64), Lag> {
+        let mut keys = Vec::new();
+        let mut global = self.engine.keyspace.enter(self.thread);
+        let mut guard = global.lock_or_yield(slot).ok_or(Lag::Others)?;
+        guard.join_feed();
+        let next = guard.documents_from(cursor, STEP_BUCKETS, |key| {
+            keys.extend(instance.covers(key).then(|| key.to_vec()));
+        });
+        drop(guard);
+        drop(global);
+        if !keys.is_empty() && self.lacks_memory() {
+            return Err(Lag::Memory);
+        }
+        keys.iter().for_each(|key| _ = self.refresh_or_postpone(instance, key));
+        Ok((keys.len(), next))
+    }
+
+    fn lacks_memory(&self) -> bool {
+        let config = self.engine.config();
+        let limit = config.memory.maxmemory.0;
+        limit > 0
+            && !self.engine.mode().intersects(Mode::REPLICA)
+            && evict::excess(self.engine, &config) > limit / MEMORY_MARGIN
+    }
+
+    /// Takes a step of an index's sweep. False: there is none for this thread.
+    fn sweep(&self, instance: &Instance) -> bool {
+        let Some(mut under_way) = instance.sweep.try_lock() else { return false };
+        if under_way.is_none() {
+            *under_way = instance.next_sweep();
+            if under_way.is_some() {
+                // A key that was read before its slot was emptied must be in the index by now.
+                (0..FEED_PARTS).for_each(|part| drop(self.part(part).keys.lock()));
+            }
+        }
+        let Some(sweep) = under_way.as_mut() else { return false };
+        let (keys, next) = instance.index.keys(sweep.cursor, &sweep.slots);
+        keys.iter().for_each(|key| _ = self.refresh_or_postpone(instance, key));
+        match next {
+            Some(next) => sweep.cursor = next,
+            None => {
+                *under_way = None;
+                instance.end_sweep();
+            }
+        }
+        true
+    }
+
+    fn maintain(&self, instance: &Instance) -> bool {
+        self.expire(instance, self.engine.host().now().0) == Err(Lag::Work)
+            || self.sweep(instance)
+            || self.scan(instance) == Ok(true)
+            || instance.index.work()
+    }
+
+    /// Frees the indexes that nobody uses any more. That takes long, so no other thread does it.
+    fn free_retired(&self) {
+        let mut retired = self.engine.search.retired.lock();
+        let unused: Vec<_> = retired.extract_if(.., |it| Arc::strong_count(it) == 1).collect();
+        drop(retired);
+        drop(unused);
+    }
+
+    /// Makes the writers of indexed keys wait while the indexes are behind.
+    fn review_backlog<'i>(&self, instances: impl Iterator<Item = &'i Arc<Instance>>) {
+        let (engine, indexer) = (self.engine, &self.engine.search.indexer);
+        let (mut unlinked, mut is_scanning) = (0, false);
+        for instance in instances {
+            let vectors = instance.index.unlinked();
+            unlinked += vectors;
+            is_scanning |= vectors > 0 && instance.progress().is_some();
+        }
+        // A scan, a primary and an import add vectors without waiting for their links.
+        if is_scanning || engine.mode().intersects(Mode::REPLICA) || engine.keyspace.hides_slots() {
+            indexer.inherited_vectors.store(unlinked, Relaxed);
+        }
+        let inherited = indexer.inherited_vectors.fetch_min(unlinked, Relaxed);
+        let taken: usize = indexer.parts.iter().map(|part| part.taken.load(Relaxed)).sum();
+        let is_behind =
+            self.feed().backlog() + taken > MOST_BACKLOG || unlinked > inherited + MOST_UNLINKED;
+        if is_behind != engine.mode().intersects(Mode::INDEXES_BEHIND) {
+            engine.set_mode(Mode::INDEXES_BEHIND, is_behind);
+        }
+    }
+}
+
+impl Engine {
+    /// Whether a command waits in [`Mode::INDEXES_BEHIND`]: it may add to an indexed key.
+    #[cold]
+    pub(crate) fn waits_for_indexes(
+        &self,
+        session: &Session,
+        command: &Command,
+        args: Args<'_>,
+    ) -> bool {
+        let is_admitted =
+            session.is_proxied() || session.remote.as_ref().is_some_and(|it| it.has_intent);
+        let may_add = command.flags.contains(Flags::DENYOOM)
+            || command.role.is_script() && !command.flags.contains(Flags::READONLY);
+        let is_indexed = |at: usize| {
+            let key = args.at(at);
+            self.keyspace.feed().is_wanted(self.keyspace.locate(key).slot(), key)
+        };
+        may_add
+            && !is_admitted
+            && session.db == 0
+            && matches!(
+                command.group,
+                Group::Hash | Group::Module(_) | Group::Generic | Group::Scripting
+            )
+            && command.keys.positions(args).unwrap_or_default().into_iter().any(is_indexed)
+    }
+}

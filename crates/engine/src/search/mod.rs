@@ -1,0 +1,118 @@
+//! Search: this node's part in queries, and the work that keeps its indexes current.
+//!
+//! The catalog says which indexes exist. It is replicated and saved with the data. The indexes
+//! themselves follow the keyspace through the store's feed, on threads of their own, and a query
+//! first lets them catch up. So a writer never waits for an index's lock.
+//!
+//! | file | what |
+//! | --- | --- |
+//! | `catalog.rs` | changes of the catalog, from clients, the log and snapshots |
+//! | `records.rs` | reading a key |
+//! | `indexer.rs` | keeping the indexes current |
+//! | `attempt.rs` | a command or a coordinator's request, on a search thread |
+//! | `part.rs` | a query for some slots |
+//! | `deletion.rs` | FT.DROPINDEX with DD |
+//!
+//! Deliberately not here: the state (`indexes/`), matching and ranking (`tessera-index`), requests
+//! and replies (`tessera-search`), the coordinator (`tessera-proxy`), and threads.
+
+mod attempt;
+mod catalog;
+mod deletion;
+mod indexer;
+mod part;
+mod records;
+
+pub use crate::indexes::job::{Driver, Purpose};
+pub use crate::indexes::wire;
+pub use indexer::work;
+pub use tessera_search::{Catalog, Statistics};
+
+use crate::indexes::{Current, Instance};
+use crate::peer::wire::Call;
+use crate::{Engine, Mode};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tessera_search::Request;
+use tessera_slot::SlotSet;
+
+/// The error of a query whose time is up.
+pub fn timeout_error() -> String {
+    tessera_search::Error::Timeout.to_string()
+}
+
+impl Engine {
+    /// The time limit of a query in milliseconds, as far as this node knows its index. `None`: it
+    /// has none.
+    pub fn search_timeout(&self, call: &Call) -> Option<u64> {
+        let (args, catalog) = (call.args(), self.search.catalog());
+        let settings = catalog.settings();
+        let known = self.search.current.load().definition(&catalog, args.at(1)).ok();
+        let parse = |(_, definition)| Request::parse(&args.to_vec(), &definition, &settings).ok();
+        let timeout = known.and_then(parse).map_or(settings.timeout(), |it| it.timeout());
+        timeout.map(|timeout| timeout.as_millis().try_into().unwrap_or(u64::MAX))
+    }
+
+    /// Makes the indexes agree with the catalog and with the flushes so far. Only search threads
+    /// call it, with nothing locked. There are none while the data is being loaded.
+    fn current_indexes(&self) -> Arc<Current> {
+        let search = &self.search;
+        let mut retired = search.retired.lock();
+        let before = search.current.load_full();
+        let is_loading = self.mode().intersects(Mode::LOADING);
+        let catalog = search.definitions.lock().catalog.clone();
+        let emptied = self.keyspace.feed().take_emptied();
+        let is_replaced = is_loading || emptied == SlotSet::FULL;
+        if !is_replaced && !emptied.is_empty() {
+            before.instances.values().for_each(|instance| instance.note_emptied(&emptied));
+        }
+        let is_same = match is_loading {
+            true => before.catalog.is_empty(),
+            false => !is_replaced && Arc::ptr_eq(&catalog, &before.catalog),
+        };
+        if is_same {
+            return before;
+        }
+        let current = match is_loading {
+            true => Current::default(),
+            false => self.indexes_of(catalog, (!is_replaced).then_some(&before)),
+        };
+        let prefixes = current.instances.values().flat_map(|it| &it.index.definition().prefixes);
+        self.keyspace.feed().set_prefixes(prefixes.cloned().collect());
+        for (name, instance) in &before.instances {
+            let successor = current.instances.get(name);
+            if !successor.is_some_and(|successor| Arc::ptr_eq(successor, instance)) {
+                instance.retire();
+                retired.push(Arc::clone(instance));
+            }
+            if successor.is_none() {
+                search.cursors.lock().drop_index(name);
+            }
+        }
+        let current = Arc::new(current);
+        search.current.store(Arc::clone(&current));
+        search.definitions.lock().note_indexed(&current.catalog);
+        current
+    }
+
+    /// The indexes of a catalog. Those of `before` stay if their definitions do.
+    fn indexes_of(&self, catalog: Arc<Catalog>, before: Option<&Current>) -> Current {
+        let mut instances = BTreeMap::new();
+        for (name, words) in catalog.indexes() {
+            let kept = before.and_then(|before| before.instances.get(name));
+            if let Some(kept) = kept.filter(|kept| kept.words == words) {
+                instances.insert(name.to_vec(), Arc::clone(kept));
+                continue;
+            }
+            let graphs = self.search.definitions.lock().loaded_graphs(name);
+            match Instance::new(name, words, graphs, self.random()) {
+                Ok(instance) => drop(instances.insert(name.to_vec(), Arc::new(instance))),
+                Err(error) => {
+                    let name = name.escape_ascii();
+                    self.host().warn(&format!("The index '{name}' cannot be built: {error}"));
+                }
+            }
+        }
+        Current { settings: catalog.settings(), catalog, instances }
+    }
+}

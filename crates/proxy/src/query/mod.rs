@@ -1,0 +1,123 @@
+//! Search commands, on any port of a cluster.
+//!
+//! Queries take long, so they do not share the links of other commands. A thread has a few plain
+//! links to each node for them, and sends `PEER SEARCH` over the one that is least busy. Even the
+//! merging of the shards' parts is such a request, to this node: it must not delay the I/O thread.
+//!
+//! | file | what |
+//! | --- | --- |
+//! | `exchange.rs` | requests and their responses |
+//! | `parts.rs` | a part for every slot, exactly once |
+//! | `catalog.rs` | the same definitions on all shards |
+
+pub(crate) mod catalog;
+mod exchange;
+mod parts;
+
+use crate::cancellation::Wait;
+use crate::search::Search;
+use crate::task::{Failure, Task};
+use exchange::{Miss, ask};
+use tessera_engine::search::wire::{self, Command, Request, Response};
+use tessera_engine::search::{Catalog, Purpose};
+use tessera_engine::wire::{ByteBuf, Call};
+use tessera_slot::{Millis, NodeId};
+
+/// A shard reports a timeout itself, with its reason. Its response may be so many milliseconds late.
+const GRACE: u64 = 500;
+
+/// A search command under way.
+struct Query<'t> {
+    task: &'t Task,
+    command: Command,
+    begun: Millis,
+    /// The end of its own time limit. Without one it waits for a shard as any command does.
+    deadline: Option<Millis>,
+    search: Search,
+}
+
+/// Runs a search command, and returns its reply.
+pub(crate) async fn run(task: &Task, call: &Call) -> Result<Vec<u8>, Failure> {
+    let purpose = Purpose::of(call.args()).ok_or_else(|| Failure::refused("ERR syntax error"))?;
+    let (user, is_resp3) = (task.caller.user.clone(), task.caller.is_resp3);
+    let timeout = (purpose == Purpose::Query).then(|| task.shared.engine.search_timeout(call));
+    let mut query = Query {
+        task,
+        command: Command { call: call.clone(), user, is_resp3 },
+        begun: task.now(),
+        deadline: timeout.flatten().map(|timeout| Millis(task.now().0.saturating_add(timeout))),
+        search: Search::default(),
+    };
+    match purpose {
+        Purpose::Change => query.change_catalog().await,
+        Purpose::Delete => {
+            query.gather(None).await?;
+            query.search.note_progress();
+            query.change_catalog().await
+        }
+        Purpose::Describe => {
+            let catalog = query.current_catalog(false).await?;
+            query.finish(query.own_node()?, catalog, Vec::new()).await
+        }
+        Purpose::Query => {
+            let (catalog, parts) = query.rows().await?;
+            query.finish(query.own_node()?, catalog, parts).await
+        }
+        Purpose::Cursor => {
+            let view = task.view().ok();
+            let mut nodes = view.iter().flat_map(|view| &view.nodes).map(|node| node.id);
+            let own = query.own_node()?;
+            let node = match wire::may_have_cursor(own, call) {
+                true => own,
+                false => nodes.find(|&node| wire::may_have_cursor(node, call)).unwrap_or(own),
+            };
+            let catalog = task.shared.engine.search.catalog().excerpt(call.args().at(2));
+            query.finish(node, catalog, Vec::new()).await
+        }
+    }
+}
+
+impl Query<'_> {
+    fn own_node(&self) -> Result<NodeId, Failure> {
+        let view =
+            self.task.view().map_err(|_| Failure::refused("CLUSTERDOWN The cluster is down"));
+        Ok(view?.myself().id)
+    }
+
+    fn elapsed(&self) -> u64 {
+        self.task.now().since(self.begun)
+    }
+
+    /// When a response is given up.
+    fn last_moment(&self) -> Option<Millis> {
+        self.deadline.map(|deadline| Millis(deadline.0.saturating_add(GRACE)))
+    }
+
+    /// Waits before the next try, or fails with `why` if the time is up.
+    async fn pause(&mut self, why: String) -> Result<(), Failure> {
+        if self.deadline.is_some_and(|deadline| self.task.now() >= deadline) {
+            return Err(Failure::Refused(why));
+        }
+        self.search.pause(self.task, Wait::Shard, why).await
+    }
+
+    /// Has a node make the reply.
+    async fn finish(
+        &mut self,
+        node: NodeId,
+        catalog: Catalog,
+        parts: Vec<ByteBuf>,
+    ) -> Result<Vec<u8>, Failure> {
+        let (command, elapsed) = (self.command.clone(), self.elapsed());
+        let request = Request::Finish { command, catalog, parts, elapsed };
+        loop {
+            match ask(self.task, node, &request, self.last_moment()).await {
+                Ok(Response::Reply(reply)) => return Ok(reply.into_vec()),
+                Ok(_) => return Err(exchange::nonsense(node)),
+                Err(Miss::NotDone(why)) => self.pause(why).await?,
+                // A cursor may have moved on.
+                Err(Miss::Unknown(why) | Miss::Refused(why)) => return Err(Failure::Refused(why)),
+            }
+        }
+    }
+}
