@@ -168,6 +168,10 @@ impl<'a> Lexer<'a> {
                 return Some((Token::Comparison(&text[..2]), 2));
             }
             [b'<' | b'>', ..] if may_compare => return Some((Token::Comparison(&text[..1]), 1)),
+            // An apostrophe within a word opens no quote.
+            [b'\'', ..] if self.text[..self.at].last().is_some_and(|&it| is_word_byte(it)) => {
+                return None;
+            }
             [b'@', rest @ ..] => {
                 let len = word_len(rest);
                 return (len > 0).then(|| (Token::Field(&rest[..len]), len + 1));
@@ -187,8 +191,7 @@ impl<'a> Lexer<'a> {
             let token = if is_open_left || is_open_right { affix } else { Token::Operand(operand) };
             return Some((token, skipped + len + usize::from(is_open_right)));
         }
-        let is_symbol =
-            b"|(){}[]:;-~*%\"".contains(&text[0]) || (text[0] == b'\'' && !self.is_dialect_1);
+        let is_symbol = b"|(){}[]:;-~*%\"".contains(&text[0]);
         is_symbol.then(|| (Token::Symbol(text[0]), 1))
     }
 
