@@ -31,22 +31,32 @@ impl Loader<'_> {
     pub(crate) fn row(&self, hit: &Hit, record: Option<&Record>) -> Result<Row, Error> {
         let mut values = Vec::with_capacity(self.sources.len());
         let mut memory = 0;
-        for (column, source) in self.sources.iter().enumerate() {
-            let value = match (source, record) {
-                (Source::Document(name), Some(record)) if Some(column) != self.sort_column => {
-                    self.marked(name, field(record, name, self.meter)?)?
-                }
-                (Source::Document(name), Some(record)) => field(record, name, self.meter)?,
-                (Source::Matches(path), Some(record)) => all_matches(record, path, self.meter)?,
-                (Source::Everything { except }, Some(record)) => self.everything(record, except)?,
-                _ => self.indexed(source, hit),
-            };
+        for column in 0..self.sources.len() {
+            let value = self.value(column, hit, record)?;
             // Many columns can each hold a copy of a large document.
             memory += value.memory();
             self.meter.check(memory)?;
             values.push(value);
         }
         Ok(Row { key: hit.key().to_vec(), values })
+    }
+
+    /// The value of one column.
+    pub(crate) fn value(
+        &self,
+        column: usize,
+        hit: &Hit,
+        record: Option<&Record>,
+    ) -> Result<Value, Error> {
+        match (&self.sources[column], record) {
+            (Source::Document(name), Some(record)) if Some(column) != self.sort_column => {
+                self.marked(name, field(record, name, self.meter)?)
+            }
+            (Source::Document(name), Some(record)) => field(record, name, self.meter),
+            (Source::Matches(path), Some(record)) => all_matches(record, path, self.meter),
+            (Source::Everything { except }, Some(record)) => self.everything(record, except),
+            (source, _) => Ok(self.indexed(source, hit)),
+        }
     }
 
     /// The value of a source that needs no document.

@@ -6,7 +6,6 @@
 
 use crate::load::Loader;
 use crate::pipeline::{self, Collector, Source};
-use crate::value::Row;
 use crate::{Error, Filter, Part};
 use tessera_index::{Hit, Index, Order, Record, Scope, SortValue, Statistics, Top};
 use tessera_slot::{Slot, SlotSet};
@@ -86,9 +85,10 @@ impl Best<'_> {
 
 /// The outcome of loading a hit's document.
 enum Loaded {
-    Same(Row),
+    /// The record is there if the rows need it.
+    Same(Option<Record>),
     /// It still matches, with this hit.
-    Changed(Row, Hit),
+    Changed(Record, Hit),
     Gone,
 }
 
@@ -130,9 +130,7 @@ impl<'a> Scan<'a> {
     }
 
     fn load(&self, hit: &Hit) -> Result<Loaded, Error> {
-        let Some(reading) = &self.reading else {
-            return Ok(Loaded::Same(self.loader.row(hit, None)?));
-        };
+        let Some(reading) = &self.reading else { return Ok(Loaded::Same(None)) };
         let index = self.shard.index();
         // A key's lock and the copy of its value cost about ten steps.
         self.loader.meter.work(10)?;
@@ -143,11 +141,11 @@ impl<'a> Scan<'a> {
             return Ok(Loaded::Gone);
         }
         if index.fingerprint(&record) == hit.fingerprint() {
-            return Ok(Loaded::Same(self.loader.row(hit, Some(&record))?));
+            return Ok(Loaded::Same(Some(record)));
         }
         let Loader { query, meter, .. } = self.loader;
         Ok(match index.recheck(query, self.statistics, hit.key(), &record, meter.stop)? {
-            Some(hit) => Loaded::Changed(self.loader.row(&hit, Some(&record))?, hit),
+            Some(hit) => Loaded::Changed(record, hit),
             None => Loaded::Gone,
         })
     }
@@ -173,12 +171,18 @@ impl<'a> Scan<'a> {
 
     /// Passes all matching documents to a collector.
     pub(crate) fn all(&self, mut collector: Collector<'_>) -> Result<Part, Error> {
-        self.each(&self.shard.scope(), &mut |hit| match self.load(&hit)? {
-            Loaded::Same(row) | Loaded::Changed(row, _) => {
-                self.report(hit.key(), hit.slot);
-                collector.add(row)
+        self.each(&self.shard.scope(), &mut |hit| {
+            let (record, hit) = match self.load(&hit)? {
+                Loaded::Same(record) => (record, hit),
+                Loaded::Changed(record, now) => (Some(record), now),
+                Loaded::Gone => return Ok(()),
+            };
+            self.report(hit.key(), hit.slot);
+            // A whole row can be far larger than the value that it is sorted by.
+            if collector.skips(&|column| self.loader.value(column, &hit, record.as_ref()))? {
+                return Ok(());
             }
-            Loaded::Gone => Ok(()),
+            collector.add(self.loader.row(&hit, record.as_ref())?)
         })?;
         collector.finish()
     }
@@ -200,15 +204,15 @@ impl<'a> Scan<'a> {
             let mut gaps = 0;
             for hit in &round.hits[part.skipped..] {
                 let row = match self.load(hit)? {
-                    Loaded::Same(row) => row,
+                    Loaded::Same(record) => self.loader.row(hit, record.as_ref())?,
                     // The change may move a skipped document into the page.
                     _ if best.skip > 0 => {
                         part.rows.iter().for_each(|row| meter.release(row.memory()));
                         return self.best(Best { skip: 0, ..best });
                     }
-                    Loaded::Changed(row, now) => {
+                    Loaded::Changed(record, now) => {
                         gaps += usize::from(self.has_fallen(best, hit, &now));
-                        row
+                        self.loader.row(&now, Some(&record))?
                     }
                     Loaded::Gone => {
                         gaps += 1;

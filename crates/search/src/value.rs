@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
+use std::fmt::Write;
 use tessera_collections::{parse_double, significant_digits};
 use tessera_resp::Reply;
 
@@ -138,7 +139,37 @@ fn number_text(number: f64) -> String {
     if integer as f64 == number && integer != i64::MAX {
         return integer.to_string();
     }
+    if (1e-4..1e11).contains(&number.abs()) {
+        return fraction_text(number);
+    }
     significant_digits(number, 12)
+}
+
+/// The 12 digits of a number that needs no exponent. Nearly every distance in a reply is one, and
+/// integer arithmetic rounds it exactly with far less work than a general formatter.
+fn fraction_text(number: f64) -> String {
+    let bits = number.abs().to_bits();
+    // The magnitude is `scaled / 2^shift / 10^decimals`, where `scaled` stays below 2^107.
+    let shift = 1075 - (bits >> 52);
+    let mut scaled = u128::from(bits & ((1 << 52) - 1) | 1 << 52);
+    let mut decimals = 0;
+    while scaled >> shift < 100_000_000_000 {
+        scaled *= 10;
+        decimals += 1;
+    }
+    // A tie rounds to the even digit, as in C.
+    let mut digits = ((scaled + (1 << (shift - 1)) - 1 + (scaled >> shift & 1)) >> shift) as u64;
+    while decimals > 0 && digits.is_multiple_of(10) {
+        digits /= 10;
+        decimals -= 1;
+    }
+    let sign = if number < 0.0 { "-" } else { "" };
+    let mut text = String::with_capacity(20);
+    write!(text, "{sign}{digits:0width$}", width = decimals + 1).expect("a string grows");
+    if decimals > 0 {
+        text.insert(text.len() - decimals, '.');
+    }
+    text
 }
 
 /// A document or a group on its way through a pipeline.
@@ -165,5 +196,27 @@ impl Row {
     /// Its bytes in memory.
     pub(crate) fn memory(&self) -> usize {
         size_of::<Row>() + self.key.len() + memory_of(&self.values)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(5000))]
+
+        /// Numbers with few bits often end in a tie, and those near a power of ten carry.
+        #[test]
+        fn fractions_have_the_digits_of_printf(
+            number in prop_oneof![
+                (-1.0..1.0f64, -5..12).prop_map(|(it, power)| it * 10f64.powi(power)),
+                (1..1 << 20, 0..24).prop_map(|(it, power)| f64::from(it) / 2f64.powi(power)),
+                (-1e-11..1e-11f64, -4..12).prop_map(|(it, power)| (1.0 + it) * 10f64.powi(power)),
+            ],
+        ) {
+            prop_assert_eq!(number_text(number), significant_digits(number, 12));
+        }
     }
 }

@@ -24,7 +24,9 @@ use group::{Group, Groups};
 use std::cmp::Ordering;
 
 /// The rows that a shard collects at least before it drops those beyond a LIMIT.
-const TRIM_MIN: usize = 64;
+const TRIM_MIN: usize = 16;
+/// The rows that are sorted between two looks at the clock, at first.
+const FIRST_RUN: usize = 1024;
 
 /// The steps of a request.
 #[derive(Debug)]
@@ -65,15 +67,32 @@ pub(crate) fn order(left: &Value, right: &Value, descending: bool) -> Ordering {
 }
 
 /// Sorts rows. Equal rows are ordered by their keys if `by_key` is set, and else keep their order.
-pub(crate) fn sort(rows: &mut [Row], keys: &[SortKey], by_key: bool) {
-    rows.sort_by(|left, right| {
+pub(crate) fn sort(
+    rows: &mut [Row],
+    keys: &[SortKey],
+    by_key: bool,
+    meter: &Meter<'_>,
+) -> Result<(), Error> {
+    let compare = |left: &Row, right: &Row| {
         let of = |key: &SortKey| order(left.get(key.column), right.get(key.column), key.descending);
         match keys.iter().map(of).find(|order| order.is_ne()) {
             Some(order) => order,
             None if by_key => left.key.cmp(&right.key),
             None => Ordering::Equal,
         }
-    });
+    };
+    // One sort cannot be interrupted. These are short, since each merges a few sorted runs.
+    let mut run = FIRST_RUN;
+    loop {
+        for chunk in rows.chunks_mut(run) {
+            chunk.sort_by(compare);
+            meter.work(chunk.len())?;
+        }
+        if run >= rows.len() {
+            return Ok(());
+        }
+        run *= 4;
+    }
 }
 
 impl Arrange {
@@ -133,8 +152,7 @@ impl Step {
                 *part = Part::of(groups.results()?);
             }
             Step::Arrange(arrange) => {
-                sort(&mut part.rows, &arrange.keys, false);
-                meter.work(part.rows.len())?;
+                sort(&mut part.rows, &arrange.keys, false, meter)?;
                 arrange.cut(part);
             }
         }
@@ -184,10 +202,10 @@ impl Pipeline {
                 part = Part::of(groups.results()?);
             }
             Some(Step::Arrange(arrange)) => {
-                sort(&mut part.rows, &arrange.keys, true);
+                sort(&mut part.rows, &arrange.keys, true, meter)?;
                 arrange.cut(&mut part);
             }
-            _ => sort(&mut part.rows, &[], true),
+            _ => sort(&mut part.rows, &[], true, meter)?,
         }
         rest.iter().try_for_each(|step| step.run(&mut part, meter))?;
         Ok(part)
@@ -207,13 +225,36 @@ pub(crate) struct Collector<'a> {
     groups: Option<Groups<'a>>,
     /// The order and the number of the rows that are wanted.
     best: Option<(&'a [SortKey], usize)>,
+    /// The position of the last wanted row, once worse rows have been dropped.
+    worst: Option<usize>,
     part: Part,
 }
 
 impl<'a> Collector<'a> {
     /// A collector that keeps all rows as they are.
     pub(crate) fn plain(meter: &'a Meter<'a>) -> Collector<'a> {
-        Collector { meter, steps: &[], groups: None, best: None, part: Part::default() }
+        Collector {
+            meter,
+            steps: &[],
+            groups: None,
+            best: None,
+            worst: None,
+            part: Part::default(),
+        }
+    }
+
+    /// Counts a document without its row, if the value that it is sorted by rules it out.
+    pub(crate) fn skips(
+        &mut self,
+        value: &dyn Fn(usize) -> Result<Value, Error>,
+    ) -> Result<bool, Error> {
+        let ([], Some(([key, ..], _)), Some(worst)) = (self.steps, self.best, self.worst) else {
+            return Ok(false);
+        };
+        let bound = self.part.rows[worst].get(key.column);
+        let is_beyond = order(&value(key.column)?, bound, key.descending).is_gt();
+        self.part.total += u64::from(is_beyond);
+        Ok(is_beyond)
     }
 
     pub(crate) fn add(&mut self, mut row: Row) -> Result<(), Error> {
@@ -228,24 +269,27 @@ impl<'a> Collector<'a> {
         }
         self.meter.hold(row.memory())?;
         self.part.rows.push(row);
-        if self
-            .best
-            .is_some_and(|(_, end)| self.part.rows.len() >= TRIM_MIN.max(end.saturating_mul(2)))
-        {
-            self.trim();
+        match self.best {
+            Some((_, end)) if self.part.rows.len() >= end.saturating_mul(2).max(TRIM_MIN) => {
+                self.trim()
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn trim(&mut self) -> Result<(), Error> {
+        let Some((keys, end)) = self.best else { return Ok(()) };
+        let rows = &mut self.part.rows;
+        sort(rows, keys, true, self.meter)?;
+        if rows.len() > end {
+            rows.drain(end..).for_each(|row| self.meter.release(row.memory()));
+            self.worst = end.checked_sub(1);
         }
         Ok(())
     }
 
-    fn trim(&mut self) {
-        let Some((keys, end)) = self.best else { return };
-        let rows = &mut self.part.rows;
-        sort(rows, keys, true);
-        rows.drain(end.min(rows.len())..).for_each(|row| self.meter.release(row.memory()));
-    }
-
     pub(crate) fn finish(mut self) -> Result<Part, Error> {
-        self.trim();
+        self.trim()?;
         match self.groups {
             Some(groups) => Ok(Part::of(groups.export()?)),
             None => Ok(self.part),

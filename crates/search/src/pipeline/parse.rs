@@ -212,7 +212,10 @@ impl<'a> Builder<'a> {
     /// Moves an earlier LIMIT to the end, if a property of the SORTBY is computed after it.
     fn move_page_behind(&mut self, keys: &[(&[u8], bool)]) {
         let Some(position) = self.page_position() else { return };
-        let sets_key = |clause: &Clause<'_>| matches!(clause, Clause::Apply { name, .. } if keys.iter().any(|key| key.0 == *name));
+        let sets_key = |clause: &Clause<'_>| match clause {
+            Clause::Apply { name, .. } => keys.iter().any(|key| key.0 == *name),
+            _ => false,
+        };
         if self.clauses[position..].iter().any(sets_key) {
             self.clauses[position..].rotate_left(1);
         }

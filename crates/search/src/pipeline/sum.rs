@@ -88,7 +88,7 @@ mod tests {
         fn a_sum_is_the_exact_one_rounded_once(
             terms in prop::collection::vec((any::<i32>(), 0..80u32), 0..40),
         ) {
-            let terms: Vec<i128> = terms.iter().map(|&(it, shift)| i128::from(it) << shift).collect();
+            let terms: Vec<_> = terms.iter().map(|&(it, shift)| i128::from(it) << shift).collect();
             let floats: Vec<f64> = terms.iter().map(|&term| term as f64).collect();
             prop_assert_eq!(sum(&floats), terms.iter().sum::<i128>() as f64);
         }

@@ -328,8 +328,8 @@ impl Hybrid {
         let fused = column_of(pipeline, &Source::Fused);
         let (mut rows, mut nearest): (Vec<Row>, Vec<Row>) =
             part.rows.into_iter().partition(|row| row.get(distance).is_missing());
-        keep_best(&mut rows, score, true, self.window);
-        keep_best(&mut nearest, distance, false, self.count);
+        keep_best(&mut rows, score, true, self.window, meter)?;
+        keep_best(&mut nearest, distance, false, self.count, meter)?;
         plan.selection.normalize(pipeline, &mut rows);
         for (rank, row) in rows.iter_mut().enumerate() {
             let score = row.get(score).number().unwrap_or(0.0);
@@ -343,7 +343,7 @@ impl Hybrid {
 
         // The sort is stable, so a document's text row precedes its vector row.
         rows.append(&mut nearest);
-        pipeline::sort(&mut rows, &[], true);
+        pipeline::sort(&mut rows, &[], true, meter)?;
         rows.dedup_by(|vector, text| {
             if vector.key != text.key {
                 return false;
@@ -357,7 +357,7 @@ impl Hybrid {
             meter.work(rows.len())?;
             rows.iter_mut().for_each(|row| row.set(column, row.get(fused).clone()));
         }
-        keep_best(&mut rows, fused, true, usize::MAX);
+        keep_best(&mut rows, fused, true, usize::MAX, meter)?;
         Ok(Part::of(rows))
     }
 }

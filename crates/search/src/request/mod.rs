@@ -142,7 +142,7 @@ impl Request {
                 return Ok(Answer(Content::Info(Box::new(info))));
             }
             Task::Tags { .. } => {
-                pipeline::sort(&mut part.rows, &[], true);
+                pipeline::sort(&mut part.rows, &[], true, &meter)?;
                 part.rows.dedup();
                 return Ok(Answer(Content::Tags(part.rows)));
             }

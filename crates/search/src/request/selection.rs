@@ -98,10 +98,16 @@ impl Selection {
         meter: &Meter<'_>,
     ) -> Result<Part, Error> {
         if let Some((k, position)) = self.query.nearest() {
-            keep_best(&mut part.rows, column_of(pipeline, &Source::Distance(position)), false, k);
+            keep_best(
+                &mut part.rows,
+                column_of(pipeline, &Source::Distance(position)),
+                false,
+                k,
+                meter,
+            )?;
             part.total = part.total.min(k as u64);
         } else if self.divides_scores() {
-            pipeline::sort(&mut part.rows, &[], true);
+            pipeline::sort(&mut part.rows, &[], true, meter)?;
         } else {
             return pipeline.merge(part, meter);
         }
@@ -146,7 +152,14 @@ pub(super) fn column_of(pipeline: &Pipeline, source: &Source) -> usize {
 }
 
 /// Sorts rows by a column and then by key, and keeps the first `count`.
-pub(super) fn keep_best(rows: &mut Vec<Row>, column: usize, descending: bool, count: usize) {
-    pipeline::sort(rows, &[SortKey { column, descending }], true);
+pub(super) fn keep_best(
+    rows: &mut Vec<Row>,
+    column: usize,
+    descending: bool,
+    count: usize,
+    meter: &Meter<'_>,
+) -> Result<(), Error> {
+    pipeline::sort(rows, &[SortKey { column, descending }], true, meter)?;
     rows.truncate(count);
+    Ok(())
 }

@@ -32,6 +32,12 @@ fn rows_have_a_memory_limit_that_reduced_rows_do_not_reach() {
 }
 
 #[test]
+fn a_sort_of_many_runs_keeps_the_order_of_equal_rows() {
+    let line = "FT.AGGREGATE i * APPLY @n%7 AS m SORTBY 1 @m LIMIT 4998 2";
+    numbers(5000).check(&[(line, "[:5000 [n 4990 m 6] [n 4997 m 6]]")]);
+}
+
+#[test]
 fn requests_and_results_have_limits() {
     let mut cluster = numbers(4);
     cluster.settings.set(b"MAXAGGREGATERESULTS", b"3").unwrap();
@@ -125,7 +131,8 @@ proptest! {
         line in prop::sample::select(&[
             "FT.INFO i",
             "FT.SEARCH i * SORTBY n LIMIT 1 2 WITHSORTKEYS",
-            "FT.AGGREGATE i * GROUPBY 0 REDUCE STDDEV 1 n REDUCE QUANTILE 2 n 1 REDUCE FIRST_VALUE 1 n",
+            "FT.AGGREGATE i * GROUPBY 0 REDUCE STDDEV 1 n REDUCE QUANTILE 2 n 1 \
+             REDUCE FIRST_VALUE 1 n",
         ]),
         damage in prop::collection::vec((any::<usize>(), prop_oneof![0..5u8, any::<u8>()]), 1..3),
     ) {

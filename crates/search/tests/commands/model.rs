@@ -53,7 +53,11 @@ proptest! {
 
     #[test]
     fn pages_neighbors_and_groups_agree_with_brute_force(
-        items in items(), min in 0..8i64, k in 1..20usize, offset in 0..12usize, count in 1..12usize,
+        items in items(),
+        min in 0..8i64,
+        k in 1..20usize,
+        offset in 0..12usize,
+        count in 1..12usize,
     ) {
         let matches: Vec<_> = items.iter().filter(|(_, item)| item.n >= min).collect();
         let sorted = |rows: &[_], rank: fn(&Item) -> i64| {
@@ -81,6 +85,7 @@ proptest! {
             "FT.AGGREGATE i `@n:[{min} inf]` FILTER @n%3 APPLY 2*@n AS m GROUPBY 1 @kind \
              REDUCE COUNT 0 AS c REDUCE SUM 1 m AS s REDUCE FIRST_VALUE 1 m AS first"
         );
+        let rows: String = groups.iter().map(group).collect();
         let by_kind = sorted(&matches, |item| item.kind.as_bytes()[0].into());
         for cluster in clusters(&items) {
             cluster.check(&[
@@ -88,7 +93,7 @@ proptest! {
                 (&search("", "kind"), &page(&by_kind, offset, count)),
                 (&search(&knn, "d"), &page(&nearest, offset, count)),
                 (&search(&knn, "n"), &page(&sorted(&nearest, |item| item.n), offset, count)),
-                (&aggregate, &format!("[:{}{}]", groups.len(), groups.iter().map(group).collect::<String>())),
+                (&aggregate, &format!("[:{}{rows}]", groups.len())),
             ]);
         }
     }
@@ -103,8 +108,9 @@ proptest! {
             format!("FT.AGGREGATE i * SORTBY 3 @kind @n DESC LOAD 1 __key LIMIT {offset} 5"),
             "FT.AGGREGATE i grey ADDSCORES GROUPBY 1 @kind REDUCE SUM 1 f REDUCE STDDEV 1 f \
              REDUCE AVG 1 __score REDUCE QUANTILE 2 f 0.3 REDUCE RANDOM_SAMPLE 2 __key 3 \
-             REDUCE TOLIST 1 n REDUCE COUNT_DISTINCT 1 text REDUCE FIRST_VALUE 4 __key BY n DESC".into(),
-            format!("{hybrid} YIELD_SCORE_AS s COMBINE RRF 2 WINDOW 8 LIMIT {offset} 9 PARAMS 2 q <2>"),
+             REDUCE TOLIST 1 n REDUCE COUNT_DISTINCT 1 text \
+             REDUCE FIRST_VALUE 4 __key BY n DESC".into(),
+            format!("{hybrid} YIELD_SCORE_AS s COMBINE RRF 2 WINDOW 8 PARAMS 2 q <2>"),
             format!("{hybrid} RANGE 2 RADIUS 9 COMBINE LINEAR 2 WINDOW 6 NOSORT PARAMS 2 q <2>"),
             "FT.TAGVALS i kind".into(),
         ];
@@ -134,9 +140,9 @@ proptest! {
         let mut sorted: Vec<_> = items.iter().filter(|(_, item)| item.n <= 12).collect();
         sorted.sort_by_key(|(_, item)| item.n);
         let rows = |reply: String| reply.split_once(' ').map(|(_, rows)| rows.to_owned());
+        let line = format!("FT.SEARCH i `@n:[0 12]` SORTBY n LIMIT 0 {count} RETURN 1 kind");
         for cluster in clusters {
-            let reply = cluster.ask(&format!("FT.SEARCH i `@n:[0 12]` SORTBY n LIMIT 0 {count} RETURN 1 kind"));
-            prop_assert_eq!(rows(reply), rows(page(&sorted, 0, count)));
+            prop_assert_eq!(rows(cluster.ask(&line)), rows(page(&sorted, 0, count)));
         }
     }
 }

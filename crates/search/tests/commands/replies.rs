@@ -126,7 +126,8 @@ fn aggregate() {
         ),
         ("FT.AGGREGATE i nothing GROUPBY 0 REDUCE COUNT 0", "[:0]"),
         (
-            "FT.AGGREGATE i `*=>[KNN 2 @v $q AS d]` GROUPBY 0 REDUCE SUM 1 d AS s PARAMS 2 q <0,0> DIALECT 2",
+            "FT.AGGREGATE i `*=>[KNN 2 @v $q AS d]` GROUPBY 0 REDUCE SUM 1 d AS s \
+             PARAMS 2 q <0,0> DIALECT 2",
             "[:1 [s 1]]",
         ),
     ]);
@@ -171,7 +172,8 @@ fn hybrid() {
         ),
         ("COMBINE RRF 4 CONSTANT 1 WINDOW 1", 2, "[__key a __score 0.5] [__key c __score 0.5]"),
         (
-            "KNN 2 K 1 FILTER @kind:{yellow} YIELD_SCORE_AS s LOAD 1 @price SORTBY 1 @price LIMIT 0 2",
+            "KNN 2 K 1 FILTER @kind:{yellow} YIELD_SCORE_AS s LOAD 1 @price \
+             SORTBY 1 @price LIMIT 0 2",
             3,
             "[s 0.5 price 0.25] [price 1.5]",
         ),
@@ -198,7 +200,8 @@ fn shapes_in_resp3() {
     let [_, shop] = shops();
     let rows = |row| {
         format!(
-            "{{attributes [] format STRING results [{{{row} values []}}] total_results :1 warning []}}"
+            "{{attributes [] format STRING results [{{{row} values []}}] \
+             total_results :1 warning []}}"
         )
     };
     let cases = [
