@@ -16,7 +16,7 @@ const MEMORY_MAX: usize = 1 << 30;
 /// The cursors of a node at most.
 const CURSORS_MAX: usize = 8192;
 
-/// Who uses a cursor, and when.
+/// The user of a cursor, and the time of the call.
 #[derive(Debug, Clone, Copy)]
 pub struct Caller<'a> {
     /// The ACL user. Only the user who has opened a cursor can use it.

@@ -106,10 +106,10 @@ impl Function {
         let call = Call { name: self.name, args, context };
         match self.body {
             Body::Math(body) => Ok(Value::Number(call.value(0)?.number().map_or(f64::NAN, body))),
-            Body::Calendar(body) => Ok(match call.value(0)?.number().and_then(Time::of) {
-                Some(time) if time.unix >= 0 => Value::Number(body(&time) as f64),
-                _ => Value::Null,
-            }),
+            Body::Calendar(body) => {
+                let time = call.value(0)?.number().filter(|unix| *unix >= 0.0).and_then(Time::of);
+                Ok(time.map_or(Value::Null, |time| Value::Number(body(&time) as f64)))
+            }
             Body::General(body) => body(&call),
         }
     }
@@ -200,11 +200,12 @@ fn contains(call: &Call<'_>) -> Result<Value, Error> {
 fn substr(call: &Call<'_>) -> Result<Value, Error> {
     let within = |position: i64, text: &[u8]| {
         let len = text.len() as i64;
-        (if position < 0 { position + len } else { position }).clamp(0, len) as usize
+        usize::try_from(if position < 0 { position + len } else { position.min(len) })
     };
     let text = call.text(0)?;
-    let tail = &text[within(call.integer(1)?, &text)..];
-    Ok(Value::Text(tail[..within(call.integer(2)?, tail)].to_vec()))
+    // As in Redis, an offset before the beginning gives an empty text.
+    let tail = &text[within(call.integer(1)?, &text).unwrap_or(text.len())..];
+    Ok(Value::Text(tail[..within(call.integer(2)?, tail).unwrap_or(0)].to_vec()))
 }
 
 fn format(call: &Call<'_>) -> Result<Value, Error> {

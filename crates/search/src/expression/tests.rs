@@ -58,6 +58,7 @@ fn string_math_and_geo_functions() {
         ("substr(@s, -5, 3)", "Wor"),
         ("substr(@s, 1, -8)", "ell"),
         ("substr(@s, 99, 1)", ""),
+        ("substr(@s, -99, 1)", ""),
         ("format('%s is %s%% %s', @s, @n / 2, NULL)", "Hello, World is 3.5% (null)"),
         ("split(' a, ,b ,,c')", "a|b|c"),
         ("split('xa;b.', ';.', 'x')", "a|b"),
@@ -90,7 +91,7 @@ fn time_functions() {
         ("year(1709210096) * 100 + monthofyear(1709210096)", "202401"),
         ("dayofmonth(1709210096) * 10 + dayofweek(1709210096)", "294"),
         ("dayofyear(1709210096)", "59"),
-        ("day(-1)", "null"),
+        ("day(-0.5)", "null"),
         ("parsetime('29 feb 24 12:34:56 pm', '%d %b %y %r')", "1709210096"),
         ("parsetime('2024-13-01', '%F')", "null"),
     ]);
