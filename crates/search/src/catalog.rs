@@ -34,7 +34,7 @@ enum Kind {
     Setting,
 }
 
-/// Of two entries the greater one counts.
+/// An entry. The greater of two counts.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 struct Entry {
     version: u64,

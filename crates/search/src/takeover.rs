@@ -1,6 +1,6 @@
 //! The definitions of Redis and valkey-search, as changes of a catalog.
 //!
-//! What cannot be taken over is left out with a warning. The keys are not affected, so it stops
+//! An unsupported definition is left out with a warning. The keys are not affected, so it stops
 //! neither a load nor a replica.
 
 use crate::{Catalog, Error};
@@ -12,7 +12,7 @@ use tessera_index::foreign::{self, Foreign, Item, Update};
 pub struct Takeover {
     /// The changes of the catalog.
     pub changes: Catalog,
-    /// What was left out, for the log.
+    /// The parts that were left out, for the log.
     pub warnings: Vec<String>,
     /// The catalog with these changes.
     catalog: Catalog,
@@ -23,7 +23,7 @@ impl Takeover {
         Takeover { changes: Catalog::default(), warnings: Vec::new(), catalog: catalog.clone() }
     }
 
-    /// Reads the auxiliary data that [has indexes](tessera_collections::module::ModuleId::has_indexes).
+    /// Reads the auxiliary data of a search module.
     pub fn of_aux(catalog: &Catalog, aux: &ModuleAux) -> Takeover {
         let mut items = aux.items.iter().map(|item| match item {
             AuxItem::Signed(number) => Item::Signed(*number),

@@ -67,7 +67,7 @@ impl SlotStates {
         keyspace.stamps().changes.load(SeqCst) == self.changes
     }
 
-    /// Those of these slots whose state has changed since, even if it has changed back.
+    /// The slots among these whose state has changed since, even if it has changed back.
     pub fn changed(&self, keyspace: &Keyspace, slots: &SlotSet) -> SlotSet {
         if self.are_current(keyspace) {
             return SlotSet::EMPTY;

@@ -1,7 +1,7 @@
 //! PEER: a node of the cluster turns its connection into a link (`peer/wire.rs`). The requests of a
 //! link do not come here (see `exec/forwarded`). With PEER NODE it only says who it is, so that its
-//! connection for ordinary commands does not count toward `maxclients`. PEER SEARCH has a request of
-//! the coordinator of a search command (`indexes/wire.rs`).
+//! connection for ordinary commands does not count toward `maxclients`. PEER SEARCH has a request
+//! of the coordinator of a search command (`indexes/wire.rs`).
 
 use crate::client::remote::{Link, Side};
 use crate::indexes::job::Source;

@@ -82,7 +82,7 @@ impl Search {
         counts.then_some(version)
     }
 
-    /// What this node tells a coordinator of its catalog.
+    /// This node's catalog, as a coordinator sees it.
     pub(crate) fn holdings(&self, now: Millis) -> Holdings {
         Holdings { catalog: Catalog::clone(&self.catalog()), flushed: self.recent_flush(now) }
     }

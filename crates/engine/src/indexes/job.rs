@@ -24,7 +24,7 @@ impl Driver for () {
     }
 }
 
-/// What a search command needs.
+/// The kinds of search commands.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Purpose {
     /// It changes the catalog.
@@ -79,7 +79,7 @@ pub(crate) struct Job {
     pub(crate) progress: Option<Box<Progress>>,
 }
 
-/// What a query waits for. It is fixed when the query begins, so that later writes do not delay it.
+/// The writes that a query waits for. They are fixed when it begins, so later ones do not delay it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Progress {
     pub(crate) position: Position,

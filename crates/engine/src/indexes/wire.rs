@@ -106,7 +106,7 @@ pub struct PartResponse {
     pub basis: Holdings,
     /// The slots for which the node has answered.
     pub slots: Slots,
-    /// Those of them that may have further keys elsewhere.
+    /// The slots among them that may have further keys elsewhere.
     pub unfinished: Vec<Unfinished>,
     /// The result.
     pub content: Content,

@@ -45,6 +45,11 @@ pub(super) struct Attempt<'a> {
 }
 
 impl Job {
+    /// Runs the job on the calling thread, however long it has to wait.
+    pub(crate) fn run_to_end(mut self, engine: &Engine, thread: usize, reply: &mut Reply) {
+        while self.run(engine, (thread, &()), reply).is_none() {}
+    }
+
     /// Appends the reply, and returns the offset that it depends on. `None`: the job has to wait.
     pub(crate) fn run(
         &mut self,

@@ -17,7 +17,7 @@ const SMALL_HASH: usize = 128;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Unreadable;
 
-/// What is wanted of a key.
+/// The type and the fields that are wanted of a key.
 #[derive(Clone, Copy)]
 pub(super) struct Wanted<'a> {
     pub(super) key_type: KeyType,

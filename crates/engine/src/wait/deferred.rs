@@ -249,10 +249,9 @@ impl Task {
                 engine.host().warn(line);
                 reply.ok();
             }
-            Task::Migrate(migration) => match engine.host().migrate(thread, migration)? {
-                true => reply.ok(),
-                false => reply.simple("NOKEY"),
-            },
+            Task::Migrate(migration) => {
+                reply.simple(if engine.host().migrate(thread, migration)? { "OK" } else { "NOKEY" })
+            }
             Task::KeySizes { other_sections } => {
                 let mut text = other_sections.clone();
                 key_sizes::append_in_background(engine, thread, &mut text)?;
@@ -279,10 +278,7 @@ impl Task {
             Task::ChangeShared(_) => return Err(not_shared()),
             Task::ReportShared(report) => report.send_reply(engine, reply),
             Task::Sentinel(words) => reply.value(&engine.host().sentinel(words.clone())),
-            Task::Search(job) => {
-                let mut job = job.clone();
-                while job.run(engine, (thread, &()), reply).is_none() {}
-            }
+            Task::Search(job) => job.clone().run_to_end(engine, thread, reply),
             Task::SaveUsers => {
                 let saved = engine.host().save_users(&file_lines(engine));
                 saved.map_err(|reason| Fail::text(format!("ERR {reason}")))?;

@@ -206,7 +206,7 @@ fn sections_of_info() {
     ];
     assert_eq!(headings(client.run("info")), usual);
     assert_eq!(headings(client.run("info DEFAULT")), usual);
-    assert_eq!(headings(client.run("info all")).len(), 17);
+    assert_eq!(headings(client.run("info all")).len(), 18);
     assert_eq!(headings(client.run("info keyspace server")), ["Server", "Keyspace"]);
     assert_eq!(client.run("info nosuch"), "$0|");
     let info = client.run("info");

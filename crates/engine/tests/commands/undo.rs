@@ -73,7 +73,8 @@ const FAMILIES: [&str; 9] = [
 
 /// The writes that have no inverse, and never run under an undo log.
 const IRREVERSIBLE: &str = "flushall flushdb swapdb migrate trimslots cluster|flushslot \
-    function|delete function|flush function|load function|restore";
+    function|delete function|flush function|load function|restore ft.create ft.alter \
+    ft.dropindex ft.drop ft.aliasadd ft.aliasupdate ft.aliasdel";
 
 /// The lengths of values in their compact and in their large encodings.
 const LENGTHS: [usize; 2] = [6, 60];

@@ -23,7 +23,7 @@ use tessera_engine::search::{Catalog, Purpose};
 use tessera_engine::wire::{ByteBuf, Call};
 use tessera_slot::{Millis, NodeId};
 
-/// A shard reports a timeout itself, with its reason. Its response may be so many milliseconds late.
+/// A shard reports a timeout itself, with its reason. It may be so many milliseconds late.
 const GRACE: u64 = 500;
 
 /// A search command under way.

@@ -25,7 +25,7 @@ struct Share {
     importing: SlotSet,
 }
 
-/// What a query still lacks, and what it has.
+/// The slots that a query still lacks, and the parts that it has.
 struct Coverage {
     open: SlotSet,
     /// The open slots whose sources have named a target.

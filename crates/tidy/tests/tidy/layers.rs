@@ -9,7 +9,7 @@ use crate::{crate_of, none, root, sources};
 const LAYERS: &[(&str, &str)] = &[
     (
         "engine",
-        "mode table peer client host indexes keys push migration observe wait script engine exec search types commands",
+        "mode table peer client host indexes keys push migration observe wait script engine exec types search commands",
     ),
     (
         "server",
