@@ -149,7 +149,7 @@ impl Field {
 impl Definition {
     /// Whether a key has one of the prefixes.
     pub fn covers(&self, key: &[u8]) -> bool {
-        self.prefixes.iter().any(|prefix| key.starts_with(prefix))
+        self.prefixes.iter().any(|prefix| prefix.is_empty() || key.starts_with(prefix))
     }
 
     /// The field with this name in queries, and its position.

@@ -109,6 +109,12 @@ impl Entry {
         Entry(bytes.into())
     }
 
+    /// Reads a byte of each cache line among its first `bytes`.
+    #[inline]
+    pub(crate) fn touch(&self, bytes: usize) -> u8 {
+        self.0[..bytes.min(self.0.len())].iter().step_by(64).fold(0, |all, byte| all ^ byte)
+    }
+
     pub(crate) fn memory(&self) -> usize {
         (2 * size_of::<usize>() + self.0.len()).next_multiple_of(16)
     }

@@ -5,6 +5,7 @@ mod graphs;
 mod listing;
 pub(crate) mod partition;
 pub(crate) mod postings;
+mod term;
 mod write;
 
 pub use graphs::GraphCursor;

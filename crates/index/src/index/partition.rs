@@ -4,11 +4,10 @@
 //! copied on write, so a query takes a snapshot by counting references.
 
 use super::postings::Postings;
+use super::term::Term;
 use crate::entry::Entry;
 use roaring::RoaringBitmap;
-use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
 use std::sync::Arc;
 use tessera_slot::Slot;
 
@@ -18,11 +17,9 @@ pub(crate) const PAGE_IDS: u32 = 128;
 pub(crate) const TERM_BYTES_MAX: usize = 256;
 
 /// Bytes in a B-tree whose nodes are a little more than half full.
-const TERM_BYTES: usize = 84;
+const TERM_BYTES: usize = 92;
 const PAIR_BYTES: usize = 28;
 const KEY_BYTES: usize = 14;
-
-type Term = SmallVec<[u8; 16]>;
 
 pub(crate) fn clipped(term: &[u8]) -> &[u8] {
     &term[..term.len().min(TERM_BYTES_MAX)]
@@ -84,7 +81,7 @@ pub(crate) struct Partition {
     pub(crate) live: RoaringBitmap,
     /// The ids whose postings are being changed in several steps.
     pub(crate) editing: Vec<u32>,
-    pub(crate) terms: BTreeMap<Term, Postings>,
+    pub(super) terms: BTreeMap<Term, Postings>,
     /// By field: keys and ids.
     pub(crate) numbers: Vec<BTreeSet<(u64, u32)>>,
     pub(super) deadlines: BTreeSet<(u64, u32)>,
@@ -110,8 +107,11 @@ impl Partition {
     }
 
     pub(crate) fn terms_from(&self, first: &[u8]) -> impl Iterator<Item = (&[u8], &Postings)> {
-        let range = self.terms.range::<[u8], _>((Bound::Included(first), Bound::Unbounded));
-        range.map(|(term, postings)| (&term[..], postings))
+        self.terms.range(Term::new(first)..).map(|(term, postings)| (term.bytes(), postings))
+    }
+
+    pub(crate) fn postings(&self, term: &[u8]) -> Option<&Postings> {
+        self.terms.get(&Term::new(term))
     }
 
     /// Takes the lowest unused id, if it is below `limit`.
@@ -198,10 +198,11 @@ impl Partition {
 
     /// Returns the bytes of the term before and after.
     fn post_term(&mut self, id: u32, term: &[u8], is_present: bool) -> (usize, usize) {
-        let fixed = TERM_BYTES + if term.len() > 16 { term.len().next_multiple_of(16) } else { 0 };
-        let Some(postings) = self.terms.get_mut(term) else {
+        let term = Term::new(term);
+        let fixed = TERM_BYTES + term.memory();
+        let Some(postings) = self.terms.get_mut(&term) else {
             assert!(is_present, "the postings have every term of an entry");
-            self.terms.insert(Term::from_slice(term), Postings::of(&[id]));
+            self.terms.insert(term, Postings::of(&[id]));
             return (0, fixed);
         };
         let before = fixed + postings.memory();
@@ -209,7 +210,7 @@ impl Partition {
         if is_present || postings.len() > 0 {
             return (before, fixed + postings.memory());
         }
-        self.terms.remove(term);
+        self.terms.remove(&term);
         (before, 0)
     }
 }

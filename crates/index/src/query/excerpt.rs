@@ -198,7 +198,8 @@ impl Writer<'_> {
         let reach = (words.saturating_sub(between) / 2).saturating_mul(BYTES_PER_WORD);
         let is_gap = |at: usize| is_separator(self.text[at]);
         let mut start = first.place.start.saturating_sub(reach).max(bounds.start);
-        while start > 0 && start < first.place.start && (is_gap(start) || !is_gap(start - 1)) {
+        let begins_word = |at: usize| !is_gap(at) && (at == 0 || is_gap(at - 1));
+        while start < first.place.start && !begins_word(start) {
             start += 1;
         }
         // As in Redis, the last word of the context is left out even if it is complete.

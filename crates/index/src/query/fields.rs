@@ -85,7 +85,8 @@ impl Parser<'_> {
         self.expect(b':')?;
         if all.len() == 1 && self.take(b'{') {
             let field = self.indexed(&all[0], "TAG")?;
-            return Ok(Some(self.tags(field)?.into()));
+            let weight = if self.options.scores_tags { 1.0 } else { 0.0 };
+            return Ok(Some(Node { weight, ..self.tags(field)?.into() }));
         }
         if all.len() == 1 && self.take(b'[') {
             let clause = self.brackets(&all[0])?;

@@ -40,6 +40,8 @@ pub struct QueryOptions {
     pub language: Option<Language>,
     /// `SCORER`.
     pub scorer: Scorer,
+    /// Whether tags add to scores. In FT.HYBRID they do not.
+    pub scores_tags: bool,
     /// `INFIELDS`.
     pub in_fields: Option<Vec<Vec<u8>>>,
     /// `INKEYS`.
@@ -63,6 +65,7 @@ impl Default for QueryOptions {
             slop: None,
             language: None,
             scorer: Scorer::default(),
+            scores_tags: true,
             in_fields: None,
             in_keys: None,
             filters: Vec::new(),

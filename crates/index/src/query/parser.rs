@@ -223,7 +223,8 @@ impl<'a> Parser<'a> {
         } else if self.take(b'~') {
             let node = self.expression(Context::Optional)?;
             Ok(node.map(|node| Clause::Optional(Box::new(node)).into()))
-        } else if !self.is_in_field && self.take(b'*') {
+        } else if self.lexer.token == Token::Symbol(b'*') && self.allows_star() {
+            self.lexer.advance();
             Ok(Some(Clause::Everything.into()))
         } else if matches!(self.lexer.token, Token::Field(_)) {
             self.field_clause()
@@ -232,6 +233,14 @@ impl<'a> Parser<'a> {
         } else {
             self.text_operand()
         }
+    }
+
+    /// In dialect 1, `*` must be the whole query.
+    fn allows_star(&self) -> bool {
+        if self.is_dialect_1() {
+            return self.depth == 1 && self.lexer.following() == Token::End;
+        }
+        !self.is_in_field
     }
 
     fn finish(mut self, root: Option<Node>) -> Result<Query> {
@@ -274,7 +283,11 @@ impl<'a> Parser<'a> {
                 let indexed = self.definition.text_fields_where(&|field| field.index_empty);
                 if fields & indexed == 0 { Err(empty_is_not_indexed()) } else { Ok(()) }
             }
-            _ => Ok(()),
+            Clause::Word { .. } | Clause::Pattern(_) => Ok(()),
+            _ => {
+                node.fields = TextFields::MAX;
+                Ok(())
+            }
         }
     }
 }

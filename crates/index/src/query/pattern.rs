@@ -30,6 +30,8 @@ pub(crate) struct Pattern {
     characters: Vec<u32>,
 }
 
+type Verdict = std::result::Result<(), Option<usize>>;
+
 impl Pattern {
     pub(super) fn new(space: Space, shape: Shape, text: Vec<u8>) -> Result<Pattern> {
         if text.len() > BYTES_MAX {
@@ -71,7 +73,16 @@ impl Pattern {
                         .any(|it| it[0] == own[0] && (it == own || !meter.allows(1)))
             }
             Shape::Wildcard => matches_wildcard(own, text, meter),
-            Shape::Fuzzy(limit) => is_near(&self.characters, text, limit, meter),
+            Shape::Fuzzy(limit) => near(&self.characters, text, limit, meter).is_ok(),
+        }
+    }
+
+    /// Like [`Pattern::matches`]. The error may say how many bytes of the text already rule out
+    /// any word that begins with them.
+    pub(crate) fn judge(&self, text: &[u8], meter: &Meter<'_>) -> Verdict {
+        match self.shape {
+            Shape::Fuzzy(limit) => near(&self.characters, text, limit, meter),
+            _ => self.matches(text, meter).then_some(()).ok_or(None),
         }
     }
 }
@@ -122,17 +133,16 @@ fn matches_wildcard(mut pattern: &[u8], mut text: &[u8], meter: &Meter<'_>) -> b
 }
 
 /// Whether the Levenshtein distance is at most `limit`.
-fn is_near(word: &[u32], text: &[u8], limit: usize, meter: &Meter<'_>) -> bool {
+fn near(word: &[u32], text: &[u8], limit: usize, meter: &Meter<'_>) -> Verdict {
     if text.len() + limit < word.len() || text.len() > 4 * (word.len() + limit) {
-        return false;
-    }
-    if characters(text).count().abs_diff(word.len()) > limit {
-        return false;
+        return Err(None);
     }
     // The distances from the text so far to each prefix of the word.
     let mut row: SmallVec<[u16; 32]> = (0..=word.len() as u16).collect();
     let row = &mut row[..];
+    let mut read = 0;
     for character in characters(text) {
+        read += character_len(&text[read..]);
         let mut diagonal = row[0];
         row[0] += 1;
         let mut least = row[0];
@@ -143,8 +153,8 @@ fn is_near(word: &[u32], text: &[u8], limit: usize, meter: &Meter<'_>) -> bool {
             least = least.min(row[at + 1]);
         }
         if usize::from(least) > limit || !meter.allows(word.len() / 16) {
-            return false;
+            return Err(Some(read));
         }
     }
-    usize::from(row[word.len()]) <= limit
+    if usize::from(row[word.len()]) <= limit { Ok(()) } else { Err(None) }
 }

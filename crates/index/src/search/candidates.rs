@@ -22,6 +22,8 @@ use tessera_slot::Slot;
 /// The units of work while a partition stays locked.
 const STEP_UNITS: usize = 4096;
 const FIRST_ALLOWANCE: usize = 32;
+/// The entries that are fetched from memory together.
+const BATCH_MIN: usize = 32;
 /// What it costs to match one candidate, in units.
 const MATCH_UNITS: usize = 4;
 
@@ -42,21 +44,34 @@ pub(super) struct Snapshot {
 }
 
 impl Snapshot {
-    /// Calls `visit` with id, entry, slot and whether it may have changed, until that returns false.
-    #[inline]
-    pub(super) fn visit(&self, visit: &mut impl FnMut(u32, &Entry, Slot, bool) -> bool) -> bool {
-        let mut pages = &self.pages[..];
-        self.ids.iter().all(|id| {
-            while pages.first().is_some_and(|it| it.0 < id / PAGE_IDS) {
-                pages = &pages[1..];
-            }
-            match pages.first() {
-                Some((number, page, has_changed)) if *number == id / PAGE_IDS => {
-                    page.get(id).is_none_or(|(entry, slot)| visit(id, entry, slot, *has_changed))
+    /// Calls `visit` with id, entry, slot and whether it may have changed, until it returns false.
+    /// `visit` is expected to read about so many bytes of each entry.
+    pub(super) fn visit(
+        &self,
+        bytes: usize,
+        visit: &mut impl FnMut(u32, &Entry, Slot, bool) -> bool,
+    ) -> bool {
+        let mut ids = self.ids.iter().peekable();
+        let mut batch = Vec::new();
+        for (number, page, has_changed) in &self.pages {
+            while let Some(id) = ids.next_if(|id| id / PAGE_IDS <= *number) {
+                if id / PAGE_IDS == *number
+                    && let Some((entry, slot)) = page.get(id)
+                {
+                    batch.push((id, entry, slot, *has_changed));
                 }
-                _ => true,
             }
-        })
+            let is_last = self.pages.last().is_some_and(|it| it.0 == *number);
+            if batch.len() < BATCH_MIN && !is_last {
+                continue;
+            }
+            // In this tight loop the cache misses overlap. In `visit` they would follow each other.
+            std::hint::black_box(batch.iter().fold(0, |all, it| all ^ it.1.touch(bytes)));
+            if !batch.drain(..).all(|it| visit(it.0, it.1, it.2, it.3)) {
+                return false;
+            }
+        }
+        true
     }
 }
 
@@ -132,13 +147,23 @@ pub(super) fn expand(
         }
         let mut units = 1;
         let locked = index.partitions[partition].read();
+        let mut hopeless: Option<&[u8]> = None;
         for (term, postings) in locked.terms_from(&first).take_while(|it| it.0.starts_with(start)) {
             if units > STEP_UNITS.min(allowance - spent) {
                 next = Some(term.to_vec());
                 break;
             }
+            let text = text_of(term);
+            if hopeless.is_some_and(|start| begins_with_characters(text, start)) {
+                units += 1;
+                continue;
+            }
             units += pattern.cost(term);
-            if term.len() == TERM_BYTES_MAX || pattern.matches(text_of(term), &endless) {
+            let verdict = pattern.judge(text, &endless);
+            // The last character of a clipped term may be incomplete.
+            let len = verdict.err().flatten().filter(|_| term.len() < TERM_BYTES_MAX);
+            hopeless = len.map(|len| &text[..len]);
+            if term.len() == TERM_BYTES_MAX || verdict.is_ok() {
                 units += visit(&locked, term, postings);
             }
         }
@@ -147,6 +172,10 @@ pub(super) fn expand(
         meter.spend(units)?;
     }
     Ok(Some(spent))
+}
+
+fn begins_with_characters(text: &[u8], start: &[u8]) -> bool {
+    text.strip_prefix(start).is_some_and(|rest| rest.first().is_none_or(|it| it & 0xc0 != 0x80))
 }
 
 /// A union that is being collected.
@@ -286,7 +315,7 @@ impl Selector<'_> {
 
     fn term(&mut self, term: usize, limit: usize, union: &mut Union) -> Result<bool> {
         let term = clipped(&self.run.query.terms[term]);
-        let units = match self.lock().terms.get(term) {
+        let units = match self.lock().postings(term) {
             Some(postings) if self.spent + postings_cost(postings) > limit => return Ok(false),
             Some(postings) => union.add(term, postings),
             None => 0,

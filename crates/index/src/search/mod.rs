@@ -29,6 +29,10 @@ use matcher::Matcher;
 use smallvec::SmallVec;
 use tessera_slot::Slot;
 
+/// About how much of an entry is read for its key and values, and to match it.
+const HEAD_BYTES: usize = 96;
+const MATCHED_BYTES: usize = 384;
+
 /// The distances of a document for each VECTOR_RANGE clause, if it is within the radius.
 type RangeDistances = SmallVec<[Option<f64>; 2]>;
 
@@ -60,7 +64,7 @@ impl Index {
     ) -> Result<()> {
         let meter = Meter::new(scope.stop);
         let run = Run::new(self, query, statistics, scope, &meter)?;
-        run.matches(&mut |found| meter.allows(16) && visit(found.to_hit()))
+        run.matches(true, &mut |found| meter.allows(16) && visit(found.to_hit()))
     }
 
     /// The hit that a record would be, whatever the index has for its key. For a KNN query this
@@ -120,22 +124,29 @@ impl<'a> Run<'a> {
         Ok(run)
     }
 
-    /// Visits the results of the query until `visit` returns false.
-    fn matches(&self, visit: &mut dyn FnMut(&Match<'_>) -> bool) -> Result<()> {
+    /// Visits the results of the query until `visit` returns false. `reads` says whether it looks
+    /// into their entries.
+    fn matches(&self, reads: bool, visit: &mut dyn FnMut(&Match<'_>) -> bool) -> Result<()> {
         match &self.query.knn {
             Some(probe) => self.nearest(probe, visit)?,
-            None => self.scan(self.matcher.wants_scores(), visit)?,
+            None => self.scan(self.matcher.wants_scores(), reads, visit)?,
         }
         self.meter.spend(0)
     }
 
     /// Visits the documents of the scope that satisfy the query's root.
-    fn scan(&self, wants_scores: bool, visit: &mut dyn FnMut(&Match<'_>) -> bool) -> Result<()> {
+    fn scan(
+        &self,
+        wants_scores: bool,
+        reads: bool,
+        visit: &mut dyn FnMut(&Match<'_>) -> bool,
+    ) -> Result<()> {
         let query = self.query;
         for partition in 0..PARTITIONS {
             let snapshot = self.snapshot(partition)?;
             let is_settled = snapshot.is_exact && !wants_scores && query.ranges.is_empty();
-            let is_complete = snapshot.visit(&mut |id, entry, slot, has_changed| {
+            let bytes = if is_settled { usize::from(reads) * HEAD_BYTES } else { MATCHED_BYTES };
+            let is_complete = snapshot.visit(bytes, &mut |id, entry, slot, has_changed| {
                 if !self.meter.allows(1) {
                     return false;
                 }

@@ -119,7 +119,7 @@ impl Run<'_> {
         }
         if neighbors.is_none() {
             let mut ids = Ids::default();
-            self.scan(false, &mut |found| {
+            self.scan(false, false, &mut |found| {
                 let (partition, id) = split_vector_id(found.id);
                 ids.0[partition].insert(id);
                 true

@@ -109,7 +109,7 @@ impl Index {
             total.terms.remove(term);
             for partition in &self.partitions {
                 let partition = partition.read();
-                let counted = partition.terms.get(term).map(|it| count(&partition, it, slots));
+                let counted = partition.postings(term).map(|it| count(&partition, it, slots));
                 drop(partition);
                 let (documents, units) = counted.unwrap_or((0, 4));
                 total.add_term(term, documents);

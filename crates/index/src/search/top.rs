@@ -105,7 +105,7 @@ impl Index {
         let statistics = statistics.filter(|_| top.count > 0);
         let mut best = Best::new(top.order, top.count);
         let mut total = 0;
-        Run::new(self, query, statistics, scope, &meter)?.matches(&mut |found| {
+        Run::new(self, query, statistics, scope, &meter)?.matches(top.count > 0, &mut |found| {
             total += 1;
             let loaded;
             let rank = match top.order {

@@ -110,6 +110,14 @@ fn scores_follow_their_formulas() {
 }
 
 #[test]
+fn a_rare_tag_scores_higher_unless_tags_are_not_scored() {
+    let index = texts("SCHEMA t TAG", &["x", "x", "y"]);
+    assert_eq!(keys(&find(&index, "@t:{x|y}", &options(), Order::Score)), "c a b");
+    let unscored = QueryOptions { scores_tags: false, ..options() };
+    assert_eq!(keys(&find(&index, "@t:{x|y}", &unscored, Order::Score)), "a b c");
+}
+
+#[test]
 fn any_field_can_be_sorted_by() {
     let index = create("SCHEMA t TEXT SORTABLE t AS raw TAG SORTABLE UNF t AS loaded TEXT");
     let load = |key: &[u8]| Some(hash(&[(if key == b"none" { "other" } else { "t" }, key)]));
@@ -139,6 +147,7 @@ fn matches_are_highlighted_and_summarized() {
         String::from_utf8(text.unwrap()).unwrap()
     };
     assert_eq!(excerpt("run ca* -dog", "Cats, dogs: Running!", None), "[Cats], dogs: [Running]!");
+    assert_eq!(excerpt("cat", " my cat, ", Some(&Summary::default())), "my [cat],... ");
     let filler = "one two three four five six seven eight nine ten";
     let text = format!("{filler} cat {filler} cat\n dog {filler}");
     let summary = Summary { fragments: 1, words: 4, ..Summary::default() };

@@ -35,6 +35,12 @@ fn the_dialects_differ_in_precedence() {
         ("@t:x y", "@t:AND { @t:x @t:y }", "AND { @t:x y }"),
         ("@t:x | y", "@t:OR { @t:x @t:y }", "OR { @t:x y }"),
         ("@t:x @u:y", "AND { @t:x @u:y }", "AND { @t:x @u:y }"),
+        ("(*)", "Syntax error at offset 1 near ", "<WILDCARD>"),
+        (
+            "@t:(@n:[1 1])",
+            "NUMERIC {1.000000 <= @n <= 1.000000}",
+            "Syntax error at offset 4 near n",
+        ),
         ("@nope:x", "@NULL:x", "Unknown field at offset 0 near nope"),
         ("@n:{x}", "<empty>", "Expected a TAG field at offset 0 near n"),
         ("$v", "Syntax error at offset 0 near v", "\0\0\0\0\0\0\0\0"),
@@ -48,7 +54,6 @@ fn the_dialects_differ_in_precedence() {
 fn each_kind_of_clause_is_parsed() {
     for (text, expected) in [
         ("", "<empty>"),
-        ("(*)", "<WILDCARD>"),
         ("the X AND y.z", "AND { x y z }"),
         (r"x\-y -info", "AND { x-y NOT{ info } }"),
         ("@t|u:\"X, the y\"", "@t|u:EXACT { @t|u:x @t|u:y }"),

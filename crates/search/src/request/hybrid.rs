@@ -69,6 +69,7 @@ pub(super) fn parse<'a>(mut args: Args<'a>, options: &mut Options<'a>) -> Result
     let similar = read_similar(&mut args)?;
     let (combine, builder) = read_rest(&mut args, options)?;
     options.dialect = options.dialect.max(2);
+    options.query.scores_tags = false;
     options.refuse_all_matches("FT.HYBRID")?;
     let mut selection = subquery(text, "SEARCH", options)?;
     selection.has_scores = true;
