@@ -2,13 +2,13 @@
 //!
 //! `cargo run --release -p tessera-index --example scale -- 1000000`
 
+use std::cell::Cell;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tessera_index::{Definition, Index, Order, Query, QueryOptions, Record, Scope, Top, Value};
 use tessera_slot::{Slot, SlotSet};
 
 const SCHEMA: &str = "SCHEMA body TEXT id TAG color TAG price NUMERIC place GEO";
-const SCOPE: Scope<'static> = Scope { slots: &SlotSet::FULL, may_read: None, stop: &|| false };
 
 /// 20 words from 100,000 with Zipf's frequencies, a unique tag, one of 10 tags, a number, a point.
 fn document(number: u64) -> Record {
@@ -29,20 +29,34 @@ fn document(number: u64) -> Record {
     Record { value: Value::Hash(pairs.into()), deadline: None }
 }
 
+/// Prints the best time of several, and the longest step between polls of `stop`. No lock is held
+/// for longer than a step.
 fn measure(index: &Index, text: &str, order: Order, count: usize) {
     let options = QueryOptions { dialect: 2, ..QueryOptions::default() };
     let start = Instant::now();
     let mut best = Duration::MAX;
+    let mut best_step = Duration::MAX;
     let mut total = 0;
     for _ in (0..).take_while(|&round| round < 3 || start.elapsed().as_millis() < 100) {
         let start = Instant::now();
+        let polled = Cell::new(start);
+        let step = Cell::new(Duration::ZERO);
+        let stop = || {
+            step.set(step.get().max(polled.replace(Instant::now()).elapsed()));
+            false
+        };
+        let scope = Scope { slots: &SlotSet::FULL, may_read: None, stop: &stop };
         let query = Query::parse(text.as_bytes(), &options, index.definition()).unwrap();
-        let statistics = (order == Order::Score).then(|| index.statistics(&query, &SCOPE).unwrap());
+        let statistics = (order == Order::Score).then(|| index.statistics(&query, &scope).unwrap());
         let top = Top { order, count, load: &|_| None };
-        total = index.find(&query, statistics.as_ref(), &SCOPE, &top).unwrap().total;
+        total = index.find(&query, statistics.as_ref(), &scope, &top).unwrap().total;
+        stop();
         best = best.min(start.elapsed());
+        best_step = best_step.min(step.get());
     }
-    println!("{best:>10.1?} {total:>8} hits  {text}  (first {count} by {order:?})");
+    println!(
+        "{best:>8.1?} in steps of {best_step:>8.1?} {total:>8} hits  {text}  (first {count} by {order:?})"
+    );
 }
 
 fn main() {
@@ -73,6 +87,7 @@ fn main() {
         "\"w20x w30x\"",
         "w5000*",
         "%w50000x%",
+        "@id:{*7777*}",
         "w1x",
         "*",
     ] {

@@ -28,7 +28,7 @@ pub enum Value {
     Json(Document),
 }
 
-/// What a document has in one field. A null or an empty array is present, but has no values.
+/// The values of a document in one field. A null or an empty array is present, but has no values.
 pub(crate) enum Content<'a> {
     Missing,
     Strings(SmallVec<[&'a [u8]; 1]>),

@@ -1,4 +1,4 @@
-//! What FT.CREATE says: which keys an index covers, and its fields.
+//! The definition of an index: the keys that it covers, and its fields.
 
 mod arguments;
 mod canonical;

@@ -113,7 +113,7 @@ fn count_in(range: RangeInclusive<usize>, option: &str, args: &mut Arguments<'_>
     if range.contains(&count) { Ok(count) } else { Err(bad_arguments(option, OUT_OF_BOUNDS)) }
 }
 
-/// What follows `VECTOR`, separated by spaces.
+/// The arguments after `VECTOR`, separated by spaces.
 pub(super) fn text(options: &Options) -> String {
     let element = element_name(options.element);
     let metric = metric_name(options.metric);

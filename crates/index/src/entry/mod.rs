@@ -1,4 +1,4 @@
-//! What an index knows about one document, in one immutable block.
+//! The indexed values of one document, in one immutable block.
 //!
 //! Queries match and score these blocks, and the postings only say which ones to look at. A block
 //! also tells which postings to remove when its document changes.

@@ -40,7 +40,7 @@ pub struct Foreign {
     pub args: Vec<Vec<u8>>,
     /// Its aliases.
     pub aliases: Vec<Vec<u8>>,
-    /// What the arguments lack, in words for the log.
+    /// The parts that the arguments lack, in words for the log.
     pub left_out: Vec<String>,
 }
 

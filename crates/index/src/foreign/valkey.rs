@@ -45,7 +45,7 @@ mod vector {
 
 const DEFAULT_PUNCTUATION: &[u8] = b",.<>{}[]\"':;!@#$%^&*()-+=~/\\|?";
 
-/// What `FT.INTERNAL_UPDATE` does.
+/// The effect of `FT.INTERNAL_UPDATE`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Update {
     /// It creates an index, in place of any with that name.

@@ -1,4 +1,4 @@
-//! What an index tells about itself: its keys, its tags, and the numbers of FT.INFO.
+//! The keys and tags of an index, and the numbers of FT.INFO.
 
 use super::partition::PAGE_IDS;
 use super::{Index, PARTITIONS, Scope};

@@ -55,7 +55,7 @@ impl Index {
         self.partitions[place.partition].write().release(place.id);
     }
 
-    /// What a hit's fingerprint is while this record has the values with which it matched.
+    /// A hash of a record's indexed values. If a hit has the same, the record still matches.
     pub fn fingerprint(&self, record: &Record) -> u64 {
         Contents::of(&self.definition, &record.value).map_or(0, |it| it.fingerprint(self.seed))
     }

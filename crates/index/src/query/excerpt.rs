@@ -15,9 +15,9 @@ const BYTES_PER_WORD: usize = 6;
 /// The arguments of HIGHLIGHT.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Highlight {
-    /// What precedes a matching word.
+    /// The tag before a matching word.
     pub open: Vec<u8>,
-    /// What follows it.
+    /// The tag after it.
     pub close: Vec<u8>,
 }
 
@@ -34,7 +34,7 @@ pub struct Summary {
     pub fragments: usize,
     /// About how many words surround the matches of a fragment.
     pub words: usize,
-    /// What follows each fragment.
+    /// The text after each fragment.
     pub separator: Vec<u8>,
 }
 

@@ -7,6 +7,9 @@ use crate::definition::TextFields;
 use crate::entry::{is_stem, text_of};
 use std::borrow::Cow;
 
+/// Deeper clauses are indented no further, or spaces could take hundreds of megabytes.
+const INDENTS_MAX: usize = 32;
+
 struct Explainer<'a> {
     query: &'a Query,
     definition: &'a Definition,
@@ -55,7 +58,7 @@ impl<'a> Explainer<'a> {
 
     /// Starts a line.
     fn indented(&mut self, depth: usize, text: &str) {
-        self.out += &"  ".repeat(depth);
+        self.out += &"  ".repeat(depth.min(INDENTS_MAX));
         self.out += text;
     }
 

@@ -9,7 +9,7 @@ use super::{Clause, Node, Query, QueryOptions};
 use crate::definition::TextFields;
 use crate::entry::text_of;
 use crate::error::{Result, invalid, shown};
-use crate::{Definition, Error};
+use crate::{Definition, Error, Kind, Scorer};
 
 const TEXT_BYTES_MAX: usize = 1 << 20;
 /// The levels of parentheses and operators. Functions recurse over them.
@@ -18,7 +18,7 @@ const OPERANDS_MAX: usize = 65_536;
 /// The bytes of all operands, for which parameters can stand many times.
 const OPERAND_BYTES_MAX: usize = 16 << 20;
 
-/// What an expression is the operand of.
+/// The operator whose operand is being parsed.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Context {
     Group,
@@ -36,6 +36,8 @@ pub(super) struct Parser<'a> {
     pub(super) query: Query,
     /// Whether a field modifier of dialect 2 is open, in which no other may occur.
     pub(super) is_in_field: bool,
+    /// The text fields without `NOSTEM`, or all bits if that is every one.
+    pub(super) stemmed: TextFields,
     /// Positions in `options.params`, sorted by name.
     parameters: Vec<usize>,
     depth: usize,
@@ -89,6 +91,7 @@ impl<'a> Parser<'a> {
             definition,
             query,
             is_in_field: false,
+            stemmed: stemmed_fields(definition),
             parameters,
             depth: 0,
             operands: 0,
@@ -258,15 +261,25 @@ impl<'a> Parser<'a> {
             filters.insert(0, root);
             root = Clause::And(filters).into();
         }
-        let has_text = self.definition.text_fields().next().is_some();
-        let mut counts_terms = false;
-        root.visit_positive(&mut |node| {
-            counts_terms |= has_text || matches!(node.clause, Clause::Tags { .. });
-        });
-        self.query.needs_statistics = counts_terms && self.query.scorer.uses_statistics();
+        self.query.needs_statistics = self.needs_statistics(&root);
         self.query.root = root;
         self.query.check_vectors(self.definition)?;
         Ok(self.query)
+    }
+
+    fn needs_statistics(&self, root: &Node) -> bool {
+        let scorer = self.options.scorer;
+        let has_text = self.definition.text_fields().next().is_some();
+        // The older BM25 weighs even filters by the average length.
+        let mut is_needed = has_text && scorer == Scorer::Bm25;
+        root.visit_positive(&mut |node| {
+            is_needed |= match node.clause {
+                Clause::Word { .. } | Clause::Pattern(_) | Clause::Tags { .. } => node.weight > 0.0,
+                Clause::Everything => has_text,
+                _ => false,
+            };
+        });
+        is_needed && scorer.uses_statistics()
     }
 
     /// Hands the text fields of modifiers and INFIELDS down to the words.
@@ -290,6 +303,13 @@ impl<'a> Parser<'a> {
             }
         }
     }
+}
+
+fn stemmed_fields(definition: &Definition) -> TextFields {
+    let stemmed =
+        definition.text_fields_where(&|it| matches!(it.kind, Kind::Text { no_stem: false, .. }));
+    let is_all = stemmed != 0 && stemmed == definition.text_fields_where(&|_| true);
+    if is_all { TextFields::MAX } else { stemmed }
 }
 
 pub(super) fn empty_is_not_indexed() -> Error {

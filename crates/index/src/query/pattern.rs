@@ -101,7 +101,7 @@ fn characters(mut text: &[u8]) -> impl Iterator<Item = u32> {
 }
 
 fn matches_wildcard(mut pattern: &[u8], mut text: &[u8], meter: &Meter<'_>) -> bool {
-    // What follows the latest star, and where in the text that was last tried.
+    // The pattern after the latest star, and where in the text that was last tried.
     let mut retry: Option<(&[u8], &[u8])> = None;
     loop {
         let taken = match (pattern, text) {

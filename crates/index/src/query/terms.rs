@@ -4,11 +4,10 @@ use super::lexer::{Operand, Token};
 use super::parser::{Parser, empty_is_not_indexed, joined};
 use super::pattern::{Pattern, Shape};
 use super::{Clause, Node};
-use crate::definition::TextFields;
+use crate::Kind;
 use crate::entry::Space;
 use crate::error::Result;
 use crate::text::{fold, normalize_into, words};
-use crate::{Field, Kind};
 
 const FUZZY_DISTANCE_MAX: usize = 3;
 
@@ -55,12 +54,10 @@ impl Parser<'_> {
             return Ok(None);
         }
         let exact = self.exact(Space::Word, &word, false);
-        let stemmed = self.definition.text_fields_where(&|field| !has_no_stem(field));
-        if self.options.verbatim || word.is_empty() || stemmed == 0 {
+        let fields = self.stemmed;
+        if self.options.verbatim || word.is_empty() || fields == 0 {
             return Ok(Some(exact));
         }
-        let is_stemmed_everywhere = !self.definition.text_fields().any(has_no_stem);
-        let fields = if is_stemmed_everywhere { TextFields::MAX } else { stemmed };
         let stem = self.query.language.stem(&word);
         let others = self.exact(Space::Stem, stem.as_ref().unwrap_or(&word), true);
         let mut forms = vec![exact, Node { fields, ..others }];
@@ -167,8 +164,4 @@ impl Parser<'_> {
         }
         Ok(tag)
     }
-}
-
-fn has_no_stem(field: &Field) -> bool {
-    matches!(field.kind, Kind::Text { no_stem: true, .. })
 }

@@ -24,7 +24,7 @@ const STEP_UNITS: usize = 4096;
 const FIRST_ALLOWANCE: usize = 32;
 /// The entries that are fetched from memory together.
 const BATCH_MIN: usize = 32;
-/// What it costs to match one candidate, in units.
+/// The units of work to match one candidate.
 const MATCH_UNITS: usize = 4;
 
 /// A superset of the documents that satisfy a clause.

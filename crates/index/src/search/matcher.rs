@@ -60,7 +60,7 @@ impl<'a> Matcher<'a> {
         TextFields::MAX.checked_shr(TextFields::BITS - self.weights.len() as u32).unwrap_or(0)
     }
 
-    /// What an intersection demands of the positions of its clauses.
+    /// The condition on the positions of an intersection's clauses.
     pub(super) fn proximity(&self, node: &Node) -> Option<Proximity> {
         let slop = node.slop.or(self.query.slop);
         let in_order = node.in_order.unwrap_or(self.query.in_order);

@@ -14,7 +14,7 @@ use tessera_slot::SlotSet;
 /// The distinct words that the patterns of a scored query may match in one index.
 const EXPANSIONS_MAX: usize = 200_000;
 
-/// What one query needs to know about all documents. The sum over shards gives the same scores as
+/// The counts of all documents that one query needs. The sum over shards gives the same scores as
 /// one index with all of their documents.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Statistics {

@@ -1,7 +1,7 @@
-//! What is read from hashes and JSON documents, and what an index keeps of them.
+//! The values of hashes and JSON documents, and their life in an index.
 
-use crate::{EVERYTHING, assert_finds, create, find, hash, json, options, put};
-use tessera_index::{Order, Record};
+use crate::{EVERYTHING, assert_finds, blob, create, find, hash, json, options, put};
+use tessera_index::{GraphCursor, Index, Order, Record};
 use tessera_slot::SlotSet;
 
 #[test]
@@ -107,6 +107,33 @@ fn a_key_is_due_until_it_is_written_again() {
     index.remove(b"b");
     assert_eq!(index.next_deadline(), None);
     assert_finds(&index, &options(), &[("x", "a")]);
+}
+
+#[test]
+fn a_saved_graph_is_not_linked_again() {
+    let schema = |name: &str| {
+        format!("SCHEMA v AS {name} VECTOR HNSW 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2")
+    };
+    let fill = |index: &Index| {
+        for n in 0..3000 {
+            put(index, &n.to_string(), &hash(&[("v", blob(&[(n % 50) as f32, (n / 50) as f32]))]));
+        }
+    };
+    let saved = create(&schema("vec"));
+    fill(&saved);
+    assert!(saved.unlinked() > 0);
+    while saved.work() {}
+    let mut cursor = GraphCursor::default();
+    let chunks: Vec<_> = std::iter::from_fn(|| saved.save_graphs(&mut cursor)).collect();
+    assert!(create(&schema("other")).restore_graph(&chunks[0]).is_err());
+
+    // Another seed gives the keys other ids.
+    let restored = Index::new(b"restored", saved.definition().clone(), 99);
+    chunks.iter().for_each(|chunk| restored.restore_graph(chunk).unwrap());
+    fill(&restored);
+    restored.finish_restoring();
+    assert_eq!(restored.unlinked(), 0);
+    assert_finds(&restored, &options(), &[("*=>[KNN 3 @vec $v]", "0 1 50")]);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! What queries find, with which scores, and how it is highlighted.
+//! Matches, scores, sorting and highlighting.
 
 use crate::{EVERYTHING, assert_finds, create, find, hash, keys, options, parse, put};
 use tessera_index::{Highlight, Index, Order, QueryOptions, Scorer, Summary, Top};
@@ -115,6 +115,14 @@ fn a_rare_tag_scores_higher_unless_tags_are_not_scored() {
     assert_eq!(keys(&find(&index, "@t:{x|y}", &options(), Order::Score)), "c a b");
     let unscored = QueryOptions { scores_tags: false, ..options() };
     assert_eq!(keys(&find(&index, "@t:{x|y}", &unscored, Order::Score)), "a b c");
+}
+
+#[test]
+fn filters_need_no_statistics() {
+    let index = create("SCHEMA t TEXT g TAG n NUMERIC");
+    for (text, expected) in [("@n>1 -x", false), ("x", true), ("@g:{x}", true), ("*", true)] {
+        assert_eq!(parse(&index, text, &options()).unwrap().needs_statistics(), expected, "{text}");
+    }
 }
 
 #[test]
