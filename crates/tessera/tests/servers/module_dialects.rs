@@ -166,6 +166,8 @@ fn the_log_names_a_module_whose_indexes_are_dropped() {
 fn a_replica_takes_over_the_indexes_of_a_stream_and_keeps_them_in_its_file() {
     let (_temp, mut replica) = start(&["--appendonly", "yes", "--appendfsync", "always"]);
     let mut primary = lead(&replica, &snapshot(REDIS_8));
+    replica.await_info("aof_rewrite_scheduled", "0");
+    replica.await_info("aof_rewrite_in_progress", "0");
     let lines = [
         "_FT._CREATEIFNX a SKIPINITIALSCAN SCHEMA t TAG",
         "_FT._ALTERIFNX a SCHEMA ADD n NUMERIC",

@@ -99,7 +99,7 @@ fn of_several_clients_that_create_an_index_one_succeeds() {
 #[test]
 fn each_key_counts_once_while_slots_move_to_a_new_shard_and_back() {
     const COUNT: usize = 3000;
-    let mut shards = Shards::start("");
+    let mut shards = Shards::start("--cluster-allow-replica-migration no");
     shards.nodes[0].run_all(&[CREATE]);
     fill(&mut shards.client(0), COUNT, |n| format!("doc:{{{}}}{n}", n % 30));
     shards.add();
@@ -151,7 +151,7 @@ fn move_key_by_key(slot: u16, source: &Server, target: &Server) {
 
 #[test]
 fn a_missing_shard_is_an_error_until_its_replica_takes_over() {
-    let mut shards = Shards::start("--cluster-require-full-coverage no --durable-writes no");
+    let mut shards = Shards::start("--cluster-require-full-coverage no");
     shards.nodes[0].run_all(&[CREATE]);
     fill(&mut shards.client(0), 100, |n| format!("doc:{n}"));
     shards.add();
