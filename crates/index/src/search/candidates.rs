@@ -22,6 +22,8 @@ use tessera_slot::Slot;
 /// The units of work while a partition stays locked.
 const STEP_UNITS: usize = 4096;
 const FIRST_ALLOWANCE: usize = 32;
+/// With so many units in each partition, the postings take longer than a search in a graph.
+const COSTLY_UNITS: usize = 256;
 /// The entries that are fetched from memory together.
 const BATCH_MIN: usize = 32;
 /// The units of work to match one candidate.
@@ -82,6 +84,12 @@ impl Run<'_> {
         let selection = selector.select(&self.query.root, usize::MAX)?;
         let all = || Selection { ids: selector.live(), is_exact: false };
         Ok(selection.unwrap_or_else(all))
+    }
+
+    /// Whether reading the postings takes long, judging by one partition.
+    pub(super) fn is_costly(&self) -> Result<bool> {
+        let mut selector = Selector { run: self, partition: 0, spent: 0 };
+        Ok(selector.select(&self.query.root, COSTLY_UNITS)?.is_none())
     }
 
     pub(super) fn snapshot(&self, number: usize) -> Result<Snapshot> {

@@ -1,7 +1,8 @@
 //! KNN and VECTOR_RANGE.
 //!
 //! A KNN query first searches among the candidates of the postings, and matches only the neighbors
-//! that it gets. If too few of them pass, it matches all candidates and searches among those.
+//! that it gets. If too few of them pass, it matches all candidates and searches among those. If
+//! even the postings take long, as for a wide range of numbers, it tries without them first.
 //!
 //! A vector index knows only ids, and an id may pass to another key at any time. So the distance of
 //! a document that has changed during the query is computed again.
@@ -9,15 +10,15 @@
 use super::candidates::changed_pages;
 use super::hit::Match;
 use super::{RangeDistances, Run, within};
-use crate::Error;
 use crate::entry::Entry;
 use crate::error::{Result, invalid};
 use crate::index::partition::PAGE_IDS;
 use crate::index::{PARTITIONS, split_vector_id, vector_id};
 use crate::query::{Clause, Near, Probe};
+use crate::{Error, Kind};
 use roaring::RoaringBitmap;
 use tessera_slot::Slot;
-use tessera_vector::{Filter, QueryError, Search};
+use tessera_vector::{Algorithm, Filter, QueryError, Search};
 
 /// With fewer candidates, it costs little to match them all before the search.
 const FEW_CANDIDATES: usize = 512;
@@ -113,9 +114,14 @@ impl Run<'_> {
     ) -> Result<()> {
         let Near::Count { k: k @ 1.., .. } = probe.near else { return Ok(()) };
         let mut neighbors = None;
-        let candidates = self.candidates()?;
-        if candidates.as_ref().is_none_or(|ids| ids.count() > FEW_CANDIDATES) {
-            neighbors = self.neighbors(probe, k, candidates.as_ref(), 2)?;
+        if self.has_graph(probe) && self.has_filter() && self.is_costly()? {
+            neighbors = self.neighbors(probe, k, None, 2)?;
+        }
+        if neighbors.is_none() {
+            let candidates = self.has_filter().then(|| self.candidates()).transpose()?;
+            if candidates.as_ref().is_none_or(|ids| ids.count() > FEW_CANDIDATES) {
+                neighbors = self.neighbors(probe, k, candidates.as_ref(), 2)?;
+            }
         }
         if neighbors.is_none() {
             let mut ids = Ids::default();
@@ -136,11 +142,17 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// A superset of the ids that pass the filter. `None` stands for all.
-    fn candidates(&self) -> Result<Option<Ids>> {
-        if matches!(self.query.root.clause, Clause::Everything | Clause::Optional(_)) {
-            return Ok(None);
-        }
+    fn has_graph(&self, probe: &Probe) -> bool {
+        let kind = &self.index.definition.fields[probe.field].kind;
+        matches!(kind, Kind::Vector(options) if options.algorithm != Algorithm::Flat)
+    }
+
+    fn has_filter(&self) -> bool {
+        !matches!(self.query.root.clause, Clause::Everything | Clause::Optional(_))
+    }
+
+    /// A superset of the ids that pass the filter.
+    fn candidates(&self) -> Result<Ids> {
         let mut all = Ids::default();
         for (partition, ids) in all.0.iter_mut().enumerate() {
             let since = if self.ranges.is_empty() { self.index.now() } else { self.began_at };
@@ -150,7 +162,7 @@ impl Run<'_> {
                 ids.insert_range(page * PAGE_IDS..(page + 1) * PAGE_IDS);
             }
         }
-        Ok(Some(all))
+        Ok(all)
     }
 
     /// The k nearest that match. While too few do, it asks for more, up to so many times.

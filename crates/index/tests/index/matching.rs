@@ -1,6 +1,6 @@
 //! Matches, scores, sorting and highlighting.
 
-use crate::{EVERYTHING, assert_finds, create, find, hash, keys, options, parse, put};
+use crate::{EVERYTHING, assert_finds, blob, create, find, hash, keys, options, parse, put};
 use tessera_index::{Highlight, Index, Order, QueryOptions, Scorer, Summary, Top};
 
 fn texts(schema: &str, all: &[&str]) -> Index {
@@ -123,6 +123,17 @@ fn filters_need_no_statistics() {
     for (text, expected) in [("@n>1 -x", false), ("x", true), ("@g:{x}", true), ("*", true)] {
         assert_eq!(parse(&index, text, &options()).unwrap().needs_statistics(), expected, "{text}");
     }
+}
+
+#[test]
+fn a_wide_filter_finds_its_neighbors_whether_they_are_near_or_far() {
+    let index = create("SCHEMA n NUMERIC vec VECTOR HNSW 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2");
+    for n in 0..20_000 {
+        let key = n.to_string();
+        put(&index, &key, &hash(&[("n", key.as_bytes()), ("vec", &blob(&[n as f32, 0.0]))]));
+    }
+    let cases = [("@n>3=>[KNN 2 @vec $v]", "4 5"), ("@n>500=>[KNN 2 @vec $v]", "501 502")];
+    assert_finds(&index, &options(), &cases);
 }
 
 #[test]

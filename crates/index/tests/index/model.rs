@@ -269,7 +269,7 @@ fn check_shards_against_one(seed: u64) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { max_shrink_iters: 0, ..fewer_cases() })]
+    #![proptest_config(ProptestConfig { cases: 32, max_shrink_iters: 0, ..ProptestConfig::default() })]
 
     #[test]
     fn queries_agree_with_a_brute_force_model(seed: u64) {
@@ -280,10 +280,4 @@ proptest! {
     fn scores_and_order_do_not_depend_on_shards(seed: u64) {
         check_shards_against_one(seed);
     }
-}
-
-/// A tenth of proptest's cases, so that `PROPTEST_CASES` still scales them.
-fn fewer_cases() -> ProptestConfig {
-    let config = ProptestConfig::default();
-    ProptestConfig { cases: config.cases.div_ceil(10), failure_persistence: None, ..config }
 }
