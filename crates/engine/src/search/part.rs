@@ -325,10 +325,12 @@ impl SlotPart<'_> {
         let SlotPart { attempt, request, states, slots, .. } = *self;
         let command = &request.command;
         let migrating = states.migrating.combined(slots, |a, b| a & b);
+        // Keys can be left out of a count only where it is made key by key.
+        let watched = if request.excluded.is_empty() { &migrating } else { slots };
         let mut reach = Reach {
             slots,
             excluded: request.excluded.iter().copied().collect(),
-            watched: (!migrating.is_empty()).then_some(&migrating),
+            watched: (!watched.is_empty()).then_some(watched),
             is_alone: false,
         };
         let statistics =

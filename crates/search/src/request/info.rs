@@ -6,8 +6,11 @@ use crate::value::{Row, Value};
 use crate::{Error, Part, Shard};
 use std::sync::Arc;
 use tessera_index::vector::{Algorithm, Options};
-use tessera_index::{Definition, Field, KeyType, Kind, element_name, metric_name};
+use tessera_index::{
+    Definition, Field, KeyType, Kind, Query, QueryOptions, Scope, element_name, metric_name,
+};
 use tessera_resp::{Protocol, Reply};
+use tessera_slot::SlotSet;
 
 /// The counters at the beginning of a shard's row. Its progress and its last failure follow them.
 const COUNTERS: usize = 7;
@@ -23,11 +26,29 @@ pub(crate) struct Info {
     failure: Option<(Vec<u8>, Vec<u8>)>,
 }
 
+/// Counts the documents of watched slots one by one, and reports them.
+fn count_watched(shard: &dyn Shard, scope: &Scope<'_>) -> Result<u64, Error> {
+    if scope.slots.is_empty() {
+        return Ok(0);
+    }
+    let all = Query::parse(b"*", &QueryOptions::default(), shard.index().definition())?;
+    let mut count = 0;
+    shard.index().each(&all, None, scope, &mut |hit| {
+        shard.counted(hit.key(), hit.slot);
+        count += 1;
+        true
+    })?;
+    Ok(count)
+}
+
 /// A shard's numbers, as one row.
-pub(super) fn part(shard: &dyn Shard) -> Part {
-    let info = shard.index().info(&shard.scope());
+pub(super) fn part(shard: &dyn Shard) -> Result<Part, Error> {
+    let (scope, watched) = (shard.scope(), shard.watched_slots().unwrap_or(&SlotSet::EMPTY));
+    let unwatched = scope.slots.combined(watched, |all, watched| all & !watched);
+    let listed = scope.slots.combined(watched, |all, watched| all & watched);
+    let info = shard.index().info(&Scope { slots: &unwatched, ..scope });
     let counters: [u64; COUNTERS] = [
-        info.documents,
+        info.documents + count_watched(shard, &Scope { slots: &listed, ..scope })?,
         info.terms,
         info.records,
         info.inverted_bytes,
@@ -40,7 +61,7 @@ pub(super) fn part(shard: &dyn Shard) -> Part {
     if let Some((error, key)) = info.last_failure {
         values.extend([Value::Text(error.into_bytes()), Value::Text(key)]);
     }
-    Part::of(vec![Row { key: shard.index().name().to_vec(), values }])
+    Ok(Part::of(vec![Row { key: shard.index().name().to_vec(), values }]))
 }
 
 /// A map in a reply, whose length is known once it has been written.

@@ -113,7 +113,7 @@ impl Request {
         let meter = Meter::new(scope.stop, self.bytes_max);
         let plan = match &self.task {
             Task::Rows(plan) => plan,
-            Task::Info => return Ok(info::part(shard)),
+            Task::Info => return info::part(shard),
             Task::Tags { field } => {
                 let tags = shard.index().tag_values(*field, &scope)?.into_iter();
                 let rows: Vec<Row> = tags.map(|key| Row { key, values: Vec::new() }).collect();

@@ -115,6 +115,12 @@ fn each_key_counts_once_while_slots_move_to_a_new_shard_and_back() {
         let top = "FT.SEARCH docs * SORTBY n RETURN 1 n LIMIT 0 2 TIMEOUT 0";
         let expected = format!("[{COUNT} doc:{{0}}0 [n 0] doc:{{1}}1 [n 1]]");
         scope.spawn(|| query(shards.nodes[2].wire(), top, expected));
+        scope.spawn(|| {
+            while !is_over.load(Relaxed) {
+                let info = show(&shards.nodes[0].say("FT.INFO docs"));
+                assert_has(&info, &format!("num_docs {COUNT} "));
+            }
+        });
         let moves = scope.spawn(|| {
             for _ in 0..2 {
                 shards.migrate(0, 5000, 0, 3);
