@@ -135,7 +135,7 @@ impl Feed {
 }
 
 /// Whether an index may have a value of this type.
-pub(crate) fn may_be_indexed(kind: Kind) -> bool {
+pub fn may_be_indexed(kind: Kind) -> bool {
     matches!(kind, Kind::Hash | Kind::Module)
 }
 

@@ -52,7 +52,7 @@ pub use counts::Counted;
 pub use defrag::{DefragPass, Moved};
 pub use discard::Discards;
 pub use entry::{CollectionMut, CollectionRef, Entry, NewValue, StringRef, Value};
-pub use feed::{Changes, FEED_PARTS, Feed};
+pub use feed::{Changes, FEED_PARTS, Feed, may_be_indexed};
 pub use growth::make_room;
 pub use hash::{KeyHash, MemberHash};
 pub use held::assert_unlocked;

@@ -13,6 +13,11 @@ pub(crate) struct Indexer {
     pub(crate) steps: AtomicUsize,
     /// The unlinked vectors that are not blamed on writers.
     pub(crate) inherited_vectors: AtomicUsize,
+    /// About so many evicted keys are still in the indexes.
+    pub(crate) evicted: AtomicUsize,
+    /// The indexes' mean bytes for a key, and the bytes that they are going to free anyway.
+    pub(crate) bytes_per_key: AtomicUsize,
+    pub(crate) surplus_bytes: AtomicUsize,
 }
 
 #[derive(Default)]

@@ -74,6 +74,35 @@ impl Search {
         self.current.load().instances.values().map(|instance| figure(instance) as u64).sum()
     }
 
+    /// The bytes that the indexes are about to free, for keys that are gone. If these counted
+    /// toward `maxmemory`, eviction would go on until the background threads had caught up.
+    pub(crate) fn departing_memory(&self) -> u64 {
+        let Indexer { evicted, bytes_per_key, surplus_bytes, .. } = &self.indexer;
+        (evicted.load(Relaxed) * bytes_per_key.load(Relaxed) + surplus_bytes.load(Relaxed)) as u64
+    }
+
+    /// An indexed key is about to be evicted. Returns the bytes that the indexes have for it.
+    pub(crate) fn note_eviction(&self) -> u64 {
+        self.indexer.evicted.fetch_add(1, Relaxed);
+        self.indexer.bytes_per_key.load(Relaxed) as u64
+    }
+
+    /// Renews the figures of [`Search::departing_memory`].
+    pub(crate) fn estimate_memory(&self, current: &Current) {
+        // Indexes with the same prefixes have the same keys.
+        let mut keys = BTreeMap::<_, usize>::new();
+        let (mut memory, mut surplus) = (0, 0);
+        for Instance { index, .. } in current.instances.values().map(Arc::as_ref) {
+            let most = keys.entry(&index.definition().prefixes).or_default();
+            *most = index.len().max(*most);
+            memory += index.memory();
+            surplus += index.surplus_memory();
+        }
+        let per_key = memory.saturating_sub(surplus).checked_div(keys.values().sum());
+        self.indexer.bytes_per_key.store(per_key.unwrap_or(0), Relaxed);
+        self.indexer.surplus_bytes.store(surplus, Relaxed);
+    }
+
     /// The bytes that the indexes take for the keys of a slot.
     pub(crate) fn slot_memory(&self, slot: Slot) -> u64 {
         self.sum(|instance| instance.index.slot_memory(slot))

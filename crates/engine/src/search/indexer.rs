@@ -60,6 +60,7 @@ pub fn work(engine: &Engine, thread: usize) -> bool {
         let mut in_turn = instances.clone().skip(first).chain(instances.take(first));
         has_worked |= in_turn.any(|instance| worker.maintain(instance));
         worker.free_retired();
+        engine.search.estimate_memory(&current);
         engine.search.cursors.lock().expire(engine.host().now().0);
     }
     worker.review_backlog(current.instances.values());
@@ -137,6 +138,7 @@ impl Worker<'_> {
             let changes = self.feed().take(number);
             keys.taken = changes.keys;
             keys.last = changes.last;
+            self.part(number).taken.store(keys.taken.len(), Relaxed);
         }
         for _ in 0..STEP_KEYS {
             let Some((key, change)) = keys.taken.pop_first() else { break };
@@ -314,8 +316,9 @@ impl Worker<'_> {
         }
         let inherited = indexer.inherited_vectors.fetch_min(unlinked, Relaxed);
         let taken: usize = indexer.parts.iter().map(|part| part.taken.load(Relaxed)).sum();
-        let is_behind =
-            self.feed().backlog() + taken > MOST_BACKLOG || unlinked > inherited + MOST_UNLINKED;
+        let backlog = self.feed().backlog() + taken;
+        indexer.evicted.fetch_min(backlog, Relaxed);
+        let is_behind = backlog > MOST_BACKLOG || unlinked > inherited + MOST_UNLINKED;
         if is_behind != engine.mode().intersects(Mode::INDEXES_BEHIND) {
             engine.set_mode(Mode::INDEXES_BEHIND, is_behind);
         }

@@ -119,6 +119,11 @@ impl Index {
         size_of::<Index>() + census + self.bytes.load(Ordering::Relaxed) + self.vector_memory()
     }
 
+    /// The bytes among them that [`Index::work`] is going to free.
+    pub fn surplus_memory(&self) -> usize {
+        self.vectors.iter().map(|(_, vectors)| vectors.surplus_memory()).sum()
+    }
+
     fn vector_memory(&self) -> usize {
         self.vectors.iter().map(|(_, vectors)| vectors.memory()).sum()
     }

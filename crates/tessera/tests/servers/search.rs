@@ -181,6 +181,19 @@ fn index_memory_counts_toward_the_limit_and_comes_back() {
 }
 
 #[test]
+fn eviction_allows_for_the_memory_that_the_indexes_free_later() {
+    let (_temp, server) = start(&["--maxmemory-policy", "allkeys-lru"]);
+    server.run_all(&[&format!("{CREATE} body AS word TAG")]);
+    fill(&server, 0..10_000);
+    assert_eq!(count(&mut server.wire(), "*"), 10_000);
+    let limit = figure(&server, "used_memory") - figure(&server, "search_used_memory_indexes") / 3;
+    server.run_all(&[&format!("CONFIG SET maxmemory {limit}")]);
+    await_figure(&server, "used_memory", |bytes| bytes < limit + limit / 100);
+    let left = count(&mut server.wire(), "*");
+    assert!((5500..9000).contains(&left), "{left} documents are left");
+}
+
+#[test]
 fn queries_that_wait_delay_no_other_client_and_end_at_their_timeout() {
     let (_temp, server) = start(&["--io-threads", "1", "--busy-reply-threshold", "10"]);
     server.run_all(&[CREATE, "FT.CREATE free PREFIX 1 free: SCHEMA n NUMERIC"]);

@@ -65,6 +65,7 @@ pub struct InvalidChunk;
 struct Figures {
     ids: AtomicUsize,
     memory: AtomicUsize,
+    surplus: AtomicUsize,
     unlinked: AtomicUsize,
     /// The bytes of the chunks that wait for `finish_restoring`.
     saved: AtomicUsize,
@@ -131,7 +132,9 @@ impl VectorIndex {
         self.figures.ids.store(state.ids, Relaxed);
         // Threads that link publish at the same time. The lock keeps them in order.
         let backlog = state.backlog.lock();
-        self.figures.memory.store(state.memory(&backlog), Relaxed);
+        let memory = state.memory(&backlog);
+        self.figures.memory.store(memory, Relaxed);
+        self.figures.surplus.store((memory as f64 * state.surplus()) as usize, Relaxed);
         self.figures.unlinked.store(backlog.len(), Relaxed);
     }
 
@@ -148,6 +151,11 @@ impl VectorIndex {
     /// The bytes in use. This takes no lock.
     pub fn memory(&self) -> usize {
         self.figures.memory.load(Relaxed) + self.figures.saved.load(Relaxed)
+    }
+
+    /// The bytes among them that `work` is going to free. This takes no lock.
+    pub fn surplus_memory(&self) -> usize {
+        self.figures.surplus.load(Relaxed)
     }
 
     /// The vectors that wait for `work` to link them, and that every query scans until then. It is

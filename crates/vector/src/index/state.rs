@@ -225,6 +225,12 @@ impl State {
         self.vacant.len() > self.nodes.len() as usize / 8
     }
 
+    /// The part of the nodes that retiring and compaction are going to remove.
+    pub(super) fn surplus(&self) -> f64 {
+        let nodes = self.nodes.len() as usize;
+        (self.dead.len() + self.vacant.len()).saturating_sub(nodes / 8) as f64 / nodes.max(1) as f64
+    }
+
     /// Gives up the last number, whose node takes a vacant one. Returns the ids that have moved,
     /// or `None` if the node is being linked.
     pub(super) fn shrink(&mut self) -> Option<usize> {

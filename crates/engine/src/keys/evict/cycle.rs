@@ -8,7 +8,7 @@ use crate::push::events::{EventClass, Notifier};
 use crate::{Engine, Mode};
 use tessera_config::Config;
 use tessera_slot::{Millis, Slot};
-use tessera_store::{SharedGuard, WaitBudget};
+use tessera_store::{SharedGuard, WaitBudget, may_be_indexed};
 
 /// Choices after which time and memory are looked at again.
 const BETWEEN_LOOKS: u64 = 16;
@@ -86,6 +86,11 @@ impl Cycle<'_> {
         }
         self.notify(victim.at.db(), slot, entry.key());
         let length = entry.shared().map_or(0, |string| string.len());
+        let is_indexed = engine.search.is_used()
+            && victim.at.db() == 0
+            && may_be_indexed(entry.kind())
+            && engine.keyspace.feed().is_wanted(slot, entry.key());
+        let in_indexes = if is_indexed { engine.search.note_eviction() } else { 0 };
         let bytes = found.evict();
         if is_marked {
             let mut news = Vec::new();
@@ -99,7 +104,7 @@ impl Cycle<'_> {
             // The log may still have the string, and must now count it as its own.
             engine.log.trim();
         }
-        Some(bytes.max(length) as u64)
+        Some(bytes.max(length) as u64 + in_indexes)
     }
 
     /// Counts an evicted key, and tells replicas and subscribers. Its slot is locked.

@@ -60,8 +60,8 @@ pub(super) fn of(engine: &Engine, config: &Config) -> Usage {
 
 /// Bytes that `maxmemory` does not count: what the log keeps for the append-only file and for
 /// replicas that are behind, what waits for the receivers of snapshots and slot migrations, the
-/// old values that a snapshot or a rewrite keeps or is writing, what the proxy port forwards, and
-/// the buffers that connections have given up.
+/// old values that a snapshot or a rewrite keeps or is writing, what the proxy port forwards, the
+/// buffers that connections have given up, and what indexes are about to free.
 pub(crate) fn uncounted_memory(engine: &Engine) -> u64 {
     let behind = if engine.log.is_active() { engine.log.bytes_beyond_backlog() } else { 0 };
     let buffers = engine.command_buffers.load(Relaxed) + engine.snapshot_buffers.load(Relaxed);
@@ -69,5 +69,6 @@ pub(crate) fn uncounted_memory(engine: &Engine) -> u64 {
     let forwarded = engine.forwarding.uncounted() + engine.transactions.prepared_bytes();
     // Forwarded bytes become discarded ones, so those are read later.
     let given_up = engine.keyspace.discards().buffer_bytes();
-    behind + buffers + old_values + engine.spill.queue_memory() + forwarded as u64 + given_up
+    let departing = given_up + engine.search.departing_memory();
+    behind + buffers + old_values + engine.spill.queue_memory() + forwarded as u64 + departing
 }
