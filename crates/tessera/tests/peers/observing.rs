@@ -172,7 +172,9 @@ fn commands_are_in_the_acl_categories_of_valkey() {
     // Valkey leaves this one out of the category of its command.
     shared.remove("pubsub|help");
     let (own, known) = (names(&ours, "ACL CAT"), names(&theirs, "ACL CAT"));
-    assert!(own.difference(&known).all(|name| name == "bloom" || name == "json"));
+    assert!(
+        own.difference(&known).all(|name| ["bloom", "json", "search"].contains(&name.as_str()))
+    );
     for category in own.intersection(&known) {
         let members = |server| &names(server, &format!("ACL CAT {category}")) & &shared;
         let different = &members(&ours) ^ &members(&theirs);
