@@ -372,6 +372,11 @@ fn search_indexes_come_back_with_a_backup() {
     assert_eq!(target[2].say("FT.SEARCH alias * LIMIT 0 0").array()[0].integer(), 2);
     let option = target[1].say("FT.CONFIG GET TIMEOUT");
     assert_eq!(option.array()[0].array()[1].text(), "77777");
+
+    target[0].run_all(&["FT.CREATE other PREFIX 1 x SCHEMA n TAG", "FT.ALIASUPDATE alias other"]);
+    target[0].run_all(&["FT.DROPINDEX docs DD"]);
+    restore(&target[0], &path, &[]);
+    assert_eq!(target[2].say("FT.SEARCH alias * LIMIT 0 0").array()[0].integer(), 0);
 }
 
 #[test]

@@ -12,7 +12,7 @@ use tessera_slot::Slot;
 const RETRY_EVERY: Duration = Duration::from_millis(100);
 
 /// Creates the indexes and aliases, and sets the options. One node spreads them to all shards.
-/// An index that exists is replaced only with `--cluster-replace`.
+/// An index or alias that exists is replaced only with `--cluster-replace`.
 pub(super) fn create(cx: &Context<'_>, links: &mut Links, catalog: &Catalog) -> Result<(), Error> {
     if catalog.indexes().next().is_none() {
         return Ok(());
@@ -28,20 +28,29 @@ pub(super) fn create(cx: &Context<'_>, links: &mut Links, catalog: &Catalog) -> 
         }
         let mut create: Vec<&[u8]> = vec![b"FT.CREATE", name];
         create.extend(words.iter().map(|word| &word[..]));
-        match call(links, &create)? {
-            Some(why) if why.contains("already exists") => {
-                cx.warn(&format!("The search index {} exists, and stays as it is.", shown(name)));
-            }
-            refusal => check(refusal, name)?,
-        }
+        add(cx, links, "index", &create)?;
     }
     for (alias, name) in catalog.aliases() {
-        check(call(links, &[b"FT.ALIASUPDATE", alias, name])?, alias)?;
+        let command = if cx.options.replaces { "FT.ALIASUPDATE" } else { "FT.ALIASADD" };
+        add(cx, links, "alias", &[command.as_bytes(), alias, name])?;
     }
     for (option, value) in catalog.options() {
+        cx.step(&format!("Setting the search option {} to {}", shown(option), shown(value)));
         check(call(links, &[b"FT.CONFIG", b"SET", option, value])?, option)?;
     }
     Ok(())
+}
+
+/// Sends a command that adds an index or an alias. One that exists is kept.
+fn add(cx: &Context<'_>, links: &mut Links, kind: &str, words: &[&[u8]]) -> Result<(), Error> {
+    let name = words[1];
+    match call(links, words)? {
+        Some(why) if why.contains("already exists") => {
+            cx.warn(&format!("The search {kind} {} exists, and stays as it is.", shown(name)));
+            Ok(())
+        }
+        refusal => check(refusal, name),
+    }
 }
 
 fn check(refusal: Option<String>, name: &[u8]) -> Result<(), Error> {
