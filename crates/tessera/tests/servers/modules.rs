@@ -131,7 +131,7 @@ fn modules_are_listed_and_their_lines_accepted() {
     server.await_log("The module bf is built in");
     let modules = server.say("MODULE LIST");
     let names: Vec<String> = modules.array().iter().map(|it| it.array()[1].text()).collect();
-    assert_eq!(names, ["bf", "ReJSON"]);
+    assert_eq!(names, ["bf", "ReJSON", "search"]);
 }
 
 #[test]

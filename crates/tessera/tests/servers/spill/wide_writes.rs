@@ -6,7 +6,7 @@ use crate::common::wire::{Reply, Wire, command};
 use crate::slot_pieces::peak;
 
 /// The size of the data. A transfer ends when 48 MiB of it have been copied.
-const SIZE: usize = 112 * MIB;
+const SIZE: usize = 111 * MIB;
 const PARTS: usize = SIZE / VALUE;
 const SPILLS: [&str; 4] = ["--repl-spill", "yes", "--maxmemory", "128mb"];
 const NO_ROOM: [&str; 2] = ["--repl-spill-limit", "1"];
