@@ -25,6 +25,8 @@ pub(crate) struct Instance {
     pub(crate) is_of_load: bool,
     filter: Option<Filter>,
     is_retired: AtomicBool,
+    /// Its scan waits for memory.
+    pub(crate) is_paused: AtomicBool,
     /// A leaf.
     gaps: Mutex<Gaps>,
     /// The sweep under way. Its thread keeps this locked during a step.
@@ -75,6 +77,7 @@ impl Instance {
             is_of_load: graphs.is_some(),
             filter,
             is_retired: AtomicBool::new(false),
+            is_paused: AtomicBool::new(false),
             gaps: Mutex::new(Gaps {
                 unscanned: SlotSet::FULL,
                 next: 0,

@@ -56,7 +56,8 @@ impl Search {
         self.is_used.load(Relaxed)
     }
 
-    /// The percentage that is indexed, while the indexes of loaded data are being built.
+    /// The percentage that is indexed, while the indexes of loaded data are being built. A build
+    /// that has paused is not waited for.
     pub fn rebuild_progress(&self) -> Option<u32> {
         if !self.is_used() {
             return None;
@@ -65,7 +66,8 @@ impl Search {
             return Some(0);
         }
         let current = self.current.load();
-        let rebuilt = current.instances.values().filter(|instance| instance.is_of_load);
+        let is_awaited = |it: &&Arc<Instance>| it.is_of_load && !it.is_paused.load(Relaxed);
+        let rebuilt = current.instances.values().filter(is_awaited);
         rebuilt.filter_map(|instance| instance.progress()).map(|it| (it * 100.0) as u32).min()
     }
 

@@ -248,19 +248,21 @@ impl Worker<'_> {
         });
         drop(guard);
         drop(global);
-        if !keys.is_empty() && self.lacks_memory() {
+        if !keys.is_empty() && self.must_pause(instance) {
             return Err(Lag::Memory);
         }
         keys.iter().for_each(|key| _ = self.refresh_or_postpone(instance, key));
         Ok((keys.len(), next))
     }
 
-    fn lacks_memory(&self) -> bool {
+    /// Whether a scan lacks memory. Replicas pause too, since no eviction by the primary limits
+    /// what they build.
+    fn must_pause(&self, instance: &Instance) -> bool {
         let config = self.engine.config();
         let limit = config.memory.maxmemory.0;
-        limit > 0
-            && !self.engine.mode().intersects(Mode::REPLICA)
-            && evict::excess(self.engine, &config) > limit / MEMORY_MARGIN
+        let lacks_memory = limit > 0 && evict::excess(self.engine, &config) > limit / MEMORY_MARGIN;
+        instance.is_paused.store(lacks_memory, Relaxed);
+        lacks_memory
     }
 
     /// Takes a step of an index's sweep. False: there is none for this thread.

@@ -89,7 +89,7 @@ fn cannot_search(node: NodeId) -> String {
     format!("ERR Node {node} cannot search: it is Redis, Valkey or an older Tessera")
 }
 
-/// Waits for a response. A link that is given up is closed, which ends the work at its node.
+/// Waits for a response. A link that is given up is closed.
 async fn response(
     task: &Task,
     &Question { node, deadline, .. }: &Question<'_>,

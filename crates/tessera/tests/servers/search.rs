@@ -181,6 +181,22 @@ fn index_memory_counts_toward_the_limit_and_comes_back() {
 }
 
 #[test]
+fn a_build_on_a_replica_pauses_at_its_memory_limit() {
+    let (_temp, primary) = start(&["--repl-diskless-sync-delay", "0"]);
+    fill(&primary, 0..20_000);
+    let limit = (figure(&primary, "used_memory") + (1 << 20)).to_string();
+    primary.run_all(&[CREATE]);
+    let (_temp, replica) = start(&["--maxmemory", &limit]);
+    replica.run_all(&[&format!("REPLICAOF 127.0.0.1 {}", primary.port)]);
+    replica.await_info("master_link_status", "up");
+    let refusal = replica.say("FT.SEARCH docs * TIMEOUT 0");
+    assert!(refusal.is_error("OOM The index is built to"), "{refusal:?}");
+    await_figure(&replica, "search_rebuilding", |is_rebuilding| is_rebuilding == 0);
+    replica.run_all(&["CONFIG SET maxmemory 0"]);
+    assert_eq!(count(&mut replica.wire(), "*"), 20_000);
+}
+
+#[test]
 fn eviction_allows_for_the_memory_that_the_indexes_free_later() {
     let (_temp, server) = start(&["--maxmemory-policy", "allkeys-lru"]);
     server.run_all(&[&format!("{CREATE} body AS word TAG")]);
