@@ -104,6 +104,11 @@ fn each_key_counts_once_while_slots_move_to_a_new_shard_and_back() {
     fill(&mut shards.client(0), COUNT, |n| format!("doc:{{{}}}{n}", n % 30));
     shards.add();
     await_indexes(&shards.nodes[3], "1");
+    // FT.INFO does not wait for a build.
+    eventually("the indexes are built", || {
+        let is_built = |it: &Server| it.wire().info("search", "search_indexes_building") == "0";
+        if shards.nodes.iter().all(is_built) { Ok(()) } else { Err("building".to_owned()) }
+    });
     let is_over = AtomicBool::new(false);
     let query = |mut wire: Wire, line: &str, expected: String| {
         while !is_over.load(Relaxed) {
