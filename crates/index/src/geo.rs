@@ -15,11 +15,13 @@ const ROWS_PER_DEGREE: f64 = 16.0;
 const UNITS: [(&str, (&str, f64)); 4] =
     [("m", ("m", 1.0)), ("km", ("km", 1e3)), ("ft", ("ft", 0.3048)), ("mi", ("mi", 1609.34))];
 
-/// In degrees.
+/// A point on the earth, in degrees.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Point {
-    pub(crate) longitude: f64,
-    pub(crate) latitude: f64,
+pub struct Point {
+    /// East is positive.
+    pub longitude: f64,
+    /// North is positive.
+    pub latitude: f64,
 }
 
 impl Point {
@@ -32,6 +34,20 @@ impl Point {
         let latitude = parse_float(rest.strip_prefix(b",").unwrap_or(rest).trim_ascii())?;
         let is_valid = longitude.abs() <= 180.0 && latitude.abs() <= LATITUDE_MAX;
         is_valid.then_some(Point { longitude, latitude })
+    }
+
+    /// The distance along the surface.
+    pub fn meters_to(self, other: Point) -> f64 {
+        EARTH_RADIUS * self.angle_to(other)
+    }
+
+    /// The angle at the center of the earth in radians, by the haversine formula.
+    fn angle_to(self, other: Point) -> f64 {
+        let (from, to) = (self.latitude.to_radians(), other.latitude.to_radians());
+        let north = ((to - from) / 2.0).sin();
+        let east = ((other.longitude - self.longitude).to_radians() / 2.0).sin();
+        let haversine = north * north + from.cos() * to.cos() * east * east;
+        2.0 * haversine.sqrt().clamp(0.0, 1.0).asin()
     }
 
     pub(crate) fn key(self) -> u64 {
@@ -71,14 +87,8 @@ impl Circle {
         Ok(Circle { center, radius, unit, angle: radius * meters / EARTH_RADIUS })
     }
 
-    /// By the haversine formula.
     pub(crate) fn contains(&self, point: Point) -> bool {
-        let from = self.center.latitude.to_radians();
-        let to = point.latitude.to_radians();
-        let north = ((to - from) / 2.0).sin();
-        let east = ((point.longitude - self.center.longitude).to_radians() / 2.0).sin();
-        let haversine = north * north + from.cos() * to.cos() * east * east;
-        2.0 * haversine.sqrt().min(1.0).asin() <= self.angle
+        self.center.angle_to(point) <= self.angle
     }
 
     /// Ranges that hold the keys of all its points, and some more.

@@ -25,6 +25,7 @@ mod text;
 
 pub use definition::{Definition, Field, KeyType, Kind, element_name, metric_name};
 pub use error::Error;
+pub use geo::Point;
 pub use index::{GraphCursor, Index, Info, Scope};
 pub use query::{Highlight, Near, Query, QueryOptions, Summary};
 pub use record::{Record, Value};

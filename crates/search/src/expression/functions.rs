@@ -8,13 +8,12 @@ use crate::error::shown;
 use crate::value::Value;
 use std::borrow::Cow;
 use tessera_collections::parse_double;
+use tessera_index::Point;
 
 /// The bytes of a text that `format` makes, at most. Repeated calls could double it without end.
 const FORMATTED_MAX: usize = 4 << 20;
 /// The elements that `split` returns at most, as in Redis.
 const PIECES_MAX: usize = 1024;
-/// The radius that Redis uses, in meters.
-const EARTH_RADIUS: f64 = 6_372_797.560_856;
 
 /// A function, and how many arguments it takes.
 #[derive(Debug)]
@@ -282,8 +281,7 @@ fn geodistance(call: &Call<'_>) -> Result<Value, Error> {
     let [Some(from_x), Some(from_y), Some(to_x), Some(to_y)] = degrees[..] else {
         return Ok(Value::Number(f64::NAN));
     };
-    let haversine = |degrees: f64| (degrees.to_radians() / 2.0).sin().powi(2);
-    let narrowing = from_y.to_radians().cos() * to_y.to_radians().cos();
-    let angle = (haversine(to_y - from_y) + narrowing * haversine(to_x - from_x)).sqrt().asin();
-    Ok(Value::Number((2.0 * EARTH_RADIUS * angle * 100.0).round() / 100.0))
+    let from = Point { longitude: from_x, latitude: from_y };
+    let meters = from.meters_to(Point { longitude: to_x, latitude: to_y });
+    Ok(Value::Number((meters * 100.0).round() / 100.0))
 }
