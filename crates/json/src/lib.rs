@@ -10,6 +10,7 @@
 mod build;
 mod cbor;
 mod change;
+mod data_type;
 mod document;
 mod inverse;
 mod large;

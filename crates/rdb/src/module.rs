@@ -3,9 +3,10 @@
 //! Sources: the RDB files of Redis 4.0 to 8.10; key metadata as public parsers of Redis 8.6's files
 //! read it (librdb 93). Not verified against a server.
 
+use std::collections::VecDeque;
 use std::io::Read;
 
-use tessera_collections::module::{AuxItem, Item, Module, ModuleAux, ModuleId};
+use tessera_collections::module::{AuxItem, Item, Items, Module, ModuleAux, ModuleId, Progress};
 
 use crate::encoder::Encoder;
 use crate::error::Error;
@@ -89,15 +90,10 @@ pub(crate) fn skip_parts<R: Read>(input: &mut Input<R>) -> Result<(), Error> {
     }
 }
 
-/// The most items of a value that are kept. The types that are built in have fewer, so they refuse
-/// such a value. Each item takes ten times the memory that it has in the input.
-const MOST_ITEMS: usize = 1 << 16;
-
 /// Reads a value: the id of its type, and its items.
-pub(crate) fn parse_value<R: Read>(
-    input: &mut Input<R>,
-) -> Result<(ModuleId, Vec<Item<'static>>), Error> {
-    let (id, mut items) = (ModuleId(input.plain_length()?), Vec::new());
+pub(crate) fn parse_value<R: Read>(input: &mut Input<R>) -> Result<(ModuleId, Items), Error> {
+    let id = ModuleId(input.plain_length()?);
+    let mut items = Items::default();
     loop {
         items.push(match input.plain_length()? {
             module::EOF => return Ok((id, items)),
@@ -108,7 +104,6 @@ pub(crate) fn parse_value<R: Read>(
             module::STRING => long_text::read(input)?,
             _ => return Err(input.corrupt("data of a module in an unknown form")),
         });
-        items.truncate(MOST_ITEMS);
     }
 }
 
@@ -160,7 +155,9 @@ impl Encoder<'_> {
 pub struct ModuleWriter {
     /// The id, until it is written.
     id: Option<ModuleId>,
-    items: std::vec::IntoIter<Item<'static>>,
+    /// A copy of the value, while it has items that are not yet in `items`.
+    rest: Option<(Module, Progress)>,
+    items: VecDeque<Item<'static>>,
     text: Option<TextWriter>,
 }
 
@@ -170,9 +167,12 @@ impl ModuleWriter {
 
     /// Writes nothing yet.
     pub fn new(module: &Module) -> ModuleWriter {
-        let mut items = Vec::new();
-        module.value().save(&mut |item| items.push(item.into_owned()));
-        ModuleWriter { id: Some(module.value().id()), items: items.into_iter(), text: None }
+        let mut items = VecDeque::new();
+        let mut progress = Progress::default();
+        let value = module.value();
+        let has_more = value.save(&mut progress, &mut |item| items.push_back(item.into_owned()));
+        let rest = has_more.then(|| (module.clone(), progress));
+        ModuleWriter { id: Some(value.id()), rest, items, text: None }
     }
 
     /// Does the next step, which may append nothing. Returns false if it was the last.
@@ -181,8 +181,17 @@ impl ModuleWriter {
             encoder.length(id.0);
         } else if let Some(text) = self.text.take() {
             self.text = text.step(encoder);
-        } else if let Some(item) = self.items.next() {
+        } else if let Some(item) = self.items.pop_front() {
             self.text = encoder.item(item);
+        } else if let Some((module, mut progress)) = self.rest.take() {
+            let has_more = module.value().save(&mut progress, &mut |item| {
+                if self.text.is_some() {
+                    self.items.push_back(item.into_owned());
+                } else {
+                    self.text = encoder.item(item);
+                }
+            });
+            self.rest = has_more.then_some((module, progress));
         } else {
             encoder.length(module::EOF);
             return false;

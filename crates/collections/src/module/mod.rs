@@ -5,6 +5,7 @@
 
 mod aux_data;
 mod capture;
+mod items;
 
 use crate::capture::{OldParts, Part, Remains};
 use crate::defrag::{Cursor, Defrag};
@@ -20,6 +21,7 @@ use std::sync::Arc;
 
 pub use aux_data::{AuxItem, ModuleAux};
 pub use capture::CopyCount;
+pub use items::{Items, Text};
 
 /// The characters of a type's name, by their six bits.
 const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
@@ -31,6 +33,12 @@ const VERSION_BITS: u32 = 10;
 pub struct ModuleId(pub u64);
 
 impl ModuleId {
+    /// Stands for arrays, which are values of this kind here, but have an RDB type of their own.
+    ///
+    /// Their items are the number of elements, and 1 with the last inserted index or else 0. Each
+    /// element follows as its index and its value: a text, a signed number or a double.
+    pub const ARRAY: ModuleId = ModuleId::new("array----", 0);
+
     /// # Panics
     /// Unless the name has nine letters, digits, `-` or `_`, and the version is below 1,024.
     pub const fn new(name: &str, version: u16) -> ModuleId {
@@ -198,13 +206,25 @@ impl PartialEq for Item<'_> {
     }
 }
 
+/// The progress of a walk over a value that does not change meanwhile. The default is the
+/// beginning, and each type gives the numbers its own meaning.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+pub struct Progress {
+    /// The part of the value.
+    pub phase: usize,
+    /// The position within that part.
+    pub index: u64,
+    /// The position within a nested part.
+    pub offset: u64,
+}
+
 /// A type, as far as files are read.
 #[derive(Clone, Copy, Debug)]
 pub struct Loader {
     /// The type's name with each version that is read.
     pub reads: fn(ModuleId) -> bool,
     /// Makes a value of the items of this version. The error says what is wrong with them.
-    pub load: fn(u16, Vec<Item<'static>>) -> Result<Module, &'static str>,
+    pub load: fn(u16, Items) -> Result<Module, &'static str>,
 }
 
 /// A value of such a type.
@@ -229,8 +249,21 @@ pub trait ModuleValue: Any + Debug + Send + Sync {
     fn unshare(&mut self) {}
     /// As [`Collection::defrag`], for the parts that no copy shares. The cursor's phase is taken.
     fn defrag(&mut self, cursor: &mut Cursor, defrag: &mut Defrag) -> bool;
-    /// Shows its items in RDB.
-    fn save(&self, put: &mut dyn FnMut(Item<'_>));
+    /// Shows its next items in RDB. Returns whether more follow.
+    fn save(&self, progress: &mut Progress, put: &mut dyn FnMut(Item<'_>)) -> bool;
+    /// Shows all its items in RDB.
+    fn save_all(&self, put: &mut dyn FnMut(Item<'_>)) {
+        let mut progress = Progress::default();
+        while self.save(&mut progress, put) {}
+    }
+    /// Shows the items that DEBUG DIGEST hashes.
+    fn digest(&self, put: &mut dyn FnMut(Item<'_>)) {
+        self.save_all(put);
+    }
+    /// The answer to OBJECT ENCODING.
+    fn encoding(&self) -> &'static str {
+        "raw"
+    }
     /// Short commands that build it under a key, if its type has such commands.
     fn rebuild(&self, _key: &[u8]) -> Option<Rebuild> {
         None
@@ -403,7 +436,7 @@ unsafe impl Collection for Module {
     }
 
     fn encoding(&self) -> &'static str {
-        "raw"
+        self.value().encoding()
     }
 
     fn prefetch(&self, step: u8, _: HashCode) -> bool {
@@ -440,8 +473,9 @@ mod tests {
             Module::new(self.clone())
         }
 
-        fn save(&self, put: &mut dyn FnMut(Item<'_>)) {
+        fn save(&self, _: &mut Progress, put: &mut dyn FnMut(Item<'_>)) -> bool {
             self.0.iter().for_each(|&number| put(Item::Unsigned(number)));
+            false
         }
 
         fn defrag(&mut self, _: &mut Cursor, defrag: &mut Defrag) -> bool {

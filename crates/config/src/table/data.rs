@@ -53,6 +53,16 @@ family! {
         bf_initial_size: u64 = 100, "bf-initial-size", integer(1, 1 << 30).effective();
         /// Default growth factor for each new layer of a Bloom filter; 0: no scaling.
         bf_expansion_factor: u32 = 2, "bf-expansion-factor", integer(0, 32_768).effective();
+        /// Default number of items in a bucket of a cuckoo filter.
+        cf_bucket_size: u16 = 2, "cf-bucket-size", integer(1, 255).effective();
+        /// Default capacity of a cuckoo filter.
+        cf_initial_size: u64 = 1024, "cf-initial-size", integer(4, 1 << 30).effective();
+        /// Default number of items that a cuckoo filter displaces before it grows.
+        cf_max_iterations: u16 = 20, "cf-max-iterations", integer(1, 65_535).effective();
+        /// Default growth factor for each new layer of a cuckoo filter; 0: no scaling.
+        cf_expansion_factor: u16 = 1, "cf-expansion-factor", integer(0, 32_768).effective();
+        /// Maximum layers of a cuckoo filter.
+        cf_max_expansions: u32 = 32, "cf-max-expansions", integer(1, 65_536).effective();
         /// Keep new bitmaps compressed.
         bitmap_default_roaring: bool = false,
             "bitmap-default-roaring", FLAG.ignored("bitmaps are strings");
@@ -73,15 +83,15 @@ family! {
             "hash-rdb-load-template-disassembly-threshold", LONG_COUNT.ignored(NO_TEMPLATES);
         /// Elements of a slice of an array.
         array_slice_size: u32 = 4096,
-            "array-slice-size", integer(256, 65_536).ignored("there are no arrays");
+            "array-slice-size", integer(256, 65_536).ignored("arrays choose their own layout");
         /// Elements up to which a slice of an array is sparse.
         array_sparse_kmax: u32 = 10,
-            "array-sparse-kmax", integer(0, 256).ignored("there are no arrays");
+            "array-sparse-kmax", integer(0, 256).ignored("arrays choose their own layout");
         /// Elements at which a slice of an array becomes sparse again.
         array_sparse_kmin: u32 = 5,
-            "array-sparse-kmin", integer(0, 256).ignored("there are no arrays");
+            "array-sparse-kmin", integer(0, 256).ignored("arrays choose their own layout");
         /// Run the commands of vector sets without further threads.
         vset_single_threaded: bool = false,
-            "vset-force-single-threaded-execution", FLAG.ignored("there are no vector sets");
+            "vset-force-single-threaded-execution", FLAG.ignored("these commands use no further threads");
     }
 }

@@ -94,7 +94,7 @@ impl Encode for CollectionPayload<'_> {
 }
 
 pub(crate) fn put_module(module: &Module, encoder: &mut Encoder<'_>) {
-    encoder.module(module.value().id(), |put| module.value().save(put));
+    encoder.module(module.value().id(), |put| module.value().save_all(put));
 }
 
 /// Appends an element of a listpack as a string.

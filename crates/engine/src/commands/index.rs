@@ -8,7 +8,7 @@ use super::{
 };
 use crate::Args;
 use crate::table::command::{Categories, Command};
-use crate::types::modules::TYPES;
+use crate::types::modules;
 pub(crate) use crate::types::modules::{families, loaders};
 use crate::types::{bitmap, geo, hash, hyperloglog, list, set, sorted_set, stream, string};
 use std::collections::BTreeMap;
@@ -28,6 +28,7 @@ const FAMILIES: &[&[Command]] = &[
     bitmap::COMMANDS,
     hyperloglog::COMMANDS,
     generic::COMMANDS,
+    &[modules::RESTORE_PART],
     transaction::COMMANDS,
     pubsub::COMMANDS,
     scripting::COMMANDS,
@@ -46,7 +47,7 @@ pub(super) struct Indexed {
 /// Every command in the order of the tables, each followed by its subcommands.
 pub(super) static ALL: LazyLock<Vec<Indexed>> = LazyLock::new(|| {
     let mut all = Vec::new();
-    let of_modules = TYPES.iter().map(|registered| registered.commands);
+    let of_modules = modules::commands();
     let families =
         FAMILIES.iter().copied().chain(of_modules).chain([search::COMMANDS, sentinel::COMMANDS]);
     for command in families.flatten() {

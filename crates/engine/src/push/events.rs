@@ -36,6 +36,8 @@ pub enum EventClass {
     Stream,
     /// `d`: modules.
     Module,
+    /// `a`: arrays.
+    Array,
     /// `n`: a key was made. Not part of `A`.
     New,
     /// `m`: a key was read that is not there. Not part of `A`.
@@ -50,7 +52,7 @@ impl EventClass {
     /// The class that has this letter.
     pub(crate) fn of_letter(letter: u8) -> Option<EventClass> {
         use EventClass::*;
-        let types = [String, List, Set, Hash, SortedSet, Stream, Module];
+        let types = [String, List, Set, Hash, SortedSet, Stream, Module, Array];
         let others = [Generic, Expired, Evicted, New, Miss, Overwritten, TypeChanged];
         types.into_iter().chain(others).find(|class| class.letter() == letter)
     }
@@ -68,6 +70,7 @@ impl EventClass {
             EventClass::Evicted => b'e',
             EventClass::Stream => b't',
             EventClass::Module => b'd',
+            EventClass::Array => b'a',
             EventClass::New => b'n',
             EventClass::Miss => b'm',
             EventClass::Overwritten => b'o',

@@ -1,9 +1,9 @@
 //! Reading a key for an index. The values are copied, so that the slot is locked only briefly.
 
 use crate::Engine;
-use crate::types::modules::value_of;
 use tessera_collections::Hash;
 use tessera_collections::module::Module;
+use tessera_datatype::value_of;
 use tessera_index::{KeyType, Record, Value};
 use tessera_json::Document;
 use tessera_slot::Millis;

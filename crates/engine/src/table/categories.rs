@@ -87,19 +87,20 @@ word_set! {
         5 LIST "@list", "Lists.";
         6 HASH "@hash", "Hashes.";
         7 STRING "@string", "Strings.";
-        8 BITMAP "@bitmap", "Bits of strings.";
-        9 HYPERLOGLOG "@hyperloglog", "Cardinality estimates.";
-        10 GEO "@geo", "Positions on the earth.";
-        11 STREAM "@stream", "Streams.";
-        12 PUBSUB "@pubsub", "Publish/subscribe.";
-        13 ADMIN "@admin", "Administration: clients hardly need it.";
-        14 FAST "@fast", "Constant or logarithmic time.";
-        15 SLOW "@slow", "All that is not fast.";
-        16 BLOCKING "@blocking", "May make the client wait.";
-        17 DANGEROUS "@dangerous", "May harm others.";
-        18 CONNECTION "@connection", "The connection itself.";
-        19 TRANSACTION "@transaction", "Transactions.";
-        20 SCRIPTING "@scripting", "Scripts and functions.";
+        8 ARRAY "@array", "Arrays.";
+        9 BITMAP "@bitmap", "Bits of strings.";
+        10 HYPERLOGLOG "@hyperloglog", "Cardinality estimates.";
+        11 GEO "@geo", "Positions on the earth.";
+        12 STREAM "@stream", "Streams.";
+        13 PUBSUB "@pubsub", "Publish/subscribe.";
+        14 ADMIN "@admin", "Administration: clients hardly need it.";
+        15 FAST "@fast", "Constant or logarithmic time.";
+        16 SLOW "@slow", "All that is not fast.";
+        17 BLOCKING "@blocking", "May make the client wait.";
+        18 DANGEROUS "@dangerous", "May harm others.";
+        19 CONNECTION "@connection", "The connection itself.";
+        20 TRANSACTION "@transaction", "Transactions.";
+        21 SCRIPTING "@scripting", "Scripts and functions.";
     }
 }
 

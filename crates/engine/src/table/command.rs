@@ -135,6 +135,8 @@ pub enum Group {
     Geo,
     /// Streams.
     Stream,
+    /// Arrays.
+    Array,
     /// Bits of strings.
     Bitmap,
     /// Cardinality estimates in strings.
@@ -182,6 +184,7 @@ impl Group {
             Group::SortedSet => "sorted-set",
             Group::Geo => "geo",
             Group::Stream => "stream",
+            Group::Array => "array",
             Group::Bitmap => "bitmap",
             Group::HyperLogLog => "hyperloglog",
             Group::Connection => "connection",
@@ -206,6 +209,7 @@ impl Group {
             Group::SortedSet => Categories::SORTEDSET,
             Group::Geo => Categories::GEO,
             Group::Stream => Categories::STREAM,
+            Group::Array => Categories::ARRAY,
             Group::Bitmap => Categories::BITMAP,
             Group::HyperLogLog => Categories::HYPERLOGLOG,
             Group::Connection => Categories::CONNECTION,
@@ -493,6 +497,7 @@ impl Command {
             (
                 Group::List
                 | Group::Stream
+                | Group::Array
                 | Group::HyperLogLog
                 | Group::Bitmap
                 | Group::Geo

@@ -256,7 +256,7 @@ impl SnapshotSink for Seen {
 /// All that a file would hold of a module's value.
 fn saved(module: &Module) -> String {
     let mut text = String::new();
-    module.value().save(&mut |item| match item {
+    module.value().save_all(&mut |item| match item {
         Item::Long(long) => text += &format!("{:?}", long.into_vec()),
         item => text += &format!("{item:?}"),
     });

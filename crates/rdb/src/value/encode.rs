@@ -67,9 +67,7 @@ impl Encode for Value {
             Value::Stream(stream) => {
                 put_stream(encoder, stream, self.value_type(encoder.version()))
             }
-            Value::Module(id, items) => {
-                encoder.module(*id, |put| items.iter().cloned().for_each(put))
-            }
+            Value::Module(id, items) => encoder.module(*id, |put| items.for_each(put)),
         }
     }
 }

@@ -23,7 +23,7 @@ pub(crate) use parse::{parse_elements, parse_value, part_len};
 pub use stream::{Consumer, Counters, Group, Pending, Stream, StreamId, StreamNode};
 pub use strings::{Strings, StringsReader};
 
-use tessera_collections::module::{Item, ModuleId};
+use tessera_collections::module::{Items, ModuleId};
 use tessera_slot::Millis;
 
 /// A value that has been read.
@@ -44,7 +44,7 @@ pub enum Value {
     /// A stream.
     Stream(Box<Stream>),
     /// A module's value: its type, and its items.
-    Module(ModuleId, Vec<Item<'static>>),
+    Module(ModuleId, Items),
 }
 
 /// A list, as it stands in the file.

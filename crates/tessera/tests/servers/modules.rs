@@ -137,7 +137,7 @@ fn modules_are_listed_and_their_lines_accepted() {
 #[test]
 fn the_value_of_another_module_is_one_clear_error() {
     let temp = tempfile::tempdir().unwrap();
-    let value = Value::Module(ModuleId::new("MBbloomCF", 4), Vec::new());
+    let value = Value::Module(ModuleId::new("MBbloomCF", 4), Default::default());
     let mut writer = Writer::new(Vec::new(), Version::V10, Checksum::On).unwrap();
     let mut entry = Vec::new();
     tessera_rdb::encode_entry(&mut entry, b"cuckoo", None, None, &value, Compression::Off);

@@ -2,7 +2,7 @@
 
 use super::Selected;
 use super::log::{Context, Entry, Reason};
-use crate::table::command::Command;
+use crate::table::command::{Command, KeyUse};
 use crate::{Args, Engine, Fail, Session, ThreadStats};
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_slot::Millis;
@@ -199,6 +199,14 @@ pub(crate) fn note_failed_login(
         client: session.info.line(now.0),
     };
     engine.acl.log.add(entry, now, engine.config().general.acllog_max_len);
+}
+
+/// Whether any of the client's selectors may read a key that its command does not name.
+pub(crate) fn may_read_key(engine: &Engine, session: &Session, key: &[u8]) -> bool {
+    let account = engine.acl.of(session);
+    session.follows()
+        || account.is_unrestricted.load(Relaxed)
+        || account.user.load().selectors.iter().any(|it| it.allows_key(key, KeyUse::RO_ACCESS))
 }
 
 /// Whether the client may read any key in this call, beside those that it names.

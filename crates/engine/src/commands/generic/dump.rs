@@ -152,10 +152,11 @@ fn parse(cx: &Cx<'_>, payload: &[u8]) -> Result<(Value, bool), Fail> {
         modules::check_growth(cx, bitmap.string_len())?;
     }
     if let tessera_rdb::Value::Module(id, items) = &value
-        && let Some(registered) = modules::TYPES.iter().find(|it| (it.loader.reads)(*id))
+        && let Some(registered) = modules::types().find(|it| (it.loader.reads)(*id))
     {
         modules::check_replicas(cx, registered.name)?;
-        let unpacked: usize = items.iter().map(registered.allocated_for).sum();
+        let mut unpacked = 0;
+        items.for_each(|item| unpacked += (registered.allocated_for)(&item));
         // Like other writes, it may take memory in proportion to its request.
         if unpacked > ORDINARY_COMPRESSION * payload.len() {
             modules::check_growth(cx, unpacked)?;

@@ -3,7 +3,7 @@
 use super::{ALWAYS, SERVER};
 use crate::table::command::{Command, Flags};
 use crate::table::container::{container, help};
-use crate::types::modules::families;
+use crate::types::modules::built_in;
 use crate::{Args, Cx, Db, Done, Fail};
 
 const FLAGS: Flags = ALWAYS.union(Flags::ADMIN).union(Flags::NOSCRIPT);
@@ -61,8 +61,8 @@ fn show_help(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
 
 fn list(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
     let reply = &mut *cx.reply;
-    reply.array(families().count());
-    for family in families() {
+    reply.array(built_in().len());
+    for family in built_in() {
         reply.map(4);
         reply.bulk(b"name");
         reply.bulk(family.name.as_bytes());
@@ -81,7 +81,7 @@ fn refuse(_: &mut Db<'_, '_>, _: &mut Cx<'_>, _: Args<'_>) -> Done {
 }
 
 fn unload(_: &mut Db<'_, '_>, _: &mut Cx<'_>, args: Args<'_>) -> Done {
-    if families().any(|family| family.name.as_bytes() == args.at(2)) {
+    if built_in().iter().any(|family| family.name.as_bytes() == args.at(2)) {
         return Err(Fail::text("ERR Error unloading module: it is built in"));
     }
     Err(Fail::text("ERR Error unloading module: no such module with that name"))

@@ -6,6 +6,7 @@ use crate::peer::wire::{
 };
 use crate::{Engine, Session};
 use std::collections::BTreeSet;
+use tessera_collections::module::Progress;
 use tessera_collections::set::Probe;
 use tessera_collections::table::Item;
 use tessera_collections::{AnyCollection, Digits, Element};
@@ -100,7 +101,13 @@ fn exceeds(entry: &Entry, room: u64) -> bool {
     match entry.any_collection().as_deref() {
         Some(AnyCollection::Module(module)) if memory > room => {
             let mut bytes = 0;
-            module.value().save(&mut |item| bytes += item.text_len() as u64);
+            let mut progress = Progress::default();
+            while bytes <= room
+                && module
+                    .value()
+                    .save(&mut progress, &mut |it| bytes += it.text_len().max(1) as u64)
+            {
+            }
             bytes > room
         }
         _ => memory / MEMORY_PER_BYTE > room,

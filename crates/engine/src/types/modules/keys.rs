@@ -1,16 +1,18 @@
 //! The way of handlers to the values of their type.
 
 use super::ModuleType;
-use super::data_type::{DataType, Stored};
 use crate::keys::db::Key;
 use crate::{Cx, Db, Done, Fail, FoundAs};
 use std::marker::PhantomData;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_collections::module::Module;
 use tessera_collections::undo;
+use tessera_datatype::{DataType, module_of, value_of};
 use tessera_store::taken_by_thread;
 
 const CHECKED: &str = "the type was checked when it was found";
+/// A large value shares all but about this many bytes with its copy.
+const UNSHARED: usize = 64 << 10;
 
 /// A key whose value is a `T`.
 pub(super) struct Held<'g, 'k, T>(FoundAs<'g, 'k, Module>, PhantomData<T>);
@@ -18,14 +20,14 @@ pub(super) struct Held<'g, 'k, T>(FoundAs<'g, 'k, Module>, PhantomData<T>);
 impl<'g, 'k, T: DataType> Held<'g, 'k, T> {
     #[inline]
     fn of(found: FoundAs<'g, 'k, Module>) -> Result<Held<'g, 'k, T>, Fail> {
-        let is_of_type = found.get().get::<Stored<T>>().is_some();
+        let is_of_type = value_of::<T>(&found.get()).is_some();
         if is_of_type { Ok(Held(found, PhantomData)) } else { Err(Fail::WrongType) }
     }
 
     /// Reads the value.
     #[inline]
     pub(super) fn with<R>(&self, read: impl FnOnce(&T) -> R) -> R {
-        read(&self.0.get().get::<Stored<T>>().expect(CHECKED).0)
+        read(value_of(&self.0.get()).expect(CHECKED))
     }
 
     /// Changes the value. WATCH and snapshots count that as a change, so a command that may change
@@ -50,14 +52,7 @@ impl<'g, 'k, T: DataType> Held<'g, 'k, T> {
         linked: usize,
         edit: impl FnOnce(&mut T) -> R,
     ) -> R {
-        let mut module = self.0.edit();
-        let before = module.has_copies().then(|| memory_outside(&module));
-        let result = edit(value_mut(&mut module));
-        if let Some(before) = before {
-            let kept = memory_outside(&module) - before + linked as i64;
-            module.count_old_parts(kept.max(0) as usize);
-        }
-        result
+        edit_counted(&mut self.0, linked, |module| edit(value_mut(module)))
     }
 
     /// Deletes the key.
@@ -68,7 +63,35 @@ impl<'g, 'k, T: DataType> Held<'g, 'k, T> {
 
 #[inline]
 fn value_mut<T: DataType>(module: &mut Module) -> &mut T {
-    &mut module.get_mut::<Stored<T>>().expect(CHECKED).0
+    tessera_datatype::value_mut(module).expect(CHECKED)
+}
+
+/// Changes a value of any type, as [`Held::edit`] does.
+#[inline]
+pub(super) fn edit_module(found: &mut FoundAs<'_, '_, Module>, edit: impl FnOnce(&mut Module)) {
+    edit_counted(found, 0, |module| {
+        if undo::is_on() {
+            undo::record_whole(module.value().memory(1).min(UNSHARED), || module.clone().into());
+        }
+        edit(module);
+    });
+}
+
+/// Changes a value, and counts the memory that this leaves to the copies of snapshots.
+#[inline]
+fn edit_counted<R>(
+    found: &mut FoundAs<'_, '_, Module>,
+    linked: usize,
+    edit: impl FnOnce(&mut Module) -> R,
+) -> R {
+    let mut module = found.edit();
+    let before = module.has_copies().then(|| memory_outside(&module));
+    let result = edit(&mut module);
+    if let Some(before) = before {
+        let kept = memory_outside(&module) - before + linked as i64;
+        module.count_old_parts(kept.max(0) as usize);
+    }
+    result
 }
 
 /// This thread's memory without the value's. A change raises it by the parts that it replaces and
@@ -88,9 +111,7 @@ pub(super) fn record_inverse<T: DataType>(
 
 /// Records a copy of a value before a change that has no inverse.
 pub(super) fn record_copy<T: DataType>(value: &T) {
-    /// A large value shares all but about this many bytes with its copy.
-    const UNSHARED: usize = 64 << 10;
-    undo::record_whole(value.memory(1).min(UNSHARED), || Stored::module(value.clone()).into());
+    undo::record_whole(value.memory(1).min(UNSHARED), || module_of(value.clone()).into());
 }
 
 /// The value of a key that is to be read. Another type is [`Fail::WrongType`].
@@ -120,9 +141,15 @@ pub(super) fn create<T: DataType>(
     value: T,
 ) -> Done {
     check_replicas(cx, T::NAME)?;
-    db.put(key, Stored::module(value));
-    cx.notify_new(key.bytes);
+    create_module(db, cx, key, module_of(value));
     Ok(())
+}
+
+/// As [`create`], for a value of any type. [`check_replicas`] comes before the value is made,
+/// because any value that the census has counted disconnects such a replica.
+pub(super) fn create_module(db: &mut Db<'_, '_>, cx: &Cx<'_>, key: Key<'_>, value: Module) {
+    db.put(key, value);
+    cx.notify_new(key.bytes);
 }
 
 /// Fails if a replica would miss a new value of the named type. Writes that other nodes have made

@@ -1,30 +1,36 @@
-//! The types that Redis has as modules. Each implements [`DataType`], and has a line in [`TYPES`].
+//! The types beyond the six core ones: arrays, and those that Redis has as modules. Each implements
+//! [`tessera_datatype::DataType`], and has a line in [`TYPES`].
 //!
-//! Expiry, eviction, files, replication, moves of slots and the proxy port then work for it. Its
-//! handlers reach their keys through `keys.rs`.
+//! Expiry, eviction, files, replication, moves of slots and the proxy port then work for it. A
+//! type's crate brings its commands, which `host.rs` runs. The handlers of JSON and Bloom filters
+//! are here, and reach their keys through `keys.rs`.
 
 pub mod bloom;
-mod census;
-mod data_type;
+mod host;
 mod json;
 mod keys;
 mod memory;
+mod parts;
+mod reach;
+mod registered;
 
-pub use census::{Census, ModuleType, TYPE_COUNT};
-pub(crate) use data_type::{DataType, Items, Registered, Text, value_of};
 pub(crate) use keys::check_replicas;
 pub(crate) use memory::{allocate_copy, check_growth};
+pub(crate) use parts::RESTORE_PART;
+use registered::Registered;
+pub use registered::{ModuleType, TYPE_COUNT};
 pub use tessera_collections::module::{Module, ModuleId};
 pub use tessera_dataset::ModuleDialect;
 
 use crate::Cx;
-use crate::table::command::Family;
+use crate::table::command::{Command, Family, Group};
 use std::sync::LazyLock;
 use tessera_collections::module::Loader;
 use tessera_config::{ModuleLine, ParseError};
+use tessera_datatype::Type;
 
 /// All such types.
-pub(crate) const TYPES: &[Registered] = &[bloom::TYPE, json::TYPE];
+const TYPES: &[Registered] = &[bloom::TYPE, json::TYPE];
 
 /// The module that has the search commands in Redis. It adds no type.
 pub(crate) const SEARCH: Family = Family {
@@ -34,21 +40,41 @@ pub(crate) const SEARCH: Family = Family {
     files: &["redisearch", "search", "module-oss"],
 };
 
-/// All modules that are built in.
+/// All types.
+pub(crate) fn types() -> impl Iterator<Item = &'static Type> {
+    TYPES.iter().map(|registered| &registered.data_type)
+}
+
+/// The commands of each type.
+pub(crate) fn commands() -> impl Iterator<Item = &'static [Command]> {
+    TYPES.iter().map(|registered| registered.commands)
+}
+
+/// The families of commands that Redis has in modules. Those of one module are adjacent.
 pub(crate) fn families() -> impl Iterator<Item = &'static Family> {
-    TYPES.iter().map(|registered| registered.family).chain([&SEARCH])
+    let family = |registered: &Registered| match registered.group {
+        Group::Module(family) => Some(family),
+        _ => None,
+    };
+    TYPES.iter().filter_map(family).chain([&SEARCH])
+}
+
+/// One family of each module that is built in.
+pub(crate) fn built_in() -> Vec<&'static Family> {
+    let mut all: Vec<_> = families().collect();
+    all.dedup_by_key(|family| family.name);
+    all
 }
 
 /// The way from their values in files to values in the keyspace.
 pub fn loaders() -> &'static [Loader] {
-    static ALL: LazyLock<Vec<Loader>> =
-        LazyLock::new(|| TYPES.iter().map(|it| it.loader).collect());
+    static ALL: LazyLock<Vec<Loader>> = LazyLock::new(|| types().map(|it| it.loader).collect());
     &ALL
 }
 
 /// Their names. A replica announces them as capabilities.
 pub fn type_names() -> impl Iterator<Item = &'static str> {
-    TYPES.iter().map(|registered| registered.name)
+    types().map(|it| it.name)
 }
 
 /// The dialect of a command from another server or the append-only file; `None` for a client's.
@@ -68,7 +94,7 @@ fn dialect(cx: &Cx<'_>) -> Option<ModuleDialect> {
 pub fn check_line(line: &ModuleLine) -> Result<String, ParseError> {
     let stem = line.stem();
     let Some(family) = families().find(|family| family.files.contains(&stem.as_str())) else {
-        let names = families().map(|family| family.name).collect::<Vec<_>>().join(", ");
+        let names = built_in().iter().map(|family| family.name).collect::<Vec<_>>().join(", ");
         let why = format!("modules are not available in this version. Only {names} are built in");
         return Err(line.refused(why));
     };

@@ -78,7 +78,7 @@ impl Digest {
             Some(AnyCollection::Set(set)) => self.add_set(set),
             Some(AnyCollection::SortedSet(set)) => self.add_sorted_set(set),
             Some(AnyCollection::Hash(hash)) => self.add_hash(hash, now),
-            Some(AnyCollection::Module(module)) => module.value().save(&mut |item| match item {
+            Some(AnyCollection::Module(module)) => module.value().digest(&mut |item| match item {
                 Item::Text(text) => self.chain(&text),
                 Item::Long(text) => self.chain_pieces(text),
                 number => self.chain(format!("{number:?}").as_bytes()),

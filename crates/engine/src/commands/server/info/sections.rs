@@ -52,7 +52,7 @@ pub(super) fn exists(section: &Section, is_sentinel: bool) -> bool {
 }
 
 fn modules(_: &mut Db<'_, '_>, _: &Source<'_>, lines: &mut Lines) {
-    for family in crate::modules::families() {
+    for family in crate::modules::built_in() {
         let (name, version) = (family.name, family.version);
         let rest = "api=1,filters=0,usedby=[],using=[],options=[]";
         lines.add("module", format!("name={name},ver={version},{rest}"));

@@ -261,8 +261,8 @@ impl Filter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::modules::DataType;
     use tessera_collections::defrag::{Cursor, Defrag};
+    use tessera_datatype::DataType;
 
     fn add(filter: &mut Filter, item: &[u8]) -> Result<(), NoRoom> {
         let probe = filter.probe(item);

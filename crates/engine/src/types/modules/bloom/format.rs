@@ -12,8 +12,7 @@
 
 use super::bitmap::Bitmap;
 use super::filter::{Filter, Layer, MOST_BYTES, MOST_LAYERS, Options, hashes_for};
-use crate::types::modules::{Items, Text};
-use tessera_collections::module::Item;
+use tessera_collections::module::{Item, Items, Text};
 
 const DAMAGED: &str = "a Bloom filter whose numbers do not fit together";
 const TOO_LARGE: &str = "a Bloom filter of more than 3 GiB";

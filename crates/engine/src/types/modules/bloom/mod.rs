@@ -12,15 +12,16 @@ mod read;
 pub use filter::Filter;
 pub use format::{header, of_header};
 
-use super::{DataType, Items, Registered};
+use super::Registered;
 use crate::table::command::{Command, Family, Flags, Group};
 use bitmap::Bitmap;
 use filter::Layer;
 use tessera_collections::defrag::{Cursor, Defrag};
 use tessera_collections::module::{Item, Rebuild};
 use tessera_collections::table::prefetch;
+use tessera_datatype::{Counts, DataType, Items, Progress};
 
-const FAMILY: &Family = &Family {
+pub(super) const FAMILY: &Family = &Family {
     name: "bf",
     version: 80_800,
     category: "@bloom",
@@ -32,25 +33,30 @@ const WRITE: Flags = Flags::WRITE.union(Flags::DENYOOM);
 
 const NOT_FOUND: &str = "ERR not found";
 
-pub(super) const TYPE: Registered = Registered::of::<Filter>();
+pub(super) const TYPE: Registered = Registered::with_commands::<Filter>(FAMILY, COMMANDS);
+
+const COMMANDS: &[Command] = &[
+    add::RESERVE,
+    add::ADD,
+    add::MADD,
+    add::INSERT,
+    read::EXISTS,
+    read::MEXISTS,
+    read::CARD,
+    read::INFO,
+    read::DEBUG,
+    chunks::SCANDUMP,
+    chunks::LOADCHUNK,
+];
 
 impl DataType for Filter {
     const NAME: &'static str = "MBbloom--";
     const VERSIONS: &'static [u16] = &[4];
-    const FAMILY: &'static Family = FAMILY;
-    const COMMANDS: &'static [Command] = &[
-        add::RESERVE,
-        add::ADD,
-        add::MADD,
-        add::INSERT,
-        read::EXISTS,
-        read::MEXISTS,
-        read::CARD,
-        read::INFO,
-        read::DEBUG,
-        chunks::SCANDUMP,
-        chunks::LOADCHUNK,
-    ];
+
+    fn counts() -> &'static Counts {
+        static COUNTS: Counts = Counts::zero();
+        &COUNTS
+    }
 
     fn memory(&self, _: usize) -> usize {
         self.layers.capacity() * size_of::<Layer>() + self.bytes() as usize
@@ -97,8 +103,9 @@ impl DataType for Filter {
         cursor.index < self.layers.len()
     }
 
-    fn save(&self, put: &mut dyn FnMut(Item<'_>)) {
+    fn save(&self, _: &mut Progress, put: &mut dyn FnMut(Item<'_>)) -> bool {
         format::save(self, put);
+        false
     }
 
     fn rebuild(&self, key: &[u8]) -> Option<Rebuild> {

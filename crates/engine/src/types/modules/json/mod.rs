@@ -13,19 +13,16 @@ mod set;
 
 use super::keys::{self, Held};
 use super::keys::{record_copy, record_inverse};
-use super::{DataType, Items, ModuleDialect, Registered, Text, dialect, memory};
+use super::{ModuleDialect, Registered, dialect, memory};
 use crate::keys::db::Key;
 use crate::table::command::{Command, Family, Flags, Group};
 use crate::{Args, Cx, Db, EventClass, Fail};
 use smallvec::SmallVec;
 use std::borrow::Cow;
-use tessera_collections::defrag::{Cursor, Defrag};
-use tessera_collections::module::{Item, LongText, PIECE};
-use tessera_collections::table::prefetch_start;
 use tessera_collections::undo;
 use tessera_json::{Change, Document, Error, Limits, Matches, Node, Path, Pending, Shape, prepare};
 
-pub(super) const TYPE: Registered = Registered::of::<Document>();
+pub(super) const TYPE: Registered = Registered::with_commands::<Document>(&FAMILY, COMMANDS);
 
 const FAMILY: Family = Family {
     name: "ReJSON",
@@ -61,79 +58,33 @@ impl From<Error> for Fail {
     }
 }
 
-impl DataType for Document {
-    const NAME: &'static str = "ReJSON-RL";
-    /// Versions 2 and 3 have text, which valkey-json reads too. Version 4 has CBOR.
-    const VERSIONS: &'static [u16] = &[3, 4, 2];
-    const FAMILY: &'static Family = &FAMILY;
-    const COMMANDS: &'static [Command] = &[
-        set::SET,
-        set::MSET,
-        set::MERGE,
-        set::DEL,
-        set::FORGET,
-        set::CLEAR,
-        get::GET,
-        get::MGET,
-        get::RESP,
-        inspect::TYPE,
-        inspect::STRLEN,
-        inspect::ARRLEN,
-        inspect::ARRINDEX,
-        inspect::OBJLEN,
-        inspect::OBJKEYS,
-        inspect::DEBUG,
-        scalars::NUMINCRBY,
-        scalars::NUMMULTBY,
-        scalars::NUMPOWBY,
-        scalars::TOGGLE,
-        scalars::STRAPPEND,
-        arrays::ARRAPPEND,
-        arrays::ARRINSERT,
-        arrays::ARRPOP,
-        arrays::ARRTRIM,
-    ];
-
-    fn memory(&self, _: usize) -> usize {
-        self.node().memory()
-    }
-
-    fn unshare(&mut self) {
-        Document::unshare(self);
-    }
-
-    fn defrag(&mut self, cursor: &mut Cursor, defrag: &mut Defrag) -> bool {
-        Document::defrag(self, cursor, defrag)
-    }
-
-    fn save(&self, put: &mut dyn FnMut(Item<'_>)) {
-        let len = self.node().text_bound();
-        if len <= 2 * PIECE {
-            return put(Item::Text(self.node().to_text().into()));
-        }
-        put(Item::Long(LongText::new(len, self.text_pieces(PIECE).map(Into::into))));
-    }
-
-    fn load(version: u16, items: &mut Items) -> Result<Document, &'static str> {
-        let text = items.text()?;
-        // Version 2 may name a search index, which Redis ignores too.
-        if version == 2 && items.unsigned()? > 0 {
-            items.text()?;
-            items.text()?;
-        }
-        let document = match (version, text) {
-            (4, Text::Whole(bytes)) => Document::from_cbor(&bytes),
-            (4, Text::Long(text)) => Document::from_cbor(&text.into_vec()),
-            (_, Text::Whole(bytes)) => Document::parse(&bytes, &Limits::STORED, None).ok(),
-            (_, Text::Long(text)) => Document::from_text_pieces(text),
-        };
-        document.ok_or("a JSON document is malformed, or has more than 128 levels")
-    }
-
-    fn prefetch(&self) {
-        prefetch_start(self.first_bytes().as_ptr());
-    }
-}
+const COMMANDS: &[Command] = &[
+    set::SET,
+    set::MSET,
+    set::MERGE,
+    set::DEL,
+    set::FORGET,
+    set::CLEAR,
+    get::GET,
+    get::MGET,
+    get::RESP,
+    inspect::TYPE,
+    inspect::STRLEN,
+    inspect::ARRLEN,
+    inspect::ARRINDEX,
+    inspect::OBJLEN,
+    inspect::OBJKEYS,
+    inspect::DEBUG,
+    scalars::NUMINCRBY,
+    scalars::NUMMULTBY,
+    scalars::NUMPOWBY,
+    scalars::TOGGLE,
+    scalars::STRAPPEND,
+    arrays::ARRAPPEND,
+    arrays::ARRINSERT,
+    arrays::ARRPOP,
+    arrays::ARRTRIM,
+];
 
 fn limits(cx: &Cx<'_>) -> &'static Limits {
     if cx.session.is_primary { &Limits::STORED } else { &Limits::CLIENT }

@@ -4,11 +4,12 @@ use super::reply::count;
 use super::{BY_SIZE, GROW, JSON, NO_KEY, commit, error, find, limits, note_change, path_at};
 use super::{limits_for, may_be_empty_at_primary, memory_limits, select, wrong_arity};
 use crate::table::command::{Command, Flags, KeyUse};
-use crate::types::modules::{DataType, ModuleDialect, check_replicas, dialect, keys};
+use crate::types::modules::{ModuleDialect, check_replicas, dialect, keys};
 use crate::{Args, Cx, Db, Done, Fail};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use tessera_datatype::DataType;
 use tessera_json::{Change, Document, Last, Limits, Node, Number, Path, Pending, Precision, Shape};
 use tessera_json::{Digits, keep_outermost, prepare};
 

@@ -1,0 +1,108 @@
+//! The description of a command, from which the engine makes an entry of its table.
+
+use crate::{Call, Done};
+
+/// Runs a command. The arguments begin with its name, and their number fits its arity.
+pub type Handler = fn(&mut Call<'_>, &[&[u8]]) -> Done;
+
+/// The positions of the keys among the arguments.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Keys {
+    /// The first argument.
+    First,
+    /// The first two arguments.
+    FirstTwo,
+    /// Every third argument, from the first.
+    Triples,
+    /// The first argument is the destination, and the second counts the sources behind it.
+    Merge,
+}
+
+/// The effect of a command on its keys, as COMMAND and ACL see it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum KeyUse {
+    /// Replies with data, and changes nothing.
+    Read,
+    /// Adds data.
+    Insert,
+    /// Changes data.
+    Update,
+    /// Removes data.
+    Delete,
+    /// Changes data, and replies with some.
+    ReadUpdate,
+}
+
+/// A command of a type.
+#[derive(Clone, Copy)]
+pub struct Command {
+    /// The name in lower case.
+    pub name: &'static str,
+    /// The number of arguments with the name; negative: at least so many.
+    pub arity: i32,
+    /// The function that runs it.
+    pub handler: Handler,
+    /// Its effect.
+    pub key_use: KeyUse,
+    /// Whether it is refused when no memory is left.
+    pub needs_memory: bool,
+    /// Whether it takes constant or logarithmic time.
+    pub is_fast: bool,
+    /// The positions of the keys.
+    pub keys: Keys,
+    /// The cost, in words.
+    pub complexity: &'static str,
+    /// A sentence about its effect.
+    pub summary: &'static str,
+    /// Its arguments, in the notation of the engine's `table/syntax.rs`.
+    pub syntax: &'static str,
+}
+
+impl Command {
+    /// A command on one key. It needs memory unless it reads or deletes.
+    pub const fn new(name: &'static str, arity: i32, key_use: KeyUse, handler: Handler) -> Command {
+        Command {
+            name,
+            arity,
+            handler,
+            key_use,
+            needs_memory: !matches!(key_use, KeyUse::Read | KeyUse::Delete),
+            is_fast: false,
+            keys: Keys::First,
+            complexity: "O(1)",
+            summary: "",
+            syntax: "",
+        }
+    }
+
+    /// Marks it as fast.
+    pub const fn fast(mut self) -> Command {
+        self.is_fast = true;
+        self
+    }
+
+    /// Lets a write run when no memory is left.
+    pub const fn needs_no_memory(mut self) -> Command {
+        self.needs_memory = false;
+        self
+    }
+
+    /// Sets where the keys stand.
+    pub const fn keys(mut self, keys: Keys) -> Command {
+        self.keys = keys;
+        self
+    }
+
+    /// Sets the cost, the summary and the arguments.
+    pub const fn doc(
+        mut self,
+        complexity: &'static str,
+        summary: &'static str,
+        syntax: &'static str,
+    ) -> Command {
+        self.complexity = complexity;
+        self.summary = summary;
+        self.syntax = syntax;
+        self
+    }
+}

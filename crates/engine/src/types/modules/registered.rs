@@ -1,0 +1,149 @@
+//! The entries of [`TYPES`], and the entries of the command table that are made of them.
+
+use super::{TYPES, host};
+use crate::table::command::{Command, Family, Flags, Group, Handler, KeyPlace, KeyUse, Keys};
+use crate::table::values::integer;
+use crate::{Args, Cx, Db, Done, EventClass, Fail};
+use std::marker::PhantomData;
+use tessera_datatype as datatype;
+use tessera_datatype::{Census, DataType, Type};
+
+/// The number of these types.
+pub const TYPE_COUNT: usize = TYPES.len();
+const _: () = assert!(TYPE_COUNT <= 32, "released primaries remember only 32 capabilities");
+
+/// A type, as the engine lists it.
+pub(crate) struct Registered {
+    pub(crate) data_type: Type,
+    pub(crate) group: Group,
+    pub(crate) commands: &'static [Command],
+}
+
+impl Registered {
+    /// A type whose handlers are part of the engine.
+    pub(super) const fn with_commands<T: DataType>(
+        family: &'static Family,
+        commands: &'static [Command],
+    ) -> Registered {
+        Registered { data_type: Type::of::<T>(), group: Group::Module(family), commands }
+    }
+
+    /// A type that brings its own commands.
+    pub(super) const fn of<T: Listed>() -> Registered {
+        let commands = Table::<T>::PADDED.split_at(T::COMMANDS.len()).0;
+        Registered { data_type: Type::of::<T>(), group: T::GROUP, commands }
+    }
+}
+
+/// The place of a type's own commands in the command table.
+pub(super) trait Listed: DataType {
+    const GROUP: Group;
+    /// The version of Redis that brought them.
+    const SINCE: &'static str = "8.0.0";
+    const EVENTS: EventClass = EventClass::Module;
+    /// The flags that its writes have beyond the usual ones.
+    const WRITE_FLAGS: Flags = Flags::empty();
+}
+
+/// The most commands of a type.
+const COMMANDS_MAX: usize = 20;
+
+struct Table<T>(PhantomData<T>);
+
+impl<T: Listed> Table<T> {
+    /// A handler for each position, because a handler is not told its command.
+    #[rustfmt::skip]
+    const HANDLERS: [Handler; COMMANDS_MAX] = [
+        run::<T, 0>, run::<T, 1>, run::<T, 2>, run::<T, 3>, run::<T, 4>, run::<T, 5>, run::<T, 6>,
+        run::<T, 7>, run::<T, 8>, run::<T, 9>, run::<T, 10>, run::<T, 11>, run::<T, 12>,
+        run::<T, 13>, run::<T, 14>, run::<T, 15>, run::<T, 16>, run::<T, 17>, run::<T, 18>,
+        run::<T, 19>,
+    ];
+
+    /// The entries, followed by unused ones.
+    const PADDED: &'static [Command; COMMANDS_MAX] = &{
+        let mut table = [const { Command::new("", 0, |_, _, _| Ok(())) }; COMMANDS_MAX];
+        let mut at = 0;
+        while at < T::COMMANDS.len() {
+            table[at] = entry::<T>(&T::COMMANDS[at], Self::HANDLERS[at]);
+            at += 1;
+        }
+        table
+    };
+}
+
+fn run<T: Listed, const AT: usize>(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
+    host::run(db, cx, args, &T::COMMANDS[AT], T::EVENTS)
+}
+
+const fn entry<T: Listed>(command: &datatype::Command, handler: Handler) -> Command {
+    let (mut flags, uses): (_, &[KeyUse]) = match command.key_use {
+        datatype::KeyUse::Read => (Flags::READONLY, &[KeyUse::RO_ACCESS]),
+        datatype::KeyUse::Insert => (Flags::WRITE, &[KeyUse::RW_INSERT]),
+        datatype::KeyUse::Update => (Flags::WRITE, &[KeyUse::RW_UPDATE]),
+        datatype::KeyUse::Delete => (Flags::WRITE, &[KeyUse::RW_DELETE]),
+        datatype::KeyUse::ReadUpdate => (Flags::WRITE, &[KeyUse::RW_ACCESS_UPDATE]),
+    };
+    if flags.contains(Flags::WRITE) {
+        flags = flags.union(T::WRITE_FLAGS);
+    }
+    if command.needs_memory {
+        flags = flags.union(Flags::DENYOOM);
+    }
+    if command.is_fast {
+        flags = flags.union(Flags::FAST);
+    }
+    let plain = Command::new(command.name, command.arity, handler).flags(flags).uses(uses);
+    let keyed = match command.keys {
+        datatype::Keys::First => plain.keys(1, 1, 1),
+        datatype::Keys::FirstTwo => plain.keys(1, 2, 1),
+        datatype::Keys::Triples => plain.keys(1, -1, 3),
+        datatype::Keys::Merge => Command { keys: MERGED_KEYS, ..plain }.uses(MERGED_USES),
+    };
+    keyed.doc(T::GROUP, T::SINCE, command.complexity, command.summary, command.syntax)
+}
+
+const MERGED_USES: &[KeyUse] = &[KeyUse::RW_UPDATE, KeyUse::RO_ACCESS];
+const MERGED_KEYS: Keys = Keys::Search {
+    find: merged_keys,
+    specs: &[(KeyPlace::At(1), MERGED_USES[0]), (KeyPlace::Counted(2), MERGED_USES[1])],
+};
+
+/// The destination and the sources. A wrong count is left to the handler, which has the error text.
+#[allow(clippy::unnecessary_wraps, reason = "the table needs this signature")]
+fn merged_keys(args: Args<'_>) -> Result<Vec<usize>, Fail> {
+    let count = integer(args.at(2)).ok().and_then(|count| usize::try_from(count).ok());
+    let sources = (3..args.len()).take(count.unwrap_or(0));
+    Ok(std::iter::once(1).chain(sources).collect())
+}
+
+/// One of the registered types.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ModuleType(usize);
+
+impl ModuleType {
+    /// All registered types.
+    pub fn all() -> impl Iterator<Item = ModuleType> {
+        (0..TYPE_COUNT).map(ModuleType)
+    }
+
+    #[inline]
+    pub(super) fn named(name: &str) -> ModuleType {
+        ModuleType::all().find(|it| it.name() == name).expect("the type is registered")
+    }
+
+    /// A number below [`TYPE_COUNT`].
+    pub fn index(self) -> usize {
+        self.0
+    }
+
+    /// Its name in TYPE and in a replica's capabilities.
+    pub fn name(self) -> &'static str {
+        TYPES[self.0].data_type.name
+    }
+
+    /// Counts its values, including copies outside the keyspace.
+    pub fn census(self) -> Census {
+        (TYPES[self.0].data_type.counts)().census()
+    }
+}

@@ -1,0 +1,1 @@
+//! Cuckoo filters, count-min sketches, top-k and t-digest, with their commands.

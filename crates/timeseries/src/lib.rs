@@ -1,0 +1,1 @@
+//! Time series, their commands and label queries.

@@ -1,0 +1,1 @@
+//! Vector sets and their commands.
