@@ -108,7 +108,7 @@ pub trait Host {
     ///
     /// # Errors
     /// The same.
-    fn reach(&mut self, key: &[u8]) -> Result<bool, Error>;
+    fn reach(&mut self, named: &[u8], key: &[u8]) -> Result<bool, Error>;
 }
 
 /// One run of a command.
@@ -197,12 +197,12 @@ impl<'a> Call<'a> {
         self.host.delete(key);
     }
 
-    /// Gets access to a key that the command does not name. Returns false if there can be none,
-    /// because in a cluster the key lies in another slot than the command's first key.
+    /// Gets access to a key that is linked to a `named` one of the command. Returns false if there
+    /// can be no such link, because the two lie in different slots of a cluster.
     ///
     /// It fails if the key is busy, and the command then runs again. So a command must reach all
     /// such keys before it changes anything.
-    pub fn reach(&mut self, key: &[u8]) -> Result<bool, Error> {
-        self.host.reach(key)
+    pub fn reach(&mut self, named: &[u8], key: &[u8]) -> Result<bool, Error> {
+        self.host.reach(named, key)
     }
 }

@@ -128,9 +128,10 @@ impl Host for Running<'_, '_, '_, '_> {
         }
     }
 
-    fn reach(&mut self, key: &[u8]) -> Result<bool, Error> {
+    fn reach(&mut self, named: &[u8], key: &[u8]) -> Result<bool, Error> {
+        let slot = self.place(named).hash.slot();
         let key = self.db.place(key);
-        reach::reach(self.db, self.client.cx, key).map_err(|fail| self.client.refuse(fail))
+        reach::reach(self.db, self.client.cx, slot, key).map_err(|fail| self.client.refuse(fail))
     }
 }
 
