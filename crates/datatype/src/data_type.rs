@@ -25,6 +25,8 @@ pub trait DataType: Clone + Debug + Send + Sync + 'static {
     const COMMANDS: &'static [Command] = &[];
     /// Whether it implements [`DataType::save_part`] and the two methods that read parts.
     const HAS_PARTS: bool = false;
+    /// Whether it implements [`DataType::linked_keys`] and [`DataType::store_as`].
+    const HAS_LINKS: bool = false;
 
     /// A static of its own.
     fn counts() -> &'static Counts;
@@ -102,6 +104,12 @@ pub trait DataType: Clone + Debug + Send + Sync + 'static {
     fn load_part(&mut self, _items: &mut Items) -> Result<(), &'static str> {
         Err(NO_PARTS)
     }
+
+    /// Shows the other keys that its commands may [reach](crate::Call::reach).
+    fn linked_keys(&self, _see: &mut dyn FnMut(&[u8])) {}
+
+    /// Adapts a copy to the key that RESTORE or COPY gives it.
+    fn store_as(&mut self, _key: &[u8]) {}
 
     /// Asks for the memory that a command is going to read first.
     fn prefetch(&self) {}

@@ -16,6 +16,10 @@ pub struct Type {
     pub name: &'static str,
     /// As [`DataType::COMMANDS`].
     pub commands: &'static [Command],
+    /// As [`DataType::HAS_PARTS`].
+    pub has_parts: bool,
+    /// As [`DataType::HAS_LINKS`].
+    pub has_links: bool,
     /// The way from a file to a value.
     pub loader: Loader,
     /// As [`DataType::allocated_for`].
@@ -34,6 +38,8 @@ impl Type {
         Type {
             name: T::NAME,
             commands: T::COMMANDS,
+            has_parts: T::HAS_PARTS,
+            has_links: T::HAS_LINKS,
             loader: Loader { reads: reads::<T>, load: load::<T> },
             allocated_for: T::allocated_for,
             counts: T::counts,
@@ -157,6 +163,14 @@ impl<T: DataType> ModuleValue for Stored<T> {
             value.save_part(progress, &mut |item| item.pack(packed))
         };
         Some(part_commands(key, T::NAME, Box::new(next)))
+    }
+
+    fn linked_keys(&self, see: &mut dyn FnMut(&[u8])) {
+        self.0.linked_keys(see);
+    }
+
+    fn store_as(&mut self, key: &[u8]) {
+        self.0.store_as(key);
     }
 
     fn prefetch(&self) {

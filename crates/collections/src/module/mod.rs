@@ -268,6 +268,10 @@ pub trait ModuleValue: Any + Debug + Send + Sync {
     fn rebuild(&self, _key: &[u8]) -> Option<Rebuild> {
         None
     }
+    /// Shows the other keys that commands on it may use.
+    fn linked_keys(&self, _see: &mut dyn FnMut(&[u8])) {}
+    /// Adapts a copy to the key that it is about to get.
+    fn store_as(&mut self, _key: &[u8]) {}
     /// Asks for the memory that a command is going to read first.
     fn prefetch(&self);
 }
@@ -325,6 +329,11 @@ impl Module {
     /// See [`ModuleValue::unshare`].
     pub fn unshare(&mut self) {
         self.holder_mut().value.unshare();
+    }
+
+    /// See [`ModuleValue::store_as`].
+    pub fn store_as(&mut self, key: &[u8]) {
+        self.holder_mut().value.store_as(key);
     }
 
     /// Whether a snapshot may have a copy. Changes then call [`Module::count_old_parts`].
