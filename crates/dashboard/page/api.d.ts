@@ -274,8 +274,9 @@ export interface Keys {
  *
  * Every type is a table. string: `value`, one row for each page of 16 KiB. list: `index`, `value`.
  * set: `member`. zset: `member`, `score`. hash: `field`, `value`. stream: `id`, `field`, `value`,
- * one row for each field. ReJSON-RL: `json`, one row. MBbloom--: `property`, `value`. Other types
- * have no columns.
+ * one row for each field. array: `index`, `value`. vectorset: `element`, `attributes`. ReJSON-RL:
+ * `json`, one row. TSDB-TYPE: `time`, `value`. TopK-TYPE: `item`, `count`. The other filters and
+ * sketches: `property`, `value`. Unknown types have no columns.
  */
 export interface Value extends KeyName {
   type: string;

@@ -6,7 +6,23 @@ import { h, submitted } from "./dom.js";
 import * as format from "./format.js";
 import { binary, button, card, empty, field, loaded, select, table } from "./parts.js";
 
-const TYPES = ["string", "list", "set", "zset", "hash", "stream", "ReJSON-RL", "MBbloom--"];
+const TYPES = [
+  "string",
+  "list",
+  "set",
+  "zset",
+  "hash",
+  "stream",
+  "array",
+  "vectorset",
+  "ReJSON-RL",
+  "TSDB-TYPE",
+  "MBbloom--",
+  "MBbloomCF",
+  "CMSk-TYPE",
+  "TopK-TYPE",
+  "TDIS-TYPE",
+];
 /** A rare pattern gives short replies. A page joins them until it has this many keys. */
 const PAGE_KEYS_MIN = 50;
 /** The limit of replies for one page, since each scans a part of the cluster. */

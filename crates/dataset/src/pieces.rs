@@ -148,7 +148,7 @@ impl ModulePieces {
                 COMMAND
             }
             Source::Payload(writer, begun) => {
-                let begin = || Box::new(DumpPieces::begin(ValueType::Module, &mut piece));
+                let begin = || Box::new(DumpPieces::begin(writer.value_type(), &mut piece));
                 let mut dump = begun.take().unwrap_or_else(begin);
                 dump.put(&mut piece, |out| more = writer.step(&mut Encoder::new(out, options)));
                 if more {

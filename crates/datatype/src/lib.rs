@@ -29,4 +29,4 @@ pub use error::{Done, Error};
 pub use shared_rows::SharedRows;
 pub use stored::{RESTORE_PART, Type, module_of, value_mut, value_of};
 pub use tessera_collections::defrag::{Cursor, Defrag};
-pub use tessera_collections::module::{Item, Items, LongText, PIECE, Progress, Text};
+pub use tessera_collections::module::{Item, Items, LongText, ModuleId, PIECE, Progress, Text};

@@ -163,7 +163,7 @@ fn check_plain(value: &Value, offset: u64) -> Result<&'static str, Error> {
     Ok(match value {
         Value::String(_) => ValueType::String.name(),
         Value::Bitmap(_) => ValueType::Bitmap.name(),
-        Value::Module(..) => ValueType::Module.name(),
+        Value::Module(id, _) => ValueType::of_module(*id).name(),
         Value::List(list) => {
             if let List::Nodes(nodes) = list {
                 for node in nodes {

@@ -22,7 +22,7 @@ pub fn dump(value: impl Encode, options: impl Into<Options>) -> Vec<u8> {
     let kind = value.value_type(options.version);
     let mut out = vec![kind.to_byte()];
     value.encode(&mut Encoder::new(&mut out, options));
-    out.extend_from_slice(&kind.first_version().number().to_le_bytes());
+    out.extend_from_slice(&kind.payload_version().to_le_bytes());
     let sum = Crc64::of(&out);
     out.extend_from_slice(&sum.to_le_bytes());
     out
@@ -52,7 +52,7 @@ impl DumpPieces {
 
     /// Appends what stands behind the value.
     pub fn end(mut self, out: &mut Vec<u8>) {
-        let version = self.kind.first_version().number().to_le_bytes();
+        let version = self.kind.payload_version().to_le_bytes();
         self.put(out, |out| out.extend_from_slice(&version));
         out.extend_from_slice(&self.sum.value().to_le_bytes());
     }

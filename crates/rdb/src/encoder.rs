@@ -83,6 +83,10 @@ impl<'a> Encoder<'a> {
         self.out.extend_from_slice(packed);
     }
 
+    pub(crate) fn raw(&mut self, bytes: &[u8]) {
+        self.out.extend_from_slice(bytes);
+    }
+
     pub(crate) fn float(&mut self, value: f32) {
         self.out.extend_from_slice(&value.to_le_bytes());
     }

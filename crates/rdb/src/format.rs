@@ -22,6 +22,8 @@ pub(crate) const FIRST_CHECKSUM_VERSION: u16 = 5;
 const NEWEST_REDIS: u16 = 17;
 /// The first version of Redis whose listpacks may have short back lengths (Redis 8.8).
 const FIRST_SHORT_BACK_LENS: u16 = 14;
+/// The first version of Redis with arrays (Redis 8.8). They are written into files of any version.
+const FIRST_ARRAYS: u16 = 14;
 /// The first version of Redis with bitmaps. They took the number of the rate limiter.
 const FIRST_BITMAPS: u16 = 16;
 /// The first version that is Valkey's own (Valkey 9.0).
@@ -200,6 +202,10 @@ impl SourceVersion {
 
     /// The type with this number in this version.
     pub(crate) fn value_type(self, byte: u8) -> Option<ValueType> {
+        // Valkey has no arrays, and its version 80 leaves their number free for Tessera's.
+        if self.number == FIRST_VALKEY && byte == ValueType::Array.to_byte() {
+            return Some(ValueType::Array);
+        }
         match ValueType::from_byte(byte, self.dialect)? {
             ValueType::Bitmap if self.number < FIRST_BITMAPS => Some(ValueType::RateLimiter),
             kind => Some(kind),
@@ -352,6 +358,13 @@ value_types! {
     SetExpiry = 35, "set with expiring members";
     /// The state of a rate limiter (GCRA).
     RateLimiter = 36, "rate limiter";
+}
+
+impl ValueType {
+    /// The version at the end of its DUMP payloads.
+    pub(crate) fn payload_version(self) -> u16 {
+        if self == ValueType::Array { FIRST_ARRAYS } else { self.first_version().number() }
+    }
 }
 
 impl fmt::Display for ValueType {

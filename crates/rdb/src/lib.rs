@@ -12,6 +12,7 @@
 //! Hostile input gives an [`Error`] with the byte offset, never a panic; a length that the input
 //! claims is not believed until its bytes have arrived.
 
+mod array;
 mod check;
 mod crc;
 mod dump;

@@ -10,7 +10,7 @@ use tessera_collections::module::{AuxItem, Item, Items, Module, ModuleAux, Modul
 
 use crate::encoder::Encoder;
 use crate::error::Error;
-use crate::format::module;
+use crate::format::{ValueType, module};
 use crate::input::Input;
 use crate::long_text::{self, TextWriter};
 
@@ -93,10 +93,18 @@ pub(crate) fn skip_parts<R: Read>(input: &mut Input<R>) -> Result<(), Error> {
 /// Reads a value: the id of its type, and its items.
 pub(crate) fn parse_value<R: Read>(input: &mut Input<R>) -> Result<(ModuleId, Items), Error> {
     let id = ModuleId(input.plain_length()?);
+    if id == ModuleId::ARRAY {
+        return Err(input.corrupt("a module value with the name that stands for arrays"));
+    }
+    Ok((id, parse_items(input)?))
+}
+
+/// Reads the items that follow the id.
+pub(crate) fn parse_items<R: Read>(input: &mut Input<R>) -> Result<Items, Error> {
     let mut items = Items::default();
     loop {
         items.push(match input.plain_length()? {
-            module::EOF => return Ok((id, items)),
+            module::EOF => return Ok(items),
             module::SINT => Item::Signed(input.plain_length()?.cast_signed()),
             module::UINT => Item::Unsigned(input.plain_length()?),
             module::FLOAT => Item::Float(f32::from_le_bytes(input.array()?)),
@@ -107,21 +115,38 @@ pub(crate) fn parse_value<R: Read>(input: &mut Input<R>) -> Result<(ModuleId, It
     }
 }
 
+impl ValueType {
+    /// The type of a value with this id.
+    pub fn of_module(id: ModuleId) -> ValueType {
+        if id == ModuleId::ARRAY { ValueType::Array } else { ValueType::Module }
+    }
+}
+
 impl Encoder<'_> {
-    /// A module's value, whose items `save` shows.
+    /// A module's value or an array, whose items `save` shows.
     pub fn module(&mut self, id: ModuleId, save: impl FnOnce(&mut dyn FnMut(Item<'_>))) {
-        self.length(id.0);
+        self.frame(id, id.0);
         save(&mut |item| {
-            let mut text = self.item(item);
+            let mut text = self.item(id, item);
             while let Some(rest) = text {
                 text = rest.step(self);
             }
         });
-        self.length(module::EOF);
+        self.frame(id, module::EOF);
+    }
+
+    /// Writes a number that begins or ends a module's value. Arrays have neither.
+    fn frame(&mut self, id: ModuleId, number: u64) {
+        if id != ModuleId::ARRAY {
+            self.length(number);
+        }
     }
 
     /// Writes an item. A long text is only begun, and its writer is returned.
-    fn item(&mut self, item: Item<'_>) -> Option<TextWriter> {
+    fn item(&mut self, id: ModuleId, item: Item<'_>) -> Option<TextWriter> {
+        if id == ModuleId::ARRAY {
+            return self.array_item(item);
+        }
         match item {
             Item::Signed(number) => {
                 [module::SINT, number.cast_unsigned()].into_iter().for_each(|it| self.length(it))
@@ -153,8 +178,8 @@ impl Encoder<'_> {
 /// Writes a module's value in short steps. Later changes of the value do not affect it.
 #[derive(Debug)]
 pub struct ModuleWriter {
-    /// The id, until it is written.
-    id: Option<ModuleId>,
+    id: ModuleId,
+    has_begun: bool,
     /// A copy of the value, while it has items that are not yet in `items`.
     rest: Option<(Module, Progress)>,
     items: VecDeque<Item<'static>>,
@@ -172,28 +197,33 @@ impl ModuleWriter {
         let value = module.value();
         let has_more = value.save(&mut progress, &mut |item| items.push_back(item.into_owned()));
         let rest = has_more.then(|| (module.clone(), progress));
-        ModuleWriter { id: Some(value.id()), rest, items, text: None }
+        ModuleWriter { id: value.id(), has_begun: false, rest, items, text: None }
+    }
+
+    /// The type as which the value is written.
+    pub fn value_type(&self) -> ValueType {
+        ValueType::of_module(self.id)
     }
 
     /// Does the next step, which may append nothing. Returns false if it was the last.
     pub fn step(&mut self, encoder: &mut Encoder<'_>) -> bool {
-        if let Some(id) = self.id.take() {
-            encoder.length(id.0);
+        if !std::mem::replace(&mut self.has_begun, true) {
+            encoder.frame(self.id, self.id.0);
         } else if let Some(text) = self.text.take() {
             self.text = text.step(encoder);
         } else if let Some(item) = self.items.pop_front() {
-            self.text = encoder.item(item);
+            self.text = encoder.item(self.id, item);
         } else if let Some((module, mut progress)) = self.rest.take() {
             let has_more = module.value().save(&mut progress, &mut |item| {
                 if self.text.is_some() {
                     self.items.push_back(item.into_owned());
                 } else {
-                    self.text = encoder.item(item);
+                    self.text = encoder.item(self.id, item);
                 }
             });
             self.rest = has_more.then_some((module, progress));
         } else {
-            encoder.length(module::EOF);
+            encoder.frame(self.id, module::EOF);
             return false;
         }
         true

@@ -10,7 +10,7 @@ use crate::failure::{Code, Failure};
 use crate::link::Link;
 use crate::monitor::Monitor;
 use crate::routes::Request;
-use crate::text::{from_hex, shown, shown_json};
+use crate::text::{from_hex, hex, shown, shown_json};
 
 /// The elements of a page.
 const PAGE: u64 = 100;
@@ -58,10 +58,14 @@ pub(crate) fn page(monitor: &Monitor, request: &Request) -> Result<Value, Failur
             let rows = vec![vec![shown_json(document.bytes().unwrap_or_default(), DOCUMENT_MAX)]];
             Table { columns: &["json"], rows, ..Table::default() }
         }
-        "MBbloom--" => {
-            let rows = rows(reader.call(&["BF.INFO"], &[])?.array().unwrap_or_default(), 2);
-            Table { columns: &["property", "value"], rows, ..Table::default() }
-        }
+        "MBbloom--" => reader.properties("BF.INFO")?,
+        "MBbloomCF" => reader.properties("CF.INFO")?,
+        "CMSk-TYPE" => reader.properties("CMS.INFO")?,
+        "TDIS-TYPE" => reader.properties("TDIGEST.INFO")?,
+        "TopK-TYPE" => reader.top_k()?,
+        "TSDB-TYPE" => reader.series(request.number("cursor")?)?,
+        "vectorset" => reader.vector_set(request.text("cursor"))?,
+        "array" => reader.array(request.number("cursor")?)?,
         _ => Table::default(),
     };
     let mut value = key_name(&key, &reader.link.place);
@@ -113,6 +117,16 @@ fn rows(items: &[Reply], width: usize) -> Vec<Vec<Value>> {
     items.chunks_exact(width).take(ROWS_MAX).map(|row| row.iter().map(cell).collect()).collect()
 }
 
+/// The table of pairs that begin with a number. The pair after the page gives the cursor.
+fn numbered_page(reply: &Reply, columns: &'static [&'static str]) -> Table {
+    let pairs = reply.array().unwrap_or_default();
+    let next = pairs.get(PAGE as usize).and_then(|pair| pair.array()?.first());
+    let cursor = next.and_then(|it| it.integer().map(|it| it.to_string()).or_else(|| it.text()));
+    let row = |pair: &Reply| pair.array().unwrap_or_default().iter().map(cell).collect();
+    let rows = pairs.iter().take(PAGE as usize).map(row).collect();
+    Table { length: None, columns, rows, cursor }
+}
+
 /// The cursor of the page that begins at `next`, if the value is that long.
 fn cursor_at(next: u64, length: Option<i64>) -> Option<String> {
     (next < length? as u64).then(|| next.to_string())
@@ -121,11 +135,15 @@ fn cursor_at(next: u64, length: Option<i64>) -> Option<String> {
 impl Reader<'_> {
     /// Sends a command with the key between these words.
     fn ask(&mut self, before: &[&str], after: &[&str]) -> Result<Reply, Failure> {
+        self.ask_bytes(before, &after.iter().map(|word| word.as_bytes()).collect::<Vec<_>>())
+    }
+
+    fn ask_bytes(&mut self, before: &[&str], after: &[&[u8]]) -> Result<Reply, Failure> {
         if self.asks {
             self.link.call(&["ASKING"])?;
         }
         let words = before.iter().map(|word| word.as_bytes()).chain([self.key]);
-        self.link.ask(&words.chain(after.iter().map(|word| word.as_bytes())).collect::<Vec<_>>())
+        self.link.ask(&words.chain(after.iter().copied()).collect::<Vec<_>>())
     }
 
     fn call(&mut self, before: &[&str], after: &[&str]) -> Result<Reply, Failure> {
@@ -182,6 +200,58 @@ impl Reader<'_> {
         let (next, items) = scanned(&reply)?;
         let cursor = (next != 0).then(|| next.to_string());
         Ok(Table { length, columns, rows: rows(items, columns.len()), cursor })
+    }
+
+    fn properties(&mut self, command: &str) -> Result<Table, Failure> {
+        let rows = rows(self.call(&[command], &[])?.array().unwrap_or_default(), 2);
+        Ok(Table { columns: &["property", "value"], rows, ..Table::default() })
+    }
+
+    fn top_k(&mut self) -> Result<Table, Failure> {
+        let reply = self.call(&["TOPK.LIST"], &["WITHCOUNT"])?;
+        let items = reply.array().unwrap_or_default();
+        let length = Some(items.len() as i64 / 2);
+        Ok(Table { length, columns: &["item", "count"], rows: rows(items, 2), cursor: None })
+    }
+
+    /// The cursor is the time of the page's first sample.
+    fn series(&mut self, from: u64) -> Result<Table, Failure> {
+        let info = self.call(&["TS.INFO"], &[])?;
+        let mut properties = info.array().unwrap_or_default().chunks_exact(2);
+        let total = properties.find(|pair| pair[0].bytes() == Some(b"totalSamples"));
+        let range = [&from.to_string(), "+", "COUNT", &(PAGE + 1).to_string()];
+        let page = numbered_page(&self.call(&["TS.RANGE"], &range)?, &["time", "value"]);
+        Ok(Table { length: total.and_then(|pair| pair[1].integer()), ..page })
+    }
+
+    /// The cursor is the index of the page's first element.
+    fn array(&mut self, from: u64) -> Result<Table, Failure> {
+        let length = self.call(&["ARCOUNT"], &[])?.integer();
+        let last = (u64::MAX - 1).to_string();
+        let range = [&from.to_string(), &last, "LIMIT", &(PAGE + 1).to_string()];
+        Ok(Table { length, ..numbered_page(&self.call(&["ARSCAN"], &range)?, &["index", "value"]) })
+    }
+
+    /// The cursor is the page's first element in hexadecimal.
+    fn vector_set(&mut self, from: Option<&str>) -> Result<Table, Failure> {
+        let first = from_hex(from.unwrap_or_default());
+        let first = first.ok_or_else(|| Code::Invalid.because("The cursor is not valid."))?;
+        let start = if first.is_empty() { b"-".to_vec() } else { [b"[", &first[..]].concat() };
+        let length = self.call(&["VCARD"], &[])?.integer();
+        let count = (PAGE + 1).to_string();
+        let reply = self.ask_bytes(&["VRANGE"], &[&start, b"+", count.as_bytes()])?;
+        if let Reply::Error(why) = &reply {
+            return Err(Failure::of_reply(why));
+        }
+        let elements = reply.array().unwrap_or_default();
+        let cursor = elements.get(PAGE as usize).and_then(Reply::bytes).map(hex);
+        let mut rows = Vec::new();
+        for element in elements.iter().take(PAGE as usize) {
+            let attributes =
+                self.ask_bytes(&["VGETATTR"], &[element.bytes().unwrap_or_default()])?;
+            rows.push(vec![cell(element), cell(&attributes)]);
+        }
+        Ok(Table { length, columns: &["element", "attributes"], rows, cursor })
     }
 
     /// The cursor is the id of the page's first entry.

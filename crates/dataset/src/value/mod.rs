@@ -77,7 +77,7 @@ impl Encode for CollectionPayload<'_> {
             AnyCollection::Set(set) => set::value_type(set, version),
             AnyCollection::SortedSet(set) => sorted_set::value_type(set),
             AnyCollection::Stream(_) => stream::value_type(version),
-            AnyCollection::Module(_) => ValueType::Module,
+            AnyCollection::Module(module) => ValueType::of_module(module.value().id()),
         }
     }
 

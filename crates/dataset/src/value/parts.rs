@@ -22,7 +22,7 @@ pub(crate) fn large_value_type(head: &LargeHead, version: Version) -> ValueType 
         Kind::Hash => hash::table_type(head.is_aging, version),
         Kind::SortedSet => ValueType::ZsetBinary,
         Kind::Stream => stream::value_type(version),
-        Kind::Module => ValueType::Module,
+        Kind::Module => head.module.map_or(ValueType::Module, ValueType::of_module),
     }
 }
 

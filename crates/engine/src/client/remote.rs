@@ -105,6 +105,8 @@ pub(crate) struct Remote {
     pub(crate) ending: Option<Ending>,
     /// The commands run tentatively.
     pub(crate) stepping: Option<Stepping>,
+    /// The transaction whose step is running.
+    pub(crate) step_of: Option<TransactionId>,
     /// The commands run on copies.
     pub(crate) workspace: Option<Workspace>,
     /// The subscriptions that are relayed.

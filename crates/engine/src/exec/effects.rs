@@ -2,8 +2,8 @@
 //!
 //! The proxy port lets one command change keys of several slots. The log must not have it so: a
 //! slot that moves gets only its own writes, and a run on copies is applied at each key's owner.
-//! A moved element is logged as its removal and its addition. Any other such command is logged as
-//! the new values of the keys that it may have changed.
+//! A moved element is logged as its removal and its addition, and samples are logged one by one.
+//! Any other such command is logged as the new values of the keys that it may have changed.
 
 use crate::commands::index;
 use crate::keys::db::Db;
@@ -46,6 +46,12 @@ pub(super) fn by_key(db: &mut Db<'_, '_>, (index, words): Write, is_on_copies: b
             write(index, [b"SREM", source, args.at(3)]),
             write(index, [b"SADD", destination, args.at(3)]),
         ],
+        "ts.madd" => {
+            let sample = |sample: &[Vec<u8>]| {
+                write(index, std::iter::once(args.at(0)).chain(sample.iter().map(Vec::as_slice)))
+            };
+            words[1..].chunks(3).map(sample).collect()
+        }
         _ => {
             let changed = keys.into_iter().filter(|(_, _, may_change)| *may_change);
             let changed: BTreeSet<_> = changed.map(|(db, key, _)| (db, key)).collect();

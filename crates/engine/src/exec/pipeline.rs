@@ -249,6 +249,9 @@ impl<'w> Pipeline<'w, '_> {
         if !self.lock(keys) {
             return false;
         }
+        if entry.0.flags.contains(Flags::FOLLOWS_LINKS) && !self.lock_linked(entry.0, args) {
+            return false;
+        }
         let before = self.pending();
         let context = self.iteration.context(self.engine);
         let may_block = !self.session.is_primary;
@@ -278,19 +281,33 @@ impl<'w> Pipeline<'w, '_> {
         if is_one_slot && keys.iter().any(|key| key.slot() != keys[0].slot()) {
             return false;
         }
-        for key in keys {
-            if self.db.locks.covers(key.slot()) {
-                continue;
-            }
-            // Clients that watch, cache or wait for keys have marked their slots.
-            match self.global.try_lock(key.slot()) {
-                Some(guard) if self.is_served(&guard) && !guard.is_marked() => {
-                    self.db.locks.add(guard);
-                }
-                _ => return false,
-            }
+        keys.iter().all(|key| self.lock_slot(key.slot()))
+    }
+
+    #[inline(always)]
+    fn lock_slot(&mut self, slot: Slot) -> bool {
+        if self.db.locks.covers(slot) {
+            return true;
         }
-        true
+        // Clients that watch, cache or wait for keys have marked their slots.
+        match self.global.try_lock(slot) {
+            Some(guard) if self.is_served(&guard) && !guard.is_marked() => {
+                self.db.locks.add(guard);
+                true
+            }
+            _ => false,
+        }
+    }
+
+    /// Locks the slots to which a command's values link. Only the general way lets a reply wait for
+    /// the commit of those.
+    #[inline(never)]
+    fn lock_linked(&mut self, command: &Command, args: Args<'_>) -> bool {
+        if self.mode.intersects(Mode::CLUSTER) {
+            return true;
+        }
+        let mut slots = self.db.linked_slots(command, args).into_iter();
+        slots.all(|slot| !self.mode.intersects(COMMITTING) && self.lock_slot(slot))
     }
 
     /// The bytes that the log lacks.

@@ -4,6 +4,7 @@ pub(crate) mod db;
 pub(crate) mod evict;
 pub(crate) mod expire;
 pub(crate) mod fields;
+mod links;
 pub(crate) mod replica_keys;
 pub(crate) mod slot_offsets;
 pub(crate) mod time_form;

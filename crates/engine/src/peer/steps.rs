@@ -57,6 +57,20 @@ impl Table {
         Some(intent.scope.is_exclusive)
     }
 
+    /// Adds a key to the intent of a running step. False: another client holds it or waits for it.
+    pub(crate) fn take_if_free(&mut self, id: TransactionId, key: &[u8]) -> bool {
+        let owner = Owner::Transaction(id);
+        if self.queue.covers(owner, key) {
+            return true;
+        }
+        let is_exclusive = self.queue.get(owner).map(|intent| intent.scope.is_exclusive);
+        if is_exclusive.is_none_or(|is_exclusive| self.queue.is_wanted(key, is_exclusive)) {
+            return false;
+        }
+        self.queue.extend(owner, vec![key.to_vec().into()]);
+        true
+    }
+
     /// Notes whether a reader finds a key. False: it has found the key before, and now does not.
     pub(crate) fn note_read(&mut self, id: TransactionId, name: &Name, exists: bool) -> bool {
         let intent = self.queue.get(Owner::Transaction(id));

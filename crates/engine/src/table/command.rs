@@ -34,6 +34,7 @@ word_set! {
         23 WALKS "", "Looks at keys that are not among its arguments. Not shown.";
         24 BRIEF "", "As quick as its kind, unless it has much to read or write. Not shown.";
         25 OTHER_DATABASE "", "May write to its keys in another database. Not shown.";
+        26 FOLLOWS_LINKS "", "May use the keys to which its values link. Not shown.";
     }
 }
 

@@ -76,6 +76,7 @@ fn splits(call: &Call) -> bool {
     match name(call) {
         "del" | "unlink" | "exists" | "touch" | "mget" | "json.mget" => true,
         "mset" => call.args().len() % 2 == 1,
+        "ts.madd" => call.args().len() % 3 == 1,
         "xread" => StreamArgs::of(call).is_some() && budget_of(call).is_none(),
         _ => false,
     }
@@ -88,7 +89,11 @@ fn split(call: &Call, places: &BTreeMap<Name, NodeId>) -> (Merge, Vec<(NodeId, C
         let piece = |at| (node_of(streams.key(call, at)), streams.piece(call, at));
         return (Merge::Streams, (0..streams.count).map(piece).collect());
     }
-    let step = if name(call) == "mset" { 2 } else { 1 };
+    let step = match name(call) {
+        "mset" => 2,
+        "ts.madd" => 3,
+        _ => 1,
+    };
     let (mut pieces, mut numbers, mut order) = (Vec::new(), BTreeMap::new(), Vec::new());
     // The last argument of JSON.MGET is a path, which each piece needs.
     let end = args.len() - usize::from(name(call) == "json.mget");
@@ -103,7 +108,7 @@ fn split(call: &Call, places: &BTreeMap<Name, NodeId>) -> (Merge, Vec<(NodeId, C
     }
     pieces.iter_mut().for_each(|(_, words)| words.extend(args.from(end)));
     let merge = match name(call) {
-        "mget" | "json.mget" => Merge::Gather(order),
+        "mget" | "json.mget" | "ts.madd" => Merge::Gather(order),
         "mset" => Merge::Known(b"+OK\r\n".to_vec()),
         _ => Merge::Sum,
     };

@@ -3,7 +3,9 @@
 //! Every encoding of a type gives the same pieces. The largest thing held at once is one listpack,
 //! or the consumer groups of one stream.
 
+use crate::array;
 use std::io::Read;
+use tessera_collections::module::{Items, ModuleId};
 
 use tessera_collections::{Digits, Element, IntSet, Listpack, StreamHistory, StreamLoader};
 use tessera_slot::Millis;
@@ -83,7 +85,7 @@ pub enum Piece<'a> {
     Node(StreamNode),
     /// The last piece of a stream: all but its nodes.
     StreamRest(Box<Stream>),
-    /// A module's value, which has been skipped: the id of its type.
+    /// A module's value or an array, which has been skipped: the id of its type.
     Module(u64),
 }
 
@@ -101,6 +103,27 @@ impl<R: Read> Reader<R> {
         }
     }
 
+    /// Reads the module value or the array whose key was just read. It has items if it `is_wanted`.
+    ///
+    /// # Errors
+    /// The error of the input.
+    pub fn read_module(
+        &mut self,
+        kind: ValueType,
+        is_wanted: &dyn Fn(ModuleId) -> bool,
+    ) -> Result<(ModuleId, Option<Items>), Error> {
+        let input = &mut self.input;
+        let is_array = kind == ValueType::Array;
+        let id = if is_array { ModuleId::ARRAY } else { ModuleId(input.plain_length()?) };
+        let items = match (is_array, is_wanted(id)) {
+            (true, true) => Some(array::parse(input)?),
+            (true, false) => array::skip(input).map(|()| None)?,
+            (false, true) => Some(module::parse_items(input)?),
+            (false, false) => module::skip_parts(input).map(|()| None)?,
+        };
+        Ok((id, items))
+    }
+
     /// Shows the pieces of the value whose key was just read, each with the bytes read so far.
     ///
     /// # Errors
@@ -115,10 +138,9 @@ impl<R: Read> Reader<R> {
         let input = &mut self.input;
         match kind {
             T::String => input.string_in_pieces(&mut |bytes, at| see(Piece::Bytes(bytes), at)),
-            T::Module => {
-                let id = input.plain_length()?;
-                module::skip_parts(input)?;
-                see(Piece::Module(id), input.offset())
+            T::Module | T::Array => {
+                let (id, _) = self.read_module(kind, &|_| false)?;
+                see(Piece::Module(id.0), self.offset())
             }
             T::Stream | T::Stream2 | T::Stream3 | T::Stream4 | T::Stream5 => {
                 for _ in 0..input.plain_length()? {

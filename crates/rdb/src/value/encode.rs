@@ -25,7 +25,7 @@ impl Encode for Value {
             Value::Hash(Hash::ExpiringListpack { .. }) => ValueType::HashListpackExpiry,
             Value::Stream(stream) if stream.counters.is_none() => ValueType::Stream,
             Value::Stream(_) => ValueType::Stream3,
-            Value::Module(..) => ValueType::Module,
+            Value::Module(id, _) => ValueType::of_module(*id),
         }
     }
 

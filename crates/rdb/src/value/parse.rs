@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::Read;
+use tessera_collections::module::ModuleId;
 
 use tessera_collections::RELEASED;
 use tessera_slot::Millis;
@@ -69,7 +70,8 @@ pub(crate) fn parse_value<R: Read>(
         T::Module => {
             crate::module::parse_value(input).map(|(id, items)| Value::Module(id, items))?
         }
-        T::ModulePreGa | T::Array | T::RateLimiter | T::PathHash => return Ok(None),
+        T::Array => Value::Module(ModuleId::ARRAY, crate::array::parse(input)?),
+        T::ModulePreGa | T::RateLimiter | T::PathHash => return Ok(None),
     };
     Ok(Some(value))
 }

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_config::Config;
 use tessera_engine::Engine;
-use tessera_engine::modules::{ModuleType, TYPE_COUNT};
-use tessera_replication::ReplicaSession;
+use tessera_engine::modules::{ModuleType, Peer, TYPE_COUNT};
+use tessera_replication::{ReplicaSession, Software};
 use tessera_slot::Offset;
 
 /// The start of the part of the log that has no commands of a type.
@@ -38,11 +38,17 @@ struct Missing {
     engine: Arc<Engine>,
     module_type: ModuleType,
     unused: Unused,
+    /// `replicas-have-modules` would lift the restriction.
+    may_be_vouched_for: bool,
 }
 
 impl Missing {
     /// Fails with the type's name if it has values.
-    fn admit(engine: &Arc<Engine>, module_type: ModuleType) -> Result<Missing, &'static str> {
+    fn admit(
+        engine: &Arc<Engine>,
+        module_type: ModuleType,
+        may_be_vouched_for: bool,
+    ) -> Result<Missing, &'static str> {
         let census = module_type.census();
         if census.made != census.dropped {
             return Err(module_type.name());
@@ -53,7 +59,7 @@ impl Missing {
             *unused = Unused { made: census.made, from: end };
         }
         engine.replicas_lacking[module_type.index()].fetch_add(1, Relaxed);
-        Ok(Missing { engine: Arc::clone(engine), module_type, unused: *unused })
+        Ok(Missing { engine: Arc::clone(engine), module_type, unused: *unused, may_be_vouched_for })
     }
 }
 
@@ -74,18 +80,25 @@ impl MissingTypes {
         engine: &Arc<Engine>,
         session: &ReplicaSession,
     ) -> Result<(), &'static str> {
-        let missing: Vec<_> = ModuleType::all().filter(|it| session.lacks(it.name())).collect();
-        if self.0.is_empty() && !is_vouched_for(missing.len(), &engine.config()) {
-            let admitted = missing.into_iter().map(|it| Missing::admit(engine, it));
-            self.0 = admitted.collect::<Result<_, _>>()?;
+        if !self.0.is_empty() {
+            return Ok(());
         }
+        let is_vouching = engine.config().replication.replicas_have_modules;
+        let mut missing = Vec::new();
+        for module_type in ModuleType::all().filter(|it| session.lacks(it.name())) {
+            let may_be_vouched_for = may_have(session, module_type);
+            if !(is_vouching && may_be_vouched_for) {
+                missing.push(Missing::admit(engine, module_type, may_be_vouched_for)?);
+            }
+        }
+        self.0 = missing;
         Ok(())
     }
 
-    /// Lifts the restrictions if the operator now vouches for the replica.
+    /// Lifts the restrictions for which the operator now vouches.
     pub(super) fn reconfigure(&mut self, config: &Config) {
-        if is_vouched_for(self.0.len(), config) {
-            self.0.clear();
+        if config.replication.replicas_have_modules {
+            self.0.retain(|missing| !missing.may_be_vouched_for);
         }
     }
 
@@ -101,8 +114,13 @@ impl MissingTypes {
     }
 }
 
-/// Whether `replicas-have-modules` covers a replica that has not announced so many types. One that
-/// announces any type announces all that it has, so it really lacks the others.
-fn is_vouched_for(missing: usize, config: &Config) -> bool {
-    missing == TYPE_COUNT && config.replication.replicas_have_modules
+/// Whether a replica can have a type that it has not announced. One that announces any type
+/// announces all that it has.
+fn may_have(session: &ReplicaSession, module_type: ModuleType) -> bool {
+    let peer = match session.software() {
+        Software::Valkey(_) => Peer::Valkey,
+        Software::Unknown | Software::Tool => Peer::RedisStack,
+        Software::Redis8 => Peer::Redis8,
+    };
+    module_type.oldest_peer() <= peer && ModuleType::all().all(|it| session.lacks(it.name()))
 }

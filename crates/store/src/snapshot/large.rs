@@ -25,6 +25,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use tessera_collections::capture::OldParts;
 use tessera_collections::hasher::KeyHasher;
+use tessera_collections::module::{Module, ModuleId};
 use tessera_collections::table::{Item, Table};
 use tessera_collections::{CopyLimit, Kind};
 use tessera_slot::{Millis, Slot};
@@ -45,6 +46,8 @@ pub struct LargeHead {
     pub access: u32,
     /// Its type.
     pub kind: Kind,
+    /// The id of its type, if it is a module's value.
+    pub module: Option<ModuleId>,
     /// Whether some of its elements expire by themselves.
     pub is_aging: bool,
     /// Bytes, if it is a string.
@@ -73,6 +76,7 @@ impl LargeHead {
             expiry: entry.expiry(),
             access: entry.access(),
             kind: entry.kind(),
+            module: entry.collection::<Module>().map(|module| module.value().id()),
             is_aging: entry.is_aging(),
             len,
         }

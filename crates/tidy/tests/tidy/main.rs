@@ -118,7 +118,10 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "client",
         ],
     ),
-    ("admin", &["platform", "slot", "plan", "client", "config", "rdb", "persist", "search"]),
+    (
+        "admin",
+        &["platform", "slot", "plan", "client", "config", "datatype", "rdb", "persist", "search"],
+    ),
     (
         "sim",
         &[

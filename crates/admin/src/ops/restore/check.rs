@@ -8,7 +8,8 @@ use std::io::{self, Read};
 use std::time::Instant;
 
 use sha2::{Digest as _, Sha256};
-use tessera_rdb::{Item, Piece, Reader, Step};
+use tessera_datatype::{ModuleId, Type};
+use tessera_rdb::{Item, Piece, Reader, Step, ValueType};
 use tessera_search::{Catalog, Takeover};
 use tessera_slot::{Millis, Slot};
 
@@ -39,6 +40,12 @@ pub(super) struct Contents {
     pub(super) indexes: Catalog,
     /// The longest thing that the cluster must take as one string: its bytes, and its key.
     pub(super) longest: (u64, String),
+    /// The same among the values that Tessera can take in parts.
+    pub(super) longest_with_parts: (u64, String),
+    /// The types that Tessera has built in.
+    types: Vec<Type>,
+    /// The number of keys that link to a key in another slot, and one such link.
+    broken_links: Option<(u64, String)>,
     /// A key with hash fields that expire.
     pub(super) expiring_hash: Option<String>,
     /// A key for the id of each type of module value.
@@ -90,9 +97,10 @@ impl Read for Watched<'_> {
 pub(super) fn check(
     operator: &dyn Operator,
     backup: &Backup,
+    types: &[Type],
     now: Millis,
 ) -> Result<Contents, Error> {
-    let mut contents = Contents::new(now);
+    let mut contents = Contents::new(types, now);
     let progress = meter(operator, Phase::Checking, backup.bytes());
     let mut sums = Vec::new();
     for (index, snapshot) in backup.files.iter().enumerate() {
@@ -112,6 +120,12 @@ pub(super) fn check(
     let copies = std::mem::take(&mut contents.copies);
     copies.values().for_each(|copy| contents.count(copy));
     contents.copies = copies;
+    if let Some((count, example)) = &contents.broken_links {
+        contents.warnings.push(format!(
+            "{count} time series are linked to a key in another slot, such as {example}. A \
+             cluster does not run these compaction rules. Give both keys the same hash tag."
+        ));
+    }
     Ok(contents)
 }
 
@@ -167,7 +181,7 @@ impl Facts {
 }
 
 impl Contents {
-    fn new(now: Millis) -> Contents {
+    fn new(types: &[Type], now: Millis) -> Contents {
         Contents {
             fingerprint: String::new(),
             tally: Tally::new(now),
@@ -177,6 +191,9 @@ impl Contents {
             functions: BTreeMap::new(),
             indexes: Catalog::default(),
             longest: (0, String::new()),
+            longest_with_parts: (0, String::new()),
+            types: types.to_vec(),
+            broken_links: None,
             expiring_hash: None,
             modules: BTreeMap::new(),
             warnings: Vec::new(),
@@ -204,12 +221,8 @@ impl Contents {
                     continue;
                 }
             };
-            let (mut facts, start) = (Facts::default(), reader.offset());
-            let read = reader.read_value(head.kind, &mut |piece, at| {
-                facts.note(&piece, at - start, now);
-                Ok(())
-            });
-            read.map_err(|error| file.explain(error, Some(&key)))?;
+            let facts = self.read_value(&mut reader, &key, head.kind);
+            let facts = facts.map_err(|error| file.explain(error, Some(&key)))?;
             let slot = Slot::of_key(&key);
             if !file.owned.contains(slot) && !file.imported.contains(slot) {
                 left_out += 1;
@@ -284,10 +297,51 @@ impl Contents {
         }
     }
 
+    /// The built-in type that loads values with this id.
+    pub(super) fn type_of(&self, id: ModuleId) -> Option<&Type> {
+        self.types.iter().find(|it| (it.loader.reads)(id))
+    }
+
+    fn read_value(
+        &mut self,
+        reader: &mut Reader<impl Read>,
+        key: &[u8],
+        kind: ValueType,
+    ) -> Result<Facts, Error> {
+        let mut facts = Facts::default();
+        let start = reader.offset();
+        if kind != ValueType::Module {
+            reader.read_value(kind, &mut |piece, at| {
+                facts.note(&piece, at - start, self.now);
+                Ok::<(), Error>(())
+            })?;
+            return Ok(facts);
+        }
+        let with_links = |id| self.type_of(id).filter(|it| it.has_links);
+        let (id, items) = reader.read_module(kind, &|id| with_links(id).is_some())?;
+        facts.note(&Piece::Module(id.0), reader.offset() - start, self.now);
+        let Some((of_type, items)) = with_links(id).zip(items) else { return Ok(facts) };
+        let value = (of_type.loader.load)(id.version(), items)
+            .map_err(|what| tessera_rdb::Error::Corrupt { offset: start, what })?;
+        let mut apart = None;
+        value.value().linked_keys(&mut |linked| {
+            if Slot::of_key(linked) != Slot::of_key(key) {
+                apart = Some(format!("{} and {}", shown(key), shown(linked)));
+            }
+        });
+        if let Some(example) = apart {
+            self.broken_links.get_or_insert((0, example)).0 += 1;
+        }
+        Ok(facts)
+    }
+
     fn note_needs(&mut self, key: &[u8], facts: &Facts) {
         let longest = facts.longest.max(key.len() as u64);
-        if longest > self.longest.0 {
-            self.longest = (longest, shown(key));
+        let of_type = facts.module.and_then(|id| self.type_of(ModuleId(id)));
+        let has_parts = of_type.is_some_and(|it| it.has_parts);
+        let record = if has_parts { &mut self.longest_with_parts } else { &mut self.longest };
+        if longest > record.0 {
+            *record = (longest, shown(key));
         }
         if facts.has_expiring_field {
             self.expiring_hash.get_or_insert_with(|| shown(key));

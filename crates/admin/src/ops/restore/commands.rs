@@ -22,6 +22,8 @@ pub(super) struct Formats {
     pub(super) expiring_hash: Option<ValueType>,
     /// It reads streams with the active time of consumers (Redis 7.2).
     pub(super) has_stream3: bool,
+    /// It has RESTORE-PART.
+    pub(super) has_parts: bool,
 }
 
 /// Byte strings, one behind the other in one allocation.

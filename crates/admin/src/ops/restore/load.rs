@@ -2,6 +2,7 @@
 
 use std::io::Read;
 
+use tessera_datatype::Type;
 use tessera_rdb::value::{Counters, Stream, StreamNode};
 use tessera_rdb::{Head, Item, Piece, Reader, Step, Text, ValueType};
 use tessera_slot::{Millis, Slot, SlotSet};
@@ -165,7 +166,7 @@ impl<'a> Loader<'a> {
             T::Stream | T::Stream2 | T::Stream3 | T::Stream4 | T::Stream5 => {
                 self.stream(reader, key)
             }
-            T::Module => self.module(reader, key),
+            T::Module | T::Array => self.module(reader, key),
             _ => self.elements(reader, key),
         }
     }
@@ -307,15 +308,44 @@ impl<'a> Loader<'a> {
         if self.commands.bytes.len() >= PART_BYTES { self.call(key) } else { Ok(()) }
     }
 
-    /// Only the module understands its value, so the file's bytes become the payload.
+    /// Reads a large value, which ends at `end`, again. Only the loaded value can be divided.
+    fn module_in_parts(&mut self, key: Key<'_>, of_type: &Type, end: u64) -> Result<(), Error> {
+        let offset = key.head.offset;
+        let cursor = Cursor::at(self.cursor, &self.snapshot.file, offset);
+        let cursor = cursor.map_err(|error| unreadable(&self.snapshot.path, &error))?;
+        let (id, items) = cursor.value(&[], end - offset)?.read_module(key.head.kind, &|_| true)?;
+        let value = (of_type.loader.load)(id.version(), items.unwrap_or_default())
+            .map_err(|what| tessera_rdb::Error::Corrupt { offset, what })?;
+        self.commands.add(&[b"UNLINK", key.name]);
+        for words in value.value().rebuild(key.name).expect("its type has parts") {
+            self.commands.add(&words.iter().map(Vec::as_slice).collect::<Vec<_>>());
+            if self.commands.bytes.len() >= PART_BYTES {
+                self.call(key)?;
+            }
+        }
+        self.finish_large(key)
+    }
+
+    /// A module's value or an array. Unless it is sent in parts, the file's bytes are the payload.
     fn module(&mut self, reader: &mut Reader<impl Read>, key: Key<'_>) -> Result<(), Error> {
         let start = reader.offset();
-        skip(reader, key.head)?;
+        let (id, _) = reader.read_module(key.head.kind, &|_| false)?;
         let (range, mut head) = (start..reader.offset(), Vec::new());
         let len = range.end - range.start;
+        if len >= PART_BYTES as u64
+            && self.plan.formats.has_parts
+            && let Some(of_type) = self.plan.contents.type_of(id).filter(|it| it.has_parts)
+        {
+            return self.module_in_parts(key, of_type, range.end);
+        }
         restore_head(&mut head, key.name, key.head.expires_at, payload_len(len));
-        let mut request =
-            RawRestore { head, range, file: &self.snapshot.file, cursor: self.cursor };
+        let mut request = RawRestore {
+            head,
+            kind: key.head.kind,
+            range,
+            file: &self.snapshot.file,
+            cursor: self.cursor,
+        };
         if len >= PART_BYTES as u64 {
             return self.pipeline.call(key.address, &mut request, Repeat::Harmless).map(drop);
         }

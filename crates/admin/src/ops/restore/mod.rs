@@ -29,6 +29,7 @@ use std::time::{Duration, SystemTime};
 use serde::Serialize;
 use tessera_client::Fault;
 use tessera_client::cluster::LinkError;
+use tessera_datatype::Type;
 use tessera_slot::{Millis, Slot, SlotSet};
 
 use super::{Context, Event, Operator, Options, Place};
@@ -68,9 +69,6 @@ impl From<Fault> for Error {
         Error::Link(fault.into())
     }
 }
-
-/// Gives the name of the module type with an id, and whether Tessera has it built in.
-pub type ModuleTypes = fn(u64) -> (String, bool);
 
 /// How far a restore has come, even if it fails.
 #[derive(Default, Serialize)]
@@ -119,7 +117,7 @@ pub struct Counts {
 pub fn verify(operator: &dyn Operator, options: &Options, path: &Path) -> Result<(), Error> {
     let summary = &mut Summary::default();
     let (choice, backup) = find(operator, options, path, summary)?;
-    let contents = read(operator, &choice, &backup, now(), summary)?;
+    let contents = read(operator, &choice, &backup, &[], now(), summary)?;
     let place = &choice.place;
     if backup.missing_slots > 0 {
         let why = format!("The backup in {place} is partial, though its files are intact.");
@@ -165,11 +163,13 @@ fn read(
     operator: &dyn Operator,
     choice: &Choice,
     backup: &Backup,
+    types: &[Type],
     now: Millis,
     summary: &mut Summary,
 ) -> Result<check::Contents, Error> {
     operator.report(Event::Step(&format!("Checking {} file(s)", backup.files.len())));
-    let contents = check::check(operator, backup, now).map_err(|error| choice.explain(error))?;
+    let contents =
+        check::check(operator, backup, types, now).map_err(|error| choice.explain(error))?;
     if let missing @ 1.. = backup.missing_slots {
         summary.warn(operator, format!("The backup has no primary for {missing} slots."));
     }
@@ -206,23 +206,23 @@ fn plan_settings<'a>(
     Ok(Some(changes))
 }
 
-/// Restores the backup or the RDB file at `path`.
+/// Restores the backup or the RDB file at `path`. `types` are those that Tessera has built in.
 pub fn run(
     cx: &Context<'_>,
     entry: Place,
     path: &Path,
-    modules: ModuleTypes,
+    types: &[Type],
     summary: &mut Summary,
 ) -> Result<(), Error> {
     let now = now();
     let (host, port) = super::nodes::resolve_proxy(cx, entry);
     let (choice, backup) = find(cx.operator, cx.options, path, summary)?;
     let mut links = Links::open(cx, host, port)?;
-    let contents = read(cx.operator, &choice, &backup, now, summary)?;
+    let contents = read(cx.operator, &choice, &backup, types, now, summary)?;
     summary.counts = Some(contents.counts());
     // The check may have taken long.
     links.discover()?;
-    let formats = target::check_abilities(&mut links, &contents, modules)?;
+    let formats = target::check_abilities(&mut links, &contents)?;
     let changes = plan_settings(cx, &mut links, &backup, summary)?;
     let marker = Marker::of(&contents);
     let start = Start::decide(&mut links, &contents, &marker, cx.options.replaces, now)?;

@@ -142,6 +142,7 @@ fn copy_string(cursor: &mut Cursor, len: u64, out: &mut dyn Write) -> Result<(),
 /// A RESTORE of a module's value, which is copied from the file as it is sent.
 pub(super) struct RawRestore<'a> {
     pub(super) head: Vec<u8>,
+    pub(super) kind: ValueType,
     pub(super) range: Range<u64>,
     pub(super) file: &'a OpenFile,
     pub(super) cursor: &'a mut Option<Cursor>,
@@ -155,7 +156,7 @@ impl Request for RawRestore<'_> {
     fn write(&mut self, _: usize, out: &mut dyn Write) -> io::Result<()> {
         let cursor = Cursor::at(self.cursor, self.file, self.range.start)?;
         let mut buffer = self.head.clone();
-        let mut payload = DumpPieces::begin(ValueType::Module, &mut buffer);
+        let mut payload = DumpPieces::begin(self.kind, &mut buffer);
         let mut left = self.range.end - self.range.start;
         while left > 0 {
             let step = left.min(PART_BYTES as u64) as usize;
@@ -195,7 +196,8 @@ mod tests {
         let (range, head) = (12..12 + value.len() as u64, b"head".to_vec());
         let (file, _) =
             &crate::storage::Location::Local(file.path().into()).open().expect("it is there");
-        let mut request = RawRestore { head, range, file, cursor: &mut None };
+        let mut request =
+            RawRestore { head, kind: ValueType::Module, range, file, cursor: &mut None };
         for _ in 0..2 {
             let mut sent = Vec::new();
             request.write(0, &mut sent).expect("sent");

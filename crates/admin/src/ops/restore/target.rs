@@ -1,6 +1,7 @@
 //! Decides, before anything is written, whether the cluster can take the backup and may get it.
 
 use tessera_client::{Reply, info_field};
+use tessera_datatype::{ModuleId, RESTORE_PART};
 use tessera_rdb::ValueType;
 use tessera_slot::{Millis, Slot};
 
@@ -8,22 +9,32 @@ use super::check::Contents;
 use super::commands::{Commands, Formats};
 use super::links::Links;
 use super::pipeline::{Pipeline, Repeat};
-use super::{Error, ModuleTypes, counts};
+use super::{Error, counts};
 
 /// How long after its start an attempt is taken up again without a question, in milliseconds.
 const RESUME_WITHIN: u64 = 3_600_000;
 
 /// Types of module values, each with a command of the servers that know it.
-const MODULE_COMMANDS: [(&str, &str); 2] = [("ReJSON-RL", "JSON.SET"), ("MBbloom--", "BF.ADD")];
+const MODULE_COMMANDS: &[(&str, &str)] = &[
+    ("ReJSON-RL", "JSON.SET"),
+    ("MBbloom--", "BF.ADD"),
+    ("MBbloomCF", "CF.ADD"),
+    ("CMSk-TYPE", "CMS.INCRBY"),
+    ("TopK-TYPE", "TOPK.ADD"),
+    ("TDIS-TYPE", "TDIGEST.ADD"),
+    ("TSDB-TYPE", "TS.ADD"),
+    ("vectorset", "VADD"),
+    ("array", "ARSET"),
+];
 
 /// Asks every primary, and gives the formats that all of them read.
-pub(super) fn check_abilities(
-    links: &mut Links,
-    contents: &Contents,
-    modules: ModuleTypes,
-) -> Result<Formats, Error> {
+pub(super) fn check_abilities(links: &mut Links, contents: &Contents) -> Result<Formats, Error> {
     let mut field_forms = vec![ValueType::HashExpiry, ValueType::HashValkeyExpiry];
     let mut has_stream3 = true;
+    let mut has_parts = true;
+    for node in links.primaries() {
+        has_parts &= has_command(links, node, RESTORE_PART)?;
+    }
     for node in links.primaries() {
         let (info, place) = (links.info(node, "server")?, links.place(node));
         let cannot =
@@ -44,11 +55,11 @@ pub(super) fn check_abilities(
                  Valkey 9 on all primaries."
             ));
         }
-        if let Some(why) = lack(links, node, contents, modules)? {
+        if let Some(why) = lack(links, node, contents, has_parts)? {
             return cannot(why);
         }
     }
-    Ok(Formats { expiring_hash: field_forms.first().copied(), has_stream3 })
+    Ok(Formats { expiring_hash: field_forms.first().copied(), has_stream3, has_parts })
 }
 
 /// A setting or a module that a node lacks.
@@ -56,7 +67,7 @@ fn lack(
     links: &mut Links,
     node: usize,
     contents: &Contents,
-    modules: ModuleTypes,
+    has_parts: bool,
 ) -> Result<Option<String>, Error> {
     if let Some((highest @ 1.., _)) = contents.tally.databases().last()
         && let Err(why) = links.connection(node, highest)
@@ -70,26 +81,35 @@ fn lack(
     // A user who may not ask learns of the limit from the write.
     let reply = links.try_ask(node, &["CONFIG", "GET", "proto-max-bulk-len"])?;
     let limit = reply.array().and_then(|pair| pair.get(1)?.text()?.parse::<u64>().ok());
-    let (bytes, key) = &contents.longest;
+    let (bytes, key) = match has_parts {
+        true => &contents.longest,
+        false => (&contents.longest).max(&contents.longest_with_parts),
+    };
     if let Some(limit) = limit.filter(|limit| limit < bytes) {
         return Ok(Some(format!(
             "key {key} needs a proto-max-bulk-len of {bytes} bytes, and the node has {limit}."
         )));
     }
     for (&id, key) in &contents.modules {
-        let (name, is_built_in) = modules(id);
+        let built_in = contents.type_of(ModuleId(id));
+        let name = built_in.map_or_else(|| ModuleId(id).name(), |it| it.name.to_owned());
         let reply = match MODULE_COMMANDS.iter().find(|(known, _)| *known == name) {
             Some((_, command)) => links.try_ask(node, &["COMMAND", "INFO", command])?,
             None => links.try_ask(node, &["MODULE", "LIST"])?,
         };
         let is_tessera = info_field(&links.info(node, "server")?, "tessera_version").is_some();
-        if matches!(reply.array(), Some([] | [Reply::Null])) || is_tessera && !is_built_in {
+        if matches!(reply.array(), Some([] | [Reply::Null])) || is_tessera && built_in.is_none() {
             return Ok(Some(format!(
                 "key {key} has the module type {name}, which the node lacks."
             )));
         }
     }
     Ok(None)
+}
+
+fn has_command(links: &mut Links, node: usize, name: &str) -> Result<bool, Error> {
+    let reply = links.try_ask(node, &["COMMAND", "INFO", name])?;
+    Ok(matches!(reply.array(), Some([entry]) if *entry != Reply::Null))
 }
 
 /// The major and minor number of a version in INFO; zeros if the field is not there.

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use serde::Serialize;
 use tessera_admin::ops::restore::{self, Counts, Summary};
-use tessera_engine::modules::{ModuleId, loaders};
+use tessera_engine::modules;
 
 use super::meter::clock;
 use super::{Manager, place};
@@ -25,7 +25,8 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failur
     let begun = Instant::now();
     let cx = &manager.context();
     let outcome = place(&words[..1]).map_err(|failure| failure.to_string()).and_then(|entry| {
-        restore::run(cx, entry, &path(&words[1]), module_type, &mut summary)
+        let types: Vec<_> = modules::types().copied().collect();
+        restore::run(cx, entry, &path(&words[1]), &types, &mut summary)
             .map_err(|error| error.to_string())
     });
     let problem = outcome.err();
@@ -60,8 +61,4 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failur
         false => "Nothing was written.",
     };
     manager.fail(&format!("[ERR] {}\n{state}", problem.trim_start_matches("[ERR] ")))
-}
-
-fn module_type(id: u64) -> (String, bool) {
-    (ModuleId(id).name(), loaders().iter().any(|loader| (loader.reads)(ModuleId(id))))
 }

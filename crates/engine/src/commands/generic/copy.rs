@@ -53,6 +53,7 @@ fn copy(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     };
     if let Some((Value::Collection(AnyCollection::Module(module)), ..)) = &mut source {
         modules::allocate_copy(cx, module)?;
+        module.store_as(to.bytes);
     }
     let copied = source.map(|(value, expiry, kind)| {
         let lookup = db.lookup_in(to_db, to);

@@ -7,8 +7,8 @@ use crate::table::values::integer;
 use crate::types::modules;
 use crate::{Args, Cx, Db, Done, Fail, Handler};
 use std::sync::atomic::Ordering::Relaxed;
-use tessera_collections::Stream;
 use tessera_collections::table::Item;
+use tessera_collections::{AnyCollection, Stream};
 use tessera_config::Config;
 use tessera_dataset::{
     Payload, Refused, Thresholds, left_out, neutral_payload, take_in, version_check,
@@ -67,7 +67,7 @@ pub(crate) fn serialized_length(entry: &Entry, config: &Config) -> usize {
 }
 
 fn dump(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    let aging = cx.engine.rdb_versions(cx.config).aging;
+    let aging = cx.engine.dump_versions(cx.config).aging;
     match db.read(db.key(args.at(1), 0)) {
         Some(found) => cx.reply.bulk(&payload_of(&found.entry(), cx.config, aging)),
         None => cx.reply.null(),
@@ -192,7 +192,10 @@ fn restore(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     }
     let ttl = u64::try_from(integer(args.at(2))?)
         .map_err(|_| Fail::text("ERR Invalid TTL value, must be >= 0"))?;
-    let (value, is_old) = parse(cx, args.at(3))?;
+    let (mut value, is_old) = parse(cx, args.at(3))?;
+    if let Value::Collection(AnyCollection::Module(module)) = &mut value {
+        module.store_as(key.bytes);
+    }
     let expiry = match (ttl, options.absolute) {
         (0, _) => None,
         (at, true) => Some(Millis(at)),

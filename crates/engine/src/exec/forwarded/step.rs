@@ -116,6 +116,7 @@ impl Serving<'_, '_, '_> {
             let begun = engine.transactions.lock().begin_step(step, names, keeps, now);
             let result = begun.ok_or(Detour::Lost).and_then(|is_exclusive| {
                 db.now = time;
+                take_linked_keys(engine, db, step.id, names)?;
                 if keeps {
                     writes.get_or_insert_default();
                 } else if !is_exclusive {
@@ -130,6 +131,24 @@ impl Serving<'_, '_, '_> {
             result
         })
     }
+}
+
+/// Adds the keys to which these link to the intent. A write to one of those may change a named key,
+/// and a rollback would lose that change.
+fn take_linked_keys(
+    engine: &Engine,
+    db: &mut Db<'_, '_>,
+    id: TransactionId,
+    names: &[Name],
+) -> Result<(), Detour> {
+    let mut are_free = true;
+    for name in names {
+        db.linked_keys(name.db as usize, &name.key, &mut |key| {
+            are_free &= Slot::of_key(key) != Slot::of_key(&name.key)
+                || engine.transactions.lock().take_if_free(id, key);
+        });
+    }
+    if are_free { Ok(()) } else { Err(Detour::Lost) }
 }
 
 /// Fails if a key has expired since an earlier step saw it. Readers share their keys, and another
@@ -217,7 +236,9 @@ impl Running<'_> {
         db.undo = Some(std::mem::take(undo));
         let stepping =
             if remote_keys.is_some() { Stepping::WithRemoteKeys } else { Stepping::OnOwnKeys };
-        session.remote.get_or_insert_default().stepping = Some(stepping);
+        let remote = session.remote.get_or_insert_default();
+        remote.stepping = Some(stepping);
+        remote.step_of = Some(self.step.id);
         outbox::open();
         let Hashes::Found(hashes) = db.hashes else { unreachable!("no call has run yet") };
         for (call, (entry, keys)) in calls.iter().zip(self.entries) {
@@ -228,7 +249,9 @@ impl Running<'_> {
             self.run_call(db, session, call, *entry, &mut reply);
         }
         let held = outbox::take();
-        session.remote.get_or_insert_default().stepping = None;
+        let remote = session.remote.get_or_insert_default();
+        remote.stepping = None;
+        remote.step_of = None;
         *undo = db.undo.take().expect("it was set above");
         let (effects, events) = workspace::effects_of(*db.batch.take().unwrap_or_default(), held);
         Stepped { replies: reply.buf.into(), effects, events, copies: Vec::new() }

@@ -192,6 +192,9 @@ fn try_exec<'k>(
         engine.note_redirection(&mut db.locks, session);
         return Err(fail.into());
     }
+    if transaction.flags().contains(Flags::FOLLOWS_LINKS) && !mode.intersects(Mode::CLUSTER) {
+        scripts::lock_linked(&mut db, session, transaction).map_err(Fail::from)?;
+    }
     let may_run = may_run(&mut db, session, transaction, &mut plan);
     if !matches!(may_run, Ok(true)) {
         session.depends = engine.whole_dependence();

@@ -68,6 +68,29 @@ pub(super) fn admit_scripts<'e>(
     reach::admit_reach(engine, reach, db, slot)
 }
 
+/// Locks the slots to which the values of a transaction's keys link, while it can still give way.
+///
+/// # Errors
+/// The obstacle. EXEC runs again later.
+#[cold]
+pub(super) fn lock_linked(
+    db: &mut Db<'_, '_>,
+    session: &Session,
+    transaction: &Transaction,
+) -> Result<(), Busy> {
+    if session.is_primary || matches!(db.locks, Locks::All(_)) {
+        return Ok(());
+    }
+    for queued in transaction.calls().filter(|it| it.command.flags.contains(Flags::FOLLOWS_LINKS)) {
+        for slot in db.linked_slots(queued.command, queued.args()) {
+            if !db.locks.covers(slot) {
+                db.locks.extend(db.keyspace, slot)?;
+            }
+        }
+    }
+    Ok(())
+}
+
 /// Checks a command against the undo log, if there is one. True: the command may ask to wait.
 ///
 /// # Errors

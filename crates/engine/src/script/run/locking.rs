@@ -6,7 +6,7 @@ use crate::keys::db::Locks;
 use crate::script::reach::{Reach, ReachingGuard};
 use crate::script::{reach, undo};
 use crate::table::command::Command;
-use crate::{Cx, Db, Fail, Mode};
+use crate::{Args, Cx, Db, Fail, Mode};
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_script::{Caller, Control, Refusal};
 use tessera_slot::Slot;
@@ -146,6 +146,22 @@ impl Run<'_, '_, '_, '_> {
             Reach::Slots.note(self.about.reach);
         }
         self.wait_for(false, |db| db.locks.extend(db.keyspace, slot))
+    }
+
+    /// Locks the slots to which a command's values link.
+    #[cold]
+    pub(super) fn reach_for_links(
+        &mut self,
+        command: &Command,
+        args: Args<'_>,
+    ) -> Result<(), Refusal> {
+        self.db.index = self.cx.session.db;
+        for slot in self.db.linked_slots(command, args) {
+            if !self.db.locks.covers(slot) {
+                self.reach_for(slot)?;
+            }
+        }
+        Ok(())
     }
 
     /// Tries to get a lock until it succeeds, unless the run can begin anew. The thread's other

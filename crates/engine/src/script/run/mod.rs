@@ -534,6 +534,9 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
                 self.reach_for(slot)?;
             }
         }
+        if command.flags.contains(Flags::FOLLOWS_LINKS) && !is_cluster {
+            self.reach_for_links(command, args)?;
+        }
         Ok(())
     }
 

@@ -18,7 +18,7 @@ pub(crate) use keys::check_replicas;
 pub(crate) use memory::{allocate_copy, check_growth};
 pub(crate) use parts::RESTORE_PART;
 use registered::Registered;
-pub use registered::{ModuleType, TYPE_COUNT};
+pub use registered::{ModuleType, Peer, TYPE_COUNT};
 pub use tessera_collections::module::{Module, ModuleId};
 pub use tessera_dataset::ModuleDialect;
 
@@ -41,7 +41,7 @@ pub(crate) const SEARCH: Family = Family {
 };
 
 /// All types.
-pub(crate) fn types() -> impl Iterator<Item = &'static Type> {
+pub fn types() -> impl Iterator<Item = &'static Type> {
     TYPES.iter().map(|registered| &registered.data_type)
 }
 
@@ -75,6 +75,12 @@ pub fn loaders() -> &'static [Loader] {
 /// Their names. A replica announces them as capabilities.
 pub fn type_names() -> impl Iterator<Item = &'static str> {
     types().map(|it| it.name)
+}
+
+/// Whether some value has a type that only Redis can load, beside Tessera.
+pub(crate) fn has_types_of_redis() -> bool {
+    let has_values = |census: tessera_datatype::Census| census.made != census.dropped;
+    ModuleType::all().any(|it| it.oldest_peer() > Peer::Valkey && has_values(it.census()))
 }
 
 /// The dialect of a command from another server or the append-only file; `None` for a client's.

@@ -28,8 +28,9 @@ fn restore_part(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
             return Err(Fail::text("BUSYKEY Target key name already exists."));
         }
         keys::check_replicas(cx, data_type.name)?;
-        let value = (data_type.load_first_part)(part).map_err(bad_format)?;
+        let mut value = (data_type.load_first_part)(part).map_err(bad_format)?;
         memory::check_growth(cx, value.value().memory(1))?;
+        value.store_as(key.bytes);
         keys::create_module(db, cx, key, value);
         cx.notify(EventClass::Generic, "restore", key.bytes);
     } else if args.is(3, "next") {

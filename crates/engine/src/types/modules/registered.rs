@@ -12,10 +12,22 @@ use tessera_datatype::{Census, DataType, Type};
 pub const TYPE_COUNT: usize = TYPES.len();
 const _: () = assert!(TYPE_COUNT <= 32, "released primaries remember only 32 capabilities");
 
+/// The other servers that can have these types. Each can have those of the ones before it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Peer {
+    /// Valkey with its modules.
+    Valkey,
+    /// Redis 7 or older with its modules.
+    RedisStack,
+    /// Redis 8.
+    Redis8,
+}
+
 /// A type, as the engine lists it.
 pub(crate) struct Registered {
     pub(crate) data_type: Type,
     pub(crate) group: Group,
+    oldest_peer: Peer,
     pub(crate) commands: &'static [Command],
 }
 
@@ -25,13 +37,19 @@ impl Registered {
         family: &'static Family,
         commands: &'static [Command],
     ) -> Registered {
-        Registered { data_type: Type::of::<T>(), group: Group::Module(family), commands }
+        let group = Group::Module(family);
+        Registered { data_type: Type::of::<T>(), group, oldest_peer: Peer::Valkey, commands }
     }
 
     /// A type that brings its own commands.
     pub(super) const fn of<T: Listed>() -> Registered {
         let commands = Table::<T>::PADDED.split_at(T::COMMANDS.len()).0;
-        Registered { data_type: Type::of::<T>(), group: T::GROUP, commands }
+        Registered {
+            data_type: Type::of::<T>(),
+            group: T::GROUP,
+            oldest_peer: T::OLDEST_PEER,
+            commands,
+        }
     }
 }
 
@@ -41,8 +59,7 @@ pub(super) trait Listed: DataType {
     /// The version of Redis that brought them.
     const SINCE: &'static str = "8.0.0";
     const EVENTS: EventClass = EventClass::Module;
-    /// The flags that its writes have beyond the usual ones.
-    const WRITE_FLAGS: Flags = Flags::empty();
+    const OLDEST_PEER: Peer;
 }
 
 /// The most commands of a type.
@@ -84,8 +101,8 @@ const fn entry<T: Listed>(command: &datatype::Command, handler: Handler) -> Comm
         datatype::KeyUse::Delete => (Flags::WRITE, &[KeyUse::RW_DELETE]),
         datatype::KeyUse::ReadUpdate => (Flags::WRITE, &[KeyUse::RW_ACCESS_UPDATE]),
     };
-    if flags.contains(Flags::WRITE) {
-        flags = flags.union(T::WRITE_FLAGS);
+    if T::HAS_LINKS {
+        flags = flags.union(Flags::FOLLOWS_LINKS);
     }
     if command.needs_memory {
         flags = flags.union(Flags::DENYOOM);
@@ -140,6 +157,11 @@ impl ModuleType {
     /// Its name in TYPE and in a replica's capabilities.
     pub fn name(self) -> &'static str {
         TYPES[self.0].data_type.name
+    }
+
+    /// The oldest kind of server that can have it.
+    pub fn oldest_peer(self) -> Peer {
+        TYPES[self.0].oldest_peer
     }
 
     /// Counts its values, including copies outside the keyspace.

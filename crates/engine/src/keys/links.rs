@@ -1,0 +1,40 @@
+//! The keys to which values link, such as the destinations of a time series' compaction rules.
+
+use crate::Args;
+use crate::keys::db::Db;
+use crate::table::command::{Command, Flags};
+use smallvec::SmallVec;
+use tessera_collections::module::Module;
+use tessera_slot::Slot;
+
+impl Db<'_, '_> {
+    /// Shows the keys to which the value of a key links. Its slot must be locked.
+    pub(crate) fn linked_keys(&mut self, index: usize, key: &[u8], see: &mut dyn FnMut(&[u8])) {
+        let hash = self.keyspace.locate(key);
+        if let Some(entry) = self.locks.guard(hash.slot()).entry(index, key, hash)
+            && let Some(module) = entry.collection::<Module>()
+        {
+            module.value().linked_keys(see);
+        }
+    }
+
+    /// The slots that a command on a standalone server may need beyond those of its keys, which
+    /// must be locked.
+    #[inline(never)]
+    pub(crate) fn linked_slots(
+        &mut self,
+        command: &Command,
+        args: Args<'_>,
+    ) -> SmallVec<[Slot; 4]> {
+        debug_assert!(command.flags.contains(Flags::FOLLOWS_LINKS));
+        let mut slots = SmallVec::new();
+        let mut add = |at: usize| {
+            self.linked_keys(self.index, args.at(at), &mut |key| slots.push(Slot::of_key(key)));
+        };
+        match command.keys.first().filter(|_| command.keys.is_one()) {
+            Some(at) => add(at),
+            None => command.keys.positions(args).unwrap_or_default().into_iter().for_each(add),
+        }
+        slots
+    }
+}
