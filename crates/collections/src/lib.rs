@@ -24,6 +24,7 @@ mod list;
 mod listpack;
 pub mod lzf;
 pub mod module;
+pub mod murmur;
 pub mod set;
 mod shared;
 pub mod sorted_set;
@@ -34,7 +35,7 @@ pub mod undo;
 pub use collection::{AGING, AnyCollection, Collection, Kind};
 pub use copy_limit::CopyLimit;
 pub use double::{
-    DoubleText, all_digits, parse_double, parse_double_lossy, significant_digits, whole,
+    DoubleText, LongDouble, all_digits, parse_double, parse_double_lossy, significant_digits, whole,
 };
 pub use hash::{Changed, Expiry, FieldRef, Fields, Hash, HashLimits};
 pub use hasher::seed;

@@ -2,8 +2,11 @@
 //! read them.
 
 mod digits;
+mod long;
+mod natural;
 mod parse;
 
+pub use long::LongDouble;
 pub use parse::{parse_double, parse_double_lossy};
 
 use digits::Decimal;

@@ -10,7 +10,6 @@ pub mod hll;
 pub(crate) mod hyperloglog;
 pub(crate) mod list;
 pub mod modules;
-mod murmur;
 pub(crate) mod repeated;
 pub(crate) mod set;
 pub(crate) mod simd;

@@ -3,9 +3,8 @@
 use super::{GROW_FAST, HASH, bulk, limits, words};
 use crate::table::command::{Command, KeyUse};
 use crate::table::values::integer;
-use crate::types::string::long_double::LongDouble;
 use crate::{Args, Cx, Db, Done, Fail};
-use tessera_collections::{Collection, Digits, Element, Expiry, Hash};
+use tessera_collections::{Collection, Digits, Element, Expiry, Hash, LongDouble};
 use tessera_store::canonical_integer;
 
 pub(super) const HINCRBY: Command = Command::new("hincrby", 4, hincrby)

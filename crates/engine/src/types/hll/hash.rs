@@ -1,7 +1,7 @@
 //! The place of an element: its hash must be the same on all servers, for ever.
 
 use super::REGISTERS;
-use crate::types::murmur::murmur64;
+use tessera_collections::murmur::murmur64;
 
 /// The seed of the hash, as in Redis.
 const SEED: u64 = 0xadc8_3b19;

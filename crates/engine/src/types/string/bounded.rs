@@ -1,11 +1,11 @@
 //! INCREX: a counter with bounds and an expiry.
 
 use super::expiry_options::ExpiryOption;
-use super::long_double::LongDouble;
 use super::{STRING, WRITE_FAST, string_of, text};
 use crate::table::command::Command;
 use crate::table::values::integer;
 use crate::{Args, Cx, Db, Done, EventClass, Fail};
+use tessera_collections::LongDouble;
 use tessera_resp::Reply;
 use tessera_slot::Millis;
 use tessera_store::{Lookup, NewValue, Value};

@@ -1,10 +1,10 @@
 //! Strings as numbers.
 
-use super::long_double::LongDouble;
 use super::{STRING, WRITE_FAST, string_of, text};
 use crate::table::command::Command;
 use crate::table::values::integer;
 use crate::{Args, Cx, Db, Done, EventClass, Fail};
+use tessera_collections::LongDouble;
 use tessera_store::{Lookup, NewValue, StringRef, Value};
 
 pub(super) const INCR: Command = Command::new("incr", 2, incr).flags(WRITE_FAST).keys(1, 1, 1).doc(

@@ -6,9 +6,7 @@ mod counter;
 pub(crate) mod expiry_options;
 mod get;
 mod lcs;
-pub(crate) mod long_double;
 mod many;
-mod natural;
 mod range;
 mod set;
 

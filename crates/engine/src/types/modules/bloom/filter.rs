@@ -5,7 +5,7 @@
 use super::bitmap::Bitmap;
 use super::block::GROWTH_PER_BIT;
 use crate::types::modules::keys::record_inverse;
-use crate::types::murmur::{murmur32, murmur64};
+use tessera_collections::murmur::{murmur32, murmur64};
 use tessera_collections::undo;
 
 /// The most bytes of a filter's bits. The largest capacity takes half of that at an error of 1 %.

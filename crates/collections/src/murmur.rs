@@ -2,7 +2,7 @@
 
 /// MurmurHash64A.
 #[inline]
-pub(crate) fn murmur64(bytes: &[u8], seed: u64) -> u64 {
+pub fn murmur64(bytes: &[u8], seed: u64) -> u64 {
     const MULTIPLIER: u64 = 0xc6a4_a793_5bd1_e995;
     const SHIFT: u32 = 47;
     let (words, rest) = bytes.as_chunks::<8>();
@@ -23,7 +23,7 @@ pub(crate) fn murmur64(bytes: &[u8], seed: u64) -> u64 {
 }
 
 /// The form with 32 bits.
-pub(crate) fn murmur32(bytes: &[u8], seed: u32) -> u32 {
+pub fn murmur32(bytes: &[u8], seed: u32) -> u32 {
     const MULTIPLIER: u32 = 0x5bd1_e995;
     let (words, rest) = bytes.as_chunks::<4>();
     let mut hash = seed ^ bytes.len() as u32;

@@ -1,5 +1,5 @@
-//! Numbers as INCRBYFLOAT counts with them: the 80-bit format of the x87, which Redis uses where it
-//! has it.
+//! Numbers as INCRBYFLOAT and AROP count with them: the 80-bit format of the x87, which Redis uses
+//! where it has it.
 //!
 //! A number is read correctly rounded, added correctly rounded to a mantissa of 64 bits, and
 //! written with 17 digits behind the point, trailing zeros removed: each digit as Redis on x86-64
@@ -19,7 +19,7 @@ struct Finite {
 
 /// A number as it was read, or the result of an addition.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct LongDouble(Value);
+pub struct LongDouble(Value);
 
 impl PartialEq for LongDouble {
     fn eq(&self, other: &LongDouble) -> bool {
@@ -54,17 +54,49 @@ const POWER_MAX: i64 = 4_990;
 const DIGITS: u32 = 17;
 
 impl LongDouble {
-    pub(crate) const ZERO: LongDouble =
+    /// Positive zero.
+    pub const ZERO: LongDouble =
         LongDouble(Value::Finite(Finite { negative: false, mantissa: 0, exponent: EXPONENT_MIN }));
 
-    pub(crate) const MAX: LongDouble = LongDouble(Value::Finite(Finite {
+    /// The largest finite number.
+    pub const MAX: LongDouble = LongDouble(Value::Finite(Finite {
         negative: false,
         mantissa: u64::MAX,
         exponent: EXPONENT_MAX,
     }));
 
+    /// The same number as an integer.
+    pub fn of_integer(number: i64) -> LongDouble {
+        LongDouble::exact(number < 0, number.unsigned_abs(), 0)
+    }
+
+    /// The same number as a finite double.
+    pub fn of_double(number: f64) -> LongDouble {
+        let fraction = number.to_bits() & ((1 << 52) - 1);
+        let (bits, exponent) = match (number.to_bits() >> 52 & 0x7ff) as i32 {
+            0 => (fraction, -1074),
+            biased => (fraction | 1 << 52, biased - 1075),
+        };
+        LongDouble::exact(number.is_sign_negative(), bits, exponent)
+    }
+
+    /// The number `bits` · 2^`exponent`, which lies well within the format.
+    fn exact(negative: bool, bits: u64, exponent: i32) -> LongDouble {
+        let shift = bits.leading_zeros();
+        let exponent = if bits == 0 { EXPONENT_MIN } else { exponent - shift as i32 };
+        LongDouble(Value::Finite(Finite { negative, mantissa: bits << (shift % 64), exponent }))
+    }
+
+    /// Its integer part, if the number lies within the range of 64 bits.
+    pub fn truncated(self) -> Option<i64> {
+        let Value::Finite(Finite { negative, mantissa, exponent }) = self.0 else { return None };
+        let range = LongDouble::of_integer(i64::MIN)..=LongDouble::of_integer(i64::MAX);
+        let size = mantissa.checked_shr(exponent.unsigned_abs()).unwrap_or(0).cast_signed();
+        range.contains(&self).then(|| if negative { size.wrapping_neg() } else { size })
+    }
+
     /// The number with the other sign.
-    pub(crate) const fn negated(self) -> LongDouble {
+    pub const fn negated(self) -> LongDouble {
         LongDouble(match self.0 {
             Value::Finite(finite) => Value::Finite(Finite { negative: !finite.negative, ..finite }),
             Value::NotFinite { negative } => Value::NotFinite { negative: !negative },
@@ -83,7 +115,7 @@ impl LongDouble {
     }
 
     /// Reads a decimal number or an infinity. `None`: it is none, or is beyond the format.
-    pub(crate) fn parse(text: &[u8]) -> Option<LongDouble> {
+    pub fn parse(text: &[u8]) -> Option<LongDouble> {
         if text.len() >= TEXT_MAX {
             return None;
         }
@@ -95,18 +127,21 @@ impl LongDouble {
         if unsigned.eq_ignore_ascii_case(b"inf") || unsigned.eq_ignore_ascii_case(b"infinity") {
             return Some(LongDouble(Value::NotFinite { negative }));
         }
+        if let Some(finite) = from_short_decimal(negative, unsigned) {
+            return Some(LongDouble(Value::Finite(finite)));
+        }
         let (digits, power) = decimal(unsigned)?;
         let finite = from_decimal(negative, &digits, power)?;
         Some(LongDouble(Value::Finite(finite)))
     }
 
     /// Whether it is a number, not an infinity.
-    pub(crate) fn is_finite(self) -> bool {
+    pub fn is_finite(self) -> bool {
         matches!(self.0, Value::Finite(_))
     }
 
     /// The sum; not finite if one of both is not, or if it is too large.
-    pub(crate) fn plus(self, other: LongDouble) -> LongDouble {
+    pub fn plus(self, other: LongDouble) -> LongDouble {
         let (Value::Finite(a), Value::Finite(b)) = (self.0, other.0) else {
             return LongDouble(Value::NotFinite { negative: false });
         };
@@ -114,7 +149,7 @@ impl LongDouble {
     }
 
     /// The text, without trailing zeros. `None`: not finite.
-    pub(crate) fn text(self) -> Option<String> {
+    pub fn text(self) -> Option<String> {
         let Value::Finite(finite) = self.0 else { return None };
         let mut text = digits(finite);
         text.truncate(text.trim_end_matches('0').trim_end_matches('.').len());
@@ -122,6 +157,71 @@ impl LongDouble {
             text.insert(0, '-');
         }
         Some(text)
+    }
+
+    /// The text that `printf` writes for `%.17Lg`.
+    pub fn significant_text(self) -> String {
+        let (negative, size) = match self.0 {
+            Value::NotFinite { negative } => (negative, "inf".to_owned()),
+            Value::Finite(Finite { negative, mantissa: 0, .. }) => (negative, "0".to_owned()),
+            Value::Finite(finite) => (finite.negative, general_notation(finite)),
+        };
+        if negative { format!("-{size}") } else { size }
+    }
+}
+
+/// Reads a number of at most 18 digits without an exponent, which takes only one division.
+fn from_short_decimal(negative: bool, text: &[u8]) -> Option<Finite> {
+    if text.len() > 18 {
+        return None;
+    }
+    let mut number = 0u64;
+    let mut divisor = None;
+    for &byte in text {
+        match byte {
+            b'0'..=b'9' => {
+                number = number * 10 + u64::from(byte - b'0');
+                divisor = divisor.map(|divisor: u64| divisor * 10);
+            }
+            b'.' if divisor.is_none() => divisor = Some(1),
+            _ => return None,
+        }
+    }
+    let divisor = u128::from(divisor.unwrap_or(1));
+    // The quotient has at least 70 bits, which are enough to round it by.
+    let shift = 64 + number.checked_ilog2().map(|highest| 63 - highest)?;
+    let scaled = u128::from(number) << shift;
+    let quotient = scaled / divisor;
+    rounded(negative, quotient, -(shift as i32), quotient * divisor != scaled)
+}
+
+/// The size of a number other than zero with [`DIGITS`] significant digits, rounded to even.
+fn general_notation(finite: Finite) -> String {
+    let highest_bit = finite.exponent + finite.mantissa.ilog2() as i32;
+    // The quotient gets about 20 digits.
+    let scale = 20 - (f64::from(highest_bit) * std::f64::consts::LOG10_2) as i32;
+    let mut above = Natural::from(finite.mantissa);
+    let mut below = Natural::from(1);
+    if scale >= 0 { &mut above } else { &mut below }.times_power_of_ten(scale.unsigned_abs());
+    if finite.exponent >= 0 { &mut above } else { &mut below }
+        .shift_left(finite.exponent.unsigned_abs());
+    let (quotient, inexact) = above.divide(&below);
+    let dropped = quotient.ilog10() + 1 - DIGITS;
+    let unit = 10u128.pow(dropped);
+    let kept = quotient / unit;
+    let lost = quotient % unit;
+    let is_up = lost > unit / 2 || lost == unit / 2 && (inexact || kept & 1 == 1);
+    let digits = (kept + u128::from(is_up)).to_string();
+    let power = (digits.len() as u32 + dropped) as i32 - 1 - scale;
+    let with_point = |digits: &str, whole: usize| {
+        let fraction = digits[whole..].trim_end_matches('0');
+        let point = if fraction.is_empty() { "" } else { "." };
+        format!("{}{point}{fraction}", &digits[..whole])
+    };
+    match power {
+        0..17 => with_point(&digits, power as usize + 1),
+        -4..0 => with_point(&("0".repeat(-power as usize) + &digits), 1),
+        _ => format!("{}e{power:+03}", with_point(&digits, 1)),
     }
 }
 
@@ -285,6 +385,40 @@ mod tests {
             ("1e30", "1", "1000000000000000000024696061952"),
         ] {
             assert_eq!(add(a, b).as_deref(), Some(expected), "{a} + {b}");
+        }
+    }
+
+    #[test]
+    fn significant_digits_reach_beyond_doubles() {
+        for (text, expected) in [
+            ("0.1", "0.1"),
+            ("-1e400", "-1e+400"),
+            ("0.99999999999999999999", "1"),
+            ("99999999999999999.6", "1e+17"),
+            ("3.6e-4951", "3.6451995318824746e-4951"),
+            ("-0.0", "-0"),
+            ("-inf", "-inf"),
+        ] {
+            let number = LongDouble::parse(text.as_bytes()).expect("a number");
+            assert_eq!(number.significant_text(), expected);
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn doubles_and_integers_convert_exactly(double: f64, integer: i64, shift in 0..64) {
+            for double in [double, (integer >> shift) as f64 / 65_536.0] {
+                let long = LongDouble::of_double(double);
+                assert_eq!(long.significant_text(), crate::all_digits(double));
+                assert_eq!(long.truncated(), (double.abs() < 2f64.powi(63)).then_some(double as i64));
+            }
+            assert_eq!(LongDouble::of_integer(integer).truncated(), Some(integer));
+        }
+
+        #[test]
+        fn short_numbers_are_read_like_long_ones(text in "-?[0-9]{1,9}\\.[0-9]{0,8}") {
+            let with_exponent = format!("{text}e0");
+            assert_eq!(LongDouble::parse(text.as_bytes()), LongDouble::parse(with_exponent.as_bytes()));
         }
     }
 
