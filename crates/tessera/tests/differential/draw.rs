@@ -74,6 +74,7 @@ impl<'a> Author<'a> {
     /// This many commands, most of one family or of all, some in transactions.
     pub(crate) fn write(&mut self, steps: usize) -> Vec<Request> {
         let theme = match self.rng.below(3) {
+            0 if self.table.is_redis8 && self.rng.percent(40) => Some(forms::ARRAY),
             0 => None,
             _ => Some(FAMILIES[self.rng.below(FAMILIES.len())].0),
         };
@@ -358,6 +359,8 @@ impl<'a> Author<'a> {
                 rng.pick(FAMILIES[family].1).as_bytes().to_vec()
             }
             "%h" => rng.pick(&[&b"p1"[..], b"p2", b"p3"]).to_vec(),
+            "%A" => rng.pick(forms::arrays::KEYS).into(),
+            "%I" => forms::arrays::index(rng),
             "%v" => values::value(rng),
             "%n" => values::integer(rng),
             "%c" => values::count(rng),

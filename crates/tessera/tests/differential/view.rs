@@ -33,6 +33,7 @@ fn views(kind: &str) -> &'static [&'static str] {
             "XPENDING % gg - + 100",
             "DEBUG DIGEST-VALUE %",
         ],
+        "array" => &["ARLEN %", "ARNEXT %", "ARSCAN % 0 18446744073709551614"],
         _ => &[],
     }
 }

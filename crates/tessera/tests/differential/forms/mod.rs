@@ -7,8 +7,9 @@
 //! kind of an integer in a bitmap, `%o` a longitude, `%a` a latitude, `%w` a distance, `%p` a
 //! pattern, `%T` a timeout, `%d` a database, `%e` seconds not used before, `%E` the same in ms,
 //! `%s` seconds since 1970 in the future, `%m` ms since 1970, `%N` a bad time, `%h` a key for a
-//! HyperLogLog, `%D` what DUMP of a key answers.
+//! HyperLogLog, `%D` what DUMP of a key answers, `%A` a key for an array, `%I` an index there.
 
+pub(crate) mod arrays;
 mod bitmaps;
 mod collections;
 mod geo;
@@ -22,8 +23,10 @@ mod strings;
 
 /// The family of what speaks of the server itself, or would end the run if it were drawn.
 pub(crate) const SERVER: &str = "server";
-/// All families: the groups whose commands are drawn from the grammar, and [`SERVER`], whose are
-/// only written as forms.
+/// The family that only Redis 8.8 has, and that is drawn only as the theme of a sequence.
+pub(crate) const ARRAY: &str = "array";
+/// All other families: the groups whose commands are drawn from the grammar, and [`SERVER`], whose
+/// are only written as forms.
 pub(crate) const FAMILIES: &[&str] = &[
     "string",
     "bitmap",
@@ -40,7 +43,7 @@ pub(crate) const FAMILIES: &[&str] = &[
 ];
 
 /// The families of which only forms are drawn.
-pub(crate) const ONLY_BY_HAND: &[&str] = &["scripting", SERVER];
+pub(crate) const ONLY_BY_HAND: &[&str] = &["scripting", SERVER, ARRAY];
 
 /// The forms of a family.
 pub(crate) fn of(family: &str) -> &'static [&'static str] {
@@ -56,6 +59,7 @@ pub(crate) fn of(family: &str) -> &'static [&'static str] {
         "geo" => geo::FORMS,
         "generic" => keys::FORMS,
         "scripting" => scripts::FORMS,
+        ARRAY => arrays::FORMS,
         SERVER => server::FORMS,
         _ => &[],
     }
@@ -63,5 +67,5 @@ pub(crate) fn of(family: &str) -> &'static [&'static str] {
 
 /// All forms.
 pub(crate) fn all() -> impl Iterator<Item = &'static str> {
-    FAMILIES.iter().flat_map(|family| of(family)).copied()
+    FAMILIES.iter().chain(&[ARRAY]).flat_map(|family| of(family)).copied()
 }
