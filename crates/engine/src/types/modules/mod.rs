@@ -9,6 +9,7 @@ pub mod bloom;
 mod host;
 mod json;
 mod keys;
+mod listed;
 mod memory;
 mod parts;
 mod reach;
@@ -30,7 +31,7 @@ use tessera_config::{ModuleLine, ParseError};
 use tessera_datatype::Type;
 
 /// All such types.
-const TYPES: &[Registered] = &[bloom::TYPE, json::TYPE];
+const TYPES: &[Registered] = &[bloom::TYPE, json::TYPE, Registered::of::<tessera_array::Array>()];
 
 /// The module that has the search commands in Redis. It adds no type.
 pub(crate) const SEARCH: Family = Family {
