@@ -3,6 +3,8 @@
 //! Each scenario fills an empty server with its own values, then runs its commands at each depth of
 //! pipelining.
 
+mod redis8;
+
 use std::time::Duration;
 
 use anyhow::{Result, bail};
@@ -28,6 +30,8 @@ pub struct Plan {
     pub connections: usize,
     /// Only scenarios whose name has one of these in it; all if there is none.
     pub only: Vec<String>,
+    /// Measure the types that came with Redis 8, instead of the others.
+    pub has_redis8_types: bool,
     /// The core that the servers run on; `None`: any.
     pub server_core: Option<usize>,
 }
@@ -241,7 +245,8 @@ pub fn run(plan: &Plan) -> Result<()> {
     let [ours, peer] = &plan.programs;
     let mut table =
         Table::new(&["command", "P", "k ops/s", "peer", "k ops/CPU s", "peer", "per CPU s", "p99"]);
-    for scenario in SCENARIOS.iter().filter(|scenario| is_wanted(plan, scenario.name)) {
+    let scenarios = if plan.has_redis8_types { redis8::SCENARIOS } else { SCENARIOS };
+    for scenario in scenarios.iter().filter(|scenario| is_wanted(plan, scenario.name)) {
         eprintln!("{}", scenario.name);
         for &pipeline in &plan.pipelines {
             let mut samples: [Vec<Sample>; 2] = [Vec::new(), Vec::new()];
@@ -282,7 +287,8 @@ pub fn run_memory(plan: &Plan) -> Result<()> {
     println!("bytes per element, ratios {} / {}", ours.name, peer.name);
     let headings = ["values", "elements", "used", "peer", "ratio", "resident", "peer", "ratio"];
     let mut table = Table::new(&headings);
-    for content in CONTENTS.iter().filter(|content| is_wanted(plan, content.name)) {
+    let contents = if plan.has_redis8_types { redis8::CONTENTS } else { CONTENTS };
+    for content in contents.iter().filter(|content| is_wanted(plan, content.name)) {
         eprintln!("{}", content.name);
         let bytes = |program: &Program| -> Result<[f64; 2]> {
             let server = Server::start(program, plan.server_core, false)?;
@@ -363,12 +369,12 @@ mod tests {
 
     #[test]
     fn every_scenario_is_a_template() {
-        for scenario in SCENARIOS {
+        for scenario in SCENARIOS.iter().chain(redis8::SCENARIOS) {
             for command in scenario.commands.iter().chain(scenario.fill.as_ref().map(|(_, c)| c)) {
                 Template::parse(command).unwrap_or_else(|error| panic!("{command}: {error}"));
             }
         }
-        for content in CONTENTS {
+        for content in CONTENTS.iter().chain(redis8::CONTENTS) {
             Template::parse(content.command).unwrap_or_else(|e| panic!("{}: {e}", content.name));
         }
     }

@@ -225,6 +225,9 @@ struct FamiliesArgs {
     /// Only rows with one of these in their names, such as `zadd,hset`.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
+    /// Measure vector sets, arrays, sketches and time series. The peer must have them.
+    #[arg(long)]
+    redis8_types: bool,
     /// How often each server is measured.
     #[arg(long, default_value_t = 1)]
     rounds: usize,
@@ -521,6 +524,7 @@ fn pair(servers: &Servers) -> Result<[Program; 2]> {
 fn families_plan(args: FamiliesArgs) -> Result<families::Plan> {
     ensure!(args.pipelines.iter().all(|&depth| depth > 0), "a pipeline has at least one command");
     Ok(families::Plan {
+        has_redis8_types: args.redis8_types,
         server_core: args.servers.pin()?,
         programs: pair(&args.servers)?,
         rounds: args.rounds.max(1),
