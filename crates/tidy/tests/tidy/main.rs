@@ -55,7 +55,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("sketch", &["resp", "config", "collections", "datatype"]),
     ("timeseries", &["resp", "config", "collections", "datatype"]),
     ("vectorset", &["resp", "config", "collections", "datatype", "vector"]),
-    ("vector", &[]),
+    ("vector", &["datatype"]),
     ("index", &["slot", "json", "vector"]),
     ("search", &["slot", "resp", "collections", "json", "index"]),
     ("store", &["platform", "slot", "collections"]),

@@ -3,7 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-use super::{Graph, Target};
+use super::visited::Visited;
+use super::{Link, Lists, NONE, Target};
 use crate::simd;
 
 /// The nodes that a walk expands before it lets its caller pause.
@@ -36,26 +37,24 @@ fn reverse_negatives(bits: i32) -> i32 {
     bits ^ (bits >> 31 & i32::MAX)
 }
 
-impl Graph {
-    /// Moves greedily from `entry` through the layers above `level`.
-    pub(crate) fn descend(&self, target: &impl Target, entry: u32, level: usize) -> u32 {
-        let mut best = Scored::new(target.distance(entry), entry);
-        let mut neighbors = Vec::with_capacity(self.m);
-        let mut scored = Vec::with_capacity(self.m);
-        for level in (level + 1..=self.level(entry)).rev() {
-            loop {
-                let from = best.node();
-                neighbors.clear();
-                neighbors.extend(self.links(from, level));
-                target.score(&neighbors, &mut scored);
-                best = scored.iter().copied().fold(best, Scored::min);
-                if best.node() == from {
-                    break;
-                }
+/// Moves greedily from `entry` through the layers above `level`.
+pub(crate) fn descend(graph: &impl Lists, target: &impl Target, entry: u32, level: usize) -> u32 {
+    let mut best = Scored::new(target.distance(entry), entry);
+    let mut neighbors = Vec::with_capacity(graph.m());
+    let mut scored = Vec::with_capacity(graph.m());
+    for level in (level + 1..=graph.level(entry)).rev() {
+        loop {
+            let from = best.node();
+            neighbors.clear();
+            neighbors.extend(graph.links(from, level));
+            target.score(&neighbors, &mut scored);
+            best = scored.iter().copied().fold(best, Scored::min);
+            if best.node() == from {
+                break;
             }
         }
-        best.node()
     }
+    best.node()
 }
 
 /// A best-first search of one layer for the `ef` nearest admitted nodes.
@@ -65,8 +64,9 @@ impl Graph {
 pub(crate) struct Walk {
     level: usize,
     ef: usize,
-    /// A bit for each node.
-    visited: Vec<u64>,
+    /// The most nodes in `best` that may have the same distance.
+    most_ties: usize,
+    visited: Visited,
     /// Nodes that have been reached, and have no distance yet.
     fresh: Vec<u32>,
     /// Space for their distances.
@@ -84,20 +84,40 @@ pub(crate) struct Walk {
 
 impl Walk {
     /// A walk from `start`. It also knows the entry, in case `start` has lost its links.
-    pub(crate) fn new(graph: &Graph, start: u32, level: usize, ef: usize) -> Self {
-        let mut fresh = Vec::with_capacity(2 * graph.m);
-        fresh.extend(Some(start).filter(|&start| start < graph.len()));
-        fresh.extend(graph.entry().filter(|&entry| entry != start));
-        let mut visited = vec![0; graph.len().div_ceil(64) as usize];
-        for &node in &fresh {
-            visited[node as usize / 64] |= 1 << (node % 64);
-        }
+    pub(crate) fn new(graph: &impl Lists, start: u32, level: usize, ef: usize) -> Self {
+        Walk::with_visited(graph, start, level, ef, Visited::bits(graph.len()))
+    }
+
+    /// A walk for graphs in which many nodes can have the same vector. It skips those beyond
+    /// `most_ties`, which would crowd out all other ways. Its memory does not grow with the graph.
+    pub(crate) fn among_duplicates(
+        graph: &impl Lists,
+        start: u32,
+        level: usize,
+        ef: usize,
+        most_ties: usize,
+    ) -> Self {
+        let visited = Visited::for_candidates(graph.len(), ef);
+        Walk { most_ties, ..Walk::with_visited(graph, start, level, ef, visited) }
+    }
+
+    fn with_visited(
+        graph: &impl Lists,
+        start: u32,
+        level: usize,
+        ef: usize,
+        mut visited: Visited,
+    ) -> Self {
+        let mut fresh = Vec::with_capacity(2 * graph.m());
+        let starts = [start].into_iter().filter(|&start| start < graph.len()).chain(graph.entry());
+        visited.collect_new(starts, 2, &mut fresh);
         Walk {
             level,
             ef,
+            most_ties: ef,
             visited,
             fresh,
-            scored: Vec::with_capacity(2 * graph.m),
+            scored: Vec::with_capacity(2 * graph.m()),
             best: Vec::with_capacity(ef + 1),
             cursor: 0,
             passing: BinaryHeap::new(),
@@ -115,11 +135,11 @@ impl Walk {
     /// that `admits` denies, but does not count them. The first step must follow `new` directly.
     pub(crate) fn step(
         &mut self,
-        graph: &Graph,
+        graph: &impl Lists,
         target: &impl Target,
         admits: impl Fn(u32) -> bool,
     ) -> bool {
-        self.visited.resize(self.visited.len().max(graph.len().div_ceil(64) as usize), 0);
+        self.visited.cover(graph.len());
         self.measure(graph, target, &admits);
         // Several nodes at once keep more loads from memory in flight. With many candidates,
         // nearly all of them would get their turn anyway.
@@ -154,24 +174,16 @@ impl Walk {
         })
     }
 
-    /// Collects the unvisited neighbors of `node`, without a branch that could be mispredicted.
+    /// Collects the unvisited neighbors of `node`.
     #[inline]
-    fn expand(&mut self, graph: &Graph, node: u32) {
-        let mut count = self.fresh.len();
-        self.fresh.resize(count + 2 * graph.m, 0);
-        let (visited, fresh) = (&mut self.visited[..], &mut self.fresh[..]);
-        for neighbor in graph.links(node, self.level) {
-            let word = &mut visited[neighbor as usize / 64];
-            let bit = 1 << (neighbor % 64);
-            fresh[count] = neighbor;
-            count += usize::from(*word & bit == 0);
-            *word |= bit;
-        }
-        self.fresh.truncate(count);
+    fn expand(&mut self, graph: &impl Lists, node: u32) {
+        let list = graph.list(node, self.level);
+        let neighbors = list.iter().map(Link::node).take_while(|&n| n != NONE);
+        self.visited.collect_new(neighbors, list.len(), &mut self.fresh);
     }
 
     #[inline]
-    fn measure(&mut self, graph: &Graph, target: &impl Target, admits: &impl Fn(u32) -> bool) {
+    fn measure(&mut self, graph: &impl Lists, target: &impl Target, admits: &impl Fn(u32) -> bool) {
         self.measured += self.fresh.len();
         target.score(&self.fresh, &mut self.scored);
         self.fresh.clear();
@@ -184,7 +196,10 @@ impl Walk {
             near += usize::from(scored[at] < self.limit);
         }
         for &scored in &scored[..near] {
-            let list = graph.list(scored.node(), self.level);
+            if self.most_ties < self.ef && ties(&self.best, scored) >= self.most_ties {
+                continue;
+            }
+            let list = graph.list_to_prefetch(scored.node(), self.level);
             list.iter().step_by(16).chain(list.last()).for_each(simd::prefetch);
             if !admits(scored.node()) {
                 self.passing.push(Reverse(scored));
@@ -203,4 +218,12 @@ impl Walk {
         self.best.iter_mut().for_each(|scored| scored.0 &= !1);
         self.best
     }
+}
+
+/// The number of nodes in a sorted list that have the same distance as `scored`.
+#[inline]
+fn ties(sorted: &[Scored], scored: Scored) -> usize {
+    let distance = scored.0 >> 32;
+    let first = sorted.partition_point(|other| other.0 >> 32 < distance);
+    sorted[first..].iter().take_while(|other| other.0 >> 32 == distance).count()
 }

@@ -8,7 +8,7 @@ use super::lock::Reader;
 use super::results::Results;
 use super::state::State;
 use super::{Filter, QueryError, Search, VectorIndex};
-use crate::graph::{Scored, Walk};
+use crate::graph::{Lists, Scored, Walk, descend};
 use crate::options::Algorithm;
 use crate::storage::{Point, Precision};
 
@@ -299,7 +299,7 @@ impl Query<'_> {
         let Some(entry) = graph.entry() else { return Ok(Vec::new()) };
         if precision == Precision::Codes {
             let target = self.state.storage.toward(&self.point, precision);
-            return self.walk_layer(graph.descend(&target, entry, 0), 0, ef, precision);
+            return self.walk_layer(descend(graph, &target, entry, 0), 0, ef, precision);
         }
         // Among tight clusters, a greedy descent often ends in the wrong one.
         let mut start = entry;

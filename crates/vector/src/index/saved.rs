@@ -20,7 +20,7 @@ use foldhash::fast::FixedState;
 use super::lock::Reader;
 use super::state::State;
 use super::{InvalidChunk, VectorIndex};
-use crate::graph::MAX_LEVEL;
+use crate::graph::{Editor, Lists, MAX_LEVEL};
 use crate::options::{Element, Metric, Options};
 
 const VERSION: u8 = 1;
@@ -179,7 +179,7 @@ impl VectorIndex {
 
 /// Links `node` as it was saved. Returns whether it has three quarters of its lowest links.
 fn restore_links(state: &State, claims: &Claims, node: u32, old: &SavedNode<'_>) -> bool {
-    let graph = state.hnsw();
+    let mut graph = state.hnsw();
     let mut restored = 0;
     for (level, list) in old.lists.iter().enumerate() {
         let others = list.iter().filter_map(|number| claims.get(&u32::from_le_bytes(*number)));

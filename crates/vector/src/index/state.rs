@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::pairs::Pairs;
-use crate::graph::Graph;
+use crate::graph::{Graph, Lists};
 use crate::options::{Algorithm, Options};
 use crate::pages::Pages;
 use crate::storage::{Point, Storage};

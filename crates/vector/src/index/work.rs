@@ -3,7 +3,7 @@
 use super::VectorIndex;
 use super::lock::Reader;
 use super::state::State;
-use crate::graph::{Graph, Space, Walk};
+use crate::graph::{Graph, Lists, Space, Walk, descend, link, repair};
 use crate::options::Algorithm;
 
 /// The dead nodes that one step retires.
@@ -64,7 +64,7 @@ impl VectorIndex {
         let graph = state.hnsw();
         let entry = graph.entry_or(node);
         let top = graph.level(node).min(graph.level(entry));
-        let mut start = graph.descend(&state.storage.around(node), entry, top);
+        let mut start = descend(graph, &state.storage.around(node), entry, top);
 
         let mut layers = Vec::new();
         for level in (0..=top).rev() {
@@ -78,9 +78,9 @@ impl VectorIndex {
             layers.push(found);
         }
         // Layer 0 comes first, so that a walk that descends through the node can go on.
-        let graph = state.hnsw();
+        let mut graph = state.hnsw();
         for (level, found) in layers.iter().rev().enumerate() {
-            graph.link(&state.storage, node, level, found);
+            link(&mut graph, &state.storage, node, level, found);
             if !graph.contains(node, 0) {
                 return;
             }
@@ -97,7 +97,7 @@ impl VectorIndex {
             let node = state.dead.iter().rev().find(|node| !backlog.linking.contains(node));
             let Some(&node) = node else { return false };
             drop(backlog);
-            (node, state.hnsw().survey(&state.storage, node, 0))
+            (node, repair::survey(state.hnsw(), &state.storage, node, 0))
         };
 
         let state = &mut *self.state.write();

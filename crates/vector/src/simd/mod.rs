@@ -28,6 +28,15 @@ impl Default for Line {
     }
 }
 
+impl Line {
+    /// The memory of some lines, which can also hold floats or bits.
+    #[inline]
+    pub(crate) fn bytes(lines: &[Line]) -> &[u8] {
+        // SAFETY: a line is 64 initialized bytes without padding, and the lifetime is the same.
+        unsafe { std::slice::from_raw_parts(lines.as_ptr().cast(), size_of_val(lines)) }
+    }
+}
+
 /// The term that is added for each pair of components.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Term {
@@ -67,7 +76,7 @@ impl Isa {
     fn available() -> Vec<Isa> {
         let mut found = vec![Isa(Kind::Portable)];
         #[cfg(target_arch = "x86_64")]
-        if is_x86_feature_detected!("avx2") {
+        if is_x86_feature_detected!("avx2") && is_x86_feature_detected!("popcnt") {
             found.push(Isa(Kind::Avx2));
             if is_x86_feature_detected!("avx512f") && is_x86_feature_detected!("avx512bw") {
                 found.push(Isa(Kind::Avx512));
@@ -117,6 +126,17 @@ impl Isa {
             #[cfg(target_arch = "aarch64")]
             // SAFETY: `available` has detected NEON.
             Kind::Neon => unsafe { neon::dot_codes(a, b) },
+        }
+    }
+
+    /// The number of bits in which two rows of the same length differ.
+    #[inline]
+    pub(crate) fn differing_bits(self, a: &[Line], b: &[Line]) -> u32 {
+        match self.0 {
+            #[cfg(target_arch = "x86_64")]
+            // SAFETY: `available` has detected POPCNT.
+            Kind::Avx2 | Kind::Avx512 | Kind::Avx512Vnni => unsafe { x86::differing_bits(a, b) },
+            _ => portable::differing_bits(a, b),
         }
     }
 

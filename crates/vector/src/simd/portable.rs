@@ -120,3 +120,15 @@ pub(super) fn dot_codes(a: &[Line], b: &[Line]) -> i32 {
     };
     a.iter().zip(b).map(line).sum()
 }
+
+#[inline(always)]
+pub(super) fn differing_bits(a: &[Line], b: &[Line]) -> u32 {
+    let mut count = 0;
+    for (a, b) in a.iter().zip(b) {
+        let [a, b] = [a, b].map(|line| Line::bytes(std::slice::from_ref(line)).as_chunks().0);
+        for (&x, &y) in a.iter().zip(b) {
+            count += (u64::from_ne_bytes(x) ^ u64::from_ne_bytes(y)).count_ones();
+        }
+    }
+    count
+}

@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::options::MAX_DIMENSION;
+use crate::SharedIndex;
 
 const ELEMENTS: [Element; 6] =
     [Element::F32, Element::F64, Element::F16, Element::BF16, Element::I8, Element::U8];
@@ -29,7 +29,9 @@ fn check_codes(pairs: &[(i8, i8)]) {
     }
     let expected: i32 = pairs.iter().map(|&(x, y)| i32::from(x) * i32::from(y)).sum();
     let sum_of_b = pairs.iter().map(|&(_, y)| i32::from(y)).sum();
+    let differing: u32 = pairs.iter().map(|&(x, y)| (x ^ y).count_ones()).sum();
     for isa in Isa::available() {
+        assert_eq!(isa.differing_bits(&a, &b), differing, "{isa:?}");
         assert_eq!(isa.dot_codes(&a, &b, sum_of_b), expected, "{isa:?}");
         let zero = vec![Line::default(); a.len()];
         let opposite: Vec<Line> = a.iter().map(|line| Line(line.0.map(|code| -code))).collect();
@@ -41,7 +43,7 @@ fn check_codes(pairs: &[(i8, i8)]) {
 #[test]
 fn the_largest_codes_do_not_overflow() {
     for pair in [(127, 127), (-127, 127), (127, -127), (-127, -127)] {
-        check_codes(&vec![pair; MAX_DIMENSION]);
+        check_codes(&vec![pair; SharedIndex::MAX_DIMENSION]);
     }
 }
 

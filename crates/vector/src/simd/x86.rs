@@ -14,6 +14,11 @@ pub(super) fn sum_avx512(sum: Sum, a: &[u8], b: &[u8]) -> f64 {
     portable::sum(sum, a, b)
 }
 
+#[target_feature(enable = "popcnt")]
+pub(super) fn differing_bits(a: &[Line], b: &[Line]) -> u32 {
+    portable::differing_bits(a, b)
+}
+
 #[target_feature(enable = "avx2")]
 pub(super) fn dot_codes_avx2(a: &[Line], b: &[Line]) -> i32 {
     let mut sums = _mm256_setzero_si256();
