@@ -31,7 +31,12 @@ use tessera_config::{ModuleLine, ParseError};
 use tessera_datatype::Type;
 
 /// All such types.
-const TYPES: &[Registered] = &[bloom::TYPE, json::TYPE, Registered::of::<tessera_array::Array>()];
+const TYPES: &[Registered] = &[
+    bloom::TYPE,
+    json::TYPE,
+    Registered::of::<tessera_vectorset::VectorSet>(),
+    Registered::of::<tessera_array::Array>(),
+];
 
 /// The module that has the search commands in Redis. It adds no type.
 pub(crate) const SEARCH: Family = Family {
