@@ -3,8 +3,8 @@
 use super::link::attach;
 use super::{Editor, Lists, Scored, Space, Target};
 
-/// The neighbors that each neighbor is compared with. Only a graph from Redis can have longer lists,
-/// and their pairs would take too much time and memory.
+/// The neighbors that each neighbor is compared with. Only a graph from Redis can have longer
+/// lists, and their pairs would take too much time and memory.
 const MOST_PARTNERS: usize = 256;
 
 /// The neighbors of a node in one layer, and the distances between them.

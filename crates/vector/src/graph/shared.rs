@@ -1,8 +1,8 @@
 //! Lists of links that clones share until they are changed.
 //!
-//! Every list is sorted, so a graph depends only on which links exist, and not on the order in which
-//! they were made or loaded. A list may be longer than `m` allows, as some from Redis are. It then
-//! has no room until it has shrunk.
+//! Every list is sorted, so a graph depends only on which links exist, and not on the order in
+//! which they were made or loaded. A list may be longer than `m` allows, as some from Redis are. It
+//! then has no room until it has shrunk.
 
 use std::sync::Arc;
 

@@ -24,6 +24,9 @@ const MAX_M: usize = 128;
 /// The longest list that Redis loads.
 const MAX_LINKS: usize = 16_384;
 
+/// The highest level that Redis gives a node.
+const MAX_RESTORED_LEVEL: usize = 16;
+
 /// An HNSW index for the cosine, whose clones share their memory until it is changed.
 ///
 /// Its methods panic if a node does not exist, or if a vector has the wrong dimension.
@@ -44,8 +47,6 @@ impl SharedIndex {
     pub const MAX_DIMENSION: usize = 65_536;
     /// The most nodes.
     pub const MAX_LEN: u32 = i32::MAX as u32;
-    /// The highest level of a restored node.
-    pub const MAX_LEVEL: usize = 16;
     /// The number of arrays that [`SharedIndex::defrag`] goes through.
     pub const ARRAYS: usize = 4;
 
@@ -122,7 +123,7 @@ impl SharedIndex {
         if vector.bytes.len() != self.vectors.size() {
             return Err("a vector has the wrong size");
         }
-        if node == Self::MAX_LEN || !(1..=Self::MAX_LEVEL + 1).contains(&layers.len()) {
+        if node == Self::MAX_LEN || !(1..=MAX_RESTORED_LEVEL + 1).contains(&layers.len()) {
             return Err("a vector set has too many elements or layers");
         }
         self.vectors.push(&self.vectors.point(vector));

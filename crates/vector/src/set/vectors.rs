@@ -181,7 +181,7 @@ impl Probe<'_> {
         self.vectors.product(self.vectors.row(node), self.row, self.scale.sum)
     }
 
-    /// The distance that clients see.
+    /// The distance that clients see. For floats, rounding can take it slightly below 0.
     pub(super) fn reported(&self, node: u32) -> f32 {
         let product = self.product(node);
         let distance = match self.vectors.quantization {
@@ -189,10 +189,10 @@ impl Probe<'_> {
             Quantization::Float => 1.0 - product,
             Quantization::Byte => {
                 let steps = self.scale.range / 127.0 * (self.vectors.scale(node).range / 127.0);
-                1.0 - product * steps
+                (1.0 - product * steps).clamp(0.0, 2.0)
             }
         };
-        if distance.is_nan() { 1.0 } else { distance.clamp(0.0, 2.0) }
+        if distance.is_finite() { distance } else { 1.0 }
     }
 
     /// Whether the graph cannot tell `node` from this vector.

@@ -1,8 +1,8 @@
 //! The expressions of FILTER, such as `.year >= 1980 and .genre in ["action", "drama"]`.
 //!
 //! An expression is parsed once for a query. For each element, `json` then finds the fields that it
-//! names in the text of the attributes. An element does not match if any of them is missing or is an
-//! object, even on a side of `or` that would not matter. Values convert as in Redis.
+//! names in the text of the attributes. An element does not match if any of them is missing or is
+//! an object, even on a side of `or` that would not matter. Values convert as in Redis.
 
 mod json;
 mod parse;

@@ -3,14 +3,14 @@
 //! After the header, each element has its name, its attributes if any element has some, its vector,
 //! and the count of these numbers:
 //! 1. Its id, and its level + (version << 24).
-//! 2. For each layer from 0: the number of links, their capacity, and the linked ids. Version 1 adds
-//!    a number about the longest link.
+//! 2. For each layer from 0: the number of links, their capacity, and the linked ids. Version 1
+//!    adds a number about the longest link.
 //! 3. The range and the norm.
 //!
 //! Version 0 is written. It needs no distances, and Redis computes what it lacks while loading.
 //!
-//! The layout does not name the entry. It is taken to be the highest node with the lowest id, so the
-//! entry is saved with id 1.
+//! The layout does not name the entry. It is taken to be the highest node with the lowest id, so
+//! the entry is saved with id 1.
 
 use super::{Header, Loaded, Node, Put, load_header, save_step, save_texts, scales};
 use crate::set::VectorSet;
