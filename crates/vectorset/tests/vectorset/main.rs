@@ -1,7 +1,10 @@
 //! Vector sets, through their commands. One program, with a file for each subject.
 
 mod commands;
+mod filters;
 mod model;
+mod recall;
+mod saved;
 
 use tessera_collections::module::Module;
 use tessera_datatype::test_host::TestHost;
