@@ -27,6 +27,7 @@ mod shrink;
 mod subject;
 mod table;
 mod values;
+mod vector_sets;
 mod view;
 mod wording;
 
