@@ -19,6 +19,7 @@ mod reference;
 mod refused;
 mod rewrite;
 mod scope;
+pub mod series;
 mod set;
 pub mod special;
 pub mod table;

@@ -52,6 +52,12 @@ pub enum Refused {
     PercentileOutOfRange,
     #[error("argument must be a number between 0 and 1")]
     NotRate,
+    #[error("TSDB: CHUNK_SIZE value must be a multiple of 8 in the range [48 .. 1048576]")]
+    ChunkSize,
+    #[error("argument must be a finite number, at least 0")]
+    Tolerance,
+    #[error("Invalid compaction policy: {0}")]
+    CompactionPolicy(String),
     #[error("shutdown options SAVE and NOSAVE can't be used simultaneously")]
     SaveAndNoSave,
     #[error("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.")]

@@ -331,6 +331,15 @@ macro_rules! choices {
             /// The words that a configuration may use.
             pub const WORDS: &'static [&'static str] = &[$($word, $($other,)*)*];
 
+            /// The choice that a word stands for, in any case.
+            pub fn of(word: &[u8]) -> Option<$name> {
+                let is = |known: &&str| known.as_bytes().eq_ignore_ascii_case(word);
+                $(if [$word $(, $other)*].iter().any(is) {
+                    return Some($name::$variant);
+                })*
+                None
+            }
+
             /// The word for this choice.
             pub fn word(self) -> &'static str {
                 match self { $($name::$variant => $word,)* }
@@ -345,11 +354,7 @@ macro_rules! choices {
             ) -> Result<Self, $crate::value::Refused> {
                 let refused = || $crate::value::Refused::NotAChoice(Self::WORDS);
                 let [word] = args else { return Err(refused()) };
-                let is = |known: &&str| known.as_bytes().eq_ignore_ascii_case(word);
-                $(if [$word $(, $other)*].iter().any(is) {
-                    return Ok($name::$variant);
-                })*
-                Err(refused())
+                Self::of(word).ok_or_else(refused)
             }
 
             fn show(&self) -> Vec<u8> {

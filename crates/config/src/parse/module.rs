@@ -1,12 +1,30 @@
-//! `loadmodule` lines. Nothing is loaded, but RedisBloom's arguments set directives.
+//! `loadmodule` lines. Nothing is loaded, but the arguments of some modules set directives.
 
 use super::{Loader, ParseError, Place};
 use crate::table::find;
 use crate::text::shown;
 
-/// RedisBloom's arguments, and the directives that have replaced them in Redis 8.
-const BLOOM_ARGUMENTS: [(&str, &str); 2] =
-    [("ERROR_RATE", "bf-error-rate"), ("INITIAL_SIZE", "bf-initial-size")];
+/// A module's arguments, and the directives that have replaced them in Redis 8.
+type Arguments = &'static [(&'static str, &'static str)];
+
+const BLOOM_ARGUMENTS: Arguments = &[
+    ("ERROR_RATE", "bf-error-rate"),
+    ("INITIAL_SIZE", "bf-initial-size"),
+    ("CF_MAX_EXPANSIONS", "cf-max-expansions"),
+];
+
+const SERIES_ARGUMENTS: Arguments = &[
+    ("COMPACTION_POLICY", "ts-compaction-policy"),
+    ("RETENTION_POLICY", "ts-retention-policy"),
+    ("DUPLICATE_POLICY", "ts-duplicate-policy"),
+    ("CHUNK_SIZE_BYTES", "ts-chunk-size-bytes"),
+    ("ENCODING", "ts-encoding"),
+    ("CHUNK_TYPE", "ts-encoding"),
+    ("IGNORE_MAX_TIME_DIFF", "ts-ignore-max-time-diff"),
+    ("IGNORE_MAX_VAL_DIFF", "ts-ignore-max-val-diff"),
+    ("NUM_THREADS", "ts-num-threads"),
+    ("LIBMR_PROTOCOL", "ts-libmr-protocol"),
+];
 
 /// A `loadmodule` line. The engine checks whether the module is built in.
 #[derive(Clone, Debug)]
@@ -45,10 +63,15 @@ impl Loader {
     pub(super) fn module(&mut self, path: &[u8], args: &[Vec<u8>], place: &Place) {
         let line = ModuleLine { path: path.to_vec(), place: place.clone() };
         let file = shown(line.file().as_bytes());
-        if matches!(line.stem().as_str(), "redisbloom" | "rebloom") {
+        let known = match line.stem().as_str() {
+            "redisbloom" | "rebloom" => BLOOM_ARGUMENTS,
+            "redistimeseries" => SERIES_ARGUMENTS,
+            _ => &[],
+        };
+        if !known.is_empty() {
             let end = args.iter().position(|arg| arg.starts_with(b"#")).unwrap_or(args.len());
             for pair in args[..end].chunks(2) {
-                if let Err(why) = self.bloom_argument(&pair[0], &pair[1..]) {
+                if let Err(why) = self.argument(known, &pair[0], &pair[1..]) {
                     let name = shown(&pair[0]);
                     self.warnings.push(format!("The argument {name} of {file} is ignored: {why}"));
                 }
@@ -60,9 +83,9 @@ impl Loader {
     }
 
     /// As in Redis, the directive wins over the argument, wherever its line is.
-    fn bloom_argument(&mut self, name: &[u8], value: &[Vec<u8>]) -> Result<(), String> {
-        let known = BLOOM_ARGUMENTS.iter().find(|it| name.eq_ignore_ascii_case(it.0.as_bytes()));
-        let (_, directive) = known.ok_or("it is not a setting of Bloom filters")?;
+    fn argument(&mut self, known: Arguments, name: &[u8], value: &[Vec<u8>]) -> Result<(), String> {
+        let known = known.iter().find(|it| name.eq_ignore_ascii_case(it.0.as_bytes()));
+        let (_, directive) = known.ok_or("no directive corresponds to it")?;
         if self.places.contains_key(directive) {
             return Err(format!("'{directive}' is set"));
         }

@@ -240,10 +240,30 @@ fn the_seed_lines_that_the_first_release_accepted_are_read() {
 }
 
 #[test]
+fn the_arguments_of_time_series_and_cuckoo_filters_set_directives() {
+    let text = "loadmodule redisbloom.so CF_MAX_EXPANSIONS 9\n\
+        loadmodule /m/redistimeseries.so RETENTION_POLICY 20 compaction_policy max:1M:1d \
+        DUPLICATE_POLICY LAST CHUNK_TYPE UNCOMPRESSED IGNORE_MAX_VAL_DIFF 0.5 CHUNK_SIZE_BYTES 50";
+    let loaded = read(text).unwrap();
+    for (name, value) in [
+        ("cf-max-expansions", "9"),
+        ("ts-retention-policy", "20"),
+        ("ts-compaction-policy", "max:1M:1d"),
+        ("ts-duplicate-policy", "last"),
+        ("ts-encoding", "uncompressed"),
+        ("ts-ignore-max-val-diff", "0.500000"),
+        ("ts-chunk-size-bytes", "4096"),
+    ] {
+        assert_eq!(loaded.config.get(&[name])[0].1, value.as_bytes(), "{name}");
+    }
+    assert_eq!(loaded.warnings.len(), 1);
+}
+
+#[test]
 fn the_arguments_of_redisbloom_set_directives() {
     for (text, rate, size, warnings) in [
         ("loadmodule /m/redisbloom.so ERROR_RATE 0.004 initial_size 400", "0.004", 400, 0),
-        ("loadmodule redisbloom.so CF_MAX_EXPANSIONS 9 INITIAL_SIZE 400", "0.01", 400, 1),
+        ("loadmodule redisbloom.so BUCKETS 9 INITIAL_SIZE 400", "0.01", 400, 1),
         ("loadmodule redisbloom.so ERROR_RATE 7 INITIAL_SIZE", "0.01", 100, 2),
         ("bf-initial-size 5\nloadmodule redisbloom.so INITIAL_SIZE 400", "0.01", 5, 1),
         ("loadmodule rejson.so INITIAL_SIZE 400", "0.01", 100, 1),

@@ -1,9 +1,16 @@
 //! How data is kept: thresholds between encodings of data types, and the seed of tables.
 
-use super::{COUNT, FLAG, INT_MAX, LONG_COUNT, RATE, SIZE_MAX, TEXT, bytes, family, integer};
-use crate::value::Bytes;
+use super::{
+    COUNT, FLAG, INT_MAX, LONG_COUNT, RATE, SIZE_MAX, Spec, TEXT, bytes, choice, family, integer,
+};
+use crate::series::{
+    CHUNK_SIZES, ChunkEncoding, ChunkSize, CompactionPolicy, DuplicatePolicy, Tolerance,
+};
+use crate::value::{Bytes, Kind};
 
 const NO_TEMPLATES: &str = "hashes do not share their field names";
+
+const NO_LIBMR: &str = "label queries run on the I/O threads and the cluster's own connections";
 
 family! {
     /// How data is kept.
@@ -63,6 +70,33 @@ family! {
         cf_expansion_factor: u16 = 1, "cf-expansion-factor", integer(0, 32_768).effective();
         /// Maximum layers of a cuckoo filter.
         cf_max_expansions: u32 = 32, "cf-max-expansions", integer(1, 65_536).effective();
+        /// Default retention of a time series in ms; 0: forever.
+        ts_retention_policy: u64 = 0, "ts-retention-policy", LONG_COUNT.effective();
+        /// Default bytes of a chunk of a time series; a multiple of 8.
+        ts_chunk_size_bytes: ChunkSize = ChunkSize(4096), "ts-chunk-size-bytes",
+            integer(*CHUNK_SIZES.start() as i64, *CHUNK_SIZES.end() as i64).effective();
+        /// Default handling of a sample whose timestamp is taken.
+        ts_duplicate_policy: DuplicatePolicy = DuplicatePolicy::Block,
+            "ts-duplicate-policy", choice(DuplicatePolicy::WORDS).effective();
+        /// Default distance in ms up to which a time series with the policy `last` ignores a sample
+        /// that is close to its last value.
+        ts_ignore_max_time_diff: u64 = 0, "ts-ignore-max-time-diff", LONG_COUNT.effective();
+        /// Default difference up to which such a value counts as close.
+        ts_ignore_max_val_diff: Tolerance = Tolerance(0.0),
+            "ts-ignore-max-val-diff", Spec::new(Kind::Special).effective();
+        /// Compaction rules for each time series that TS.ADD, TS.INCRBY or TS.DECRBY creates, such
+        /// as "avg:1M:7d;max:1h:0". Each is aggregator:bucket:retention[:alignment]. The units are
+        /// m (milliseconds), s, M (minutes), h and d. In a cluster, the key needs a hash tag.
+        ts_compaction_policy: CompactionPolicy = CompactionPolicy::default(),
+            "ts-compaction-policy", Spec::new(Kind::Special).effective();
+        /// Encoding of the destinations that `ts-compaction-policy` creates.
+        ts_encoding: ChunkEncoding = ChunkEncoding::Compressed,
+            "ts-encoding", choice(ChunkEncoding::WORDS).effective();
+        /// Threads for label queries across shards.
+        ts_num_threads: u8 = 3, "ts-num-threads", integer(1, 16).ignored(NO_LIBMR);
+        /// Protocol of label queries across shards.
+        ts_libmr_protocol: String = "INTERNAL".to_owned(),
+            "ts-libmr-protocol", TEXT.immutable().ignored(NO_LIBMR);
         /// Keep new bitmaps compressed.
         bitmap_default_roaring: bool = false,
             "bitmap-default-roaring", FLAG.ignored("bitmaps are strings");
