@@ -80,6 +80,8 @@ pub(crate) struct Walk {
     /// The farthest of `best` once it has `ef` nodes.
     limit: Scored,
     measured: usize,
+    /// The walk ends early once it has computed more distances than this.
+    most_measured: usize,
 }
 
 impl Walk {
@@ -123,7 +125,13 @@ impl Walk {
             passing: BinaryHeap::new(),
             limit: Scored(i64::MAX),
             measured: 0,
+            most_measured: usize::MAX,
         }
+    }
+
+    /// Ends the walk early, once it has computed more than `distances`.
+    pub(crate) fn give_up_after(&mut self, distances: usize) {
+        self.most_measured = distances;
     }
 
     /// The distances computed so far.
@@ -145,6 +153,9 @@ impl Walk {
         // nearly all of them would get their turn anyway.
         let width = (self.ef / 16).clamp(1, 4);
         for _ in 0..HOPS_PER_STEP / width {
+            if self.measured > self.most_measured {
+                return true;
+            }
             for taken in 0..width {
                 match self.take_next() {
                     Some(node) => self.expand(graph, node),
@@ -196,7 +207,8 @@ impl Walk {
             near += usize::from(scored[at] < self.limit);
         }
         for &scored in &scored[..near] {
-            if self.most_ties < self.ef && ties(&self.best, scored) >= self.most_ties {
+            let at = self.best.partition_point(|&other| other < scored);
+            if self.most_ties < self.ef && ties(&self.best, at, scored) >= self.most_ties {
                 continue;
             }
             let list = graph.list_to_prefetch(scored.node(), self.level);
@@ -205,7 +217,6 @@ impl Walk {
                 self.passing.push(Reverse(scored));
                 continue;
             }
-            let at = self.best.partition_point(|&other| other < scored);
             self.best.insert(at, scored);
             self.cursor = self.cursor.min(at);
         }
@@ -220,10 +231,11 @@ impl Walk {
     }
 }
 
-/// The number of nodes in a sorted list that have the same distance as `scored`.
+/// The number of nodes in a sorted list that have the same distance as `scored`, which belongs at
+/// the position `at`.
 #[inline]
-fn ties(sorted: &[Scored], scored: Scored) -> usize {
-    let distance = scored.0 >> 32;
-    let first = sorted.partition_point(|other| other.0 >> 32 < distance);
-    sorted[first..].iter().take_while(|other| other.0 >> 32 == distance).count()
+fn ties(sorted: &[Scored], at: usize, scored: Scored) -> usize {
+    let is_tie = |other: &&Scored| other.0 >> 32 == scored.0 >> 32;
+    let (below, above) = sorted.split_at(at);
+    below.iter().rev().take_while(is_tie).count() + above.iter().take_while(is_tie).count()
 }

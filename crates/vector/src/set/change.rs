@@ -2,8 +2,8 @@
 //!
 //! Nodes with the same vector are *twins*. Linked as usual, many twins would fill each other's
 //! lists and those of their neighbors, and form a trap for walks. So only the first is linked as
-//! usual, and the others hang from it in a chain in layer 0. A twin inherits the links of one that
-//! is removed.
+//! usual, and the few that raise the top level. The others hang from them in a chain in layer 0. A
+//! twin inherits the links of one that is removed.
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -52,10 +52,10 @@ impl SharedIndex {
         let probe = self.vectors.probe(node);
         let nearest = layers.first().into_iter().flatten();
         let mut close = nearest.take_while(|scored| scored.distance() <= TWIN_DISTANCE);
-        if let Some(&twin) = close.find(|scored| probe.is_twin(scored.node())) {
+        let is_highest = self.entry().is_none() || level > self.graph.top_level();
+        if !is_highest && let Some(&twin) = close.find(|scored| probe.is_twin(scored.node())) {
             return self.chain(node, twin);
         }
-        let is_highest = self.entry().is_none() || level > self.graph.top_level();
         self.graph.set_level(node, level);
         self.link_layers(node, &layers);
         if is_highest {

@@ -22,7 +22,7 @@ pub struct Query<'a> {
     pub ef: usize,
     /// Tells which nodes may be returned.
     pub filter: Option<&'a dyn Fn(u32) -> bool>,
-    /// With a filter, a search gives up after it has seen this many full lists of links.
+    /// With a filter, a search gives up after it has seen about this many full lists of links.
     pub effort: usize,
 }
 
@@ -49,23 +49,22 @@ impl SharedIndex {
         let graph = &self.graph;
         let len = self.len() as usize;
         let ef = query.ef.max(query.count);
-        if ef > MAX_EF || len <= ef * SCANNED_PER_CANDIDATE {
-            return None;
-        }
         let most_seen = match query.filter {
-            Some(_) => query.effort.saturating_mul(2 * graph.m()),
+            // As in Redis, reaching the first node takes one unit of the effort.
+            Some(_) => query.effort.saturating_sub(1).saturating_mul(2 * graph.m()),
             None => usize::MAX,
         };
+        if ef > MAX_EF || len <= most_seen.min(ef * SCANNED_PER_CANDIDATE) {
+            return None;
+        }
         let share = if self.quantization() == Quantization::Bit { 2 } else { 8 };
         let most_ties = query.count.max(ef / share);
         let start = descend(graph, probe, graph.entry()?, 0);
         let mut walk = Walk::among_duplicates(graph, start, 0, ef, most_ties);
+        walk.give_up_after(most_seen);
         while !walk.step(graph, probe, query.filter.unwrap_or(&|_| true)) {
             if query.filter.is_some() && len <= most_seen.min(walk.measured() * SCANNED_PER_VISIT) {
                 return None;
-            }
-            if walk.measured() >= most_seen {
-                return Some(walk.finish());
             }
         }
         // A loaded graph may have parts that no link leads to.

@@ -11,6 +11,8 @@ const REPEATED_BYTES_MAX: usize = 512 << 20;
 /// The bytes that a reply adds to a short name.
 const FRAMING: usize = 6;
 
+const OUT_OF_RANGE: Error = Error::new("ERR COUNT value is out of range");
+
 pub(super) fn vcard(call: &mut Call<'_>, args: &[&[u8]]) -> Done {
     let len = call.read(args[1], |set: &VectorSet, _| Ok(set.len()))?;
     call.cx().reply().integer(len.unwrap_or(0).into());
@@ -30,6 +32,9 @@ pub(super) fn vrandmember(call: &mut Call<'_>, args: &[&[u8]]) -> Done {
         [count] => Some(canonical_integer(count).ok_or(INVALID)?),
         _ => return Err(Error::Arity),
     };
+    if count == Some(i64::MIN) {
+        return Err(OUT_OF_RANGE);
+    }
     // Redis does not look at the key for a count of 0.
     let has_replied = count != Some(0)
         && call.read(args[1], |set, cx| reply_random(set, count, cx))? == Some(true);
@@ -84,7 +89,7 @@ fn reply_repeated(set: &VectorSet, count: usize, cx: &mut dyn Context) -> Done {
         let name = set.element(random_below(set.len(), cx)).name();
         bytes = bytes.saturating_add(name.len());
         if bytes > REPEATED_BYTES_MAX {
-            return Err(Error::new("ERR value is out of range"));
+            return Err(OUT_OF_RANGE);
         }
         if bytes > granted {
             granted = 2 * bytes;

@@ -85,11 +85,21 @@ fn duplicates_and_zero_vectors_hide_nothing() {
 
 #[test]
 fn a_filter_gives_up_at_its_effort() {
+    for len in [50, LEN] {
+        let mut host = TestHost::unchecked(&[TYPE]);
+        (0..len).for_each(|number| add(&mut host, number, number, ""));
+        let query = format!("VSIM k ELE e1 FILTER .n%{}==0 FILTER-EF", len / 10);
+        assert!(line(&mut host, &format!("{query} 1000")).starts_with("*10 "));
+        assert!(!line(&mut host, &format!("{query} 1")).starts_with("*10 "));
+    }
+}
+
+#[test]
+fn a_set_of_equal_vectors_has_upper_layers() {
     let mut host = TestHost::unchecked(&[TYPE]);
-    (0..LEN).for_each(|number| add(&mut host, number, number, ""));
-    let query = "VSIM k ELE e1 FILTER .n%300==0 FILTER-EF";
-    assert!(line(&mut host, &format!("{query} 1000")).starts_with("*10 "));
-    assert!(!line(&mut host, &format!("{query} 1")).starts_with("*10 "));
+    (0..100).for_each(|number| add(&mut host, number, 0, "M 8"));
+    assert!(!line(&mut host, "VINFO k").contains("max-level :0"));
+    assert!(line(&mut host, "VSIM k ELE e1 EF 10").starts_with("*10 "));
 }
 
 #[test]
