@@ -11,7 +11,7 @@ const UNITS: [(char, u64); 5] =
     [('d', 86_400_000), ('h', 3_600_000), ('M', 60_000), ('s', 1000), ('m', 1)];
 
 choices! {
-    /// What happens to a sample whose time is taken. Files number them in this order, from 1.
+    /// The fate of a sample whose time is taken. Files number them in this order, from 1.
     DuplicatePolicy {
         /// It is refused.
         Block = "block",

@@ -25,7 +25,7 @@ pub struct Series {
     pub(crate) identity: Arc<Identity>,
 }
 
-/// What TS.ALTER can change, apart from the labels.
+/// The options that TS.ALTER can change, apart from the labels.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Settings {
     /// How far a sample may lie before the last one, in ms; 0: without limit.

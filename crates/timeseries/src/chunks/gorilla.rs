@@ -16,7 +16,7 @@ const LEADING_BITS: u32 = 5;
 const WINDOW_BITS: u32 = LEADING_BITS + 6;
 const LEADING_MAX: u32 = (1 << LEADING_BITS) - 1;
 
-/// What the encoder and the decoder know after a sample.
+/// The state of the encoder and the decoder after a sample.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct State {
     /// The number of bits so far.
@@ -85,7 +85,7 @@ impl State {
         [((0b11 | window << 2).into(), 2 + WINDOW_BITS), (xor >> trailing, width)]
     }
 
-    /// Advances to the next sample in `words`. Any bits decode to something, and so do missing ones.
+    /// Advances to the next sample in `words`. Damaged or missing bits decode to something.
     #[inline(always)]
     pub(super) fn decode(&mut self, words: &[u64]) {
         let mut ahead = peek(words, self.bits);

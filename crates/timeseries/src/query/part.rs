@@ -19,7 +19,7 @@ pub struct Part {
 #[derive(Clone, Copy)]
 pub(super) struct Entry<'a> {
     pub(super) key: &'a [u8],
-    /// Those that the reply needs.
+    /// The labels that the reply needs.
     pub(super) labels: &'a [u8],
     pub(super) rows: &'a [u8],
 }

@@ -1,0 +1,92 @@
+//! Filters and aggregators.
+
+use crate::{ask, check, host_after};
+use tessera_resp::Protocol;
+
+const SAMPLES: &str = "TS.CREATE a
+    TS.MADD a 10 1 a 12 3 a 14 nan a 16 8 a 35 nan a 50 4 a 60 0.5";
+
+#[test]
+fn each_aggregator_has_a_value_for_a_bucket_and_one_for_an_empty_bucket() {
+    let mut host = host_after(SAMPLES);
+    for (aggregator, full, empty) in [
+        ("min", "1", "NaN"),
+        ("max", "8", "NaN"),
+        ("range", "7", "NaN"),
+        ("sum", "12", "0"),
+        ("avg", "4", "NaN"),
+        ("count", "3", "0"),
+        ("countnan", "1", "0"),
+        ("countall", "4", "0"),
+        ("first", "1", "NaN"),
+        ("last", "8", "8"),
+        ("var.p", "8.666666666666666", "NaN"),
+        ("var.s", "13", "NaN"),
+        ("std.p", "2.943920288775949", "NaN"),
+        ("std.s", "3.605551275463989", "NaN"),
+        ("twa", "4.333333333333333", "6.9411764705882355"),
+    ] {
+        let command = format!("TS.RANGE a - + COUNT 2 AGGREGATION {aggregator} 10 EMPTY");
+        assert_eq!(ask(&mut host, &command), format!("*2 *2 :10 +{full} *2 :20 +{empty}"));
+    }
+}
+
+#[test]
+fn ranges_are_filtered_aligned_and_reversed() {
+    let mut host = host_after(SAMPLES);
+    check(
+        &mut host,
+        "TS.REVRANGE a 13 + COUNT 3 => *3 *2 :60 +5E-1 *2 :50 +4 *2 :35 +NaN
+        TS.RANGE a - 50 FILTER_BY_TS 60 12 11 10 FILTER_BY_VALUE 2 inf => *1 *2 :12 +3
+        TS.RANGE a 11 55 ALIGN start AGGREGATION sum,count 20 => *2 *3 :11 +11 +2 *3 :31 +4 +1
+        TS.RANGE a - 16 ALIGN 15 AGGREGATION max 20 => *2 *2 :0 +3 *2 :15 +8
+        TS.REVRANGE a - + AGGREGATION max 50 BUCKETTIMESTAMP ~ => *2 *2 :75 +4 *2 :25 +8
+        TS.REVRANGE a - 50 AGGREGATION count 20 EMPTY => *3 *2 :40 +1 *2 :20 +0 *2 :0 +3
+        TS.RANGE a 52 58 AGGREGATION twa 5 EMPTY => *2 *2 :50 +2.775 *2 :55 +1.725
+        TS.RANGE a 61 90 AGGREGATION twa 5 EMPTY => *0
+        TS.RANGE a 50 10 => *0",
+    );
+    host.context.reply.protocol = Protocol::Resp3;
+    check(&mut host, "TS.RANGE a 35 + => *3 *2 :35 ,nan *2 :50 ,4 *2 :60 ,0.5");
+}
+
+#[test]
+fn wrong_ranges_are_refused() {
+    host_after(
+        "TS.RANGE a x + => -ERR TSDB: the key does not exist
+        TS.CREATE a
+        TS.RANGE a x + => -ERR TSDB: wrong fromTimestamp
+        TS.RANGE a - -1 => -ERR TSDB: wrong toTimestamp
+        TS.RANGE a - + COUNT 0 => -ERR TSDB: Invalid COUNT value
+        TS.RANGE a - + AGGREGATION avg => -ERR TSDB: Couldn't parse AGGREGATION
+        TS.RANGE a - + AGGREGATION avg, 5 => -ERR TSDB: Empty aggregation type in list
+        TS.RANGE a - + AGGREGATION mode 5 => -ERR TSDB: Unknown aggregation type
+        TS.RANGE a - + AGGREGATION avg 0 ~> must be greater than zero
+        TS.RANGE a - + EMPTY AGGREGATION avg 5 ~> EMPTY flag should be
+        TS.RANGE a - + ALIGN 5 ~> can only be used with AGGREGATION
+        TS.RANGE a - + ALIGN - AGGREGATION avg 5 ~> explicit start timestamp
+        TS.RANGE a - + FILTER_BY_VALUE 1 ~> arguments are missing
+        TS.GET a NEWEST => -ERR TSDB: wrong 3rd argument",
+    );
+}
+
+#[test]
+fn a_mean_survives_a_sum_that_overflows() {
+    host_after(
+        "TS.CREATE a
+        TS.MADD a 1 1.7976931348623157e308 a 2 1.7976931348623157e308 a 3 1.7976931348623157e308
+        TS.RANGE a - + AGGREGATION avg,sum 10 => *1 *3 :0 +1.7976931348623157E308 +Infinity",
+    );
+}
+
+/// Redis has no such limit.
+#[test]
+fn empty_buckets_are_limited() {
+    host_after(
+        "TS.ADD a 0 1 LABELS vast 1
+        TS.ADD a 9223372036854775807 1
+        TS.RANGE a - + AGGREGATION sum 1 EMPTY ~> -ERR TSDB: EMPTY would add more than 5000000
+        TS.MRANGE - + AGGREGATION twa 1 EMPTY FILTER vast=1 ~> -ERR TSDB: EMPTY would add more
+        TS.RANGE a - + COUNT 2 AGGREGATION sum 1 EMPTY => *2 *2 :0 +1 *2 :1 +0",
+    );
+}
