@@ -3,10 +3,18 @@
 //! Clones share its pages. So do the pages that were never written, and loading keeps it that way.
 
 use std::sync::Arc;
-use tessera_datatype::{Defrag, Item, Items, LongText, PIECE, STEP_BYTES, SharedRows, Text};
+use tessera_datatype::{
+    Context, Defrag, Done, Item, Items, LongText, PIECE, STEP_BYTES, SharedRows, Text,
+};
 
 /// The bytes that one part looks through for pages that are in use.
 const SCAN_BYTES: usize = 256 * STEP_BYTES;
+/// The bytes that any command may allocate without asking.
+const GROWTH_GRANTED: usize = 1 << 20;
+/// The bytes of a page of such small cells.
+const PAGE_BYTES: usize = 8 << 10;
+/// The pages from which the share of unused ones is estimated.
+const SAMPLES: usize = 32;
 
 /// Cells of equal size, which are zero at first.
 #[derive(Clone, Debug)]
@@ -70,6 +78,23 @@ impl Table {
             offset += new.len();
             bytes = rest;
         }
+    }
+
+    /// Asks for the pages that writes to so many random cells will allocate. In an unused table,
+    /// that is a page for each few bytes of the request.
+    #[inline]
+    pub(crate) fn check_writes(&self, cells: usize, cx: &mut dyn Context) -> Done {
+        let touched = cells.saturating_mul(PAGE_BYTES).min(self.bytes());
+        if touched <= GROWTH_GRANTED {
+            return Ok(());
+        }
+        cx.check_growth(touched / SAMPLES * self.unused_samples())
+    }
+
+    fn unused_samples(&self) -> usize {
+        let page_bytes = self.run(0).len();
+        let page = |sample: usize| self.bytes() / SAMPLES * sample / page_bytes;
+        (0..SAMPLES).filter(|sample| is_zero(self.run(page(*sample) * page_bytes))).count()
     }
 
     /// Its item in RDB.

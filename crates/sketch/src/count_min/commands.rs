@@ -93,6 +93,7 @@ fn incrby(call: &mut Call<'_>, args: &[&[u8]]) -> Done {
         return Err(if exists::<CountMin>(call, args[1])? { error } else { NO_KEY });
     }
     let found = call.edit(args[1], |sketch: &mut CountMin, cx| {
+        sketch.counters.check_writes(pairs.len() * sketch.shape.depth as usize, cx)?;
         cx.changed(pairs.len() as u64);
         let reply = cx.reply();
         reply.array(pairs.len());

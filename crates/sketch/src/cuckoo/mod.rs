@@ -109,6 +109,11 @@ impl Cuckoo {
     }
 
     #[inline]
+    fn newest(&self) -> &Table {
+        self.layers.last().expect("a filter has a layer")
+    }
+
+    #[inline]
     fn contains(&self, entry: Entry) -> bool {
         self.layers.iter().any(|layer| {
             let [first, second] = entry.buckets(layer);

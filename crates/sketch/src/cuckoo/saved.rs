@@ -28,7 +28,7 @@ impl DataType for Cuckoo {
 
     fn memory(&self, _: usize) -> usize {
         // Pages and directories add about the same share to each layer.
-        let newest = self.layers.last().expect("a filter has a layer");
+        let newest = self.newest();
         let tables = newest.memory() as u64 * self.bytes as u64 / newest.bytes() as u64;
         tables as usize + self.layers.capacity() * size_of::<Table>()
     }

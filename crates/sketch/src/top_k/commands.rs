@@ -85,6 +85,7 @@ fn reply_expelled(reply: &mut Reply, expelled: Option<Name>) {
 fn add(call: &mut Call<'_>, args: &[&[u8]]) -> Done {
     let items = &args[2..];
     let found = call.edit(args[1], |sketch: &mut TopK, cx| {
+        sketch.buckets.check_writes(items.len() * sketch.depth as usize, cx)?;
         cx.changed(items.len() as u64);
         let reply = cx.reply();
         reply.array(items.len());
@@ -98,6 +99,7 @@ fn add(call: &mut Call<'_>, args: &[&[u8]]) -> Done {
 fn incrby(call: &mut Call<'_>, args: &[&[u8]]) -> Done {
     let (pairs, []) = args[2..].as_chunks::<2>() else { return Err(Error::Arity) };
     let found = call.edit(args[1], |sketch: &mut TopK, cx| {
+        sketch.buckets.check_writes(pairs.len() * sketch.depth as usize, cx)?;
         let reply = cx.reply();
         reply.array(pairs.len());
         let mut applied = 0;

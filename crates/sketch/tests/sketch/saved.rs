@@ -184,6 +184,25 @@ fn unused_pages_do_not_move() {
 }
 
 #[test]
+fn a_batch_asks_for_the_unused_pages_that_it_will_write() {
+    let items = series("", 0..3000);
+    for (create, add) in [
+        ("CF.RESERVE k 4000000", "CF.INSERT k ITEMS"),
+        ("CMS.INITBYDIM k 300000 3", "CMS.INCRBY k"),
+        ("TOPK.RESERVE k 5 200000 3 0.9", "TOPK.ADD k"),
+        ("TOPK.RESERVE k 5 200000 3 0.9", "TOPK.INCRBY k"),
+    ] {
+        let mut host = TestHost::unchecked(TYPES);
+        host.line(create);
+        let mut is_refused = |limit| {
+            host.context.growth_limit = limit;
+            ask(&mut host, &format!("{add} {items}")) == "-OOM"
+        };
+        assert_eq!([Some(1 << 20), None, Some(1 << 20)].map(&mut is_refused), [true, false, false]);
+    }
+}
+
+#[test]
 fn items_that_make_no_valid_value_are_refused() {
     let text = |bytes: &'static [u8]| Item::Text(bytes.into());
     let cases = [

@@ -169,7 +169,7 @@ impl<'a> Addition<'a> {
             self.add_to(call, key)?;
         }
         call.cx().changed(self.added);
-        if self.created.is_some() || !self.refused.is_empty() {
+        if self.added > 0 && (self.created.is_some() || !self.refused.is_empty()) {
             call.cx().propagate_instead(&|| self.commands(key));
         }
         Ok(())
@@ -194,6 +194,9 @@ impl<'a> Addition<'a> {
     fn add_to(&mut self, call: &mut Call<'_>, key: &[u8]) -> Result<bool, Error> {
         let found = call.edit(key, |filter: &mut Cuckoo, cx| {
             check_layers(filter.layers.len(), cx)?;
+            if self.created.is_none() {
+                filter.newest().check_writes(self.items.len(), cx)?;
+            }
             if self.is_batch {
                 cx.reply().array(self.items.len());
             }
