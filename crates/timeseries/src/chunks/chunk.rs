@@ -69,7 +69,7 @@ impl Chunk {
     }
 
     /// Its own buffer, with room for at least `bits`.
-    #[inline]
+    #[inline(always)]
     fn words_mut(&mut self, bits: usize) -> &mut [u64] {
         let needed = bits.div_ceil(64);
         if !self.words.as_ref().is_some_and(|words| words.len() >= needed && words.is_unique()) {
@@ -138,6 +138,7 @@ impl Chunk {
         }
         let words = self.words();
         let mut state = State::first(self.first);
+        out.reserve(if from < to { self.count } else { 0 });
         for _ in 0..self.count {
             if state.time > to {
                 break;

@@ -30,7 +30,7 @@ pub(super) struct State {
     pub(super) trailing: u8,
 }
 
-/// The bits of one sample, as fields with their widths.
+/// The bits of one sample: a prefix and a field for the time, and the same for the value.
 pub(super) struct Code([(u64, u32); 4]);
 
 impl State {
@@ -40,33 +40,36 @@ impl State {
         State { bits: 0, time: sample.time, distance: 0, value, leading: 32, trailing: 32 }
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn sample(&self) -> Sample {
         Sample { time: self.time, value: f64::from_bits(self.value) }
     }
 
-    #[inline]
+    #[inline(always)]
     fn window(&self) -> u32 {
         u64::BITS - u32::from(self.leading + self.trailing)
     }
 
     /// Advances to a later sample, and returns its bits.
-    #[inline]
+    #[inline(always)]
     pub(super) fn encode(&mut self, sample: Sample) -> Code {
         let distance = sample.time - self.time;
         let change = distance.wrapping_sub(self.distance);
-        let fits = |&width: &u32| sign_extended(change, width) == change;
-        let ones = TIME_WIDTHS.iter().position(fits).expect("64 bits fit") as u32;
-        let prefix = (low_bits(u64::MAX, ones), (ones + 1).min(PREFIX_MAX));
+        let mut ones = 0;
+        while sign_extended(change, TIME_WIDTHS[ones as usize]) != change {
+            ones += 1;
+        }
+        let prefix = ((1 << ones) - 1, ones + u32::from(ones < PREFIX_MAX));
+        let width = TIME_WIDTHS[ones as usize];
         let [control, bits] = self.encode_value(sample.value.to_bits());
-        let code = Code([prefix, (change, TIME_WIDTHS[ones as usize]), control, bits]);
-        self.bits += code.0.iter().map(|field| field.1 as usize).sum::<usize>();
+        let code = Code([prefix, (low_bits(change, width), width), control, bits]);
+        self.bits += (prefix.1 + width + control.1 + bits.1) as usize;
         self.time = sample.time;
         self.distance = distance;
         code
     }
 
-    #[inline]
+    #[inline(always)]
     fn encode_value(&mut self, value: u64) -> [(u64, u32); 2] {
         let xor = value ^ std::mem::replace(&mut self.value, value);
         if xor == 0 {
@@ -93,13 +96,19 @@ impl State {
             self.bits += 1;
             ahead >>= 1;
         } else {
-            let ones = ahead.trailing_ones().min(PREFIX_MAX);
+            let ones = (ahead & !(1 << PREFIX_MAX)).trailing_ones();
             let width = TIME_WIDTHS[ones as usize];
-            self.bits += (ones + 1).min(PREFIX_MAX) as usize;
-            let change = sign_extended(peek(words, self.bits), width);
+            let mut change = ahead >> (ones + 1);
+            if ones < PREFIX_MAX {
+                self.bits += (ones + 1 + width) as usize;
+                ahead = change >> width;
+                change = sign_extended(change, width);
+            } else {
+                change = peek(words, self.bits + PREFIX_MAX as usize);
+                self.bits += (PREFIX_MAX + width) as usize;
+                ahead = peek(words, self.bits);
+            }
             self.distance = self.distance.wrapping_add(change);
-            self.bits += width as usize;
-            ahead = peek(words, self.bits);
         }
         self.time = self.time.wrapping_add(self.distance);
         if ahead & 1 == 0 {
@@ -121,15 +130,14 @@ impl State {
 
 impl Code {
     /// Writes the bits from position `at` on, where `words` has only zeros.
-    #[inline]
+    #[inline(always)]
     pub(super) fn write(&self, words: &mut [u64], mut at: usize) {
         for &(field, width) in &self.0 {
-            let field = u128::from(low_bits(field, width)) << (at % 64);
             if field != 0 {
-                words[at / 64] |= field as u64;
-            }
-            if field >> 64 != 0 {
-                words[at / 64 + 1] |= (field >> 64) as u64;
+                words[at / 64] |= field << (at % 64);
+                if at % 64 + width as usize > 64 {
+                    words[at / 64 + 1] |= field >> (64 - at % 64);
+                }
             }
             at += width as usize;
         }
@@ -147,8 +155,14 @@ pub(super) fn clear_from(words: &mut [u64], at: usize) {
 /// The 64 bits from position `at` on.
 #[inline(always)]
 fn peek(words: &[u64], at: usize) -> u64 {
-    let word = |index: usize| u128::from(words.get(index).copied().unwrap_or(0));
-    ((word(at / 64) | word(at / 64 + 1) << 64) >> (at % 64)) as u64
+    let index = at / 64;
+    if index + 1 < words.len() {
+        ((u128::from(words[index]) | u128::from(words[index + 1]) << 64) >> (at % 64)) as u64
+    } else if index < words.len() {
+        words[index] >> (at % 64)
+    } else {
+        0
+    }
 }
 
 #[inline(always)]

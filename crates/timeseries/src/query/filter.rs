@@ -11,7 +11,7 @@ pub(super) struct Filter(Vec<Condition>);
 #[derive(Debug)]
 struct Condition {
     name: Vec<u8>,
-    /// `None`: any value.
+    /// In ascending order; `None`: any value.
     values: Option<Vec<Vec<u8>>>,
     /// Whether a series must have such a label, or must not.
     is_required: bool,
@@ -52,7 +52,7 @@ impl Condition {
     fn parse(text: &[u8]) -> Option<Condition> {
         let (left, right) = text.split_at(text.iter().position(|&byte| byte == b'=')?);
         let name = left.strip_suffix(b"!").unwrap_or(left);
-        let values = match &right[1..] {
+        let mut values: Option<Vec<Vec<u8>>> = match &right[1..] {
             [] => None,
             b"()" => Some(Vec::new()),
             [b'(', list @ ..] => {
@@ -63,6 +63,7 @@ impl Condition {
         if name.is_empty() || values.iter().flatten().any(Vec::is_empty) {
             return None;
         }
+        values.iter_mut().for_each(|values| values.sort_unstable());
         let is_required = (name.len() == left.len()) == values.is_some();
         Some(Condition { name: name.to_vec(), values, is_required })
     }
@@ -72,6 +73,7 @@ impl Condition {
     }
 
     fn names(&self, (name, value): (&[u8], &[u8])) -> bool {
-        self.name == name && self.values.as_ref().is_none_or(|all| all.iter().any(|it| it == value))
+        let has_value = |all: &Vec<Vec<u8>>| all.binary_search_by(|it| it[..].cmp(value)).is_ok();
+        self.name == name && self.values.as_ref().is_none_or(has_value)
     }
 }
