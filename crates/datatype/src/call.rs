@@ -104,6 +104,9 @@ pub trait Host {
     /// As [`Call::delete`].
     fn delete(&mut self, key: &[u8]);
 
+    /// As [`Call::persist`].
+    fn persist(&mut self, key: &[u8]);
+
     /// As [`Call::reach`].
     ///
     /// # Errors
@@ -195,6 +198,11 @@ impl<'a> Call<'a> {
     /// Deletes a key, and sends the event `del`.
     pub fn delete(&mut self, key: &[u8]) {
         self.host.delete(key);
+    }
+
+    /// Removes the expiry of a key that the command has changed. It sends no event.
+    pub fn persist(&mut self, key: &[u8]) {
+        self.host.persist(key);
     }
 
     /// Gets access to a key that is linked to a `named` one of the command. Returns false if there

@@ -223,6 +223,8 @@ impl Host for TestHost {
         self.context.notify("del", key);
     }
 
+    fn persist(&mut self, _: &[u8]) {}
+
     fn reach(&mut self, _: &[u8], _: &[u8]) -> Result<bool, Error> {
         assert_eq!(self.context.changes, 0, "a key is reached after a change");
         Ok(true)

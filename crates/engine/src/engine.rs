@@ -225,13 +225,7 @@ impl Engine {
         self.config.load_full()
     }
 
-    /// The versions of RDB for files, and for readers of which nothing is known.
-    pub fn rdb_versions(&self, config: &Config) -> Versions {
-        let is_of_redis = self.is_of_redis.load(Relaxed) || crate::modules::has_types_of_redis();
-        Versions::of(config.persistence.rdb_save_version, is_of_redis)
-    }
-
-    /// The versions for a single value, which do not depend on the types of other keys.
+    /// The versions of RDB for a single value, which do not depend on the types of other keys.
     pub(crate) fn dump_versions(&self, config: &Config) -> Versions {
         Versions::of(config.persistence.rdb_save_version, self.is_of_redis.load(Relaxed))
     }

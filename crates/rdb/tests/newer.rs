@@ -266,7 +266,6 @@ fn streams_of_redis_8_are_read_whole() {
 fn types_that_are_not_here_are_named_with_their_keys() {
     for (header, kind, name) in [
         (&b"REDIS0008"[..], 6, "module value"),
-        (b"REDIS0014", 28, "array"),
         (b"REDIS0015", 33, "rate limiter"),
         (b"REDIS0017", 36, "rate limiter"),
     ] {

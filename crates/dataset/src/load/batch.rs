@@ -4,8 +4,10 @@ use super::{Existing, Expired, LoadError, LoadOptions, Loaded, Notice, Observer,
 use crate::Refused;
 use crate::value::take_in_packed;
 use std::io::Read;
+use tessera_collections::AnyCollection;
 use tessera_rdb::{Item, Limits, Packed, PackedEntry, Reader, SourceVersion};
 use tessera_slot::Millis;
+use tessera_store::Value;
 use tessera_store::{KeyHash, Lookup, NewValue, SharedGuard};
 
 /// Bytes of a string at most: its length and what stands before it fit 32 bits.
@@ -237,7 +239,7 @@ fn make_ready<'t>(
     let keyspace = target.keyspace();
     let hash = keyspace.locate(key);
     keyspace.prefetch_slot(hash);
-    let value = match take_in_packed(value, texts, &options.thresholds) {
+    let mut value = match take_in_packed(value, texts, &options.thresholds) {
         Ok(value) => value,
         Err(Refused::Empty) => {
             observer.notice(Notice::EmptyKey(key));
@@ -245,6 +247,10 @@ fn make_ready<'t>(
         }
         Err(reason) => return Err(LoadError::Value { key: key.to_vec(), offset, reason }),
     };
+    // In files of old modules, a renamed value may still have its former name.
+    if let NewValue::Owned(Value::Collection(AnyCollection::Module(module))) = &mut value {
+        module.store_as(key);
+    }
     let access = target.access(eviction, options.now);
     Ok(Some(Ready { db, key, hash, value, expiry, access }))
 }

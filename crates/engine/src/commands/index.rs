@@ -4,7 +4,8 @@
 //! Handlers do not need it, but for those of COMMAND, INFO and the like, which show all commands.
 
 use super::{
-    cluster, connection, generic, peer, pubsub, scripting, search, sentinel, server, transaction,
+    cluster, connection, generic, peer, pubsub, scripting, search, sentinel, series, server,
+    transaction,
 };
 use crate::Args;
 use crate::table::command::{Categories, Command};
@@ -48,8 +49,11 @@ pub(super) struct Indexed {
 pub(super) static ALL: LazyLock<Vec<Indexed>> = LazyLock::new(|| {
     let mut all = Vec::new();
     let of_modules = modules::commands();
-    let families =
-        FAMILIES.iter().copied().chain(of_modules).chain([search::COMMANDS, sentinel::COMMANDS]);
+    let families = FAMILIES.iter().copied().chain(of_modules).chain([
+        series::COMMANDS,
+        search::COMMANDS,
+        sentinel::COMMANDS,
+    ]);
     for command in families.flatten() {
         let at = all.len() as u32;
         all.push(Indexed { command, parent: None });

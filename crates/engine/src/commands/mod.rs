@@ -14,6 +14,7 @@ mod renamed;
 mod scripting;
 mod search;
 mod sentinel;
+mod series;
 mod server;
 mod transaction;
 

@@ -151,20 +151,31 @@ fn run(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         is_known.then(|| cx.reply.ok()).ok_or(Fail::Syntax)?;
         return Ok(());
     }
-    let (command, _) = engine.find(args).ok_or(Fail::Syntax)?;
-    let words = [command.name.as_bytes()].into_iter().chain(args.from(1));
-    let call = Call::new(session.db as u32, Origin::Client, words);
-    if !cx.config.cluster.enabled {
-        let user = session.account.as_ref().map(|it| it.name.to_vec()).unwrap_or_default().into();
-        let is_resp3 = cx.reply.protocol == Protocol::Resp3;
-        return defer(cx, Source::Client(wire::Command { call, user, is_resp3 }));
+    if cx.config.cluster.enabled {
+        return coordinate(cx, args);
     }
-    if !cx.may_block || session.remote.is_some() {
+    let user = session.account.as_ref().map(|it| it.name.to_vec()).unwrap_or_default().into();
+    let is_resp3 = cx.reply.protocol == Protocol::Resp3;
+    let call = call_of(cx, args)?;
+    defer(cx, Source::Client(wire::Command { call, user, is_resp3 }))
+}
+
+/// The call, under its name in the command table.
+fn call_of(cx: &Cx<'_>, args: Args<'_>) -> Result<Call, Fail> {
+    let (command, _) = cx.engine.find(args).ok_or(Fail::Syntax)?;
+    let words = [command.name.as_bytes()].into_iter().chain(args.from(1));
+    Ok(Call::new(cx.session.db as u32, Origin::Client, words))
+}
+
+/// Leaves a command for the coordinator.
+pub(super) fn coordinate(cx: &mut Cx<'_>, args: Args<'_>) -> Done {
+    if !cx.may_block || cx.session.remote.is_some() {
         return Err(Fail::text(
-            "ERR Search commands concern all shards. In a transaction they need the proxy port",
+            "ERR This command concerns all shards. Scripts cannot run it, and transactions need \
+             the proxy port",
         ));
     }
-    session.search_call = Some(Box::new(call));
+    cx.session.search_call = Some(Box::new(call_of(cx, args)?));
     cx.outcome = Outcome::Wait(Park::Proxy { runs_again: false });
     Ok(())
 }

@@ -37,6 +37,8 @@ pub enum Purpose {
     Query,
     /// It reads a cursor.
     Cursor,
+    /// It reads the time series of all shards that have some labels.
+    Series,
 }
 
 impl Purpose {
@@ -56,6 +58,7 @@ impl Purpose {
             b"ft.search" | b"ft.aggregate" | b"ft.hybrid" | b"ft.info" | b"ft.tagvals" => {
                 Purpose::Query
             }
+            b"ts.mrange" | b"ts.mrevrange" | b"ts.mget" | b"ts.queryindex" => Purpose::Series,
             _ => Purpose::Change,
         })
     }

@@ -2,13 +2,13 @@
 //!
 //! A job runs with nothing locked. One that has to wait gives its thread up, and starts again.
 
-use super::{deletion, part};
+use super::{deletion, part, series};
 use crate::indexes::Current;
 use crate::indexes::job::{Driver, Job, Progress, Purpose, Source};
 use crate::indexes::wire::{self, CATALOG_SLOT, CURSOR_BITS, Command, Request, Response};
 use crate::peer::wire::{ByteBuf, Call};
 use crate::table::command::Flags;
-use crate::{Engine, Mode};
+use crate::{Engine, Fail, Mode, Route};
 use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,6 +31,12 @@ pub(super) enum Setback {
 impl From<Error> for Setback {
     fn from(error: Error) -> Setback {
         Setback::Refused(error.to_string())
+    }
+}
+
+impl From<Fail> for Setback {
+    fn from(fail: Fail) -> Setback {
+        Setback::Refused(fail.to_string())
     }
 }
 
@@ -115,6 +121,7 @@ impl Attempt<'_> {
                 return self.finish(command, &self.engine.search.catalog(), &[], reply);
             }
             Purpose::Delete => deletion::run_alone(self, command, progress)?,
+            Purpose::Series => unreachable!("its handler runs it"),
             Purpose::Change => {}
         }
         let _global = self.engine.keyspace.enter(self.thread);
@@ -234,6 +241,9 @@ impl Attempt<'_> {
         reply: &mut Reply,
     ) -> Result<(), Setback> {
         let (args, words) = (command.call.args(), command.call.args().to_vec());
+        if Purpose::of(args) == Some(Purpose::Series) {
+            return series::finish(args, parts, reply);
+        }
         if args.is(0, "ft._list") {
             reply.set(catalog.indexes().count());
             catalog.indexes().for_each(|(name, _)| reply.bulk(name));
@@ -293,8 +303,8 @@ impl Attempt<'_> {
 /// Fails unless a coordinator has sent a search command with enough arguments.
 fn check_command(command: &Command) -> Result<(), Setback> {
     let args = command.call.args();
-    let is_search = |name: &str| name.starts_with("ft.");
-    match !args.is_empty() && command.call.entry().is_some_and(|(it, _)| is_search(it.name)) {
+    let is_search = |entry| Route::of(entry, args) == Route::Search;
+    match !args.is_empty() && command.call.entry().is_some_and(is_search) {
         true => Ok(()),
         false => Err(Setback::Refused("ERR This node does not know the search command".into())),
     }

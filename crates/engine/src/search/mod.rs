@@ -12,6 +12,7 @@
 //! | `attempt.rs` | a command or a coordinator's request, on a search thread |
 //! | `part.rs` | a query for some slots |
 //! | `deletion.rs` | FT.DROPINDEX with DD |
+//! | `series.rs` | label queries of time series in a cluster |
 //!
 //! Deliberately not here: the state (`indexes/`), matching and ranking (`tessera-index`), requests
 //! and replies (`tessera-search`), the coordinator (`tessera-proxy`), and threads.
@@ -22,10 +23,12 @@ mod deletion;
 mod indexer;
 mod part;
 mod records;
+mod series;
 
 pub use crate::indexes::job::{Driver, Purpose};
 pub use crate::indexes::wire;
 pub use indexer::work;
+pub use series::RESULT_TOO_LARGE;
 pub use tessera_search::{Catalog, Statistics};
 
 use crate::indexes::{Current, Instance};

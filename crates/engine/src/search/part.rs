@@ -5,9 +5,9 @@
 //! key counts once, and no move has to wait for a query.
 
 use super::attempt::{Attempt, Setback};
-use super::deletion;
 use super::indexer::{Lag, Worker};
 use super::records::{self, Unreadable, Wanted};
+use super::{deletion, series};
 use crate::client::acl::Reader;
 use crate::indexes::job::{Progress, Purpose};
 use crate::indexes::wire::{
@@ -29,7 +29,7 @@ const TURN: u64 = 20_000;
 /// The buckets of a migrating slot that are listed under one lock.
 const BUCKETS: usize = 256;
 
-type KeyTest<'a> = &'a dyn Fn(&[u8]) -> bool;
+pub(super) type KeyTest<'a> = &'a dyn Fn(&[u8]) -> bool;
 
 /// The index and the keys that a part sees.
 pub(super) struct View<'a> {
@@ -97,7 +97,7 @@ struct Reach<'a> {
 }
 
 /// The digests of the keys that a part has counted in its watched slots.
-type Counted = BTreeMap<Slot, Vec<u64>>;
+pub(super) type Counted = BTreeMap<Slot, Vec<u64>>;
 
 impl Attempt<'_> {
     fn worker(&self) -> Worker<'_> {
@@ -251,17 +251,15 @@ pub(super) fn run_for_slots(
     }
     // A slot may have arrived since the last attempt, and with it writes that were not waited for.
     progress.take_if(|progress| progress.states != states.version());
-    let current = engine.current_indexes();
-    attempt.check_role()?;
-    let part = SlotPart { attempt, request, current: &current, states: &states, slots: &slots };
-    let result = part.run(progress);
+    let part = SlotPart { attempt, request, states: &states, slots: &slots };
+    let result = match Purpose::of(request.command.call.args()) {
+        Some(Purpose::Series) => series::run(&part),
+        _ => part.search(progress),
+    };
     if let Some(progress) = progress {
         progress.states = states.version();
     }
-    let (content, unfinished) = result?;
-    let catalog = current.catalog.excerpt(request.command.call.args().at(1));
-    let basis = Holdings { catalog, flushed: engine.search.recent_flush(engine.host().now()) };
-    Ok(PartResponse { basis, slots: Slots::of(&slots), unfinished, content })
+    result
 }
 
 fn slot_states(attempt: &Attempt<'_>) -> Arc<SlotStates> {
@@ -283,22 +281,32 @@ fn slots_here(request: &PartRequest, states: &SlotStates) -> SlotSet {
 }
 
 /// One attempt at a shard's part.
-struct SlotPart<'a> {
-    attempt: &'a Attempt<'a>,
-    request: &'a PartRequest,
-    current: &'a Current,
+pub(super) struct SlotPart<'a> {
+    pub(super) attempt: &'a Attempt<'a>,
+    pub(super) request: &'a PartRequest,
     states: &'a SlotStates,
-    slots: &'a SlotSet,
+    pub(super) slots: &'a SlotSet,
 }
 
 impl SlotPart<'_> {
+    fn search(&self, progress: &mut Option<Box<Progress>>) -> Result<PartResponse, Setback> {
+        let engine = self.attempt.engine;
+        let current = engine.current_indexes();
+        self.attempt.check_role()?;
+        let (content, unfinished) = self.run(&current, progress)?;
+        let catalog = current.catalog.excerpt(self.request.command.call.args().at(1));
+        let basis = Holdings { catalog, flushed: engine.search.recent_flush(engine.host().now()) };
+        Ok(PartResponse { basis, slots: Slots::of(self.slots), unfinished, content })
+    }
+
     fn run(
         &self,
+        current: &Current,
         progress: &mut Option<Box<Progress>>,
     ) -> Result<(Content, Vec<Unfinished>), Setback> {
         let SlotPart { attempt, request: PartRequest { command, .. }, slots, .. } = *self;
         let failed = |error: Error| Ok((Content::Error(error.to_string()), Vec::new()));
-        let instance = match self.current.instance(command) {
+        let instance = match current.instance(command) {
             Ok(_) if slots.is_empty() => return Ok((Content::Nothing, Vec::new())),
             Ok(instance) => instance,
             Err(error) => return failed(error),
@@ -306,9 +314,12 @@ impl SlotPart<'_> {
         if Purpose::of(command.call.args()) == Some(Purpose::Delete) {
             attempt.await_index((instance, slots), command, progress)?;
             deletion::delete(attempt, (instance, slots), command)?;
-            return Ok((Content::Nothing, self.unfinished(instance, Counted::new())?));
+            return Ok((
+                Content::Nothing,
+                self.unfinished(&|key| instance.covers(key), Counted::new())?,
+            ));
         }
-        let query = match self.current.request(command) {
+        let query = match current.request(command) {
             Ok(query) => query,
             Err(error) => return failed(error),
         };
@@ -339,7 +350,7 @@ impl SlotPart<'_> {
             let (statistics, _) =
                 attempt.with_view((instance, &reach), command, |view| query.statistics(view))?;
             // A slot that has moved meanwhile would count twice if it were asked for again.
-            let mut unfinished = self.unfinished(instance, Counted::new())?;
+            let mut unfinished = self.unfinished(&|key| instance.covers(key), Counted::new())?;
             unfinished.retain(|slot| slot.target.is_some());
             return Ok((Content::Statistics(statistics?.encode().into()), unfinished));
         }
@@ -348,7 +359,8 @@ impl SlotPart<'_> {
             let (part, counted) = attempt.with_view((instance, &reach), command, |view| {
                 query.run(view, statistics.as_ref())
             })?;
-            let (part, unfinished) = (part?, self.unfinished(instance, counted)?);
+            let (part, unfinished) =
+                (part?, self.unfinished(&|key| instance.covers(key), counted)?);
             let is_watched = |it: &Unfinished| reach.watched.is_some_and(|by| by.contains(it.slot));
             if unfinished.iter().all(is_watched) {
                 return Ok((Content::Rows(part.encode().into()), unfinished));
@@ -357,19 +369,17 @@ impl SlotPart<'_> {
         }
     }
 
-    /// The slots whose keys may have left by now.
-    fn unfinished(
+    /// The slots whose keys may have left by now. `covers` tells the keys that the query concerns.
+    pub(super) fn unfinished(
         &self,
-        instance: &Instance,
+        covers: KeyTest<'_>,
         mut counted: Counted,
     ) -> Result<Vec<Unfinished>, Setback> {
         let mut targets = BTreeMap::new();
         for slot in self.states.migrating.combined(self.slots, |a, b| a & b).iter() {
             let mut present = Vec::new();
-            targets.insert(
-                slot,
-                self.list_keys(instance, slot, &mut present)?.map(|to| (to, present)),
-            );
+            targets
+                .insert(slot, self.list_keys(covers, slot, &mut present)?.map(|to| (to, present)));
         }
         let changed = self.states.changed(&self.attempt.engine.keyspace, self.slots);
         targets.extend(changed.iter().map(|slot| (slot, None)));
@@ -388,7 +398,7 @@ impl SlotPart<'_> {
     /// copies of them from an interrupted MIGRATE, which must not count.
     fn list_keys(
         &self,
-        instance: &Instance,
+        covers: KeyTest<'_>,
         slot: Slot,
         digests: &mut Vec<u64>,
     ) -> Result<Option<NodeId>, Setback> {
@@ -408,7 +418,7 @@ impl SlotPart<'_> {
             };
             let SlotState::Migrating { to } = guard.state() else { return Ok(None) };
             cursor = guard.documents_from(cursor, BUCKETS, |key| {
-                digests.extend(instance.covers(key).then(|| xxh3_64(key)));
+                digests.extend(covers(key).then(|| xxh3_64(key)));
             });
             if cursor == 0 {
                 return Ok(Some(to));

@@ -1,4 +1,4 @@
-//! Search commands, on any port of a cluster.
+//! Search commands and the label queries of time series, on any port of a cluster.
 //!
 //! Queries take long, so they do not share the links of other commands. A thread has a few plain
 //! links to each node for them, and sends `PEER SEARCH` over the one that is least busy. Even the
@@ -19,7 +19,7 @@ use crate::search::Search;
 use crate::task::{Failure, Task};
 use exchange::{Miss, ask};
 use tessera_engine::search::wire::{self, Command, Request, Response};
-use tessera_engine::search::{Catalog, Purpose};
+use tessera_engine::search::{Catalog, Purpose, RESULT_TOO_LARGE};
 use tessera_engine::wire::{ByteBuf, Call};
 use tessera_slot::{Millis, NodeId};
 
@@ -61,6 +61,14 @@ pub(crate) async fn run(task: &Task, call: &Call) -> Result<Vec<u8>, Failure> {
         }
         Purpose::Query => {
             let (catalog, parts) = query.rows().await?;
+            query.finish(query.own_node()?, catalog, parts).await
+        }
+        Purpose::Series => {
+            let (catalog, parts) = query.rows().await?;
+            let bytes: usize = parts.iter().map(|part| part.len()).sum();
+            if bytes as u64 > task.shared.engine.config().network.proto_max_bulk_len.0 {
+                return Err(Failure::refused(RESULT_TOO_LARGE));
+            }
             query.finish(query.own_node()?, catalog, parts).await
         }
         Purpose::Cursor => {

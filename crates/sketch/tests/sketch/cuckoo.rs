@@ -97,6 +97,11 @@ fn directives_do_not_make_a_replica_differ() {
     let added = (0..1000).take_while(|_| ask(&mut host, "CF.ADD k a") == ":1").count();
     assert_eq!(added, 78);
     check(&mut host, "CF.ADD k b => -Maximum expansions reached");
+
+    host.context.config.data.cf_max_iterations = 5;
+    host.context.config.data.cf_expansion_factor = 4;
+    check(&mut host, "CF.ADD other a => :1");
+    assert_eq!(propagated(&host)[0], "CF.RESERVE other 8 BUCKETSIZE 1 MAXITERATIONS 5 EXPANSION 4");
 }
 
 #[test]

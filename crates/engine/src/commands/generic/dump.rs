@@ -132,8 +132,8 @@ pub(crate) fn verify<'a>(
     })
 }
 
-/// A payload's value, and whether servers of any version of this decade read the payload.
-fn parse(cx: &Cx<'_>, payload: &[u8]) -> Result<(Value, bool), Fail> {
+/// A payload's value for a key, and whether servers of any version of this decade read the payload.
+fn parse(cx: &Cx<'_>, key: &[u8], payload: &[u8]) -> Result<(Value, bool), Fail> {
     let checksum =
         if cx.engine.debug.skip_checksums.load(Relaxed) { Checksum::Off } else { Checksum::On };
     let body = verify(payload, checksum, cx.config)?;
@@ -163,10 +163,13 @@ fn parse(cx: &Cx<'_>, payload: &[u8]) -> Result<(Value, bool), Fail> {
         }
     }
     let value = take_in(value, &Thresholds::of(cx.config, modules::loaders()));
-    let value = value.map_err(|refused| match refused {
+    let mut value = value.map_err(|refused| match refused {
         Refused::Module(_) => Fail::text(format!("ERR Bad data format: {refused}")),
         _ => bad_format(),
     })?;
+    if let Value::Collection(AnyCollection::Module(module)) = &mut value {
+        module.store_as(key);
+    }
     Ok((value, body.is_neutral()))
 }
 
@@ -192,10 +195,7 @@ fn restore(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     }
     let ttl = u64::try_from(integer(args.at(2))?)
         .map_err(|_| Fail::text("ERR Invalid TTL value, must be >= 0"))?;
-    let (mut value, is_old) = parse(cx, args.at(3))?;
-    if let Value::Collection(AnyCollection::Module(module)) = &mut value {
-        module.store_as(key.bytes);
-    }
+    let (value, is_old) = parse(cx, key.bytes, args.at(3))?;
     let expiry = match (ttl, options.absolute) {
         (0, _) => None,
         (at, true) => Some(Millis(at)),

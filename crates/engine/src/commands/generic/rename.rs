@@ -1,12 +1,14 @@
 //! RENAME and RENAMENX.
 
 use super::{GENERIC, WRITE, WRITE_FAST};
+use crate::table::command::Flags;
 use crate::table::command::{Command, KeyUse};
+use crate::types::modules::series;
 use crate::{Args, Cx, Db, Done, EventClass, Fail};
 use tessera_store::{Lookup, NewValue};
 
 pub(super) const RENAME: Command = Command::new("rename", 3, rename)
-    .flags(WRITE)
+    .flags(WRITE.union(Flags::FOLLOWS_LINKS))
     .keys(1, 2, 1)
     .uses(&[KeyUse::RW_ACCESS_DELETE, KeyUse::OW_UPDATE])
     .doc(
@@ -17,7 +19,7 @@ pub(super) const RENAME: Command = Command::new("rename", 3, rename)
         "key newkey",
     );
 pub(super) const RENAMENX: Command = Command::new("renamenx", 3, renamenx)
-    .flags(WRITE_FAST)
+    .flags(WRITE_FAST.union(Flags::FOLLOWS_LINKS))
     .keys(1, 2, 1)
     .uses(&[KeyUse::RW_ACCESS_DELETE, KeyUse::OW_INSERT])
     .doc(GENERIC, "1.0.0", "O(1)", "Renames a key if the new name is free.", "key newkey");
@@ -30,14 +32,15 @@ fn move_entry(
     replace: bool,
 ) -> Result<bool, Fail> {
     let (from, to) = (db.key(args.at(1), 0), db.key(args.at(2), 1));
-    if db.find(from).is_none() {
-        return Err(Fail::NoSuchKey);
-    }
+    let is_series = series::is_series(&db.find(from).ok_or(Fail::NoSuchKey)?.entry());
     if from.bytes == to.bytes {
         return Ok(false);
     }
     let old = db.find(to).map(|found| found.kind());
     if old.is_none() || replace {
+        if is_series {
+            series::prepare_rename(db, cx, from, to)?;
+        }
         let found = db.find(from).expect("it was there, and its slot is locked");
         let (access, kind) = (found.entry().access(), found.kind());
         let (value, expiry) = found.remove();
@@ -46,6 +49,9 @@ fn move_entry(
             Lookup::Found(found) => found.vacate(to.bytes),
         };
         vacant.insert(NewValue::Owned(value), expiry, access);
+        if is_series {
+            series::finish_rename(db, cx, args)?;
+        }
         cx.changed(1);
         // The old value of the new name was deleted: to observers it is a new key either way.
         cx.notify_new(to.bytes);

@@ -169,9 +169,8 @@ fn try_exec<'k>(
         && transaction.flags().intersects(Flags::MAY_REPLICATE)
         && evict::is_full(engine, global, iteration);
     let (mut plan, reach) = plan(engine, iteration.hashes, transaction);
-    if needs_one_slot(engine, session)
-        && iteration.hashes.windows(2).any(|pair| pair[0].slot() != pair[1].slot())
-    {
+    let is_crossing = |pair: &[KeyHash]| pair[0].slot() != pair[1].slot();
+    if needs_one_slot(engine, session) && iteration.hashes.windows(2).any(is_crossing) {
         return Err(crate::exec::redirect::cross_slot().into());
     }
     engine.keyspace.prefetch_keys(iteration.hashes);
@@ -192,9 +191,7 @@ fn try_exec<'k>(
         engine.note_redirection(&mut db.locks, session);
         return Err(fail.into());
     }
-    if transaction.flags().contains(Flags::FOLLOWS_LINKS) && !mode.intersects(Mode::CLUSTER) {
-        scripts::lock_linked(&mut db, session, transaction).map_err(Fail::from)?;
-    }
+    scripts::lock_linked(&mut db, session, transaction, mode).map_err(Fail::from)?;
     let may_run = may_run(&mut db, session, transaction, &mut plan);
     if !matches!(may_run, Ok(true)) {
         session.depends = engine.whole_dependence();

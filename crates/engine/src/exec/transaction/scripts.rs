@@ -5,6 +5,7 @@
 //! a transaction that could not be undone.
 
 use super::{Queued, Transaction};
+use crate::Mode;
 use crate::keys::db::Locks;
 use crate::peer::wire::{Detour, TOO_MANY_BYTES};
 use crate::script::{Reach, ReachingGuard, reach, undo};
@@ -72,13 +73,17 @@ pub(super) fn admit_scripts<'e>(
 ///
 /// # Errors
 /// The obstacle. EXEC runs again later.
-#[cold]
 pub(super) fn lock_linked(
     db: &mut Db<'_, '_>,
     session: &Session,
     transaction: &Transaction,
+    mode: Mode,
 ) -> Result<(), Busy> {
-    if session.is_primary || matches!(db.locks, Locks::All(_)) {
+    if !transaction.flags().contains(Flags::FOLLOWS_LINKS)
+        || mode.intersects(Mode::CLUSTER)
+        || session.is_primary
+        || matches!(db.locks, Locks::All(_))
+    {
         return Ok(());
     }
     for queued in transaction.calls().filter(|it| it.command.flags.contains(Flags::FOLLOWS_LINKS)) {

@@ -4,6 +4,7 @@ use super::{keys, memory, reach};
 use crate::client::acl;
 use crate::keys::db::Key;
 use crate::{Args, Cx, Db, Done, EventClass, Fail};
+use std::borrow::Cow;
 use tessera_collections::module::Module;
 use tessera_config::Config;
 use tessera_datatype::{self as datatype, Call, Context, Error, Host, Intent};
@@ -36,7 +37,7 @@ pub(super) fn with_call(
 }
 
 /// The engine's form of an error of the named command.
-pub(crate) fn fail_of(error: Error, name: &'static str) -> Fail {
+pub(crate) fn fail_of(error: Error, name: impl Into<Cow<'static, str>>) -> Fail {
     match error {
         Error::Text(text) => Fail::Text(text),
         Error::WrongType => Fail::WrongType,
@@ -125,6 +126,13 @@ impl Host for Running<'_, '_, '_, '_> {
         if let Some(found) = self.db.find(key) {
             found.delete();
             self.client.cx.notify(EventClass::Generic, "del", key.bytes);
+        }
+    }
+
+    fn persist(&mut self, key: &[u8]) {
+        let key = self.place(key);
+        if let Some(mut found) = self.db.find(key).filter(|found| found.expiry().is_some()) {
+            found.set_expiry(None);
         }
     }
 

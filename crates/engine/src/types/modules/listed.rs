@@ -1,9 +1,12 @@
 //! The places in the command table of the types that bring their own commands.
 
+use super::bloom;
 use super::registered::{Listed, Peer};
 use crate::EventClass;
 use crate::table::command::{Family, Group};
 use tessera_array::Array;
+use tessera_sketch::{CountMin, Cuckoo, TDigest, TopK};
+use tessera_timeseries::Series;
 use tessera_vectorset::VectorSet;
 
 impl Listed for Array {
@@ -21,4 +24,36 @@ impl Listed for VectorSet {
         files: &["vset", "vectorset"],
     });
     const OLDEST_PEER: Peer = Peer::Redis8;
+}
+
+pub(crate) const TIME_SERIES: Group = Group::Module(&Family {
+    name: "timeseries",
+    version: 80_800,
+    category: "@timeseries",
+    files: &["redistimeseries"],
+});
+
+impl Listed for Series {
+    const GROUP: Group = TIME_SERIES;
+    const OLDEST_PEER: Peer = Peer::RedisStack;
+}
+
+impl Listed for Cuckoo {
+    const GROUP: Group = Group::Module(&Family { category: "@cuckoo", ..*bloom::FAMILY });
+    const OLDEST_PEER: Peer = Peer::RedisStack;
+}
+
+impl Listed for CountMin {
+    const GROUP: Group = Group::Module(&Family { category: "@cms", ..*bloom::FAMILY });
+    const OLDEST_PEER: Peer = Peer::RedisStack;
+}
+
+impl Listed for TopK {
+    const GROUP: Group = Group::Module(&Family { category: "@topk", ..*bloom::FAMILY });
+    const OLDEST_PEER: Peer = Peer::RedisStack;
+}
+
+impl Listed for TDigest {
+    const GROUP: Group = Group::Module(&Family { category: "@tdigest", ..*bloom::FAMILY });
+    const OLDEST_PEER: Peer = Peer::RedisStack;
 }

@@ -14,8 +14,11 @@ mod memory;
 mod parts;
 mod reach;
 mod registered;
+pub(crate) mod series;
 
+pub(crate) use host::fail_of;
 pub(crate) use keys::check_replicas;
+pub(crate) use listed::TIME_SERIES;
 pub(crate) use memory::{allocate_copy, check_growth};
 pub(crate) use parts::RESTORE_PART;
 use registered::Registered;
@@ -23,17 +26,24 @@ pub use registered::{ModuleType, Peer, TYPE_COUNT};
 pub use tessera_collections::module::{Module, ModuleId};
 pub use tessera_dataset::ModuleDialect;
 
-use crate::Cx;
 use crate::table::command::{Command, Family, Group};
+use crate::{Cx, Engine};
 use std::sync::LazyLock;
+use std::sync::atomic::Ordering::Relaxed;
 use tessera_collections::module::Loader;
-use tessera_config::{ModuleLine, ParseError};
+use tessera_config::{Config, ModuleLine, ParseError};
+use tessera_dataset::Versions;
 use tessera_datatype::Type;
 
 /// All such types.
 const TYPES: &[Registered] = &[
     bloom::TYPE,
+    Registered::of::<tessera_sketch::Cuckoo>(),
+    Registered::of::<tessera_sketch::CountMin>(),
+    Registered::of::<tessera_sketch::TopK>(),
+    Registered::of::<tessera_sketch::TDigest>(),
     json::TYPE,
+    Registered::of::<tessera_timeseries::Series>(),
     Registered::of::<tessera_vectorset::VectorSet>(),
     Registered::of::<tessera_array::Array>(),
 ];
@@ -83,8 +93,16 @@ pub fn type_names() -> impl Iterator<Item = &'static str> {
     types().map(|it| it.name)
 }
 
+impl Engine {
+    /// The versions of RDB for files, and for readers of which nothing is known.
+    pub fn rdb_versions(&self, config: &Config) -> Versions {
+        let is_of_redis = self.is_of_redis.load(Relaxed) || has_types_of_redis();
+        Versions::of(config.persistence.rdb_save_version, is_of_redis)
+    }
+}
+
 /// Whether some value has a type that only Redis can load, beside Tessera.
-pub(crate) fn has_types_of_redis() -> bool {
+fn has_types_of_redis() -> bool {
     let has_values = |census: tessera_datatype::Census| census.made != census.dropped;
     ModuleType::all().any(|it| it.oldest_peer() > Peer::Valkey && has_values(it.census()))
 }

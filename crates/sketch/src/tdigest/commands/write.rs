@@ -135,6 +135,7 @@ pub(super) fn merge(call: &mut Call<'_>, args: &[&[u8]]) -> Done {
             *digest = merged;
             Ok(())
         })?;
+        call.persist(key);
     } else {
         call.create(key, merged)?;
     }

@@ -1,0 +1,128 @@
+//! The work on time series that spans keys: label queries, and the links of a renamed series.
+
+use super::{host, reach};
+use crate::keys::db::Key;
+use crate::{Args, Cx, Db, Done, EventClass, Fail};
+use tessera_collections::module::Module;
+use tessera_datatype::value_of;
+use tessera_store::Entry;
+use tessera_timeseries::{Part, Query, Series};
+
+const FORBIDDEN: &str = "NOPERM TSDB: current user doesn't have read permission to one or more \
+                         keys that match the specified filter";
+
+/// The keys that a label query reads.
+pub(crate) trait SeriesSource {
+    type Error;
+
+    /// Shows the entry of a key, unless it is missing or has expired. No other slot is locked.
+    fn show(&mut self, key: &[u8], see: &mut dyn FnMut(&Entry)) -> Result<(), Self::Error>;
+
+    /// Whether the client's user may read a key.
+    fn may_read(&self, key: &[u8]) -> bool;
+
+    /// The error that gives the client this reply.
+    fn refusal(text: &'static str) -> Self::Error;
+}
+
+/// A label query, and its result for the keys so far.
+pub(crate) struct LabelQuery {
+    pub(crate) query: Query,
+    pub(crate) part: Part,
+}
+
+impl LabelQuery {
+    pub(crate) fn parse(args: Args<'_>) -> Result<LabelQuery, Fail> {
+        let query = Query::parse(&args.to_vec());
+        let name = || String::from_utf8_lossy(args.at(0)).to_lowercase();
+        let query = query.map_err(|error| host::fail_of(error, name()))?;
+        Ok(LabelQuery { query, part: Part::default() })
+    }
+
+    /// The keys that may match. They are copied, since the index's locks come after the slots'.
+    pub(crate) fn candidates(&self) -> Vec<Vec<u8>> {
+        let mut keys = Vec::new();
+        self.query.candidates(&mut |key| keys.push(key.to_vec()));
+        keys
+    }
+
+    /// Adds a key to the result if it matches, and returns whether it does.
+    pub(crate) fn add<S: SeriesSource>(
+        &mut self,
+        source: &mut S,
+        key: &[u8],
+    ) -> Result<bool, S::Error> {
+        let LabelQuery { query, part } = self;
+        let may_read = source.may_read(key);
+        let mut matches = false;
+        let mut compaction = None;
+        source.show(key, &mut |entry| {
+            with_series(entry, |series| {
+                matches = query.matches(series);
+                if !matches || !may_read {
+                    return;
+                }
+                match query.latest_source(series) {
+                    Some(source_key) => compaction = Some((series.clone(), source_key.to_vec())),
+                    None => query.add(part, key, series, None),
+                }
+            });
+        })?;
+        if matches && !may_read && query.reads_samples() {
+            return Err(S::refusal(FORBIDDEN));
+        }
+        if let Some((series, source_key)) = compaction {
+            let mut source_series = None;
+            source.show(&source_key, &mut |entry| {
+                with_series(entry, |found| source_series = Some(found.clone()));
+            })?;
+            query.add(part, key, &series, source_series.as_ref());
+        }
+        Ok(matches)
+    }
+}
+
+fn with_series(entry: &Entry, see: impl FnOnce(&Series)) {
+    if let Some(module) = entry.collection::<Module>()
+        && let Some(series) = value_of(&module)
+    {
+        see(series);
+    }
+}
+
+/// Gets access to the keys that are linked to a series, before RENAME changes anything.
+pub(crate) fn prepare_rename(
+    db: &mut Db<'_, '_>,
+    cx: &mut Cx<'_>,
+    from: Key<'_>,
+    to: Key<'_>,
+) -> Done {
+    let mut linked = Vec::new();
+    db.linked_keys(db.index, from.bytes, &mut |key| linked.push(key.to_vec()));
+    for key in &linked {
+        let key = db.place(key);
+        if !reach::reach(db, cx, from.hash.slot(), key)? {
+            continue;
+        }
+        let leaves_slot = cx.config.cluster.enabled && from.hash.slot() != to.hash.slot();
+        if leaves_slot && db.peek(key).is_some() && !cx.session.follows() {
+            return Err(Fail::text(
+                "ERR TSDB: a series with compaction rules must stay in its slot. Keep its hash \
+                 tag, or delete the rules first",
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Gives a series the name to which RENAME has moved it, also at the other ends of its rules.
+pub(crate) fn finish_rename(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
+    host::with_call(db, cx, args, ("rename", EventClass::Module), &mut |call| {
+        tessera_timeseries::renamed(call, args.at(1), args.at(2))
+    })
+}
+
+/// Whether an entry holds a time series.
+pub(crate) fn is_series(entry: &Entry) -> bool {
+    entry.collection::<Module>().is_some_and(|module| value_of::<Series>(&module).is_some())
+}
