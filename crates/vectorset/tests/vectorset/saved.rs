@@ -113,6 +113,65 @@ fn exercise(loaded: Module, quantization: &str) {
     host.check_values();
 }
 
+/// A level, a vector, and links as a layer and any number.
+type AnyNode = (u64, [u8; 2], Vec<(u64, usize)>);
+
+/// A part with M 4 whose links are valid, but follow no distances and may leave any node alone.
+fn part_with_any_links(nodes: &[AnyNode]) -> Vec<u8> {
+    let mut items = Vec::from([2, 0, 1 | 4 << 8, 0].map(Item::Unsigned));
+    for (node, (level, vector, links)) in nodes.iter().enumerate() {
+        let texts = [format!("e{node}").into_bytes(), Vec::new(), vector.to_vec()];
+        items.extend(texts.map(|text| Item::Text(text.into())));
+        items.push(Item::Unsigned(2 * level));
+        for layer in 0..=*level {
+            let is_linked = |&other: &usize| {
+                layer <= nodes[other].0
+                    && links.iter().any(|it| (it.0, it.1 % node) == (layer, other))
+            };
+            let earlier: Vec<usize> = (0..node).filter(is_linked).collect();
+            items.push(Item::Unsigned(earlier.len() as u64));
+            items.extend(earlier.into_iter().map(|other| Item::Unsigned(other as u64)));
+        }
+        items.push(Item::Unsigned(0x3f80_0000_3f80_0000));
+    }
+    let mut packed = Vec::new();
+    items.into_iter().for_each(|item| item.pack(&mut packed));
+    packed
+}
+
+fn any_node() -> impl Strategy<Value = AnyNode> {
+    let level = prop::sample::select(&[0, 0, 0, 1, 1, 2, 16][..]);
+    let vector = prop::array::uniform2(prop::sample::select(&[0, 1, 127, 128, 200][..]));
+    let links = prop_oneof![Just(2), Just(30)]
+        .prop_flat_map(|most| prop::collection::vec((0..3_u64, 0..100_usize), 0..most));
+    (level, vector, links)
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(100))]
+
+    #[test]
+    fn any_graph_stays_valid_and_changes_as_its_saved_copy_does(
+        nodes in prop::collection::vec(any_node(), 0..60),
+        writes in prop::collection::vec((any::<bool>(), 0..70, -1..2, -1..2), 0..80),
+    ) {
+        let mut host = host_with((TYPE.load_first_part)(&part_with_any_links(&nodes)).unwrap());
+        for (is_removal, number, x, y) in writes {
+            let Some(before) = host.keys.get(&b"k"[..]) else { break };
+            let mut copy = host_with(load(&saved(before)).unwrap());
+            let search = line(&mut host, &format!("VSIM k VALUES 2 {x} {y} COUNT 2 EF 2"));
+            prop_assert!(search.starts_with('*'));
+            let write = match is_removal {
+                true => format!("VREM k e{number}"),
+                false => format!("VADD k VALUES 2 {x} {y} e{number} M 4 EF 8"),
+            };
+            prop_assert_eq!(line(&mut host, &write), line(&mut copy, &write));
+            host.keys.values().for_each(validate);
+            prop_assert!(host.keys.values().map(saved).eq(copy.keys.values().map(saved)));
+        }
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(1000))]
 
