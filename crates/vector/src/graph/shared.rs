@@ -166,6 +166,13 @@ impl SharedGraph {
 
     /// Changes one end of a link.
     fn edit_list(&mut self, node: u32, level: usize, removed: Option<u32>, added: Option<u32>) {
+        if level == 0
+            && let row = self.rows.row_mut(node as usize)
+            && row[0] != IN_BLOCK
+            && (added.is_none() || row.ends_with(&[NONE]))
+        {
+            return edit_row(row, removed, added);
+        }
         let old = self.neighbors(node, level);
         let mut list = Vec::with_capacity(old.len() + 1);
         list.extend(old.iter().filter(|&&other| Some(other) != removed));
@@ -197,6 +204,21 @@ impl SharedGraph {
                 }
             }
         })
+    }
+}
+
+/// Edits a list in its row, which has room for `added`. Unused places sort last.
+fn edit_row(row: &mut [u32], removed: Option<u32>, added: Option<u32>) {
+    let last = row.len() - 1;
+    if let Some(Ok(at)) = removed.map(|node| row.binary_search(&node)) {
+        row.copy_within(at + 1.., at);
+        row[last] = NONE;
+    }
+    if let Some(node) = added
+        && let Err(at) = row.binary_search(&node)
+    {
+        row.copy_within(at..last, at + 1);
+        row[at] = node;
     }
 }
 

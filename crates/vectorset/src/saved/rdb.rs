@@ -14,7 +14,7 @@
 
 use super::{Header, Loaded, Node, Put, load_header, save_step, save_texts, scales};
 use crate::set::VectorSet;
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use tessera_datatype::{Item, Items, Progress};
 
 const WRONG_COUNT: &str = "an element of a vector set has the wrong count of numbers";
@@ -46,7 +46,7 @@ fn save_node(set: &VectorSet, node: u32, put: Put<'_>) {
 
 pub(crate) fn load(items: &mut Items) -> Loaded<VectorSet> {
     let Header { set, len, has_attributes } = load_header(items)?;
-    let mut loader = Loader { set, nodes: BTreeMap::new(), entry_id: u64::MAX, unanswered: 0 };
+    let mut loader = Loader { set, nodes: HashMap::new(), entry_id: u64::MAX, unanswered: 0 };
     for _ in 0..len {
         let node = Node::load_texts(items, has_attributes)?;
         loader.load_node(node, items)?;
@@ -62,7 +62,7 @@ pub(crate) fn load(items: &mut Items) -> Loaded<VectorSet> {
 struct Loader {
     set: VectorSet,
     /// The nodes so far, by their ids.
-    nodes: BTreeMap<u64, u32>,
+    nodes: HashMap<u64, u32>,
     entry_id: u64,
     /// The sum of the hashes of the links that only one end has listed so far.
     unanswered: u64,
