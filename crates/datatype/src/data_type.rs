@@ -25,6 +25,9 @@ pub trait DataType: Clone + Debug + Send + Sync + 'static {
     const COMMANDS: &'static [Command] = &[];
     /// Whether it implements [`DataType::save_part`] and the two methods that read parts.
     const HAS_PARTS: bool = false;
+    /// Whether [`DataType::load_part`] either reads all its items or changes nothing. Otherwise it
+    /// runs on a clone, and so copies every page that a part touches.
+    const HAS_ATOMIC_PARTS: bool = false;
     /// Whether it implements [`DataType::linked_keys`] and [`DataType::store_as`].
     const HAS_LINKS: bool = false;
 

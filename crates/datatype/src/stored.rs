@@ -70,6 +70,9 @@ fn load_first_part<T: DataType>(packed: &[u8]) -> Result<Module, &'static str> {
 fn load_part<T: DataType>(module: &mut Module, packed: &[u8]) -> Result<(), &'static str> {
     let mut items = Items::of_packed(packed.to_vec());
     let value = value_mut::<T>(module).ok_or("the value has another type")?;
+    if T::HAS_ATOMIC_PARTS {
+        return value.load_part(&mut items);
+    }
     let mut extended = value.clone();
     extended.load_part(&mut items)?;
     check_end(&items)?;

@@ -137,6 +137,16 @@ impl VectorSet {
         self.elements.pop();
     }
 
+    /// Drops the nodes of a part that has failed to load, given the former size and entry.
+    fn undo_part(&mut self, len: u32, entry: Option<u32>) {
+        self.index.undo_restore(len, entry);
+        for node in (len..self.elements.len() as u32).rev() {
+            self.names.remove(&self.elements, element_of(&self.elements, node).name());
+            self.replace_element(node, Element::default());
+            self.elements.pop();
+        }
+    }
+
     fn replace_element(&mut self, node: u32, new: Element) {
         self.element_bytes += new.memory();
         self.with_attributes += usize::from(new.attributes().is_some());
@@ -151,6 +161,7 @@ impl DataType for VectorSet {
     const VERSIONS: &'static [u16] = &[0];
     const COMMANDS: &'static [Command] = commands::COMMANDS;
     const HAS_PARTS: bool = true;
+    const HAS_ATOMIC_PARTS: bool = true;
 
     fn counts() -> &'static Counts {
         static COUNTS: Counts = Counts::zero();
@@ -224,6 +235,8 @@ impl DataType for VectorSet {
     }
 
     fn load_part(&mut self, items: &mut Items) -> Result<(), &'static str> {
-        saved::parts::load(self, items)
+        let len = self.len();
+        let entry = self.index.entry();
+        saved::parts::load(self, items).inspect_err(|_| self.undo_part(len, entry))
     }
 }

@@ -112,7 +112,8 @@ impl SharedIndex {
     /// that level and `is_preferred`.
     ///
     /// # Errors
-    /// The fault of the node. The index must then be discarded.
+    /// The fault of the node. The index must then be discarded, or the node dropped by
+    /// [`SharedIndex::undo_restore`].
     pub fn restore(
         &mut self,
         vector: StoredVector<'_>,
@@ -148,6 +149,22 @@ impl SharedIndex {
             }
         }
         Ok(())
+    }
+
+    /// Drops the nodes that were restored since it had `len` nodes and this entry.
+    pub fn undo_restore(&mut self, len: u32, entry: Option<u32>) {
+        let mut graph = &mut self.graph;
+        for node in (len..graph.len()).rev() {
+            for layer in 0..=graph.level(node) {
+                while let Some(&other) = graph.neighbors(node, layer).last() {
+                    graph.cut(node, other, layer);
+                }
+            }
+            graph.set_level(node, 0);
+            graph.swap_remove(node);
+            self.vectors.swap_remove(node);
+        }
+        graph.set_entry(entry);
     }
 
     /// The bytes of its allocations, shared or not. It takes constant time.

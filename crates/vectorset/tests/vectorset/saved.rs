@@ -101,6 +101,28 @@ fn a_move_in_parts_keeps_the_graph() {
     host.check_values();
 }
 
+#[test]
+fn a_part_that_fails_changes_nothing() {
+    let mut host = TestHost::unchecked(&[TYPE]);
+    (0..600).for_each(|number| add(&mut host, number, number, "NOQUANT M 4"));
+    let parts = parts(value(&host));
+    let mut moved = (TYPE.load_first_part)(&parts[0]).unwrap();
+    let before = saved(&moved);
+    // A last node with a new top level, and the same link twice.
+    let mut bad_node = parts[1].clone();
+    let texts = [b"bad".to_vec(), Vec::new(), vec![0; 256]].map(|text| Item::Text(text.into()));
+    let numbers = [&[2 * 16, 2, 7, 7][..], &[0; 17]].concat().into_iter().map(Item::Unsigned);
+    texts.into_iter().chain(numbers).for_each(|item| item.pack(&mut bad_node));
+    for part in [bad_node, parts[1][..30_000].to_vec(), parts[1].repeat(2)] {
+        assert!((TYPE.load_part)(&mut moved, &part).is_err());
+        validate(&moved);
+        assert!(saved(&moved) == before);
+    }
+    parts[1..].iter().for_each(|part| (TYPE.load_part)(&mut moved, part).unwrap());
+    assert!(saved(&moved) == saved(value(&host)));
+    assert_eq!(digest(&moved), digest(value(&host)));
+}
+
 /// Runs commands on a set that has loaded, and checks that it stays valid.
 fn exercise(loaded: Module, quantization: &str) {
     let mut host = host_with(loaded);
