@@ -56,7 +56,9 @@ pub(super) fn alter(call: &mut Call<'_>, args: &[&[u8]]) -> Done {
 }
 
 /// Creates a series for a sample, and the destinations of `ts-compaction-policy`. Returns copies of
-/// them all, the series first. A destination is left out if its key is taken or in another slot.
+/// them all, the series first. A destination is left out if its key is taken.
+///
+/// One in another slot is an error, unless Redis has accepted the write and left it out.
 pub(super) fn create_with_rules(
     call: &mut Call<'_>,
     key: &[u8],
@@ -65,7 +67,14 @@ pub(super) fn create_with_rules(
     let mut made = vec![Options::parse(options)?.series(key, call.cx().config())];
     for compaction in call.cx().config().data.ts_compaction_policy.0.clone() {
         let name = destination_name(key, &compaction);
-        if made[0].rule_for(&name).is_some() || !call.reach(key, &name)? || exists(call, &name) {
+        let is_reached = call.reach(key, &name)?;
+        if !is_reached && !call.cx().is_replayed() {
+            return Err(Error::new(
+                "ERR TSDB: the destinations of ts-compaction-policy must be in the key's slot; \
+                 give the key a hash tag, or create it with TS.CREATE",
+            ));
+        }
+        if !is_reached || made[0].rule_for(&name).is_some() || exists(call, &name) {
             continue;
         }
         let Compaction { aggregator, duration, alignment, .. } = compaction;

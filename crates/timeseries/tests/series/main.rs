@@ -6,6 +6,7 @@ mod queries;
 mod ranges;
 mod rules;
 mod saved;
+mod slots;
 mod writes;
 
 use tessera_datatype::test_host::TestHost;
