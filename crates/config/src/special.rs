@@ -571,7 +571,9 @@ impl KeyspaceEvents {
 
     /// Whether the class with this letter is published.
     pub fn has_letter(self, letter: u8) -> bool {
-        Self::of_letter(letter).is_some_and(|class| self.contains(class))
+        let has = |letter| Self::of_letter(letter).is_some_and(|class| self.contains(class));
+        // `A` includes arrays. CONFIG GET prints it for the other classes alone, as Valkey does.
+        has(letter) || letter == b'a' && has(b'A')
     }
 
     /// Whether the fields of hashes are published on any kind of channel.

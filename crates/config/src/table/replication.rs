@@ -109,8 +109,8 @@ family! {
         /// Replicas for which that wait ends early; 0: none.
         repl_diskless_sync_max_replicas: u32 = 0,
             "repl-diskless-sync-max-replicas", COUNT.effective();
-        /// Assume that all replicas support JSON and Bloom filters, like Redis 8 with its modules.
-        /// With `no`, a replica that does not announce support prevents their use.
+        /// Assume that replicas running Redis or Valkey have the modules for the types in use.
+        /// With `no`, a replica that does not announce a type prevents its use.
         replicas_have_modules: bool = false, "replicas-have-modules", FLAG.effective();
         /// Whether a replica keeps its data until a full sync is complete.
         repl_diskless_load: ReplDisklessLoad = ReplDisklessLoad::Disabled,
