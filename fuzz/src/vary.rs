@@ -114,7 +114,8 @@ impl<'a> Vary<'a> {
         }
     }
 
-    fn edge(&mut self) -> u64 {
+    /// A number at which lengths and counts go wrong.
+    pub fn edge(&mut self) -> u64 {
         let edge = EDGES[usize::from(self.byte()) % EDGES.len()];
         edge.wrapping_add(u64::from(self.byte() % 3)).wrapping_sub(1)
     }

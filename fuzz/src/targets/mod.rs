@@ -9,6 +9,7 @@ mod cgroup;
 mod commit;
 mod config;
 mod dashboard;
+mod data_types;
 mod doctor;
 mod hll;
 mod http;
@@ -39,6 +40,10 @@ pub use cgroup::cgroup_files;
 pub use commit::commit_messages;
 pub use config::{config_text, environment_variables};
 pub use dashboard::dashboard_inputs;
+pub use data_types::{
+    arrays, count_min_sketches, cuckoo_filters, label_query_parts, t_digests, time_series,
+    top_k_lists, vector_sets,
+};
 pub use doctor::doctor_replies;
 pub use hll::hyperloglogs;
 pub use http::http_requests;

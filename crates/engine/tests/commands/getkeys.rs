@@ -35,8 +35,8 @@ fn every_command_that_counts_its_keys_is_here() {
     let mut client = Client::new();
     let all = client.run("command info");
     let counted = all.matches("|$6|keynum|").count();
-    // MSETEX counts pairs: `strings.rs` has it.
-    assert_eq!(counted, COUNTED.len() + 1);
+    // MSETEX counts pairs: `strings.rs` has it. The two merges of sketches are tested below.
+    assert_eq!(counted, COUNTED.len() + 3);
     for (head, _) in COUNTED {
         let name = head.split(' ').next().expect("a name");
         let info = client.run(&format!("command info {name}"));
@@ -95,4 +95,12 @@ fn only_the_number_says_what_is_a_key() {
         ("command getkeys xread a b c", INVALID),
         ("command getkeys ping", "-ERR The command has no key arguments"),
     ]);
+}
+
+#[test]
+fn a_merge_of_sketches_has_its_destination_and_its_sources() {
+    let mut client = Client::new();
+    for call in ["cms.merge d 2 a b WEIGHTS 1 2", "tdigest.merge d 2 a b OVERRIDE"] {
+        assert_eq!(client.run(&format!("command getkeys {call}")), "*3|$1|d|$1|a|$1|b");
+    }
 }

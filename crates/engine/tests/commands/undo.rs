@@ -8,12 +8,15 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use tessera_collections::capture::Part;
 use tessera_collections::module::{Item, Module};
+use tessera_datatype::Type;
+use tessera_datatype::test_host::TestHost;
 use tessera_engine::wire::{self, Detour};
 use tessera_store::{Entry, Shown, Snapshot, SnapshotSink};
 
-/// Calls by family. `#` stands for a number, `@` for any key, and `PAYLOAD` for a DUMP payload.
-/// Each call changes the data of [`Shard::fill`] if `#` is 2 and `@` is `list`.
-const FAMILIES: [&str; 9] = [
+/// Calls by family. `#` stands for a number, `@` for any key, `PAYLOAD` for a DUMP payload, and
+/// `PART` for the first part of an array. Each call changes the data of [`Shard::fill`] if `#` is 2
+/// and `@` is `list`.
+const FAMILIES: [&str; 13] = [
     "del @; unlink @ n; rename @ new; rename zset @; renamenx @ new; copy @ set replace; \
      copy @ new db 1; move @ 1; expire @ #; pexpire @ -#; expireat @ 180000000#; \
      pexpireat @ 180000000000#; persist n; restore @ 0 PAYLOAD replace; set @ #; \
@@ -69,6 +72,20 @@ const FAMILIES: [&str; 9] = [
      json.arrinsert json $.a # 1 2; json.arrpop json $.a #; json.arrtrim json $.a # #0",
     "bf.add bloom x#; bf.madd bloom a# b# c# d# e#; bf.insert bloom items y#; \
      bf.reserve new 0.1 #; bf.loadchunk bloom # x",
+    "arset array #0 x LONG; armset array # x #000000 y; arinsert array x#; arring array # x; \
+     arseek array #; ardel array #; ardelrange array # #0; restore-part new array first PART",
+    "vadd vectors values 2 # -1 new#; vadd vectors values 2 -1 # m#; vrem vectors m#; \
+     vsetattr vectors m# {}",
+    "ts.create new; ts.alter series retention # labels a #; ts.add series #00 #; ts.add series # 9; \
+     ts.madd series #00 1 series #000 2; ts.incrby series #; ts.decrby series #; \
+     ts.del series # #0; ts.deleterule series {series}sums; rename series {series}new; \
+     ts.create {series}new, ts.createrule series {series}new aggregation max #",
+    "cf.reserve new #0; cf.add cuckoo x#; cf.addnx cuckoo x#; cf.insert cuckoo items a# b# c#; \
+     cf.insertnx cuckoo items a#; cf.del cuckoo m#; cf.compact cuckoo; cf.loadchunk cuckoo # x; \
+     cms.initbydim new # #; cms.initbyprob new 0.# 0.#; cms.incrby counts m# #; \
+     cms.merge counts 1 counts weights #; topk.reserve new #; topk.add top x#; \
+     topk.incrby top x# #0; tdigest.create new; tdigest.add digest # #0; \
+     tdigest.merge digest 1 digest; tdigest.reset digest",
 ];
 
 /// The writes that have no inverse, and never run under an undo log.
@@ -105,12 +122,22 @@ pub(crate) fn commands(shard: &mut Shard, lines: &str) -> Vec<Vec<Vec<u8>>> {
     for word in all.iter_mut().flatten().filter(|word| *word == b"PAYLOAD") {
         *word = payload.to_vec();
     }
+    for word in all.iter_mut().flatten().filter(|word| *word == b"PART") {
+        *word = array_part();
+    }
     // A coordinator sends the fields of a fieldset in place of its name.
     for word in all.iter_mut().flatten().filter(|word| *word == b"FIELDSET") {
         word.clear();
         wire::encode(&vec![("m1", 0_usize), ("new", 1)], word);
     }
     all
+}
+
+fn array_part() -> Vec<u8> {
+    let mut host = TestHost::unchecked(&[Type::of::<tessera_array::Array>()]);
+    host.line("ARSET key 0 x");
+    let mut commands = host.keys[&b"key"[..]].value().rebuild(b"key").expect("it has parts");
+    commands.next().expect("the first part").remove(4)
 }
 
 /// All that a client can find out about the data, at a time before anything expires.
@@ -150,7 +177,8 @@ fn the_calls_cover_every_write_command() {
     let mut missing = Vec::from_iter(list.lines().skip(2).step_by(2));
     assert!(missing.len() > 100);
     missing.retain(|name| !IRREVERSIBLE.split(' ').any(|other| other == *name));
-    missing.retain(|name| !calls().any(|call| call.starts_with(&(name.replace('|', " ") + " "))));
+    let lines = || calls().flat_map(|call| call.split(", "));
+    missing.retain(|name| !lines().any(|line| line.starts_with(&(name.replace('|', " ") + " "))));
     assert_eq!(missing, [""; 0]);
 
     for call in calls() {

@@ -14,9 +14,28 @@ const SCRIPT: &str = "local at = 3 while ARGV[at] do \
     if ARGV[2] == '1' then redis.call('keys', '*') end return 1";
 
 /// The keys of [`Shard::fill`].
-pub const KEYS: [&str; 13] = [
-    "text", "n", "hll", "list", "hash", "aging", "set", "ints", "zset", "geo", "stream", "json",
+pub const KEYS: [&str; 21] = [
+    "text",
+    "n",
+    "hll",
+    "list",
+    "hash",
+    "aging",
+    "set",
+    "ints",
+    "zset",
+    "geo",
+    "stream",
+    "json",
     "bloom",
+    "array",
+    "vectors",
+    "series",
+    "{series}sums",
+    "cuckoo",
+    "counts",
+    "top",
+    "digest",
 ];
 
 /// A node that has all slots, with a client and a coordinator's link.
@@ -109,6 +128,7 @@ impl Shard {
         self.must(&format!("ZADD zset {}", each(&|at| format!("{at} {}", name(at))).join(" ")));
         self.must(&format!("GEOADD geo {}", each(&|at| format!("1 {} m{at}", at % 80)).join(" ")));
         self.must(&format!("BF.INSERT bloom CAPACITY {} ITEMS {names}", len * (padding + 1) + 3));
+        self.fill_further_types(&each(&name));
         self.must("HSETEX aging PX 1000 FIELDS 1 m1 1");
         if len > 10 {
             self.must("HPEXPIRE hash 1000 FIELDS 1 m1");
@@ -120,5 +140,24 @@ impl Shard {
         self.must("XGROUP CREATE stream g 0");
         self.must("XREADGROUP GROUP g c1 COUNT 2 STREAMS stream >");
         self.must(&format!("XREADGROUP GROUP g c2 COUNT {} STREAMS stream >", len / 2));
+    }
+
+    fn fill_further_types(&mut self, names: &[String]) {
+        let (all, len) = (names.join(" "), names.len());
+        self.must(&format!("ARINSERT array {all}"));
+        self.must(&format!("CF.INSERT cuckoo CAPACITY {} ITEMS {all}", len.max(4)));
+        self.must(&format!("CMS.INITBYDIM counts {len} 2"));
+        self.must("CMS.INCRBY counts m1 1");
+        self.must("TOPK.RESERVE top 3");
+        self.must(&format!("TOPK.ADD top {all}"));
+        self.must("TDIGEST.CREATE digest COMPRESSION 3");
+        self.must("TS.CREATE series CHUNK_SIZE 48 DUPLICATE_POLICY LAST LABELS a 1");
+        self.must("TS.CREATE {series}sums");
+        self.must("TS.CREATERULE series {series}sums AGGREGATION sum 4");
+        for (at, name) in names.iter().enumerate().take(60) {
+            self.must(&format!("VADD vectors VALUES 2 {at} 5 {name}"));
+            self.must(&format!("TS.ADD series {at} {at}"));
+            self.must(&format!("TDIGEST.ADD digest {at}"));
+        }
     }
 }
