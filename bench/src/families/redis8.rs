@@ -65,7 +65,11 @@ pub(super) const CONTENTS: &[Content] = &[
     Content { name: "array of texts", elements: 1_000_000, command: "ARINSERT array value:{n}" },
     Content { name: "array of integers", elements: 1_000_000, command: "ARINSERT array 1{n}" },
     Content { name: "sparse array", elements: 100_000, command: "ARSET array 1{999999999999} 1" },
-    Content { name: "cuckoo filter of 1 k", elements: 1_000_000, command: "CF.ADD cf:{n/1000} {n}" },
+    Content {
+        name: "cuckoo filter of 1 k",
+        elements: 1_000_000,
+        command: "CF.ADD cf:{n/1000} {n}",
+    },
     Content { name: "count-min sketch", elements: 10_000, command: "CMS.INITBYDIM cms:{n} 200 5" },
     Content { name: "top-k sketch", elements: 10_000, command: "TOPK.RESERVE top:{n} 10" },
     Content { name: "t-digest of 1 k", elements: 1_000_000, command: ADD_TO_DIGEST },

@@ -36,6 +36,11 @@ const IN_ADDRESSES: &str = "crates/tessera/tests/servers/addresses.rs";
 const IN_OBSERVING: &str = "crates/tessera/tests/servers/observing.rs";
 const IN_MODULES: &str = "crates/tessera/tests/servers/modules.rs";
 const DEFAULTS: &str = "a_replica_with_other_defaults_has_the_same_values";
+const IN_CUCKOO: &str = "crates/sketch/tests/sketch/cuckoo.rs";
+const CUCKOO_DEFAULTS: &str = "directives_do_not_make_a_replica_differ";
+const IN_SERIES: &str = "crates/timeseries/tests/series/directives.rs";
+const SERIES_DEFAULTS: &str = "directives_give_defaults_to_new_series";
+const POLICY: &str = "a_compaction_policy_gives_rules_to_a_series_that_a_sample_creates";
 const IN_NEWER: &str = "crates/engine/tests/commands/newer.rs";
 const DUPLICATES: &str = "a_message_is_a_duplicate_until_it_is_forgotten";
 const SLOW: &str = "single_slow_commands_are_logged_among_quick_ones";
@@ -471,6 +476,18 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     ("bf-error-rate", By(IN_MODULES, DEFAULTS)),
     ("bf-initial-size", By(IN_MODULES, DEFAULTS)),
     ("bf-expansion-factor", By(IN_MODULES, DEFAULTS)),
+    ("cf-bucket-size", By(IN_CUCKOO, CUCKOO_DEFAULTS)),
+    ("cf-initial-size", By(IN_CUCKOO, CUCKOO_DEFAULTS)),
+    ("cf-max-iterations", By(IN_CUCKOO, CUCKOO_DEFAULTS)),
+    ("cf-expansion-factor", By(IN_CUCKOO, CUCKOO_DEFAULTS)),
+    ("cf-max-expansions", By(IN_CUCKOO, CUCKOO_DEFAULTS)),
+    ("ts-retention-policy", By(IN_SERIES, SERIES_DEFAULTS)),
+    ("ts-chunk-size-bytes", By(IN_SERIES, SERIES_DEFAULTS)),
+    ("ts-duplicate-policy", By(IN_SERIES, SERIES_DEFAULTS)),
+    ("ts-ignore-max-time-diff", By(IN_SERIES, SERIES_DEFAULTS)),
+    ("ts-ignore-max-val-diff", By(IN_SERIES, SERIES_DEFAULTS)),
+    ("ts-compaction-policy", By(IN_SERIES, POLICY)),
+    ("ts-encoding", By(IN_SERIES, POLICY)),
     (
         "replicas-have-modules",
         By(IN_MODULES, "a_replica_without_the_types_never_diverges_in_silence"),

@@ -1,5 +1,6 @@
 //! MONITOR, SLOWLOG, COMMANDLOG and LATENCY show what Redis 7.0 and Valkey 8.1 show.
 
+use crate::common::modules::SAMPLES;
 use crate::common::server::Server;
 use crate::common::wire::{Reply, Wire, command};
 use crate::common::{installed, valkey_server};
@@ -172,9 +173,8 @@ fn commands_are_in_the_acl_categories_of_valkey() {
     // Valkey leaves this one out of the category of its command.
     shared.remove("pubsub|help");
     let (own, known) = (names(&ours, "ACL CAT"), names(&theirs, "ACL CAT"));
-    assert!(
-        own.difference(&known).all(|name| ["bloom", "json", "search"].contains(&name.as_str()))
-    );
+    let of_redis = |name: &String| name == "search" || SAMPLES.iter().any(|it| it.category == name);
+    assert!(own.difference(&known).all(of_redis));
     for category in own.intersection(&known) {
         let members = |server| &names(server, &format!("ACL CAT {category}")) & &shared;
         let different = &members(&ours) ^ &members(&theirs);

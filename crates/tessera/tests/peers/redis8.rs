@@ -10,6 +10,8 @@ use rustix::process::Signal;
 const CLUSTER: [&str; 4] = ["--cluster-enabled", "yes", "--cluster-node-timeout", "1000"];
 const AT_ONCE: [&str; 2] = ["--repl-diskless-sync-delay", "0"];
 const APPEND: [&str; 2] = ["--appendonly", "yes"];
+/// Gives Redis a write that no other server knows.
+const FUTURE: [&str; 3] = ["--rename-command", "LPUSH", "FUTURE"];
 
 /// Makes a small and a large hash in which one field expires.
 fn put_aging(server: &Server) {
@@ -48,7 +50,7 @@ fn start_on_copy(program: &std::path::Path, of: &Server, more: &[&str]) -> Serve
 fn a_replica_halts_before_a_write_that_it_cannot_apply() {
     let redis = redis8_server();
     let temp = tempfile::tempdir().expect("a directory");
-    let primary = Server::peer(&redis, temp.path(), &AT_ONCE);
+    let primary = Server::peer(&redis, temp.path(), &[&AT_ONCE[..], &FUTURE].concat());
     let metrics = free_ports(1);
     let more = ["--appendonly", "yes", "--metrics-port", &metrics.to_string()];
     let mut replica = Server::tessera(temp.path(), &more);
@@ -56,18 +58,18 @@ fn a_replica_halts_before_a_write_that_it_cannot_apply() {
     let mut panicking = Server::tessera(temp.path(), &panicking);
     [&replica, &panicking].iter().for_each(|replica| replica.follow(&primary));
 
-    // When a transaction has a command of a type that is not here.
+    // When a transaction has a command that is not here.
     let mut wire = primary.wire();
-    for line in ["SET a 1", "WAIT 2 0", "MULTI", "SET a 2", "ARSET array 0 x", "EXEC"] {
+    for line in ["SET a 1", "WAIT 2 0", "MULTI", "SET a 2", "FUTURE list x", "EXEC"] {
         assert!(!wire.say(line).is_error(""), "{line}");
     }
 
     // Then nothing of it is applied or acknowledged, and the replica says why.
     replica.await_info("slave_priority", "0");
     assert_eq!(wire.say("WAIT 1 100").integer(), 0);
-    assert!(replica.wire().info("replication", "replica_apply_error").contains("'ARSET'"));
+    assert!(replica.wire().info("replication", "replica_apply_error").contains("'FUTURE'"));
     let (code, why) = http::get(metrics, "/readyz").expect("it answers");
-    assert!(code == 503 && why.contains("'ARSET'"), "{code} {why}");
+    assert!(code == 503 && why.contains("'FUTURE'"), "{code} {why}");
     assert!(!panicking.await_end().success());
 
     // And its file loads.
@@ -86,7 +88,7 @@ fn a_replica_halts_before_a_write_that_it_cannot_apply() {
     assert_eq!(primary.wire().info("stats", "sync_full"), "2", "the file keeps the offsets");
 
     // When it has halted and the primary has no such keys any more, then a full sync mends it.
-    primary.run_all(&["ARSET array 1 x", "DEL array", "SET a 3"]);
+    primary.run_all(&["FUTURE list y", "DEL list", "SET a 3"]);
     replica.await_info("slave_priority", "0");
     replica.run_all(&["CLIENT KILL TYPE master"]);
     replica.await_info("slave_priority", "100");
@@ -94,34 +96,91 @@ fn a_replica_halts_before_a_write_that_it_cannot_apply() {
 }
 
 #[test]
-fn a_value_of_an_unknown_type_halts_a_writable_replica_which_then_keeps_its_data() {
+fn a_failing_transaction_halts_a_writable_replica_which_then_keeps_its_data() {
     let redis = redis8_server();
     let temp = tempfile::tempdir().expect("a directory");
     let primary = Server::peer(&redis, temp.path(), &AT_ONCE);
-    let replica = Server::tessera(temp.path(), &["--replica-read-only", "no"]);
+    let flags = ["--replica-read-only", "no", "--databases", "4"];
+    let replica = Server::tessera(temp.path(), &flags);
     replica.follow(&primary);
     replica.run_all(&["SET own 1"]);
-    let source = Server::peer(&redis, temp.path(), &[]);
-    source.run_all(&["ARSET array 0 x"]);
-    let Reply::Bulk(dump) = source.say("DUMP array") else { panic!("it has a payload") };
 
     // When the command is known, and fails only as its transaction runs.
     let mut wire = primary.wire();
     wire.say("MULTI");
     wire.say("SET a 1");
-    wire.ask(&[&b"RESTORE"[..], b"array", b"0", &dump]);
+    wire.say("COPY a b DB 9");
     wire.say("EXEC");
     replica.await_info("slave_priority", "0");
 
     // Then ignoring errors starts no full resync, which would fail and leave it empty.
     replica.run_all(&["CONFIG SET propagation-error-behavior ignore"]);
-    let fresh =
-        Server::tessera(temp.path(), &["--replicaof", "127.0.0.1", &primary.port.to_string()]);
+    let source = ["--replicaof", "127.0.0.1", &primary.port.to_string()];
+    let fresh = Server::tessera(temp.path(), &[&flags[..], &source].concat());
     eventually("another replica has tried twice", || {
         let log = fresh.log_text();
         if log.matches("Failed trying to load").count() >= 2 { Ok(()) } else { Err(log) }
     });
     assert_eq!(replica.say("GET own").text(), "1");
+}
+
+/// Makes large arrays and vector sets, and changes them.
+fn put_arrays_and_vectors(server: &Server, prefix: &str) {
+    let script = format!(
+        "for i = 1, 500 do
+            redis.call('ARSET', '{prefix}array', i * i, i, i + 0.5, string.rep('x', i))
+            redis.call('ARRING', '{prefix}ring', 7, i)
+            for _, kind in ipairs({{'Q8', 'NOQUANT', 'BIN'}}) do
+                redis.call('VADD', '{prefix}' .. kind, 'VALUES', 3, math.sin(i), math.cos(i), i % 5,
+                    i, kind, 'SETATTR', '{{\"n\":' .. i .. '}}')
+                if i % 3 == 0 then redis.call('VREM', '{prefix}' .. kind, i - 1) end
+            end
+        end"
+    );
+    assert_eq!(server.wire().ask(&["EVAL", &script, "0"]), Reply::Null);
+}
+
+#[track_caller]
+fn assert_same_arrays_and_vectors(servers: [&Server; 2]) {
+    let mut lines = vec!["ARSCAN KEYarray 0 999999".to_owned(), "ARLASTITEMS KEYring 7".to_owned()];
+    for kind in ["Q8", "NOQUANT", "BIN"] {
+        lines.push(format!("VRANGE KEY{kind} - +"));
+        lines.push(format!("VGETATTR KEY{kind} 499"));
+        lines.push(format!("VSIM KEY{kind} VALUES 3 1 0 2 FILTER .n==499 TRUTH"));
+    }
+    for prefix in ["saved-", "sent-"] {
+        for line in lines.iter().map(|line| line.replace("KEY", prefix)) {
+            let [first, second] = servers.map(|server| server.say(&line));
+            let is_empty = first == Reply::Null || first == Reply::Array(Vec::new());
+            assert!(!is_empty && !first.is_error(""), "{line}: {first:?}");
+            assert_eq!(first, second, "{line}");
+        }
+    }
+}
+
+#[test]
+fn arrays_and_vector_sets_come_from_redis_and_go_back() {
+    let redis = redis8_server();
+    let temp = tempfile::tempdir().expect("a directory");
+    let primary = Server::peer(&redis, temp.path(), &AT_ONCE);
+    let ours = Server::tessera(temp.path(), &[&AT_ONCE[..], &APPEND].concat());
+    put_arrays_and_vectors(&primary, "saved-");
+    ours.follow(&primary);
+    put_arrays_and_vectors(&primary, "sent-");
+    await_same_offset(&primary, &ours);
+    assert_same_arrays_and_vectors([&primary, &ours]);
+
+    ours.run_all(&["REPLICAOF NO ONE", "SAVE", "CONFIG SET replicas-have-modules yes"]);
+    for flags in [&[][..], &APPEND] {
+        assert_same_arrays_and_vectors([&ours, &start_on_copy(&redis, &ours, flags)]);
+    }
+    ours.run_all(&["FLUSHALL"]);
+    put_arrays_and_vectors(&ours, "saved-");
+    let replica = Server::peer(&redis, temp.path(), &[]);
+    replica.follow(&ours);
+    put_arrays_and_vectors(&ours, "sent-");
+    await_same_offset(&ours, &replica);
+    assert_same_arrays_and_vectors([&ours, &replica]);
 }
 
 #[test]
@@ -144,10 +203,10 @@ fn a_select_is_never_skipped() {
 fn a_replica_that_has_halted_stands_for_no_election() {
     let redis = redis8_server();
     let temp = tempfile::tempdir().expect("a directory");
-    let primary = Server::peer(&redis, temp.path(), &[&CLUSTER[..], &AT_ONCE].concat());
+    let primary = Server::peer(&redis, temp.path(), &[&CLUSTER[..], &AT_ONCE, &FUTURE].concat());
     let replica = Server::tessera(temp.path(), &CLUSTER);
     shard(&primary, &replica);
-    primary.run_all(&["ARSET array 0 x"]);
+    primary.run_all(&["FUTURE list x"]);
     replica.await_info("slave_priority", "0");
     eventually("it refuses", || {
         replica.run_all(&["CLUSTER FAILOVER FORCE"]);

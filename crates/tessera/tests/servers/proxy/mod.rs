@@ -21,6 +21,7 @@ mod security;
 mod settings;
 mod steps;
 mod stopping;
+mod time_series;
 mod transactions;
 mod waiting;
 

@@ -148,7 +148,7 @@ fn each_key_counts_once_while_slots_move_to_a_new_shard_and_back() {
     });
 }
 
-fn move_key_by_key(slot: u16, source: &Server, target: &Server) {
+pub(super) fn move_key_by_key(slot: u16, source: &Server, target: &Server) {
     target.run_all(&[&format!("CLUSTER SETSLOT {slot} IMPORTING {}", id(source))]);
     source.run_all(&[&format!("CLUSTER SETSLOT {slot} MIGRATING {}", id(target))]);
     let mut wire = source.wire();

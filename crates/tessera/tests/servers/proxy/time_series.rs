@@ -1,0 +1,174 @@
+//! Label queries and compaction rules of time series, on one server and in a cluster.
+
+use super::search::move_key_by_key;
+use super::{Shards, assert_has, await_reply, run};
+use crate::common::server::start;
+use crate::common::wire::Wire;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use tessera_slot::Slot;
+
+const SUM: &str = "TS.MRANGE - + FILTER all=yes GROUPBY all REDUCE sum";
+
+/// Makes series whose samples at the times 1 and 2 are their number and 1.
+fn fill(wire: &mut Wire, count: usize) {
+    for n in 0..count {
+        let key = format!("s:{{{}}}{n}", n % 30);
+        let line = format!("TS.ADD {key} 1 {n} LABELS all yes group g{}; TS.ADD {key} 2 1", n % 3);
+        assert_eq!(run(wire, &line), "2");
+    }
+}
+
+fn sum(count: usize) -> String {
+    format!("[[all=yes [] [[1 {}] [2 {count}]]]]", count * (count - 1) / 2)
+}
+
+#[test]
+fn every_node_answers_label_queries_as_one_server_would() {
+    let (mut shards, (_temp, single)) = (Shards::start(""), start(&[]));
+    shards.add();
+    shards.replicate(1);
+    for mut wire in [shards.client(0), single.wire()] {
+        fill(&mut wire, 100);
+        run(&mut wire, "TS.CREATE s:{1}sum LABELS kind sum; TS.CREATE gone LABELS all yes");
+        run(&mut wire, "TS.CREATERULE s:{1}1 s:{1}sum AGGREGATION sum 10; TS.ADD s:{1}1 3 0");
+        run(&mut wire, "DEL gone; SELECT 1; TS.ADD other 1 1 LABELS all yes");
+    }
+    assert_eq!(run(&mut single.wire(), &SUM.replace('+', "2")), sum(100));
+    for query in [
+        SUM,
+        "TS.MREVRANGE - + WITHLABELS COUNT 1 FILTER group=(g0,g2) all=yes",
+        "TS.MRANGE 0 9 AGGREGATION avg 10 FILTER all=yes group!=g1 GROUPBY group REDUCE max",
+        "TS.MGET SELECTED_LABELS group FILTER group=g1",
+        "TS.MGET LATEST FILTER kind=sum",
+        "TS.QUERYINDEX all=yes",
+        "TS.QUERYINDEX all=no",
+        "TS.QUERYINDEX all!=no",
+        "SELECT 1; TS.QUERYINDEX all=yes",
+        "MULTI; TS.ALTER s:{0}0 LABELS all yes new yes; TS.QUERYINDEX new=yes; EXEC",
+    ] {
+        let expected = run(&mut single.wire(), query);
+        for (at, node) in shards.nodes.iter().enumerate() {
+            assert_eq!(run(&mut shards.client(at), query), expected, "{query}");
+            if !query.starts_with("MULTI") {
+                assert_eq!(run(&mut node.wire(), query), expected, "{query}");
+            }
+        }
+    }
+    let script = "EVAL return(redis.call('TS.QUERYINDEX','new=yes')) 0";
+    assert_eq!(run(&mut single.wire(), script), "[s:{0}0]");
+    assert_has(&run(&mut shards.client(0), script), "all shards");
+    assert_has(&run(&mut shards.nodes[0].wire(), script), "all shards");
+}
+
+#[test]
+fn a_user_gets_no_samples_of_keys_that_it_may_not_read() {
+    let (shards, (_temp, single)) = (Shards::start(""), start(&[]));
+    for mut wire in [shards.client(0), single.wire()] {
+        fill(&mut wire, 6);
+        run(&mut wire, "ACL SETUSER u on nopass ~s:{[03]}* +@timeseries; AUTH u x");
+        assert_eq!(run(&mut wire, "TS.QUERYINDEX all=yes"), "[s:{0}0 s:{3}3]");
+        assert_eq!(
+            run(&mut wire, "TS.MGET FILTER group=g0"),
+            "[[s:{0}0 [] [2 1]] [s:{3}3 [] [2 1]]]"
+        );
+        assert_has(&run(&mut wire, "TS.MGET FILTER all=yes"), "NOPERM");
+    }
+}
+
+#[test]
+fn each_series_counts_once_while_slots_move() {
+    const COUNT: usize = 600;
+    let mut shards = Shards::start("--cluster-allow-replica-migration no");
+    fill(&mut shards.client(0), COUNT);
+    shards.add();
+    let is_over = AtomicBool::new(false);
+    let query = |mut wire: Wire| {
+        while !is_over.load(Relaxed) {
+            assert_eq!(run(&mut wire, SUM), sum(COUNT));
+        }
+    };
+    std::thread::scope(|scope| {
+        scope.spawn(|| query(shards.client(1)));
+        scope.spawn(|| query(shards.nodes[2].wire()));
+        let moves = scope.spawn(|| {
+            shards.migrate(0, 5000, 0, 3);
+            shards.migrate(0, 5000, 3, 0);
+            let slots = (0..30).map(|tag| Slot::of_key(tag.to_string().as_bytes()).number());
+            for slot in slots.filter(|&slot| slot > 11_000).take(5) {
+                move_key_by_key(slot, &shards.nodes[2], &shards.nodes[3]);
+            }
+        });
+        let moved = moves.join();
+        is_over.store(true, Relaxed);
+        moved.unwrap();
+    });
+}
+
+/// Adds a sample of 1 to each half of a bucket of 10 ms, and expects its sum once the next begins.
+#[track_caller]
+fn assert_compacts(wire: &mut Wire, (source, destination): (&str, &str), bucket: u64) {
+    let (start, middle, next) = (bucket * 100, bucket * 100 + 5, bucket * 100 + 10);
+    let lines = format!("TS.MADD {source} {start} 1 {source} {middle} 1; TS.ADD {source} {next} 1");
+    assert_eq!(run(wire, &lines), next.to_string());
+    assert_eq!(run(wire, &format!("TS.GET {destination}")), format!("[{start} 2]"));
+}
+
+#[test]
+fn rules_survive_moves_renames_and_restores() {
+    let shards = Shards::start("");
+    let mut client = shards.client(2);
+    run(&mut client, "TS.CREATE {b}raw; TS.CREATE {b}sums; TS.CREATE {c}sums");
+    assert_has(&run(&mut client, "TS.CREATERULE {b}raw {c}sums AGGREGATION sum 10"), "hash tag");
+    assert_eq!(run(&mut client, "TS.CREATERULE {b}raw {b}sums AGGREGATION sum 10"), "OK");
+    assert_compacts(&mut client, ("{b}raw", "{b}sums"), 1);
+
+    let slot = Slot::of_key(b"b").number();
+    shards.migrate(slot, slot, 0, 1);
+    assert_compacts(&mut client, ("{b}raw", "{b}sums"), 2);
+    move_key_by_key(slot, &shards.nodes[1], &shards.nodes[0]);
+    assert_compacts(&mut client, ("{b}raw", "{b}sums"), 3);
+
+    assert_has(&run(&mut client, "RENAME {b}raw {c}raw"), "hash tag");
+    assert_eq!(run(&mut client, "RENAME {b}raw {b}from; RENAME {b}sums {b}to"), "OK");
+    assert_compacts(&mut client, ("{b}from", "{b}to"), 4);
+
+    // A transaction across shards writes the destination too.
+    assert_eq!(run(&mut client, "TS.MADD {b}from 420 1 {c}sums 1 1"), "[420 1]");
+    assert_eq!(run(&mut client, "TS.GET {b}to"), "[410 1]");
+
+    let (other, backup) = (Shards::start(""), shards.temp.path().join("backup"));
+    shards.tool("backup", backup.to_str().unwrap());
+    let output = other.tool("restore", backup.to_str().unwrap());
+    assert_eq!(run(&mut other.client(0), "DBSIZE"), "3", "{output}");
+    assert_compacts(&mut other.client(0), ("{b}from", "{b}to"), 5);
+}
+
+#[test]
+fn rules_cross_slots_on_a_standalone_server() {
+    const DEBUG: [&str; 4] = ["--enable-debug-command", "yes", "--io-threads", "2"];
+    let ((_first, primary), (_second, replica)) = (start(&DEBUG), start(&DEBUG));
+    replica.follow(&primary);
+    // The rules of the two writers cross the same slots in opposite directions.
+    let pairs = [("{a}raw", "{b}sums"), ("{b}raw", "{a}sums")];
+    let write = |(source, destination): (&str, &str)| {
+        let mut wire = primary.wire();
+        run(&mut wire, &format!("TS.CREATE {source}; TS.CREATE {destination}"));
+        run(&mut wire, &format!("TS.CREATERULE {source} {destination} AGGREGATION sum 10"));
+        for time in (0..9000).step_by(30) {
+            let add = |offset: u64| format!("TS.ADD {source} {} 1", time + offset);
+            let script = format!("return(redis.call('TS.ADD',KEYS[1],{},1))", time + 20);
+            let lines = format!("{}; MULTI; {}; EXEC; EVAL {script} 1 {source}", add(0), add(10));
+            assert_eq!(run(&mut wire, &lines), (time + 20).to_string());
+        }
+        assert_has(&run(&mut wire, &format!("TS.INFO {destination}")), "totalSamples 899 ");
+    };
+    std::thread::scope(|scope| {
+        for pair in pairs {
+            scope.spawn(move || write(pair));
+        }
+    });
+    let mut wire = primary.wire();
+    run(&mut wire, "RENAME {a}raw from; RENAME {b}sums to; DEBUG RELOAD");
+    assert_compacts(&mut wire, ("from", "to"), 100);
+    await_reply(&mut replica.wire(), "DEBUG DIGEST", &run(&mut wire, "DEBUG DIGEST"));
+}
