@@ -405,7 +405,9 @@ impl ReplicaSession {
             (SessionEvent::Psync(args, permission), S::Configuring) => {
                 self.on_psync(now, args, permission, effects);
             }
-            (SessionEvent::Sync(permission), S::Configuring) if permit(permission, effects) => {
+            (SessionEvent::Sync(permission), S::Configuring)
+                if permit(permission, false, effects) =>
+            {
                 self.old_protocol = true;
                 self.start_full_sync(now, effects);
             }
@@ -465,7 +467,7 @@ impl ReplicaSession {
         };
         let fails_over = more.first().is_some_and(|word| word.eq_ignore_ascii_case(b"failover"));
         // Whoever takes over needs no link of its own.
-        if !fails_over && !permit(permission, effects) {
+        if !fails_over && !permit(permission, self.announced.port != 0, effects) {
             return;
         }
         let Some(first_wanted) = replconf::parse_integer(first_wanted) else {
@@ -592,8 +594,9 @@ impl ReplicaSession {
     }
 }
 
-/// Whether a resync may begin; if not, says why.
-fn permit(permission: SyncPermission, effects: &mut Vec<SessionEffect>) -> bool {
+/// Whether a resync may begin; if not, says why. A server's PSYNC never gets `ERR`: Redis would
+/// fall back to SYNC, which has no offsets, and reconnect without a pause.
+fn permit(permission: SyncPermission, is_server: bool, effects: &mut Vec<SessionEffect>) -> bool {
     let why_not = match permission {
         SyncPermission::Granted => return true,
         SyncPermission::OwnLinkDown => "Can't SYNC while not connected with my master",
@@ -603,7 +606,7 @@ fn permit(permission: SyncPermission, effects: &mut Vec<SessionEffect>) -> bool 
                 "Can't SYNC: I have values of modules, and you may lack their type {name}. \
                  Upgrade, or set replicas-have-modules here if you have that module"
             );
-            send(effects, wrong(&why));
+            send(effects, if is_server { format!("-NOMASTERLINK {why}\r\n") } else { wrong(why) });
             return false;
         }
         SyncPermission::Arbiter => "Can't SYNC: I am an arbiter, and hold no data",

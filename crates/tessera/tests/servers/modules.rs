@@ -115,6 +115,7 @@ fn a_replica_without_the_types_never_diverges_in_silence() {
     });
     middle.await_log("Disconnecting replica");
     old.await_log("I have values of modules");
+    assert!(!old.log_text().contains("Retrying with SYNC"));
 
     // It may not resume behind the command that it has passed over.
     let resumed = middle.wire().info("stats", "sync_partial_ok");
