@@ -306,6 +306,10 @@ impl<'w> Pipeline<'w, '_> {
         if self.mode.intersects(Mode::CLUSTER) {
             return true;
         }
+        // The policy writes keys to which nothing links yet.
+        if !self.iteration.config.data.ts_compaction_policy.0.is_empty() {
+            return false;
+        }
         let mut slots = self.db.linked_slots(command, args).into_iter();
         slots.all(|slot| !self.mode.intersects(COMMITTING) && self.lock_slot(slot))
     }

@@ -28,8 +28,10 @@ impl Db<'_, '_> {
     ) -> SmallVec<[Slot; 4]> {
         debug_assert!(command.flags.contains(Flags::FOLLOWS_LINKS));
         let mut slots = SmallVec::new();
+        let keyspace = self.keyspace;
         let mut add = |at: usize| {
-            self.linked_keys(self.index, args.at(at), &mut |key| slots.push(Slot::of_key(key)));
+            let see = &mut |key: &[u8]| slots.push(keyspace.locate(key).slot());
+            self.linked_keys(self.index, args.at(at), see);
         };
         match command.keys.first().filter(|_| command.keys.is_one()) {
             Some(at) => add(at),

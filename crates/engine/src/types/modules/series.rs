@@ -102,6 +102,8 @@ pub(crate) fn prepare_rename(
     for key in &linked {
         let key = db.place(key);
         if !reach::reach(db, cx, from.hash.slot(), key)? {
+            // A rule that a restore has left across slots may become live.
+            reach::reach(db, cx, to.hash.slot(), key)?;
             continue;
         }
         let leaves_slot = cx.config.cluster.enabled && from.hash.slot() != to.hash.slot();

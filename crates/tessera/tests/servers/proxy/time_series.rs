@@ -172,3 +172,27 @@ fn rules_cross_slots_on_a_standalone_server() {
     assert_compacts(&mut wire, ("from", "to"), 100);
     await_reply(&mut replica.wire(), "DEBUG DIGEST", &run(&mut wire, "DEBUG DIGEST"));
 }
+
+#[test]
+fn a_compaction_ends_a_watch_of_its_destination() {
+    let (shards, (_temp, single)) = (Shards::start(""), start(&[]));
+    for port in [single.port, shards.nodes[0].port, shards.proxy_ports[1]] {
+        let [mut writer, mut watcher] = [port; 2].map(|port| Wire::connect(port).unwrap());
+        run(&mut writer, "DEL {b}raw {b}sums; TS.CREATE {b}raw; TS.CREATE {b}sums");
+        run(&mut writer, "TS.CREATERULE {b}raw {b}sums AGGREGATION sum 10; TS.ADD {b}raw 1 1");
+        for (write, expected) in [
+            ("TS.ADD {b}raw 2 1", "[PONG]"),
+            ("TS.ADD {b}raw 11 1", "nil"),
+            ("TS.DEL {b}raw 2 2", "nil"),
+        ] {
+            run(&mut watcher, "WATCH {b}sums");
+            run(&mut writer, write);
+            assert_eq!(run(&mut watcher, "MULTI; PING; EXEC"), expected, "{write}");
+        }
+    }
+    single.run_all(&["CONFIG SET ts-compaction-policy max:10m:0"]);
+    let mut watcher = single.wire();
+    run(&mut watcher, "WATCH new_MAX_10");
+    single.run_all(&["TS.ADD new 1 1"]);
+    assert_eq!(run(&mut watcher, "MULTI; PING; EXEC"), "nil");
+}
