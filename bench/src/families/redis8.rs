@@ -28,7 +28,7 @@ const COUNT_MIN: Option<(u64, &str)> = Some((1, "CMS.INITBYDIM cms 20000 5"));
 const ADD_TO_DIGEST: &str = "EVAL redis.pcall('TDIGEST.CREATE',KEYS[1]);\
     return(redis.call('TDIGEST.ADD',KEYS[1],ARGV[1])) 1 digest:{n/1000} {1000000}";
 const SERIES: Option<(u64, &str)> =
-    Some((1_000_000, "TS.ADD series:{n%1000} 1{n/1000} {100} LABELS group g{n%100}"));
+    Some((1_000_000, "TS.ADD series:{n%1000} 1{n/1000} 1{100} LABELS group g{n%100}"));
 
 pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("VADD, 64 dimensions", VECTORS, &[concat!("VADD set ", vector!(64), " n{999999999}")]),
@@ -49,7 +49,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         &["TDIGEST.QUANTILE digest:{100} 0.99"],
     ),
     scenario("TS.INCRBY", None, &["TS.INCRBY series:{1000} 1"]),
-    scenario("TS.ADD", None, &["TS.ADD series:{100000} * {100} ON_DUPLICATE LAST"]),
+    scenario("TS.ADD", None, &["TS.ADD series:{100000} * 1{100} ON_DUPLICATE LAST"]),
     scenario("TS.RANGE 100", SERIES, &["TS.RANGE series:{1000} 1000000000500 + COUNT 100"]),
     scenario("TS.RANGE, avg of 1 k", SERIES, &["TS.RANGE series:{1000} - + AGGREGATION avg 100"]),
     scenario("TS.MGET of 10", SERIES, &["TS.MGET FILTER group=g{100}"]),
@@ -76,6 +76,6 @@ pub(super) const CONTENTS: &[Content] = &[
     Content {
         name: "series of 1 k samples",
         elements: 1_000_000,
-        command: "TS.ADD series:{n%1000} 1{n/1000} {100} LABELS group g{n%100}",
+        command: "TS.ADD series:{n%1000} 1{n/1000} 1{100} LABELS group g{n%100}",
     },
 ];
