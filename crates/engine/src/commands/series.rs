@@ -42,7 +42,20 @@ pub(super) const COMMANDS: &[Command] = &[
         "Lists the series that have some labels.",
         "condition [condition ...]",
     ),
+    Command::new("timeseries.refreshcluster", -1, refresh_cluster).flags(Flags::NOSCRIPT).doc(
+        TIME_SERIES,
+        "8.0.0",
+        "O(1)",
+        "Does nothing, because label queries always use the current slot map.",
+        "",
+    ),
 ];
+
+#[allow(clippy::unnecessary_wraps, reason = "the table needs this signature")]
+fn refresh_cluster(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
+    cx.reply.ok();
+    Ok(())
+}
 
 fn run(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let mut query = LabelQuery::parse(args)?;

@@ -87,6 +87,7 @@ pub(crate) const CALLS: &[(&str, &str)] = &[
     ("ts.mrange - + FILTER a=b", "*1"),
     ("ts.mrevrange - + FILTER a=b", "*1"),
     ("ts.queryindex a=b", "*1"),
+    ("timeseries.refreshcluster", "+OK"),
     ("cf.reserve cf 10", "+OK"),
     ("cf.add cf a", ":1"),
     ("cf.addnx cf a", ":0"),

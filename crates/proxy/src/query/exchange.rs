@@ -86,7 +86,10 @@ fn unreachable(node: NodeId, why: Unreachable) -> Miss {
 }
 
 fn cannot_search(node: NodeId) -> String {
-    format!("ERR Node {node} cannot search: it is Redis, Valkey or an older Tessera")
+    format!(
+        "ERR Node {node} cannot search its shard's indexes or time series for this node: it is \
+         Redis, Valkey or an older Tessera"
+    )
 }
 
 /// Waits for a response. A link that is given up is closed.
