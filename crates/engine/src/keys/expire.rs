@@ -59,7 +59,7 @@ pub struct Expired {
 /// Walks on from `cursor`, removing the keys whose time has come, until all slots were seen or
 /// `time_left` says no; it is asked after each step of a few buckets. A replica removes only
 /// what clients have written to it: of all else its primary tells it what to. While clients are
-/// paused, or data comes from elsewhere (`import-mode`), nothing is removed.
+/// paused, or data is being loaded or comes from elsewhere (`import-mode`), nothing is removed.
 ///
 /// `thread` is the number of the calling thread, whose counters are used; it must not be under
 /// the global lock.
@@ -85,7 +85,8 @@ pub fn expire_cycle(
             // A pause that has run out would keep commands from their short way.
             engine.note_pauses(now);
         }
-        let keeps_keys = Mode::WRITES_PAUSED.union(Mode::KEEPS_EXPIRED);
+        // A later command of the append-only file may still use a key, or extend its life.
+        let keeps_keys = Mode::LOADING.union(Mode::WRITES_PAUSED).union(Mode::KEEPS_EXPIRED);
         let is_paused = mode.intersects(keeps_keys) || engine.pause_end(now).is_some();
         if !engine.debug.active_expiry.load(Relaxed) || is_paused {
             return Expired { removed, seen, complete: true, any: true };

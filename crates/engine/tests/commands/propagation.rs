@@ -228,3 +228,16 @@ fn a_writable_replica_removes_what_its_clients_let_expire() {
     client.expect(&[("dbsize", ":2"), ("exists own", ":0"), ("exists kept", ":1")]);
     assert!(client.run("info stats").contains("slave_expires_tracked_keys:1|"));
 }
+
+#[test]
+fn nothing_expires_while_the_data_is_loaded() {
+    let mut client = Client::new();
+    client.run("set key x PX 5");
+    for (is_loading, removed) in [(true, 0), (false, 1)] {
+        client.engine.set_mode(tessera_engine::Mode::LOADING, is_loading);
+        let cursor = &mut tessera_engine::ExpireCursor::default();
+        let expired =
+            tessera_engine::expire_cycle(&client.engine, 0, START.plus(5), cursor, || true);
+        assert_eq!(expired.removed, removed);
+    }
+}
