@@ -19,9 +19,15 @@ macro_rules! vector {
     (384) => {
         concat!("VALUES 384", eight!(eight!(" {1000} {1000} {1000} {1000} {1000} {1000}")))
     };
+    (signs) => {
+        concat!("VALUES 256", eight!(eight!(" {2} {2} {2} {2}")))
+    };
 }
 
 const VECTORS: Option<(u64, &str)> = Some((10_000, concat!("VADD set ", vector!(64), " e{n}")));
+const FLOATS: Option<(u64, &str)> =
+    Some((5000, concat!("VADD set ", vector!(384), " e{n} NOQUANT")));
+const BITS: Option<(u64, &str)> = Some((10_000, concat!("VADD set ", vector!(signs), " e{n} BIN")));
 const ARRAY: Option<(u64, &str)> = Some((LARGE, "ARSET array 1{n} value:{n}"));
 const CUCKOO: Option<(u64, &str)> = Some((LARGE, "CF.INSERT cf CAPACITY 1000000 ITEMS item:{n}"));
 const COUNT_MIN: Option<(u64, &str)> = Some((1, "CMS.INITBYDIM cms 20000 5"));
@@ -33,6 +39,13 @@ const SERIES: Option<(u64, &str)> =
 pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("VADD, 64 dimensions", VECTORS, &[concat!("VADD set ", vector!(64), " n{999999999}")]),
     scenario("VSIM of 10 k", VECTORS, &["VSIM set ELE e{10000}"]),
+    scenario(
+        "VADD, 384 floats",
+        FLOATS,
+        &[concat!("VADD set ", vector!(384), " n{999999999} NOQUANT")],
+    ),
+    scenario("VSIM, 384 floats", FLOATS, &["VSIM set ELE e{5000}"]),
+    scenario("VSIM, 256 bits", BITS, &["VSIM set ELE e{10000}"]),
     scenario("ARSET", None, &["ARSET array 1{100000} {x32}"]),
     scenario("ARGET", ARRAY, &["ARGET array 1{100000}"]),
     scenario("ARRING", None, &["ARRING ring:{1000} 100 {x32}"]),
