@@ -18,6 +18,15 @@ impl Db<'_, '_> {
         }
     }
 
+    /// Those of them that lie in the key's own slot.
+    pub(crate) fn linked_in_slot(&mut self, index: usize, key: &[u8]) -> Vec<Vec<u8>> {
+        let mut linked = Vec::new();
+        self.linked_keys(index, key, &mut |other| linked.push(other.to_vec()));
+        let slot_of = |key: &[u8]| self.keyspace.locate(key).slot();
+        linked.retain(|other| slot_of(other) == slot_of(key));
+        linked
+    }
+
     /// The slots that a command on a standalone server may need beyond those of its keys, which
     /// must be locked.
     #[inline(never)]

@@ -9,7 +9,9 @@ use crate::table::command::{Categories, Command, KeyPlace, KeyUse, Keys, Role};
 use crate::table::values::integer;
 use crate::wait::deferred::Task;
 use crate::{Args, Cx, Db, Done, Fail};
+use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
+use tessera_slot::SlotState;
 
 /// The position of the only key, or of an empty text if keys stand behind KEYS.
 const KEY: usize = 3;
@@ -121,6 +123,8 @@ fn migrate(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         cx.reply.simple("NOKEY");
         return Ok(());
     }
+    let named = keys(args).map(|at| args.at(at).to_vec()).collect();
+    let keys = if copy { named } else { with_linked_keys(db, named) };
     cx.defer(Task::Migrate(Migration {
         host: String::from_utf8_lossy(args.at(1)).into_owned(),
         // No server listens on port 0.
@@ -131,6 +135,26 @@ fn migrate(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         replace,
         login,
         db: db.index,
-        keys: keys(args).map(|at| args.at(at).to_vec()).collect(),
+        keys,
     }))
+}
+
+/// Adds the keys to which these link, if their slot is migrating. A time series and the
+/// destinations of its rules can be written only while they are on one node.
+fn with_linked_keys(db: &mut Db<'_, '_>, named: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
+    let mut known: BTreeSet<Vec<u8>> = named.iter().cloned().collect();
+    let mut pending = VecDeque::from(named);
+    let mut all = Vec::new();
+    while let Some(key) = pending.pop_front() {
+        let slot = db.place(&key).hash.slot();
+        if matches!(db.locks.guard(slot).state(), SlotState::Migrating { .. }) {
+            for linked in db.linked_in_slot(db.index, &key) {
+                if known.insert(linked.clone()) {
+                    pending.push_front(linked);
+                }
+            }
+        }
+        all.push(key);
+    }
+    all
 }

@@ -118,12 +118,16 @@ impl<'a> Used<'a> {
         }
     }
 
-    /// Fails if keys of migrating slots are not here, or may be at their target too.
+    /// Fails if keys of migrating slots are not here, or may be at their target too. A write also
+    /// waits for the keys to which they link.
     pub(super) fn check_presence(
         &self,
         engine: &Engine,
         db: &mut Db<'_, '_>,
     ) -> Result<(), Detour> {
+        if self.writes && self.keys.iter().any(|&(index, key)| is_parted(engine, db, index, key)) {
+            return Err(Detour::Moving);
+        }
         let (home, mut target, mut keys, mut is_doubted) = (db.index, None, Vec::new(), false);
         let minds_doubts = self.writes && engine.mode().intersects(Mode::IN_SYNC);
         for &(index, key) in &self.keys {
@@ -143,6 +147,19 @@ impl<'a> Used<'a> {
             None => Ok(()),
         }
     }
+}
+
+/// Whether a key's slot moves key by key, and a key to which it links is not here to stay.
+fn is_parted(engine: &Engine, db: &mut Db<'_, '_>, index: usize, key: Key<'_>) -> bool {
+    let state = db.locks.guard(key.hash.slot()).state();
+    if !matches!(state, SlotState::Migrating { .. } | SlotState::Importing { .. }) {
+        return false;
+    }
+    db.linked_in_slot(index, key.bytes).iter().any(|linked| {
+        let hash = engine.keyspace.locate(linked);
+        db.locks.guard(hash.slot()).entry(index, linked, hash).is_none()
+            || engine.migration.held_keys.has(linked, hash)
+    })
 }
 
 /// Fails unless this node serves a slot that is in this state.

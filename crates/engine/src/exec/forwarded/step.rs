@@ -143,10 +143,9 @@ fn take_linked_keys(
 ) -> Result<(), Detour> {
     let mut are_free = true;
     for name in names {
-        db.linked_keys(name.db as usize, &name.key, &mut |key| {
-            are_free &= Slot::of_key(key) != Slot::of_key(&name.key)
-                || engine.transactions.lock().take_if_free(id, key);
-        });
+        for key in db.linked_in_slot(name.db as usize, &name.key) {
+            are_free &= engine.transactions.lock().take_if_free(id, &key);
+        }
     }
     if are_free { Ok(()) } else { Err(Detour::Lost) }
 }

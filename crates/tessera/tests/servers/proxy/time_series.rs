@@ -1,9 +1,10 @@
 //! Label queries and compaction rules of time series, on one server and in a cluster.
 
 use super::search::move_key_by_key;
-use super::{Shards, assert_has, await_reply, run};
+use super::{Shards, assert_has, await_reply, run, send};
+use crate::common::primaries::id;
 use crate::common::server::start;
-use crate::common::wire::Wire;
+use crate::common::wire::{Reply, Wire};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tessera_slot::Slot;
 
@@ -141,6 +142,45 @@ fn rules_survive_moves_renames_and_restores() {
     let output = other.tool("restore", backup.to_str().unwrap());
     assert_eq!(run(&mut other.client(0), "DBSIZE"), "3", "{output}");
     assert_compacts(&mut other.client(0), ("{b}from", "{b}to"), 5);
+}
+
+#[test]
+fn no_bucket_is_lost_while_a_slot_moves_key_by_key() {
+    let shards = Shards::start("--proxy-timeout 300");
+    let (source, target, slot) = (&shards.nodes[0], &shards.nodes[1], Slot::of_key(b"b"));
+    let mut wire = source.wire();
+    for pair in ["{b}", "{b}other-"] {
+        run(&mut wire, &format!("TS.ADD {pair}raw 1 1; TS.CREATE {pair}sums"));
+        run(&mut wire, &format!("TS.CREATERULE {pair}raw {pair}sums AGGREGATION sum 10"));
+        run(&mut wire, &format!("TS.ADD {pair}raw 2 1"));
+    }
+    target.run_all(&[&format!("CLUSTER SETSLOT {slot} IMPORTING {}", id(source))]);
+    source.run_all(&[&format!("CLUSTER SETSLOT {slot} MIGRATING {}", id(target))]);
+    let migrate = |key: &str| format!("MIGRATE 127.0.0.1 {} {key} 0 60000", target.port);
+
+    // Linked keys move together.
+    assert_eq!(run(&mut wire, &migrate("{b}other-sums")), "OK");
+    assert_eq!(run(&mut target.wire(), "DBSIZE"), "2");
+
+    // If they have been parted nevertheless, writes wait.
+    assert_eq!(run(&mut wire, &format!("{} COPY; DEL {{b}}raw", migrate("{b}raw"))), "1");
+    for lines in [
+        "TS.ADD {b}raw 11 1",
+        "EVAL return(redis.call('TS.ADD','{b}raw',11,1)) 0",
+        "EVAL redis.call('SET','a',1)return(redis.call('TS.ADD',KEYS[1],11,1)) 1 {b}raw",
+        "MULTI; TS.ADD {b}raw 11 1; SET a 1; EXEC",
+        "RENAME {b}sums {b}new",
+    ] {
+        let mut client = shards.client(2);
+        send(&mut client, lines);
+        let last = lines.split(';').map(|_| client.read_reply().unwrap()).last();
+        assert!(matches!(last, Some(Reply::Error(_))), "{lines}: {last:?}");
+    }
+    move_key_by_key(slot.number(), source, target);
+    let lines =
+        "TS.ADD {b}raw 11 1; TS.ADD {b}other-raw 11 1; TS.GET {b}sums; TS.GET {b}other-sums";
+    await_reply(&mut target.wire(), lines, "[0 1]");
+    assert_eq!(run(&mut target.wire(), "TS.GET {b}sums"), "[0 1]");
 }
 
 #[test]
