@@ -18,7 +18,7 @@ impl Db<'_, '_> {
         }
     }
 
-    /// Those of them that lie in the key's own slot.
+    /// The linked keys that lie in the key's own slot.
     pub(crate) fn linked_in_slot(&mut self, index: usize, key: &[u8]) -> Vec<Vec<u8>> {
         let mut linked = Vec::new();
         self.linked_keys(index, key, &mut |other| linked.push(other.to_vec()));

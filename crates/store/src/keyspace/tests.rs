@@ -157,7 +157,8 @@ fn a_walk_lets_others_in_and_shows_each_key_once() {
                 }
             }
         });
-        for number in 1..=40 {
+        // On a busy machine, the other thread may not have run during the first walks.
+        for number in (1..=4000).take_while(|&number| number <= 40 || !let_in.load(Relaxed)) {
             let mut seen = vec![0; STAY];
             walk.store(number, Relaxed);
             let wait_budget = WaitBudget::unlimited();

@@ -202,12 +202,12 @@ fn a_backup_that_cannot_be_restored_writes_nothing() {
     std::fs::write(backup.join("backup.incomplete"), "").expect("writable");
     refused(&backup, "was interrupted");
 
-    // The type 28 is an array, and 7 a module's value, here of the type `AAAAAAAAA`.
+    // The type 36 is a rate limiter, and 7 a module's value, here of the type `AAAAAAAAA`.
     for (entry, why) in [
-        (&b"\x1c\x01k"[..], "key 'k' has the type \"array\""),
+        (&b"\x24\x01k"[..], "key 'k' has the type \"rate limiter\""),
         (b"\x07\x01k\x01\x00", "key 'k' has the module type AAAAAAAAA"),
     ] {
-        let file = [b"REDIS0012\x00\x01b\x01v", entry, b"\xff\0\0\0\0\0\0\0\0"].concat();
+        let file = [b"REDIS0017\x00\x01b\x01v", entry, b"\xff\0\0\0\0\0\0\0\0"].concat();
         std::fs::write(&last, file).expect("writable");
         refused(&last, why);
     }

@@ -151,6 +151,8 @@ fn another_value(directive: &Directive) -> Option<String> {
             "10.0.0.1",
             "3145728",
             "normal 1 2 3",
+            "800",
+            "avg:1M:7d",
         ]
         .map(str::to_owned),
     );

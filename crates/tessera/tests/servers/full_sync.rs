@@ -8,6 +8,7 @@ use crate::common::wire::{Reply, Wire};
 use crate::voters;
 use rustix::process::Signal;
 use std::io::Write;
+use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
 use std::path::Path;
 
@@ -437,7 +438,16 @@ fn a_library_that_cannot_be_loaded_fails_the_synchronisation() {
         ok(&mut node.wire(), &format!("REPLICAOF 127.0.0.1 {port}"));
         let (mut link, _) = primary.accept().expect("the replica connects");
         let (id, len) = ("a".repeat(40), BAD_LIBRARY.len());
-        let replies = format!("+PONG\r\n+OK\r\n+OK\r\n+OK\r\n+FULLRESYNC {id} 0\r\n${len}\r\n");
+        for line in BufReader::new(link.try_clone().expect("a socket")).lines() {
+            let reply = match line.expect("the replica writes").as_str() {
+                "PING" => "+PONG\r\n",
+                "REPLCONF" => "+OK\r\n",
+                "PSYNC" => break,
+                _ => continue,
+            };
+            link.write_all(reply.as_bytes()).expect("the replica reads");
+        }
+        let replies = format!("+FULLRESYNC {id} 0\r\n${len}\r\n");
         link.write_all(&[replies.as_bytes(), BAD_LIBRARY].concat()).expect("the replica reads");
         await_log(&node, REFUSAL);
         await_info(&node, "persistence", "loading", "0");
