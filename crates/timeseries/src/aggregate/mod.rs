@@ -130,7 +130,7 @@ impl Accumulator {
             State::Moments { sum, squares, count } => numbers.for_each(|sample| {
                 *sum += sample.value;
                 *squares += sample.value * sample.value;
-                *count = count.wrapping_add(1);
+                *count = count.saturating_add(1);
             }),
             State::Weighted(weighted) => numbers.for_each(|&sample| weighted.add(sample)),
         }
@@ -209,7 +209,7 @@ impl Accumulator {
             }
             State::Mean { total, count, has_overflowed } => {
                 *total = items.double()?;
-                *count = items.double()?;
+                *count = items.double()?.max(0.0);
                 *has_overflowed = version >= OVERFLOW_SINCE && items.unsigned()? != 0;
                 has_samples &= *count > 0.0;
             }
