@@ -4,13 +4,12 @@
 //! RedisBloom's, so values move between Tessera and Redis in both directions.
 //!
 //! Deliberately not here: anything that could make a replica differ from its primary. Top-k draws
-//! its random numbers from its saved state, reads never merge a t-digest, and logarithms do not
-//! come from the platform's library.
+//! its random numbers from its saved state, reads never merge a t-digest, and logarithms come
+//! from `libm`, because the last bit of `f64::ln` varies by platform.
 
 mod arguments;
 mod count_min;
 mod cuckoo;
-mod logarithm;
 mod table;
 mod tdigest;
 mod top_k;

@@ -13,8 +13,8 @@ mod commands;
 mod saved;
 mod summary;
 
-use crate::logarithm::ln;
 use centroids::{Centroid, Centroids};
+use libm::log as ln;
 use std::f64::consts::TAU;
 use std::sync::OnceLock;
 use summary::Summary;

@@ -4,7 +4,7 @@
 //! numbers are hashes of the item and of the number of earlier draws, which is saved with the
 //! sketch. So replicas draw the same numbers, and a repeated command draws new ones.
 
-use crate::logarithm::ln;
+use libm::log as ln;
 
 /// Draws have 53 bits, so a smaller chance never comes true.
 const CHANCE_MIN: f64 = f64::EPSILON;
