@@ -24,7 +24,7 @@ mod revoke;
 mod selector;
 mod user;
 
-pub(crate) use access::{Denied, DeniedCall, may_read_all, may_read_key};
+pub(crate) use access::{Denied, DeniedCall, may_move, may_read_all, may_read_key};
 pub(crate) use databases::Selected;
 pub(crate) use lines::is_name;
 pub use lines::{Users, UsersError};

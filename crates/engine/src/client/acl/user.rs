@@ -269,15 +269,16 @@ impl User {
         Err(closest)
     }
 
-    /// Whether a call is allowed that reads any key beside those that it names.
-    pub(super) fn allows_with_all_keys(
+    /// Whether a call is allowed by one of the selectors that meet a further condition.
+    pub(super) fn allows_if(
         &self,
         entry: (&Command, u32),
         args: Args<'_>,
         selected: Selected,
+        condition: impl Fn(&Selector) -> bool,
     ) -> bool {
         let allows = |selector: &Selector| {
-            selector.reads_all_keys() && selector.check(entry, args, selected).is_ok()
+            condition(selector) && selector.check(entry, args, selected).is_ok()
         };
         self.selectors.iter().any(allows)
     }

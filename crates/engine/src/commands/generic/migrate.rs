@@ -4,6 +4,7 @@
 //! so it is done when nothing is locked ([`Task::Migrate`]).
 
 use super::{GENERIC, WRITE};
+use crate::client::acl;
 use crate::migration::by_key::{Login, Migration};
 use crate::table::command::{Categories, Command, KeyPlace, KeyUse, Keys, Role};
 use crate::table::values::integer;
@@ -123,8 +124,13 @@ fn migrate(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         cx.reply.simple("NOKEY");
         return Ok(());
     }
-    let named = keys(args).map(|at| args.at(at).to_vec()).collect();
-    let keys = if copy { named } else { with_linked_keys(db, named) };
+    let mut keys: Vec<_> = keys(args).map(|at| args.at(at).to_vec()).collect();
+    if !copy {
+        let all = with_linked_keys(db, keys.clone());
+        if acl::may_move(cx.engine, cx.session, args, &all) {
+            keys = all;
+        }
+    }
     cx.defer(Task::Migrate(Migration {
         host: String::from_utf8_lossy(args.at(1)).into_owned(),
         // No server listens on port 0.

@@ -159,11 +159,14 @@ fn no_bucket_is_lost_while_a_slot_moves_key_by_key() {
     let migrate = |key: &str| format!("MIGRATE 127.0.0.1 {} {key} 0 60000", target.port);
 
     // Linked keys move together.
+    run(&mut wire, "ACL SETUSER other on nopass ~{b}other-* +@all; AUTH other x");
     assert_eq!(run(&mut wire, &migrate("{b}other-sums")), "OK");
     assert_eq!(run(&mut target.wire(), "DBSIZE"), "2");
 
-    // If they have been parted nevertheless, writes wait.
-    assert_eq!(run(&mut wire, &format!("{} COPY; DEL {{b}}raw", migrate("{b}raw"))), "1");
+    // A key stays if the user may not move it. Writes then wait for it.
+    run(&mut wire, "ACL SETUSER u on nopass ~{b}raw %R~{b}sums +migrate (~* +del); AUTH u x");
+    assert_eq!(run(&mut wire, &migrate("{b}raw")), "OK");
+    assert_eq!(run(&mut source.wire(), "KEYS *"), "[{b}sums]");
     for lines in [
         "TS.ADD {b}raw 11 1",
         "EVAL return(redis.call('TS.ADD','{b}raw',11,1)) 0",
