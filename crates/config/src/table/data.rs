@@ -10,7 +10,7 @@ use crate::value::{Bytes, Kind};
 
 const NO_TEMPLATES: &str = "hashes do not share their field names";
 
-const NO_LIBMR: &str = "label queries run on the I/O threads and the cluster's own connections";
+const NO_LIBMR: &str = "label queries use the server's own threads and connections";
 
 family! {
     /// How data is kept.
