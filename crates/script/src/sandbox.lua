@@ -88,7 +88,7 @@ local redis = native.redis
 for name, value in pairs({
     LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3,
     REPL_NONE = 0, REPL_AOF = 1, REPL_SLAVE = 2, REPL_REPLICA = 2, REPL_ALL = 3,
-    REDIS_VERSION = "7.4.0", REDIS_VERSION_NUM = 0x00070400,
+    REDIS_VERSION = "8.8.0", REDIS_VERSION_NUM = 0x00080800,
     VALKEY_VERSION = version, VALKEY_VERSION_NUM = 0x00080000,
     SERVER_NAME = "valkey",
 }) do

@@ -12,4 +12,4 @@ pub(crate) mod values;
 
 /// The version of Redis whose commands and replies this server has: what clients that ask for a
 /// version get.
-pub const COMPATIBLE_VERSION: &str = "7.4.0";
+pub const COMPATIBLE_VERSION: &str = "8.8.0";

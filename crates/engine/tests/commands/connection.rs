@@ -60,7 +60,7 @@ fn hello_introduces_the_server() {
     let mut client = with_password();
     let hello = |proto| {
         format!(
-            "|$6|server|$5|redis|$7|version|$5|7.4.0|$5|proto|:{proto}|$2|id|:1|$4|mode|$10|standalone|$4|role|$6|master|$7|modules|*0"
+            "|$6|server|$5|redis|$7|version|$5|8.8.0|$5|proto|:{proto}|$2|id|:1|$4|mode|$10|standalone|$4|role|$6|master|$7|modules|*0"
         )
     };
     assert_eq!(client.run("hello 3 SETNAME me AUTH default secret"), format!("%7{}", hello(3)));

@@ -211,7 +211,7 @@ fn sections_of_info() {
     assert_eq!(client.run("info nosuch"), "$0|");
     let info = client.run("info");
     for line in [
-        "redis_version:7.4.0|",
+        "redis_version:8.8.0|",
         "redis_mode:standalone|",
         "uptime_in_days:1|",
         "config_file:/etc/x.conf|",

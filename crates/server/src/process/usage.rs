@@ -148,8 +148,8 @@ mod tests {
     #[test]
     fn the_version_has_the_form_of_the_server_that_is_asked_for() {
         for (name, start) in [
-            (CalledAs::Redis, "Redis server v=7.4.0 sha=00000000:0 malloc="),
-            (CalledAs::Valkey, "Valkey server v=7.4.0 sha=00000000:0 malloc="),
+            (CalledAs::Redis, "Redis server v=8.8.0 sha=00000000:0 malloc="),
+            (CalledAs::Valkey, "Valkey server v=8.8.0 sha=00000000:0 malloc="),
             (CalledAs::Tessera, "Tessera server v="),
         ] {
             for option in ["-v", "--version"] {

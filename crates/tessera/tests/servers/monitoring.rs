@@ -56,7 +56,7 @@ fn metrics_are_served_where_the_directive_says() {
         let value = metric(&text, name).unwrap_or_else(|| panic!("no {name} in {text}"));
         assert!(value >= least, "{name} {value}");
     }
-    assert!(text.contains("redis_instance_info{role=\"master\",redis_version=\"7.4.0\""), "{text}");
+    assert!(text.contains("redis_instance_info{role=\"master\",redis_version=\"8.8.0\""), "{text}");
 
     // It may go to another port, and away.
     let other = free_ports(1).to_string();
