@@ -76,13 +76,16 @@ impl Time {
         for item in items(pattern)? {
             match item {
                 Item::Byte(byte) => text.push(byte),
-                Item::Conversion(letter) => match self.convert(letter) {
-                    Some(converted) => text.extend_from_slice(converted.as_bytes()),
-                    None => text.extend([b'%', letter]),
+                Item::Conversion(conversion) => match self.convert(conversion.letter) {
+                    Some(plain) => text.extend(conversion.styled(plain).into_bytes()),
+                    None => text.extend(conversion.written),
                 },
             }
+            if text.len() > TEXT_MAX {
+                return None;
+            }
         }
-        (1..=TEXT_MAX).contains(&text.len()).then_some(text)
+        (!text.is_empty()).then_some(text)
     }
 
     fn convert(&self, letter: u8) -> Option<String> {
@@ -121,40 +124,89 @@ impl Time {
             b'Y' => self.year.to_string(),
             b'z' => "+0000".into(),
             b'Z' => "GMT".into(),
-            _ => return None,
+            b'%' => "%".into(),
+            b'n' => "\n".into(),
+            b't' => "\t".into(),
+            _ => String::from_utf8(self.format(abbreviated(letter)?)?).ok()?,
         })
     }
 }
 
-enum Item {
+enum Item<'a> {
     Byte(u8),
-    Conversion(u8),
+    Conversion(Conversion<'a>),
 }
 
-/// The items of a pattern, with abbreviations such as `%F` written out.
-fn items(pattern: &[u8]) -> Option<Vec<Item>> {
+/// `%`, the flags and the width of the GNU C library, and a letter.
+struct Conversion<'a> {
+    written: &'a [u8],
+    flags: &'a [u8],
+    width: usize,
+    letter: u8,
+}
+
+impl Conversion<'_> {
+    /// Applies the flags and the width to the usual text.
+    fn styled(&self, plain: String) -> String {
+        let padding = self.flags.iter().rfind(|flag| b"-_0".contains(flag));
+        let has = |flag: u8| self.flags.contains(&flag);
+        let width = self.width;
+        if b"CdegGHIjklmMsSuUVwWyY".contains(&self.letter)
+            && let Ok(number) = plain.trim_start().parse::<i64>()
+        {
+            let usual = width.max(plain.len());
+            return match padding {
+                Some(b'-') => format!("{number:width$}"),
+                Some(b'_') => format!("{number:usual$}"),
+                None if b"ekls".contains(&self.letter) => format!("{number:usual$}"),
+                _ => format!("{number:0usual$}"),
+            };
+        }
+        let text = match self.letter {
+            b'p' | b'Z' if has(b'#') => plain.to_ascii_lowercase(),
+            b'a' | b'A' | b'b' | b'B' | b'h' if has(b'#') => plain.to_ascii_uppercase(),
+            letter if has(b'^') && letter != b'P' => plain.to_ascii_uppercase(),
+            _ => plain,
+        };
+        if padding == Some(&b'0') { format!("{text:0>width$}") } else { format!("{text:>width$}") }
+    }
+}
+
+/// The pattern that a conversion such as `%F` stands for.
+fn abbreviated(letter: u8) -> Option<&'static [u8]> {
+    Some(match letter {
+        b'c' => b"%a %b %e %H:%M:%S %Y",
+        b'D' | b'x' => b"%m/%d/%y",
+        b'F' => b"%Y-%m-%d",
+        b'r' => b"%I:%M:%S %p",
+        b'R' => b"%H:%M",
+        b'T' | b'X' => b"%H:%M:%S",
+        _ => return None,
+    })
+}
+
+/// The items of a pattern. The modifiers `E` and `O` change nothing in English.
+fn items(mut pattern: &[u8]) -> Option<Vec<Item<'_>>> {
     if pattern.len() > TEXT_MAX {
         return None;
     }
     let mut all = Vec::new();
-    let mut bytes = pattern.iter().copied();
-    while let Some(byte) = bytes.next() {
-        if byte != b'%' {
+    while let Some((&byte, mut rest)) = pattern.split_first() {
+        if byte == b'%' {
+            let mut take = |set: &[u8]| {
+                let len = rest.iter().take_while(|byte| set.contains(byte)).count();
+                rest.split_off(..len).unwrap_or_default()
+            };
+            let (flags, digits, _) = (take(b"-_0^#"), take(b"0123456789"), take(b"EO"));
+            let digit = |width: usize, digit: &u8| 10 * width + usize::from(digit - b'0');
+            let width = digits.iter().fold(0, |width, it| digit(width, it).min(TEXT_MAX + 1));
+            let letter = rest.split_off_first().copied().unwrap_or(0);
+            let written = &pattern[..pattern.len() - rest.len()];
+            all.push(Item::Conversion(Conversion { written, flags, width, letter }));
+        } else {
             all.push(Item::Byte(byte));
-            continue;
         }
-        match bytes.next().unwrap_or(b'%') {
-            b'%' => all.push(Item::Byte(b'%')),
-            b'n' => all.push(Item::Byte(b'\n')),
-            b't' => all.push(Item::Byte(b'\t')),
-            b'c' => all.extend(items(b"%a %b %e %H:%M:%S %Y")?),
-            b'D' | b'x' => all.extend(items(b"%m/%d/%y")?),
-            b'F' => all.extend(items(b"%Y-%m-%d")?),
-            b'r' => all.extend(items(b"%I:%M:%S %p")?),
-            b'R' => all.extend(items(b"%H:%M")?),
-            b'T' | b'X' => all.extend(items(b"%H:%M:%S")?),
-            letter => all.push(Item::Conversion(letter)),
-        }
+        pattern = rest;
     }
     Some(all)
 }
@@ -163,15 +215,9 @@ fn items(pattern: &[u8]) -> Option<Vec<Item>> {
 /// year is 1900, and the day is the one before the first of the month.
 pub(super) fn parse(text: &[u8], pattern: &[u8]) -> Option<i64> {
     let mut reader = Reader { text, year: 1900, month: 1, ..Reader::default() };
-    for item in items(pattern)? {
-        match item {
-            Item::Byte(byte) if byte.is_ascii_whitespace() => {
-                reader.text = reader.text.trim_ascii_start();
-            }
-            Item::Byte(byte) => reader.text = reader.text.strip_prefix(&[byte])?,
-            Item::Conversion(b's') => return reader.number(16, 0, UNIX_MAX as i64),
-            Item::Conversion(letter) => reader.convert(letter)?,
-        }
+    reader.read(pattern)?;
+    if reader.unix.is_some() {
+        return reader.unix;
     }
     let hour = reader.hour_of_12.map_or(reader.hour, |hour| hour % 12 + 12 * reader.half);
     let days = days_since_epoch(reader.year, reader.month, reader.day);
@@ -191,9 +237,23 @@ struct Reader<'a> {
     half: i64,
     minute: i64,
     second: i64,
+    /// The value of `%s`, which overrides all else.
+    unix: Option<i64>,
 }
 
 impl Reader<'_> {
+    /// As in C, flags and widths are skipped.
+    fn read(&mut self, pattern: &[u8]) -> Option<()> {
+        for item in items(pattern)? {
+            match item {
+                Item::Byte(byte) if byte.is_ascii_whitespace() => self.convert(b'n')?,
+                Item::Byte(byte) => self.text = self.text.strip_prefix(&[byte])?,
+                Item::Conversion(conversion) => self.convert(conversion.letter)?,
+            }
+        }
+        Some(())
+    }
+
     fn convert(&mut self, letter: u8) -> Option<()> {
         match letter {
             b'a' | b'A' => _ = self.name(&WEEKDAYS)?,
@@ -216,7 +276,10 @@ impl Reader<'_> {
                 let zone = self.text.trim_ascii_start();
                 self.text = &zone[zone.iter().take_while(|it| !it.is_ascii_whitespace()).count()..];
             }
-            _ => return None,
+            b's' => self.unix = Some(self.number(16, 0, UNIX_MAX as i64)?),
+            b'%' => self.text = self.text.strip_prefix(b"%")?,
+            b'n' | b't' => self.text = self.text.trim_ascii_start(),
+            _ => self.read(abbreviated(letter)?)?,
         }
         Some(())
     }
