@@ -42,8 +42,15 @@ pub(crate) fn parse_float(text: &[u8]) -> Option<f64> {
     str::from_utf8(text).ok()?.parse().ok().filter(|number: &f64| !number.is_nan())
 }
 
+/// An integer. As in Redis, it may be written as a float, such as `5000.0` or `1e3`.
+pub fn parse_integer(text: &[u8]) -> Option<i64> {
+    let range = i64::MIN as f64..i64::MAX as f64;
+    let whole = || parse_float(text).filter(|it| it.fract() == 0.0 && range.contains(it));
+    str::from_utf8(text).ok()?.parse().ok().or_else(|| whole().map(|number| number as i64))
+}
+
 pub(crate) fn parse_count(text: &[u8]) -> Option<usize> {
-    str::from_utf8(text).ok()?.parse().ok()
+    str::from_utf8(text).ok()?.parse().ok().or_else(|| parse_integer(text)?.try_into().ok())
 }
 
 /// The value that a table has for a name, in any case.

@@ -23,12 +23,13 @@ mod record;
 mod search;
 mod text;
 
+pub use bytes::parse_integer;
 pub use definition::{Definition, Field, KeyType, Kind, element_name, metric_name};
 pub use error::Error;
 pub use geo::Point;
 pub use index::{GraphCursor, Index, Info, Scope};
 pub use query::{Highlight, Near, Query, QueryOptions, Summary};
-pub use record::{Record, Value};
+pub use record::{Record, Value, json_path};
 pub use search::{Found, Hit, Order, Scorer, SortValue, Statistics, Top};
 pub use tessera_vector as vector;
-pub use text::Language;
+pub use text::{Language, spelled};

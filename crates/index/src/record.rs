@@ -2,7 +2,7 @@
 
 use crate::bytes::parse_float;
 use crate::error::{Result, invalid, shown};
-use crate::text::fold;
+use crate::text::lowercase;
 use crate::{Definition, Error, Field, KeyType, Kind, Language, SortValue};
 use smallvec::{SmallVec, smallvec};
 use std::borrow::Cow;
@@ -118,7 +118,7 @@ impl Definition {
 
 impl Field {
     pub(crate) fn sort_text<'a>(&self, text: &'a [u8]) -> Cow<'a, [u8]> {
-        if self.sortable && !self.unnormalized { fold(text).into() } else { text.into() }
+        if self.sortable && !self.unnormalized { lowercase(text).into() } else { text.into() }
     }
 }
 
@@ -148,7 +148,8 @@ impl Value {
 
 fn select<'a>(document: &'a Document, path: &[u8]) -> Result<Matches<'a>> {
     let mut work = Limits::CLIENT.work(document);
-    let matches = Path::parse(path).and_then(|path| path.select(document, &mut work));
+    let path = json_path(path);
+    let matches = Path::parse(&path).and_then(|path| path.select(document, &mut work));
     matches.map_err(|error| invalid!("{error}"))
 }
 
@@ -231,4 +232,13 @@ fn push_vector(options: &Options, node: Node<'_>, out: &mut Vec<u8>) -> Result<(
         }
     }
     Ok(())
+}
+
+/// The JSON path that a field's identifier stands for. As in Redis, the dot after `$` may be
+/// missing, although JSON.GET takes `$a` for a member of that name.
+pub fn json_path(text: &[u8]) -> Cow<'_, [u8]> {
+    match text {
+        [b'$', next, ..] if !b".[".contains(next) => [b"$.", &text[1..]].concat().into(),
+        _ => text.into(),
+    }
 }

@@ -3,6 +3,7 @@
 use crate::bytes::named;
 use crate::error::{Result, invalid, shown, unsupported};
 use rust_stemmers::{Algorithm, Stemmer};
+use std::borrow::Cow;
 use std::ops::Range;
 
 /// Redis' default stop words, sorted.
@@ -78,7 +79,14 @@ impl Language {
             return None;
         }
         let word = str::from_utf8(word).ok()?;
-        let stem = Stemmer::create(LANGUAGES[usize::from(self.0)].1).stem(word);
+        let algorithm = LANGUAGES[usize::from(self.0)].1;
+        // Current Snowball takes these letters for the same. The library's release predates that.
+        let unified = match algorithm {
+            Algorithm::Russian => word.replace('ё', "е").into(),
+            Algorithm::Romanian => word.replace('ș', "ş").replace('ț', "ţ").into(),
+            _ => Cow::Borrowed(word),
+        };
+        let stem = Stemmer::create(algorithm).stem(&unified);
         (stem != word && !stem.is_empty()).then(|| stem.into_owned().into_bytes())
     }
 }
@@ -112,6 +120,37 @@ pub(crate) fn fold_into(text: &[u8], out: &mut Vec<u8>) {
 pub(crate) fn fold(text: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(text.len());
     fold_into(text, &mut out);
+    out
+}
+
+/// The lower case of a text that replies show. Unlike [`fold`], it keeps a final sigma.
+pub(crate) fn lowercase(text: &[u8]) -> Vec<u8> {
+    map_valid(text, str::to_lowercase)
+}
+
+/// A folded word or tag as replies show it: a sigma that ends a Greek word has its final form.
+pub fn spelled(folded: &[u8]) -> Vec<u8> {
+    let is_greek = |it: char| matches!(it, '\u{370}'..='\u{3ff}' | '\u{1f00}'..='\u{1fff}');
+    map_valid(folded, |text| {
+        let mut spelled = String::with_capacity(text.len());
+        let mut letters = text.chars().peekable();
+        while let Some(letter) = letters.next() {
+            let is_final = letter == 'σ'
+                && spelled.ends_with(is_greek)
+                && !letters.peek().is_some_and(|next| next.is_alphabetic());
+            spelled.push(if is_final { 'ς' } else { letter });
+        }
+        spelled
+    })
+}
+
+/// Changes the parts of a text that are UTF-8.
+fn map_valid(text: &[u8], map: impl Fn(&str) -> String) -> Vec<u8> {
+    let mut out = Vec::with_capacity(text.len());
+    for chunk in text.utf8_chunks() {
+        out.extend_from_slice(map(chunk.valid()).as_bytes());
+        out.extend_from_slice(chunk.invalid());
+    }
     out
 }
 

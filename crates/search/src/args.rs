@@ -3,6 +3,7 @@
 use crate::Error;
 use crate::error::shown;
 use tessera_collections::parse_double;
+pub(crate) use tessera_index::parse_integer as integer;
 
 const MISSING: &str = "Expected an argument, but none provided";
 const MALFORMED: &str = "Could not convert argument to expected type";
@@ -101,10 +102,6 @@ impl<'a> Args<'a> {
 /// Whether an argument is this keyword, in any case.
 pub(crate) fn is(arg: &[u8], keyword: &str) -> bool {
     arg.eq_ignore_ascii_case(keyword.as_bytes())
-}
-
-pub(crate) fn integer(text: &[u8]) -> Option<i64> {
-    std::str::from_utf8(text).ok()?.parse().ok()
 }
 
 /// A property's name without its optional `@`.

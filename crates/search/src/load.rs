@@ -152,7 +152,8 @@ fn select<'d>(
     path: &[u8],
     meter: &Meter<'_>,
 ) -> Result<Matches<'d>, Error> {
-    let path = match Path::parse(path) {
+    let text = tessera_index::json_path(path);
+    let path = match Path::parse(&text) {
         Ok(path) if !path.is_legacy() => path,
         _ => return Ok(Matches::new()),
     };

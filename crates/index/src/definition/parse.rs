@@ -2,9 +2,9 @@
 
 use super::arguments::{Arguments, OUT_OF_BOUNDS, bad_arguments};
 use super::{Definition, Field, KeyType, Kind, TextFields, vectors};
-use crate::Language;
 use crate::error::{Result, invalid, shown, unsupported};
-use crate::text::fold;
+use crate::text::{STEMMED_BYTES_MIN, fold};
+use crate::{Language, json_path};
 use tessera_json::Path;
 
 const FIELDS_MAX: usize = 1024;
@@ -103,6 +103,12 @@ fn index_option(definition: &mut Definition, name: &[u8], args: &mut Arguments<'
             words.dedup();
             definition.stop_words = Some(words);
         }
+        "NOSTOPWORDS" => definition.stop_words = Some(Vec::new()),
+        "MINSTEMSIZE" if args.count(option)? == STEMMED_BYTES_MIN => {}
+        "MINSTEMSIZE" => {
+            return Err(unsupported(&format!("MINSTEMSIZE other than {STEMMED_BYTES_MIN}")));
+        }
+        "WITHOFFSETS" => definition.no_offsets = false,
         "NOOFFSETS" => definition.no_offsets = true,
         "NOHL" => definition.no_highlight = true,
         "NOFIELDS" => definition.no_fields = true,
@@ -111,7 +117,9 @@ fn index_option(definition: &mut Definition, name: &[u8], args: &mut Arguments<'
         // This chooses how Redis works, not what it finds.
         "INDEXALL" if args.take("ENABLE") || args.take("DISABLE") => {}
         "INDEXALL" => return Err(invalid!("Invalid argument for `INDEXALL`, use ENABLE/DISABLE")),
-        "TEMPORARY" | "SKIPINITIALSCAN" | "ASYNC" => return Err(unsupported(option)),
+        "TEMPORARY" | "SKIPINITIALSCAN" | "ASYNC" | "PUNCTUATION" => {
+            return Err(unsupported(option));
+        }
         _ => return Err(invalid!("Unknown argument `{}`", shown(name))),
     }
     Ok(())
@@ -135,7 +143,7 @@ fn with_fields(mut definition: Definition, args: &mut Arguments<'_>) -> Result<D
 }
 
 fn check_path(path: &[u8], name: &[u8]) -> Result<()> {
-    match Path::parse(path) {
+    match Path::parse(&json_path(path)) {
         Ok(_) => Ok(()),
         Err(_) => {
             Err(invalid!("Invalid JSONPath '{}' in attribute '{}'", shown(path), shown(name)))
@@ -203,6 +211,7 @@ fn field_option(field: &mut Field, args: &mut Arguments<'_>) -> Result<bool> {
             }
         },
         _ if has_terms && args.take("WITHSUFFIXTRIE") => field.suffix_trie = true,
+        _ if has_terms && args.take("NOSUFFIXTRIE") => field.suffix_trie = false,
         _ if has_terms && args.take("INDEXEMPTY") => field.index_empty = true,
         _ if args.take("INDEXMISSING") => field.index_missing = true,
         _ if !is_vector && args.take("SORTABLE") => field.sortable = true,
@@ -221,7 +230,7 @@ fn begins_field(args: &[&[u8]]) -> bool {
     let is_kind = |word| is_among(word, "TEXT TAG NUMERIC GEO VECTOR GEOSHAPE");
     match args {
         [_, word, _, kind, ..] if is_among(word, "AS") && is_kind(kind) => true,
-        [word, kind, ..] => is_among(word, "WEIGHT SEPARATOR") && is_kind(kind),
+        [word, kind, ..] => is_among(word, "WEIGHT SEPARATOR NOSUFFIXTRIE") && is_kind(kind),
         _ => false,
     }
 }

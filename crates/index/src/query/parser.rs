@@ -168,6 +168,20 @@ impl<'a> Parser<'a> {
         Ok(bytes)
     }
 
+    /// The word or tag that an operand stands for. As in Redis, a parameter loses its escapes too.
+    pub(super) fn resolve_text(&mut self, operand: Operand<'_>) -> Result<Vec<u8>> {
+        let bytes = self.resolve(operand)?;
+        Ok(if matches!(operand, Operand::Parameter(_)) { unescape(&bytes) } else { bytes })
+    }
+
+    /// Takes a word or a tag.
+    pub(super) fn text(&mut self) -> Result<Vec<u8>> {
+        let Token::Operand(operand) = self.lexer.token else { return Err(self.syntax_error()) };
+        let bytes = self.resolve_text(operand)?;
+        self.lexer.advance();
+        Ok(bytes)
+    }
+
     /// Takes an operand.
     pub(super) fn value(&mut self) -> Result<Vec<u8>> {
         let Token::Operand(operand) = self.lexer.token else { return Err(self.syntax_error()) };
@@ -250,10 +264,8 @@ impl<'a> Parser<'a> {
         let absent = if self.query.knn.is_some() { Clause::Everything } else { Clause::Nothing };
         let mut root = root.unwrap_or(absent.into());
         let fields = match &self.options.in_fields {
-            Some(names) if !names.is_empty() => {
-                self.definition.text_fields_where(&|field| names.contains(&field.name))
-            }
-            _ => TextFields::MAX,
+            Some(names) => self.definition.text_fields_where(&|field| names.contains(&field.name)),
+            None => TextFields::MAX,
         };
         self.restrict(&mut root, fields)?;
         let mut filters = self.legacy_filters()?;
@@ -284,8 +296,11 @@ impl<'a> Parser<'a> {
 
     /// Hands the text fields of modifiers and INFIELDS down to the words.
     fn restrict(&self, node: &mut Node, fields: TextFields) -> Result<()> {
-        node.fields =
-            if self.definition.no_fields { TextFields::MAX } else { node.fields & fields };
+        node.fields &= fields;
+        // NOFIELDS cannot tell fields apart, but a word in no field still matches nothing.
+        if self.definition.no_fields && node.fields != 0 {
+            node.fields = TextFields::MAX;
+        }
         let fields = node.fields;
         match &mut node.clause {
             Clause::Forms(all) | Clause::And(all) | Clause::Phrase(all) | Clause::Or(all) => {

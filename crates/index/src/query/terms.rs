@@ -1,6 +1,6 @@
 //! The operands that match strings: words, phrases, patterns and tags.
 
-use super::lexer::{Operand, Token};
+use super::lexer::{Operand, Token, unescape};
 use super::parser::{Parser, empty_is_not_indexed, joined};
 use super::pattern::{Pattern, Shape};
 use super::{Clause, Node};
@@ -49,7 +49,7 @@ impl Parser<'_> {
     }
 
     fn word(&mut self) -> Result<Option<Node>> {
-        let word = fold(&self.value()?);
+        let word = fold(&self.text()?);
         if self.is_stop_word(&word) {
             return Ok(None);
         }
@@ -71,7 +71,7 @@ impl Parser<'_> {
         let parameter = text.strip_prefix(b"$").and_then(|name| self.parameter(name).ok());
         if let Some(word) = parameter.or(text.is_empty().then_some(text)) {
             self.count(word.len())?;
-            return Ok(Some(self.exact(Space::Word, &fold(word), false)));
+            return Ok(Some(self.exact(Space::Word, &fold(&unescape(word)), false)));
         }
         let mut children = Vec::new();
         for place in words(text) {
@@ -94,7 +94,7 @@ impl Parser<'_> {
         while distance < FUZZY_DISTANCE_MAX && self.take(b'%') {
             distance += 1;
         }
-        let word = fold(&self.value()?);
+        let word = fold(&self.text()?);
         for _ in 0..distance {
             self.expect(b'%')?;
         }
@@ -106,7 +106,7 @@ impl Parser<'_> {
     fn pattern(&mut self, space: Space, keeps_case: bool) -> Result<Option<Pattern>> {
         let (shape, text) = match self.lexer.token {
             Token::Affix { operand, is_open_left, is_open_right } => {
-                let text = self.resolve(operand)?;
+                let text = self.resolve_text(operand)?;
                 let shape = match (is_open_left, is_open_right) {
                     _ if text.len() < self.options.min_prefix => Shape::TooShort,
                     (true, true) => Shape::Infix,
@@ -157,10 +157,10 @@ impl Parser<'_> {
 
     /// Several words make one tag, with single spaces between them.
     fn tag(&mut self) -> Result<Vec<u8>> {
-        let mut tag = self.value()?;
+        let mut tag = self.text()?;
         while matches!(self.lexer.token, Token::Operand(_)) {
             tag.push(b' ');
-            tag.extend(self.value()?);
+            tag.extend(self.text()?);
         }
         Ok(tag)
     }

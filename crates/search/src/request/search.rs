@@ -15,16 +15,19 @@ use tessera_index::{Definition, Highlight, KeyType, Kind, Query, Summary};
 #[derive(Default)]
 struct Search<'a> {
     no_content: bool,
+    only_counts: bool,
     with_scores: bool,
     with_sort_keys: bool,
     returned: Option<Vec<Alias<'a>>>,
     /// A property, and whether its order is descending.
     sort_by: Option<(&'a [u8], bool)>,
     limit: Option<(usize, usize)>,
-    /// Each with the names of its fields. No names stand for all fields.
-    highlights: Vec<(&'a [&'a [u8]], Highlight)>,
-    summaries: Vec<(&'a [&'a [u8]], Summary)>,
+    highlights: Vec<(Fields<'a>, Highlight)>,
+    summaries: Vec<(Fields<'a>, Summary)>,
 }
+
+/// The names after FIELDS. `None` stands for all fields.
+type Fields<'a> = Option<&'a [&'a [u8]]>;
 
 pub(super) fn parse<'a>(mut args: Args<'a>, options: &mut Options<'a>) -> Result<Plan, Error> {
     let text = args.text("the query")?;
@@ -37,7 +40,8 @@ pub(super) fn parse<'a>(mut args: Args<'a>, options: &mut Options<'a>) -> Result
     let definition = options.definition;
     let mut selection = options.select(text)?;
     let query = &selection.query;
-    let (offset, count) = search.limit.unwrap_or((0, options.settings.search_results_max.min(10)));
+    let page = search.limit.unwrap_or((0, options.settings.search_results_max.min(10)));
+    let (offset, count) = if search.only_counts { (0, 0) } else { page };
 
     let mut columns = Columns::new(Some(definition));
     let nearest = query.nearest().map(|(_, position)| Source::Distance(position));
@@ -95,6 +99,9 @@ impl<'a> Search<'a> {
             self.read_sort(args)?;
         } else if args.eat("LIMIT") {
             self.limit = Some(Arrange::read_limit(args, options.settings.search_results_max)?);
+        } else if args.eat("COUNT") {
+            // Valkey GLIDE sends this to ask for the total alone.
+            self.only_counts = true;
         } else if args.eat("NOCONTENT") {
             self.no_content = true;
         } else if args.eat("WITHSCORES") {
@@ -132,7 +139,7 @@ impl<'a> Search<'a> {
     }
 
     fn read_highlight(&mut self, args: &mut Args<'a>) -> Result<(), Error> {
-        let fields = if args.eat("FIELDS") { args.list("FIELDS")?.rest() } else { &[] };
+        let fields = if args.eat("FIELDS") { Some(args.list("FIELDS")?.rest()) } else { None };
         let mut highlight = Highlight::default();
         while args.eat("TAGS") {
             highlight.open = args.text("TAGS")?.to_vec();
@@ -143,7 +150,7 @@ impl<'a> Search<'a> {
     }
 
     fn read_summary(&mut self, args: &mut Args<'a>) -> Result<(), Error> {
-        let fields = if args.eat("FIELDS") { args.list("FIELDS")?.rest() } else { &[] };
+        let fields = if args.eat("FIELDS") { Some(args.list("FIELDS")?.rest()) } else { None };
         let mut summary = Summary::default();
         loop {
             if args.eat("FRAGS") {
@@ -216,7 +223,8 @@ impl<'a> Search<'a> {
         }
         let lists =
             self.highlights.iter().map(|it| it.0).chain(self.summaries.iter().map(|it| it.0));
-        if let Some(name) = lists.flatten().find(|name| definition.field(name).is_none()) {
+        if let Some(name) = lists.flatten().flatten().find(|name| definition.field(name).is_none())
+        {
             return Err(Error::new(format!("Property `{}` is not in schema", shown(name))));
         }
         let mut excerpts = Vec::new();
@@ -233,7 +241,7 @@ impl<'a> Search<'a> {
 }
 
 /// The last options that name a field, or else the last for all fields.
-fn for_field<'a, T>(all: &'a [(&[&[u8]], T)], name: &[u8]) -> Option<&'a T> {
-    let named = all.iter().rfind(|(names, _)| names.contains(&name));
-    named.or_else(|| all.iter().rfind(|(names, _)| names.is_empty())).map(|(_, options)| options)
+fn for_field<'a, T>(all: &'a [(Fields<'_>, T)], name: &[u8]) -> Option<&'a T> {
+    let named = all.iter().rfind(|(names, _)| names.is_some_and(|it| it.contains(&name)));
+    named.or_else(|| all.iter().rfind(|(names, _)| names.is_none())).map(|(_, options)| options)
 }
