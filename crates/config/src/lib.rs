@@ -38,7 +38,7 @@ pub use set::{SetContext, SetError};
 pub use table::{Directive, Effect, directives, find};
 
 use table::{
-    cluster, data, general, memory, network, observe, persistence, proxy, replication, tls,
+    cluster, data, general, memory, network, observe, persistence, proxy, replication, search, tls,
 };
 
 /// Every setting of a server, typed.
@@ -64,6 +64,8 @@ pub struct Config {
     pub proxy: proxy::Proxy,
     /// Thresholds between encodings of data types.
     pub data: data::Data,
+    /// The defaults of search.
+    pub search: search::Search,
     /// Slow log, latency, notifications, statistics.
     pub observe: observe::Observe,
     /// `rename-command` lines, in order.
@@ -100,6 +102,7 @@ impl Config {
             replication: Default::default(),
             cluster: Default::default(),
             data: Default::default(),
+            search: Default::default(),
             proxy: Default::default(),
             observe: Default::default(),
             renamed_commands: Vec::new(),

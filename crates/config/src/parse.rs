@@ -470,6 +470,10 @@ impl Loader {
             (b"loadmodule", [path, rest @ ..]) => self.module(path, rest, place),
             (b"sentinel", [_, ..]) => self.sentinel(args, place)?,
             (_, [_]) if IGNORED.iter().any(|ignored| ignored.as_bytes() == name) => {}
+            // The search modules have about a hundred directives, mostly for their own threads.
+            (_, [_]) if name.starts_with(b"search-") || name.starts_with(b"search.") => {
+                self.warnings.push(format!("The directive '{}' has no effect", shown(name)));
+            }
             _ => return Err(LineError::UnknownDirective),
         }
         Ok(None)

@@ -26,6 +26,28 @@ const SERIES_ARGUMENTS: Arguments = &[
     ("LIBMR_PROTOCOL", "ts-libmr-protocol"),
 ];
 
+const SEARCH_ARGUMENTS: Arguments = &[
+    ("TIMEOUT", "search-timeout"),
+    ("ON_TIMEOUT", "search-on-timeout"),
+    ("DEFAULT_DIALECT", "search-default-dialect"),
+    ("DEFAULT_SCORER", "search-default-scorer"),
+    ("BM25STD_TANH_FACTOR", "search-bm25std-tanh-factor"),
+    ("MINPREFIX", "search-min-prefix"),
+    ("MAXSEARCHRESULTS", "search-max-search-results"),
+    ("MAXAGGREGATERESULTS", "search-max-aggregate-results"),
+    ("CURSOR_MAX_IDLE", "search-cursor-max-idle"),
+    ("INDEX_CURSOR_LIMIT", "search-index-cursor-limit"),
+];
+
+/// The arguments of RediSearch that have no value.
+const FLAGS: [&str; 5] = [
+    "NOGC",
+    "NO_MEM_POOLS",
+    "SAFEMODE",
+    "CONCURRENT_WRITE_MODE",
+    "FORK_GC_CLEAN_NUMERIC_EMPTY_NODES",
+];
+
 /// A `loadmodule` line. The engine checks whether the module is built in.
 #[derive(Clone, Debug)]
 pub struct ModuleLine {
@@ -66,13 +88,17 @@ impl Loader {
         let known = match line.stem().as_str() {
             "redisbloom" | "rebloom" => BLOOM_ARGUMENTS,
             "redistimeseries" => SERIES_ARGUMENTS,
+            "redisearch" | "module-oss" => SEARCH_ARGUMENTS,
             _ => &[],
         };
         if !known.is_empty() {
             let end = args.iter().position(|arg| arg.starts_with(b"#")).unwrap_or(args.len());
-            for pair in args[..end].chunks(2) {
-                if let Err(why) = self.argument(known, &pair[0], &pair[1..]) {
-                    let name = shown(&pair[0]);
+            let mut rest = &args[..end];
+            while let Some(name) = rest.split_off_first() {
+                let is_flag = FLAGS.iter().any(|flag| name.eq_ignore_ascii_case(flag.as_bytes()));
+                let value = rest.split_off(..usize::from(!is_flag)).unwrap_or_default();
+                if let Err(why) = self.argument(known, name, value) {
+                    let name = shown(name);
                     self.warnings.push(format!("The argument {name} of {file} is ignored: {why}"));
                 }
             }

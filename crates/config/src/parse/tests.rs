@@ -260,6 +260,24 @@ fn the_arguments_of_time_series_and_cuckoo_filters_set_directives() {
 }
 
 #[test]
+fn the_arguments_and_directives_of_search_give_defaults() {
+    for (text, expected, warnings) in [
+        ("loadmodule /m/redisearch.so DEFAULT_DIALECT 2", "DEFAULT_DIALECT 2", 0),
+        ("loadmodule redisearch.so NOGC minprefix 1 WORKERS 4", "MINPREFIX 1", 2),
+        ("loadmodule module-oss.so MAXSEARCHRESULTS -1", "MAXSEARCHRESULTS -1", 0),
+        ("search-timeout 7\nloadmodule redisearch.so TIMEOUT 9", "TIMEOUT 7", 1),
+        ("search-default-scorer tfidf\nsearch-workers 4", "DEFAULT_SCORER TFIDF", 1),
+        ("search.reader-threads 4\nsearch-default-dialect 1", "", 1),
+    ] {
+        let loaded = read(text).expect(text);
+        let options = loaded.config.search.options().into_iter();
+        let options: String = options.map(|(name, value)| format!("{name} {value}")).collect();
+        assert_eq!((options.as_str(), loaded.warnings.len()), (expected, warnings), "{text}");
+    }
+    assert!(read("search-default-dialect 5").is_err());
+}
+
+#[test]
 fn the_arguments_of_redisbloom_set_directives() {
     for (text, rate, size, warnings) in [
         ("loadmodule /m/redisbloom.so ERROR_RATE 0.004 initial_size 400", "0.004", 400, 0),

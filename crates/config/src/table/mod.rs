@@ -14,6 +14,7 @@ pub mod observe;
 pub mod persistence;
 pub mod proxy;
 pub mod replication;
+pub mod search;
 pub mod tls;
 
 use crate::Config;
@@ -266,7 +267,7 @@ impl std::fmt::Debug for Directive {
 }
 
 /// The families of directives, each with its title.
-pub(crate) static FAMILIES: [(&str, &[Directive]); 10] = [
+pub(crate) static FAMILIES: [(&str, &[Directive]); 11] = [
     ("The process", general::DIRECTIVES),
     ("Sockets and clients", network::DIRECTIVES),
     ("TLS", tls::DIRECTIVES),
@@ -276,6 +277,7 @@ pub(crate) static FAMILIES: [(&str, &[Directive]); 10] = [
     ("Cluster", cluster::DIRECTIVES),
     ("The proxy port", proxy::DIRECTIVES),
     ("Data types", data::DIRECTIVES),
+    ("Search", search::DIRECTIVES),
     ("Monitoring", observe::DIRECTIVES),
 ];
 
