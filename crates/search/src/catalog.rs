@@ -46,10 +46,14 @@ struct Entry {
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Catalog(BTreeMap<(Kind, ByteBuf), Entry>);
 
-/// The error for a name that is neither an index nor an alias. Clients look for these words.
+/// How the error of [`no_such_index`] begins.
+pub(crate) const NO_SUCH_INDEX: &str = "ERR no such index";
+
+/// The error for a name that is neither an index nor an alias. Each client library looks for the
+/// words of some release of Redis or valkey-search, so it has them all.
 pub fn no_such_index(name: &[u8]) -> Error {
     let shown = String::from_utf8_lossy(&name[..name.len().min(128)]);
-    Error::Message(format!("ERR no such index '{shown}'"))
+    Error::Message(format!("{NO_SUCH_INDEX} '{shown}': Unknown index name, index not found"))
 }
 
 fn refusal(text: &str) -> Error {
@@ -106,10 +110,11 @@ impl Catalog {
         self.all(Kind::Setting).filter_map(|(name, words)| Some((name, &words.first()?[..])))
     }
 
-    /// The options of FT.CONFIG.
-    pub fn settings(&self) -> Settings {
+    /// The options of FT.CONFIG. `defaults` has the names and values that directives have set.
+    pub fn settings(&self, defaults: &[(String, String)]) -> Settings {
         let mut settings = Settings::default();
-        for (name, value) in self.options() {
+        let defaults = defaults.iter().map(|(name, value)| (name.as_bytes(), value.as_bytes()));
+        for (name, value) in defaults.chain(self.options()) {
             // A later release may know more options.
             let _ = settings.set(name, value);
         }
@@ -295,9 +300,9 @@ mod tests {
             ("FT.CREATE x SCHEMA t TAG", "Index name conflicts with an existing alias"),
             ("FT.ALIASADD x a", "Alias already exists"),
             ("FT.ALIASADD a a", "Alias conflicts with an existing index name"),
-            ("FT.ALIASUPDATE y x", "ERR no such index 'x'"),
+            ("FT.ALIASUPDATE y x", &no_such_index(b"x").to_string()),
             ("FT.ALIASDEL y", "Alias does not exist"),
-            ("FT.ALTER b SCHEMA ADD n NUMERIC", "ERR no such index 'b'"),
+            ("FT.ALTER b SCHEMA ADD n NUMERIC", &no_such_index(b"b").to_string()),
         ] {
             let mut catalog = before.clone();
             assert_eq!(run(&mut catalog, line), Err(error.to_owned()));

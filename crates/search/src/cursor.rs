@@ -33,6 +33,15 @@ pub struct Cursors {
     open: Vec<Cursor>,
 }
 
+/// The cursors of one user on one node, for FT.INFO.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct CursorCounts {
+    pub(crate) all: usize,
+    pub(crate) of_index: usize,
+    /// `INDEX_CURSOR_LIMIT`.
+    pub(crate) max: usize,
+}
+
 struct Cursor {
     id: u64,
     user: Vec<u8>,
@@ -107,6 +116,15 @@ impl Cursors {
             )));
         }
         Ok(())
+    }
+
+    /// Adds the caller's cursors to an answer of FT.INFO.
+    pub fn count_into(&self, answer: &mut Answer, caller: Caller<'_>) {
+        let Content::Info(info) = &mut answer.0 else { return };
+        let own = self.open.iter().filter(|it| it.user == caller.user);
+        let own = own.filter(|cursor| caller.now_ms <= cursor.expires_ms);
+        info.cursors.all = own.clone().count();
+        info.cursors.of_index = own.filter(|cursor| cursor.index == caller.index).count();
     }
 
     /// Whether a cursor of this number is open.

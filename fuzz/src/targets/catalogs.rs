@@ -2,7 +2,7 @@
 
 use crate::{Meter, Vary};
 use std::sync::LazyLock;
-use tessera_engine::search::wire::{self, Command, PartRequest, Request, Response, Slots};
+use tessera_engine::search::wire::{self, Command, Extras, PartRequest, Request, Response, Slots};
 use tessera_engine::wire::{Call, Origin};
 use tessera_search::Catalog;
 use tessera_slot::SlotSet;
@@ -38,7 +38,8 @@ static NOTES: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| vec![CATALOG.encode()]);
 
 static MESSAGES: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
     let call = Call::new(0, Origin::Client, [&b"FT.SEARCH"[..], b"a", b"*"]);
-    let command = Command { call, user: b"u".to_vec().into(), is_resp3: true };
+    let extras = Extras { defaults: vec![("TIMEOUT".into(), "5".into())], ..Extras::default() };
+    let command = Command { call, user: b"u".to_vec().into(), is_resp3: true, extras };
     let part = PartRequest {
         command: command.clone(),
         slots: Slots::of(&SlotSet::FULL),
@@ -49,7 +50,7 @@ static MESSAGES: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
     };
     vec![
         wire::to_bytes(&Request::Change(CATALOG.clone(), command)),
-        wire::to_bytes(&Request::Part(Box::new(part))),
+        Request::Part(Box::new(part)).encode(),
         wire::to_bytes(&Response::Unavailable("CLUSTERDOWN".to_owned())),
     ]
 });
@@ -66,10 +67,10 @@ pub fn search_catalogs(bytes: &[u8]) {
         catalog.merge(CATALOG.clone());
         assert_eq!(catalog, other, "the order of a merge does not matter");
         change(&mut catalog);
-        drop(catalog.excerpt(b"x").settings());
+        drop(catalog.excerpt(b"x").settings(&[]));
     }
-    if let Some(request) = wire::decode::<Request>(&message) {
-        assert_eq!(wire::decode(&wire::to_bytes(&request)).as_ref(), Some(&request));
+    if let Some(request) = Request::decode(&message) {
+        assert_eq!(Request::decode(&request.encode()).as_ref(), Some(&request));
         if let Request::Part(part) = request {
             let slots = part.slots.to_set();
             assert_eq!(Slots::of(&slots).to_set(), slots);

@@ -97,6 +97,8 @@ pub struct Session {
     pub(crate) remote: Option<Box<super::remote::Remote>>,
     /// The search command that a normal port of a cluster has left for the coordinator.
     pub(crate) search_call: Option<Box<crate::peer::wire::Call>>,
+    /// Its library, on which some replies of search depend.
+    pub(crate) library: tessera_search::Library,
     /// The present command is an effect of a run on copies.
     pub(crate) applies_effect: bool,
     /// The present command adds or removes keys that only change nodes.
@@ -163,6 +165,7 @@ impl Session {
             side: None,
             remote: None,
             search_call: None,
+            library: tessera_search::Library::default(),
             applies_effect: false,
             migrates_keys: false,
             metered: Default::default(),

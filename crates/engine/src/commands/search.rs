@@ -86,12 +86,12 @@ pub(super) const COMMANDS: &[Command] = &[
         "Gets or sets an option of search.",
         "<GET|SET|HELP> option [value]",
     ),
-    Command::new("ft.info", 2, run).flags(READ).doc(
+    Command::new("ft.info", -2, run).flags(READ).doc(
         SEARCH,
         "8.0.0",
         BY_DOCUMENTS,
         "Describes an index.",
-        "index",
+        "index [option ...]",
     ),
     Command::new("ft.tagvals", 3, run).flags(READ).doc(
         SEARCH,
@@ -155,9 +155,10 @@ fn run(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         return coordinate(cx, args);
     }
     let user = session.account.as_ref().map(|it| it.name.to_vec()).unwrap_or_default().into();
-    let is_resp3 = cx.reply.protocol == Protocol::Resp3;
-    let call = call_of(cx, args)?;
-    defer(cx, Source::Client(wire::Command { call, user, is_resp3 }))
+    let (call, library) = (call_of(cx, args)?, cx.session.library);
+    let is_resp3 = cx.reply.protocol == Protocol::Resp3 && !library.needs_resp2(call.args().at(0));
+    let extras = wire::Extras { library, defaults: cx.config.search.options() };
+    defer(cx, Source::Client(wire::Command { call, user, is_resp3, extras }))
 }
 
 /// The call, under its name in the command table.

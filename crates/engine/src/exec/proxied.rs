@@ -220,6 +220,7 @@ impl Engine {
             no_touch: session.no_touch,
             tracks: session.tracks_reads(),
             is_kept: session.has_tracking(),
+            library: session.library,
         };
         session.info.buffers.job_bytes.store(0, Relaxed);
         if let Some(work) = search {

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use tessera_search::{Catalog, Cursors, Settings};
+use tessera_search::{Catalog, Cursors};
 use tessera_slot::Slot;
 use tessera_store::SlotStates;
 
@@ -44,7 +44,6 @@ pub struct Search {
 #[derive(Default)]
 pub(crate) struct Current {
     pub(crate) catalog: Arc<Catalog>,
-    pub(crate) settings: Settings,
     /// By name. A definition that this release cannot read has none.
     pub(crate) instances: BTreeMap<Vec<u8>, Arc<Instance>>,
 }

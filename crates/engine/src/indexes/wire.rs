@@ -5,7 +5,8 @@
 
 use crate::peer::wire::{ByteBuf, Call, encode};
 use serde::{Deserialize, Serialize};
-use tessera_search::Catalog;
+use tessera_resp::Protocol;
+use tessera_search::{Catalog, Library};
 use tessera_slot::{NodeId, Slot, SlotRange, SlotSet};
 
 pub use crate::peer::wire::decode;
@@ -29,6 +30,56 @@ pub struct Command {
     pub user: ByteBuf,
     /// The client speaks RESP3.
     pub is_resp3: bool,
+    /// They follow the request that has the command.
+    #[serde(skip)]
+    pub extras: Extras,
+}
+
+impl Command {
+    /// The protocol of its reply.
+    pub(crate) fn protocol(&self) -> Protocol {
+        if self.is_resp3 { Protocol::Resp3 } else { Protocol::Resp2 }
+    }
+}
+
+/// The parts of a command that release 0.4.0 lacks. It refuses a request that has any.
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Extras {
+    /// The client's library, where the node that runs the request needs it.
+    pub library: Library,
+    /// The options of FT.CONFIG that the directives of the client's node set, with their values.
+    pub defaults: Vec<(String, String)>,
+}
+
+/// The refusal of a request that a node cannot decode.
+pub const UNREADABLE: &str = "ERR This node cannot read the search request";
+
+impl Request {
+    /// Its bytes, and then those of its command's extras, if there are any.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut bytes = to_bytes(self);
+        let command = match self {
+            Request::Part(part) => &part.command,
+            Request::Finish { command, .. } => command,
+            _ => return bytes,
+        };
+        if command.extras != Extras::default() {
+            encode(&command.extras, &mut bytes);
+        }
+        bytes
+    }
+
+    /// The request that these bytes are, if any.
+    pub fn decode(bytes: &[u8]) -> Option<Request> {
+        let (mut request, rest) = postcard::take_from_bytes(bytes).ok()?;
+        match &mut request {
+            _ if rest.is_empty() => {}
+            Request::Part(part) => part.command.extras = decode(rest)?,
+            Request::Finish { command, .. } => command.extras = decode(rest)?,
+            _ => return None,
+        }
+        Some(request)
+    }
 }
 
 /// A coordinator's request. Each variant names its response, beside the two for failures.

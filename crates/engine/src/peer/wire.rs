@@ -152,6 +152,9 @@ pub struct Caller {
     pub tracks: bool,
     /// The participant keeps a session for it, until [`Verb::End`] or the end of the link.
     pub is_kept: bool,
+    /// Its library. Only the coordinator knows it.
+    #[serde(skip)]
+    pub library: tessera_search::Library,
 }
 
 /// A coordinator's request.

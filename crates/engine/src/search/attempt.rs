@@ -13,7 +13,7 @@ use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 use tessera_index::Definition;
-use tessera_resp::{Protocol, Reply};
+use tessera_resp::Reply;
 use tessera_search::{Answer, Caller, Catalog, Error, Part, no_such_index};
 use tessera_slot::{Offset, SlotState};
 
@@ -68,10 +68,15 @@ impl Job {
         let payload = match &self.source {
             Source::Coordinator(payload) => payload,
             Source::Client(command) => {
-                match attempt.run_alone(command, &mut self.progress, reply) {
+                let protocol = std::mem::replace(&mut reply.protocol, command.protocol());
+                let outcome = attempt.run_alone(command, &mut self.progress, reply);
+                reply.protocol = protocol;
+                match outcome {
                     Ok(()) => {}
                     Err(Setback::Later) => return None,
-                    Err(Setback::Unavailable(text) | Setback::Refused(text)) => reply.error(text),
+                    Err(Setback::Unavailable(text) | Setback::Refused(text)) => {
+                        reply.error(command.extras.library.error(command.call.args().at(0), text));
+                    }
                 }
                 return Some(engine.whole_dependence());
             }
@@ -137,8 +142,8 @@ impl Attempt<'_> {
         progress: &mut Option<Box<Progress>>,
     ) -> Result<Response, Setback> {
         let engine = self.engine;
-        let unreadable = || Setback::Refused("ERR This node cannot read the search request".into());
-        match wire::decode(payload).ok_or_else(unreadable)? {
+        let unreadable = || Setback::Refused(wire::UNREADABLE.into());
+        match Request::decode(payload).ok_or_else(unreadable)? {
             Request::Digest => Ok(Response::Digest(engine.search.digest())),
             Request::Merge(catalog) => self.merge(catalog, None),
             Request::Change(catalog, command) => {
@@ -152,8 +157,7 @@ impl Attempt<'_> {
             Request::Finish { command, catalog, parts, elapsed } => {
                 check_command(&command)?;
                 self.backdate(elapsed);
-                let protocol = if command.is_resp3 { Protocol::Resp3 } else { Protocol::Resp2 };
-                let mut reply = Reply::new(protocol);
+                let mut reply = Reply::new(command.protocol());
                 self.finish(&command, &catalog, &parts, &mut reply)?;
                 Ok(Response::Reply(reply.buf.into()))
             }
@@ -250,7 +254,7 @@ impl Attempt<'_> {
             return Ok(());
         }
         if args.is(0, "ft.config") {
-            return Ok(catalog.settings().command(&words, reply)?);
+            return Ok(catalog.settings(&command.extras.defaults).command(&words, reply)?);
         }
         if args.is(0, "ft.cursor") {
             let name = args.get(2).unwrap_or_default();
@@ -260,7 +264,7 @@ impl Attempt<'_> {
         }
         let (name, definition) =
             self.engine.search.current.load().definition(catalog, args.at(1))?;
-        let settings = catalog.settings();
+        let settings = catalog.settings(&command.extras.defaults);
         if Purpose::of(args) == Some(Purpose::Describe) {
             return Ok(tessera_search::explain(&words, &definition, &settings, reply)?);
         }
@@ -280,10 +284,13 @@ impl Attempt<'_> {
         &self,
         command: &Command,
         index: &[u8],
-        answer: Answer,
+        mut answer: Answer,
         reply: &mut Reply,
     ) -> Result<(), Setback> {
         let engine = self.engine;
+        if command.call.args().is(0, "ft.info") {
+            engine.search.cursors.lock().count_into(&mut answer, self.caller(command, index));
+        }
         if !answer.wants_cursor() {
             let elapsed = engine.host().clock_us().saturating_sub(self.begun.get());
             answer.write(reply, Duration::from_micros(elapsed));

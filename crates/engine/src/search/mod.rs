@@ -29,10 +29,9 @@ pub use crate::indexes::job::{Driver, Purpose};
 pub use crate::indexes::wire;
 pub use indexer::work;
 pub use series::RESULT_TOO_LARGE;
-pub use tessera_search::{Catalog, Statistics};
+pub use tessera_search::{Catalog, Library, Statistics};
 
 use crate::indexes::{Current, Instance};
-use crate::peer::wire::Call;
 use crate::{Engine, Mode};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -47,9 +46,9 @@ pub fn timeout_error() -> String {
 impl Engine {
     /// The time limit of a query in milliseconds, as far as this node knows its index. `None`: it
     /// has none.
-    pub fn search_timeout(&self, call: &Call) -> Option<u64> {
-        let (args, catalog) = (call.args(), self.search.catalog());
-        let settings = catalog.settings();
+    pub fn search_timeout(&self, command: &wire::Command) -> Option<u64> {
+        let (args, catalog) = (command.call.args(), self.search.catalog());
+        let settings = catalog.settings(&command.extras.defaults);
         let known = self.search.current.load().definition(&catalog, args.at(1)).ok();
         let parse = |(_, definition)| Request::parse(&args.to_vec(), &definition, &settings).ok();
         let timeout = known.and_then(parse).map_or(settings.timeout(), |it| it.timeout());
@@ -116,6 +115,6 @@ impl Engine {
                 }
             }
         }
-        Current { settings: catalog.settings(), catalog, instances }
+        Current { catalog, instances }
     }
 }

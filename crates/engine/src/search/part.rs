@@ -211,7 +211,8 @@ impl Current {
 
     pub(super) fn request(&self, command: &Command) -> Result<Request, Error> {
         let definition = self.instance(command)?.index.definition();
-        Request::parse(&command.call.args().to_vec(), definition, &self.settings)
+        let settings = self.catalog.settings(&command.extras.defaults);
+        Request::parse(&command.call.args().to_vec(), definition, &settings)
     }
 }
 

@@ -25,7 +25,7 @@ pub(crate) const CALLS: &[(&str, &str)] = &[
     ("ft.explain index *", "$"),
     ("ft.explaincli index *", "*"),
     ("ft.dropindex index", "+OK"),
-    ("ft.drop index", "-ERR no such index"),
+    ("ft.drop index", "-Unknown Index name"),
     ("bf.reserve bloom 0.1 10", "+OK"),
     ("bf.add bloom a", ":1"),
     ("bf.madd bloom a", "*1|:0"),

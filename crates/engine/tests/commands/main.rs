@@ -37,6 +37,7 @@ mod roles;
 mod routing;
 mod scripts;
 mod search;
+mod search_clients;
 mod server;
 mod sets;
 mod sort;

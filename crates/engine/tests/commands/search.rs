@@ -92,7 +92,7 @@ fn a_flush_of_database_0_drops_the_indexes() {
         ("FT._LIST", "*1|$4|docs"),
         ("FLUSHALL", "+OK"),
         ("FT._LIST", "*0"),
-        ("FT.SEARCH docs *", "-ERR no such index 'docs'"),
+        ("FT.SEARCH docs *", "-ERR no such index 'docs': Unknown index name, index not found"),
     ]);
 }
 

@@ -46,7 +46,7 @@ pub(super) async fn ask_all(
     questions: &[Question<'_>],
 ) -> Vec<Result<Response, Miss>> {
     let send = |link: LinkId, question: &Question<'_>| {
-        let payload = wire::to_bytes(question.request);
+        let payload = question.request.encode();
         (link, task.command(link, &[b"PEER", b"SEARCH", &payload]))
     };
     // All links are opened before any is waited for.

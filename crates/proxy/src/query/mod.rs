@@ -18,7 +18,7 @@ use crate::cancellation::Wait;
 use crate::search::Search;
 use crate::task::{Failure, Task};
 use exchange::{Miss, ask};
-use tessera_engine::search::wire::{self, Command, Request, Response};
+use tessera_engine::search::wire::{self, Command, Extras, Request, Response};
 use tessera_engine::search::{Catalog, Purpose, RESULT_TOO_LARGE};
 use tessera_engine::wire::{ByteBuf, Call};
 use tessera_slot::{Millis, NodeId};
@@ -38,12 +38,38 @@ struct Query<'t> {
 
 /// Runs a search command, and returns its reply.
 pub(crate) async fn run(task: &Task, call: &Call) -> Result<Vec<u8>, Failure> {
+    let defaults = task.shared.engine.config().search.options();
+    let has_defaults = !defaults.is_empty();
+    let mut outcome = run_with(task, call, defaults).await;
+    // Release 0.4.0 ignores the directives, so all shards do while one of them runs it.
+    if has_defaults && matches!(&outcome, Err(Failure::Refused(why)) if why == wire::UNREADABLE) {
+        outcome = run_with(task, call, Vec::new()).await;
+    }
+    match outcome {
+        Err(Failure::Refused(error)) => {
+            Err(Failure::Refused(task.caller.library.error(call.args().at(0), error)))
+        }
+        other => other,
+    }
+}
+
+/// All shards use this node's defaults, so that they give a query the same meaning.
+async fn run_with(
+    task: &Task,
+    call: &Call,
+    defaults: Vec<(String, String)>,
+) -> Result<Vec<u8>, Failure> {
     let purpose = Purpose::of(call.args()).ok_or_else(|| Failure::refused("ERR syntax error"))?;
-    let (user, is_resp3) = (task.caller.user.clone(), task.caller.is_resp3);
-    let timeout = (purpose == Purpose::Query).then(|| task.shared.engine.search_timeout(call));
+    let (user, library) = (task.caller.user.clone(), task.caller.library);
+    let is_resp3 = task.caller.is_resp3 && !library.needs_resp2(call.args().at(0));
+    let mut command = Command { call: call.clone(), user, is_resp3, extras: Extras::default() };
+    if matches!(purpose, Purpose::Query | Purpose::Describe) {
+        command.extras.defaults = defaults;
+    }
+    let timeout = (purpose == Purpose::Query).then(|| task.shared.engine.search_timeout(&command));
     let mut query = Query {
         task,
-        command: Command { call: call.clone(), user, is_resp3 },
+        command,
         begun: task.now(),
         deadline: timeout.flatten().map(|timeout| Millis(task.now().0.saturating_add(timeout))),
         search: Search::default(),

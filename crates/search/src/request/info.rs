@@ -1,13 +1,18 @@
-//! FT.INFO. Some clients read its definition and attributes by position, so their order is Redis'.
+//! FT.INFO. Some clients read it by position. node-redis 4 expects the order of RediSearch 2.4 up to
+//! `stopwords_list`, so newer entries follow that.
 
+use super::options::EXACTNESS;
 use super::write_name;
 use crate::answer::{write_count, write_double};
+use crate::args::Args;
+use crate::cursor::CursorCounts;
 use crate::value::{Row, Value};
 use crate::{Error, Part, Shard};
 use std::sync::Arc;
 use tessera_index::vector::{Algorithm, Options};
 use tessera_index::{
     Definition, Field, KeyType, Kind, Query, QueryOptions, Scope, element_name, metric_name,
+    spelled,
 };
 use tessera_resp::{Protocol, Reply};
 use tessera_slot::SlotSet;
@@ -24,6 +29,13 @@ pub(crate) struct Info {
     progress: Option<f64>,
     /// The error and the key of one shard's last failure.
     failure: Option<(Vec<u8>, Vec<u8>)>,
+    pub(crate) cursors: CursorCounts,
+}
+
+/// Checks the options of valkey-search. They choose the nodes to ask, and all shards are asked.
+pub(super) fn check_options(mut args: Args<'_>) -> Result<(), Error> {
+    while ["LOCAL", "PRIMARY", "CLUSTER"].iter().chain(&EXACTNESS).any(|it| args.eat(it)) {}
+    args.end("FT.INFO")
 }
 
 /// Counts the documents of watched slots one by one, and reports them.
@@ -122,7 +134,11 @@ fn flags(all: &[(bool, &str)]) -> Vec<Vec<u8>> {
 
 impl Info {
     /// Adds up the rows of all shards.
-    pub(super) fn of(definition: Arc<Definition>, part: &Part) -> Result<Info, Error> {
+    pub(super) fn of(
+        definition: Arc<Definition>,
+        part: &Part,
+        cursors_max: usize,
+    ) -> Result<Info, Error> {
         let rows = &part.rows;
         let name = rows.first().ok_or_else(Error::malformed)?.key.clone();
         let column = |column| rows.iter().map(move |row| row.get(column).number());
@@ -133,7 +149,8 @@ impl Info {
         let failures = rows.iter().filter_map(|row| {
             Some((row.get(COUNTERS + 1).text()?.to_vec(), row.get(COUNTERS + 2).text()?.to_vec()))
         });
-        Ok(Info { name, definition, counters, progress, failure: failures.max() })
+        let cursors = CursorCounts { max: cursors_max, ..CursorCounts::default() };
+        Ok(Info { name, definition, counters, progress, failure: failures.max(), cursors })
     }
 
     pub(crate) fn write(&self, reply: &mut Reply) {
@@ -152,9 +169,13 @@ impl Info {
         map.entry("attributes").array(definition.fields.len());
         definition.fields.iter().for_each(|field| write_field(field, map.reply));
         self.write_numbers(&mut map);
+        write_collection(map.entry("gc_stats"));
+        self.write_cursors(map.entry("cursor_stats"));
         if let Some(words) = &definition.stop_words {
-            map.list("stopwords_list", words);
+            map.list("stopwords_list", &words.iter().map(|it| spelled(it)).collect::<Vec<_>>());
         }
+        let [_, _, _, inverted, table, vectors, _] = self.counters;
+        map.number("total_index_memory_sz_mb", megabytes(inverted + table + vectors));
         self.write_errors(map.entry("Index Errors"));
         map.end();
     }
@@ -162,18 +183,17 @@ impl Info {
     /// The sizes that are 0 belong to structures that Redis has, or that are not counted apart.
     fn write_numbers(&self, map: &mut Map<'_>) {
         let [documents, terms, records, inverted, table, vectors, failures] = self.counters;
-        let megabytes = |bytes: f64| bytes / f64::from(1 << 20);
         map.count("num_docs", documents as u64);
         map.count("max_doc_id", documents as u64);
         map.count("num_terms", terms as u64);
         map.count("num_records", records as u64);
         map.number("inverted_sz_mb", megabytes(inverted));
         map.number("vector_index_sz_mb", megabytes(vectors));
+        map.count("total_inverted_index_blocks", 0);
         map.number("offset_vectors_sz_mb", 0.0);
         map.number("doc_table_size_mb", megabytes(table));
         map.number("sortable_values_size_mb", 0.0);
         map.number("key_table_size_mb", 0.0);
-        map.number("total_index_memory_sz_mb", megabytes(inverted + table + vectors));
         map.number("records_per_doc_avg", records / documents);
         map.number("bytes_per_record_avg", inverted / records);
         map.number("offsets_per_term_avg", 0.0);
@@ -181,6 +201,17 @@ impl Info {
         map.count("hash_indexing_failures", failures as u64);
         map.count("indexing", u64::from(self.progress.is_some()));
         map.number("percent_indexed", self.progress.unwrap_or(1.0));
+    }
+
+    /// A cursor is only in use while its lock is held, so all are idle.
+    fn write_cursors(&self, reply: &mut Reply) {
+        let CursorCounts { all, of_index, max } = self.cursors;
+        let mut map = Map::new(reply);
+        map.count("global_idle", all as u64);
+        map.count("global_total", all as u64);
+        map.count("index_capacity", max as u64);
+        map.count("index_total", of_index as u64);
+        map.end();
     }
 
     fn write_errors(&self, reply: &mut Reply) {
@@ -193,6 +224,27 @@ impl Info {
         map.text("background indexing status", "OK");
         map.end();
     }
+}
+
+fn megabytes(bytes: f64) -> f64 {
+    bytes / f64::from(1 << 20)
+}
+
+/// Documents are deleted in place, so no garbage collection has ever run.
+fn write_collection(reply: &mut Reply) {
+    let mut map = Map::new(reply);
+    for name in [
+        "bytes_collected",
+        "total_ms_run",
+        "total_cycles",
+        "average_cycle_time_ms",
+        "last_run_time_ms",
+        "gc_numeric_trees_missed",
+        "gc_blocks_denied",
+    ] {
+        map.number(name, 0.0);
+    }
+    map.end();
 }
 
 fn write_definition(definition: &Definition, reply: &mut Reply) {

@@ -21,7 +21,7 @@ use options::Options;
 use selection::Selection;
 use std::sync::Arc;
 use std::time::Duration;
-use tessera_index::{Definition, Kind};
+use tessera_index::{Definition, Kind, spelled};
 use tessera_resp::Reply;
 
 /// A parsed FT.SEARCH, FT.AGGREGATE, FT.HYBRID, FT.TAGVALS or FT.INFO.
@@ -31,6 +31,7 @@ pub struct Request {
     timeout_ms: usize,
     bytes_max: usize,
     rows_max: usize,
+    cursors_max: usize,
 }
 
 enum Task {
@@ -75,7 +76,10 @@ impl Request {
                 Some(_) => return Err(Error::new("Not a tag field")),
                 None => return Err(Error::new("No such field")),
             },
-            [] if is(command, "FT.INFO") => Task::Info,
+            _ if is(command, "FT.INFO") => {
+                info::check_options(Args::new(rest))?;
+                Task::Info
+            }
             _ => return Err(wrong_arity(args)),
         };
         Ok(Request {
@@ -84,6 +88,7 @@ impl Request {
             timeout_ms: options.timeout_ms,
             bytes_max: settings.query_bytes_max,
             rows_max,
+            cursors_max: settings.cursors_max,
         })
     }
 
@@ -138,10 +143,14 @@ impl Request {
         let plan = match &self.task {
             Task::Rows(plan) => plan,
             Task::Info => {
-                let info = Info::of(Arc::clone(&self.definition), &part)?;
+                let info = Info::of(Arc::clone(&self.definition), &part, self.cursors_max)?;
                 return Ok(Answer(Content::Info(Box::new(info))));
             }
-            Task::Tags { .. } => {
+            Task::Tags { field } => {
+                let kind = &self.definition.fields[*field].kind;
+                if matches!(kind, Kind::Tag { case_sensitive: false, .. }) {
+                    part.rows.iter_mut().for_each(|row| row.key = spelled(&row.key));
+                }
                 pipeline::sort(&mut part.rows, &[], true, &meter)?;
                 part.rows.dedup();
                 return Ok(Answer(Content::Tags(part.rows)));

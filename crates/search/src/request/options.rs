@@ -10,6 +10,11 @@ use tessera_index::{Definition, KeyType, Language, Query, QueryOptions, Scorer};
 const UNSUPPORTED: [&str; 5] =
     ["EXPLAINSCORE", "WITHPAYLOADS", "PAYLOAD", "EXPANDER", "WITHRAWIDS"];
 
+/// The options of Redis and valkey-search that allow or forbid an incomplete result or total.
+/// Results are always complete.
+pub(super) const EXACTNESS: [&str; 6] =
+    ["WITHCOUNT", "WITHOUTCOUNT", "ALLSHARDS", "SOMESHARDS", "CONSISTENT", "INCONSISTENT"];
+
 /// The shared options that have been read, or their defaults.
 pub(super) struct Options<'a> {
     pub(super) definition: &'a Definition,
@@ -17,6 +22,8 @@ pub(super) struct Options<'a> {
     pub(super) query: QueryOptions,
     pub(super) timeout_ms: usize,
     pub(super) dialect: usize,
+    /// Whether the command has chosen its dialect.
+    has_dialect: bool,
     pub(super) scorer: &'a [u8],
     tanh_factor: usize,
 }
@@ -29,6 +36,7 @@ impl<'a> Options<'a> {
             query: QueryOptions { min_prefix: settings.min_prefix, ..QueryOptions::default() },
             timeout_ms: settings.timeout_ms,
             dialect: settings.dialect,
+            has_dialect: false,
             scorer: settings.scorer.as_bytes(),
             tanh_factor: settings.tanh_factor,
         }
@@ -58,12 +66,10 @@ impl<'a> Options<'a> {
 
     /// Reads an option of FT.SEARCH and FT.AGGREGATE, if one follows.
     pub(super) fn read(&mut self, args: &mut Args<'a>) -> Result<bool, Error> {
-        let owned = |list: Args<'_>| {
-            // Redis takes an empty list for none.
-            list.peek().map(|_| list.rest().iter().map(|arg| arg.to_vec()).collect())
-        };
+        let owned = |list: Args<'_>| Some(list.rest().iter().map(|arg| arg.to_vec()).collect());
         if args.eat("DIALECT") {
             args.peek().ok_or_else(|| Error::new("Need an argument for DIALECT"))?;
+            self.has_dialect = true;
             self.dialect = match args.count("DIALECT") {
                 Ok(dialect @ 1..=4) => dialect,
                 _ => {
@@ -87,8 +93,7 @@ impl<'a> Options<'a> {
             self.query.in_fields = owned(args.list("INFIELDS")?);
         } else if args.eat("INKEYS") {
             self.query.in_keys = owned(args.list("INKEYS")?);
-        } else if !args.eat("WITHCOUNT") && !args.eat("WITHOUTCOUNT") {
-            // These two choose whether the total may be too low. It is always exact.
+        } else if !EXACTNESS.iter().any(|option| args.eat(option)) {
             return self.read_common(args);
         }
         Ok(true)
@@ -135,7 +140,14 @@ impl<'a> Options<'a> {
             Scorer::Bm25StdTanh(_) => Scorer::Bm25StdTanh(self.tanh_factor as f64),
             scorer => scorer,
         };
-        let query = Query::parse(text, &self.query, self.definition)?;
+        let mut query = Query::parse(text, &self.query, self.definition);
+        // Dialect 1 has no parameters, and clients of valkey-search do not ask for dialect 2.
+        let may_mean_2 = self.dialect == 1 && !self.has_dialect && !self.query.params.is_empty();
+        if query.is_err() && may_mean_2 {
+            self.query.dialect = 2;
+            query = Query::parse(text, &self.query, self.definition);
+        }
+        let query = query?;
         for name in query.distance_names() {
             if self.definition.field(name).is_some() {
                 return Err(Error::new(format!(

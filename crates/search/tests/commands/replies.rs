@@ -52,6 +52,115 @@ fn search() {
 }
 
 #[test]
+fn an_empty_list_selects_nothing() {
+    check(&[
+        ("FT.SEARCH i red INKEYS 0", "[:0]"),
+        ("FT.SEARCH i -red INKEYS 0", "[:0]"),
+        ("FT.SEARCH i `*=>[KNN 2 @v $q]` PARAMS 2 q <0,0> INKEYS 0", "[:0]"),
+        ("FT.AGGREGATE i * INKEYS 0 LOAD 1 kind", "[:0]"),
+        ("FT.SEARCH i red INFIELDS 0", "[:0]"),
+        ("FT.SEARCH i `re*|%rad%|\"red apple\"` INFIELDS 0", "[:0]"),
+        ("FT.SEARCH i @kind:{root} INFIELDS 0 NOCONTENT", "[:1 c]"),
+        ("FT.SEARCH i apple HIGHLIGHT FIELDS 0 RETURN 1 name", "[:1 a [name Red Apple]]"),
+        ("FT.SEARCH i apple SUMMARIZE FIELDS 0 RETURN 1 name", "[:1 a [name Red Apple]]"),
+    ]);
+    let mut unlabeled = Cluster::new(1, "NOFIELDS SCHEMA t TEXT");
+    unlabeled.put("a", "t red");
+    unlabeled.check(&[
+        ("FT.SEARCH i red INFIELDS 0", "[:0]"),
+        ("FT.SEARCH i red INFIELDS 1 t NOCONTENT", "[:1 a]"),
+    ]);
+}
+
+#[test]
+fn integers_may_be_written_as_floats() {
+    check(&[
+        ("FT.SEARCH i * TIMEOUT 5000.0 SORTBY price LIMIT 1.0 1e0 DIALECT 2.0 NOCONTENT", "[:4 a]"),
+        ("FT.SEARCH i `*=>[KNN $k @v $q]` PARAMS 4.0 k 1.0 q <0,0> NOCONTENT", "[:1 a]"),
+        ("FT.SEARCH i * TIMEOUT 0.5", "TIMEOUT requires a non negative integer"),
+        ("FT.SEARCH i * TIMEOUT 1e30", "TIMEOUT requires a non negative integer"),
+    ]);
+    let vectors = |dim| format!("SCHEMA v VECTOR FLAT 6 TYPE FLOAT32 DIM {dim} DISTANCE_METRIC L2");
+    let [float, whole] = ["2.0", "2"].map(|dim| Cluster::new(1, &vectors(dim)).definition);
+    assert_eq!(float, whole);
+}
+
+#[test]
+fn the_requests_of_valkey_clients_are_understood() {
+    check(&[
+        ("FT.SEARCH i `@kind:{fruit} =>[KNN 1 @v $q]` PARAMS 2 q <2,0> NOCONTENT", "[:1 b]"),
+        ("FT.AGGREGATE i @kind:{$k} PARAMS 2 k root LOAD 1 price", "[:1 [price 4]]"),
+        ("FT.SEARCH i @kind:{$k} PARAMS 2 q root", "No such parameter `k`"),
+        ("FT.SEARCH i @kind:{$k} PARAMS 2 k root DIALECT 1", "Syntax error at offset 7 near k"),
+        // A query that dialect 1 can read keeps its meaning.
+        ("FT.SEARCH i `-red apple` PARAMS 2 k root COUNT", "[:3]"),
+        ("FT.SEARCH i red ALLSHARDS CONSISTENT NOCONTENT", "[:2 c a]"),
+        ("FT.SEARCH i red SOMESHARDS INCONSISTENT COUNT", "[:2]"),
+        ("FT.INFO i PRIMARY NONE", "Unknown argument `NONE` at position 1 for FT.INFO"),
+    ]);
+    let [shop, _] = shops();
+    assert_eq!(shop.ask("FT.INFO i CLUSTER ALLSHARDS CONSISTENT"), shop.ask("FT.INFO i"));
+    let valkey =
+        Cluster::new(1, "WITHOFFSETS NOSTOPWORDS MINSTEMSIZE 4 SCHEMA t TEXT NOSUFFIXTRIE");
+    assert_eq!(valkey.definition, Cluster::new(1, "STOPWORDS 0 SCHEMA t TEXT").definition);
+}
+
+#[test]
+fn parameters_lose_their_escapes() {
+    let mut people = Cluster::new(1, "SCHEMA mail TAG note TEXT");
+    people.put("a", r"mail ada@example.com,c:\dir note e\-mail");
+    for (query, parameter) in [
+        ("@mail:{$p}", r"ada\@example\.com"),
+        ("@mail:{$p}", "ada@example.com"),
+        ("@mail:{$p}", r"c:\dir"),
+        ("@mail:{$p*}", r"ada\@"),
+        ("$p", r"e\-mail"),
+        ("\"$p\"", r"e\-mail"),
+        ("%$p%", r"e\-mall"),
+    ] {
+        let line = format!("FT.SEARCH i {query} PARAMS 2 p {parameter} DIALECT 2 NOCONTENT");
+        people.check(&[(&line, "[:1 a]")]);
+    }
+}
+
+#[test]
+fn the_dot_after_the_root_of_a_path_may_be_missing() {
+    let mut documents = Cluster::new(1, "ON JSON SCHEMA $t AS t TAG $a.n AS n NUMERIC");
+    documents.put("a", r#"{"t":"x","a":{"n":1},"u":"y"}"#);
+    documents.check(&[
+        ("FT.SEARCH i `@t:{x} @n:[1 1]` RETURN 2 t $u", "[:1 a [t x $u y]]"),
+        ("FT.AGGREGATE i * LOAD 3 $u AS u", "[:1 [u y]]"),
+    ]);
+}
+
+#[test]
+fn letters_with_two_forms_are_found_by_either() {
+    for (language, words) in
+        [("russian", ["ёлка", "ёлки", "елка"]), ("romanian", ["școală", "şcoala", "școala"])]
+    {
+        let mut texts = Cluster::new(1, &format!("LANGUAGE {language} SCHEMA t TEXT"));
+        words.iter().for_each(|word| texts.put(word, &format!("t {word}")));
+        for word in words {
+            texts.check(&[(&format!("FT.SEARCH i {word} LIMIT 0 0"), "[:3]")]);
+        }
+    }
+}
+
+#[test]
+fn replies_keep_a_final_sigma() {
+    let mut streets = Cluster::new(3, "STOPWORDS 1 τους SCHEMA t TAG SORTABLE c TAG CASESENSITIVE");
+    streets.put("a", "t οδός c οσ");
+    streets.put("b", "t ΟΔΌΣ");
+    streets.put("c", "t 2σ,σοφός");
+    streets.check(&[
+        ("FT.TAGVALS i t", "[2σ οδός σοφός]"),
+        ("FT.TAGVALS i c", "[οσ]"),
+        ("FT.AGGREGATE i @t:{οδός} GROUPBY 1 @t REDUCE COUNT 0 AS n", "[:1 [t οδός n 2]]"),
+    ]);
+    assert!(streets.ask("FT.INFO i").contains("stopwords_list [τους]"));
+}
+
+#[test]
 fn nearest_neighbors() {
     let knn = |k, options| {
         format!("FT.SEARCH i `*=>[KNN {k} @v $q AS d]` PARAMS 2 q <1.75,0> DIALECT 2 {options}")

@@ -41,6 +41,8 @@ const CUCKOO_DEFAULTS: &str = "directives_do_not_make_a_replica_differ";
 const IN_SERIES: &str = "crates/timeseries/tests/series/directives.rs";
 const SERIES_DEFAULTS: &str = "directives_give_defaults_to_new_series";
 const POLICY: &str = "a_compaction_policy_gives_rules_to_a_series_that_a_sample_creates";
+const IN_SEARCH: &str = "crates/engine/tests/commands/search_clients.rs";
+const SEARCH_DEFAULTS: &str = "directives_are_the_defaults_of_the_options";
 const IN_NEWER: &str = "crates/engine/tests/commands/newer.rs";
 const DUPLICATES: &str = "a_message_is_a_duplicate_until_it_is_forgotten";
 const SLOW: &str = "single_slow_commands_are_logged_among_quick_ones";
@@ -488,6 +490,15 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     ("ts-ignore-max-val-diff", By(IN_SERIES, SERIES_DEFAULTS)),
     ("ts-compaction-policy", By(IN_SERIES, POLICY)),
     ("ts-encoding", By(IN_SERIES, POLICY)),
+    ("search-bm25std-tanh-factor", By(IN_SEARCH, SEARCH_DEFAULTS)),
+    ("search-cursor-max-idle", By(IN_SEARCH, SEARCH_DEFAULTS)),
+    ("search-default-dialect", By(IN_SEARCH, SEARCH_DEFAULTS)),
+    ("search-default-scorer", By(IN_SEARCH, SEARCH_DEFAULTS)),
+    ("search-index-cursor-limit", By(IN_SEARCH, SEARCH_DEFAULTS)),
+    ("search-max-aggregate-results", By(IN_SEARCH, SEARCH_DEFAULTS)),
+    ("search-max-search-results", By(IN_SEARCH, SEARCH_DEFAULTS)),
+    ("search-min-prefix", By(IN_SEARCH, SEARCH_DEFAULTS)),
+    ("search-timeout", By(IN_SEARCH, SEARCH_DEFAULTS)),
     (
         "replicas-have-modules",
         By(IN_MODULES, "a_replica_without_the_types_never_diverges_in_silence"),

@@ -222,7 +222,9 @@ fn setinfo(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     };
     check_printable(args.at(3), what)?;
     *field = args.at(3).to_vec();
+    let library = tessera_search::Library::named(&names.library);
     drop(names);
+    cx.session.library = library;
     cx.reply.ok();
     Ok(())
 }

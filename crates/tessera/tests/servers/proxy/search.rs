@@ -181,7 +181,7 @@ fn indexes_are_dropped_only_when_all_shards_are_flushed() {
     run(&mut client, &lines);
     shards.nodes[0].run_all(&["FLUSHALL"]);
     assert_eq!(run(&mut client, SUMS), "[1 [c 2 s 5]]");
-    assert_eq!(run(&mut client, "FLUSHALL;FT.SEARCH docs *"), "ERR no such index 'docs'");
+    assert_has(&run(&mut client, "FLUSHALL;FT.SEARCH docs *"), "ERR no such index 'docs'");
     assert_eq!(run(&mut client, &format!("{CREATE};FLUSHALL;{CREATE}")), "OK");
     assert_eq!(run(&mut client, "FT.SEARCH docs *"), "[0]");
 }
@@ -194,6 +194,23 @@ fn a_user_finds_only_its_own_keys_on_all_shards() {
     fill(&mut client, 20, |n| format!("doc:{n}"));
     assert_eq!(run(&mut shards.nodes[1].wire(), &format!("AUTH u x;{SUMS}")), "[1 [c 11 s 146]]");
     assert_has(&run(&mut shards.nodes[1].wire(), "AUTH u x;PEER SEARCH x"), "NOPERM");
+}
+
+#[test]
+fn all_shards_use_the_library_and_the_defaults_of_the_node_that_is_asked() {
+    let shards = Shards::start("");
+    let mut client = shards.client(0);
+    run(&mut client, CREATE);
+    fill(&mut client, 20, |n| format!("doc:{n}"));
+    shards.nodes[1].run_all(&["CONFIG SET search-default-dialect 2"]);
+    let query = "FT.SEARCH docs -@t:{tag0}@n:[0,3] LIMIT 0 0";
+    assert_eq!(run(&mut shards.nodes[0].wire(), query), "[19]");
+    assert_eq!(run(&mut shards.nodes[1].wire(), query), "[3]");
+    for mut wire in [shards.client(2), shards.nodes[2].wire()] {
+        assert_eq!(run(&mut wire, "FT.DROPINDEX none DD"), "Unknown Index name");
+        let lines = format!("HELLO 3;CLIENT SETINFO LIB-NAME GlideJS;{query}");
+        assert_eq!(run(&mut wire, &lines), "[19]");
+    }
 }
 
 #[test]
