@@ -50,7 +50,7 @@ family! {
         cursor_max_idle: u64 = 300_000, "search-cursor-max-idle", integer(1, i64::MAX).effective();
         /// Maximum cursors of one index on one node.
         index_cursor_limit: u64 = 128, "search-index-cursor-limit", integer(0, 65_536).effective();
-        /// What a query does at its time limit.
+        /// The action of a query at its time limit.
         on_timeout: String = "fail".to_owned(),
             "search-on-timeout", TEXT.ignored("a query never returns a partial result");
     }

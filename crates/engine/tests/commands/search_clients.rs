@@ -1,4 +1,4 @@
-//! What client libraries and the configuration files of Redis expect of search.
+//! Search, as client libraries and the configuration files of Redis expect it.
 
 use crate::harness::Client;
 

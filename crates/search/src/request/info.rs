@@ -1,5 +1,5 @@
-//! FT.INFO. Some clients read it by position. node-redis 4 expects the order of RediSearch 2.4 up to
-//! `stopwords_list`, so newer entries follow that.
+//! FT.INFO. Some clients read it by position. node-redis 4 expects the order of RediSearch 2.4 up
+//! to `stopwords_list`, so newer entries follow that.
 
 use super::options::EXACTNESS;
 use super::write_name;
