@@ -24,6 +24,11 @@ pub trait Context {
     /// owner. Limits that this node has chosen must not refuse it.
     fn is_replayed(&self) -> bool;
 
+    /// Whether the write is replayed, and was accepted by Redis 8.12 or later.
+    fn is_from_redis_8_12(&self) -> bool {
+        false
+    }
+
     /// Whether the client's user may read a key that the command does not name.
     fn may_read(&self, key: &[u8]) -> bool;
 

@@ -34,6 +34,11 @@ pub trait DataType: Clone + Debug + Send + Sync + 'static {
     /// A static of its own.
     fn counts() -> &'static Counts;
 
+    /// The id with which this value is saved. It may name another of the versions.
+    fn id(&self) -> ModuleId {
+        Self::ID
+    }
+
     /// The bytes of its allocations. A large value estimates them from `samples` of its parts at
     /// each level, unless that is 0. Sparse parts count in full, as they do when they are saved.
     ///

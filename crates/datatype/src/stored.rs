@@ -118,7 +118,7 @@ impl<T: DataType> ModuleValue for Stored<T> {
     }
 
     fn id(&self) -> ModuleId {
-        T::ID
+        self.0.id()
     }
 
     fn encoding(&self) -> &'static str {

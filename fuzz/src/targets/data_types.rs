@@ -83,8 +83,8 @@ pub fn cuckoo_filters(bytes: &[u8]) {
 pub fn count_min_sketches(bytes: &[u8]) {
     let subject = Subject {
         data_type: Type::of::<tessera_sketch::CountMin>(),
-        samples: &["CMS.INITBYDIM k 4 2; CMS.INCRBY k a 3 b 4"],
-        uses: "CMS.INCRBY k a 7; CMS.QUERY k a z; CMS.MERGE k 2 k k WEIGHTS 2 3; CMS.INFO k",
+        samples: &["CMS.INITBYDIM k 4 2; CMS.INCRBY k a 3 b 4", "CMS.INITBYDIM k 2 2 CELL_SIZE 8"],
+        uses: "CMS.INCRBY k a 7 b -1; CMS.QUERY k a z; CMS.MERGE k 2 k k WEIGHTS 2 3; CMS.INFO k",
     };
     subject.fuzz(bytes);
 }

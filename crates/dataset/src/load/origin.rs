@@ -29,25 +29,27 @@ pub const OF_REDIS: &str = "tessera-of-redis";
 /// The auxiliary field with the number of a [`ModuleDialect`].
 pub const MODULE_DIALECT: &str = "tessera-module-dialect";
 
-/// The kind of server whose JSON and Bloom commands a replication log has. Servers replicate these
+/// The kind of server whose module commands a replication log has. Servers replicate these
 /// commands verbatim, and a few differ in their effect. Files hold the numbers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum ModuleDialect {
-    /// Tessera. Only 0.2.0 logs commands whose effect depends on the dialect.
+    /// Tessera. Its older releases log commands whose effect depends on the dialect.
     #[default]
     Tessera = 0,
-    /// Redis 8 or later.
+    /// Redis 8.0 to 8.10.
     Redis = 1,
     /// An older Redis with modules, or a server that does not name itself.
     RedisStack = 2,
     /// Valkey with valkey-json and valkey-bloom.
     Valkey = 3,
+    /// Redis 8.12 or later, whose count-min sketches refuse an increment that overflows.
+    Redis812 = 4,
 }
 
 impl ModuleDialect {
     /// The dialect with this number, if it is known.
     pub fn of_number(number: u64) -> Option<ModuleDialect> {
-        let all = [Self::Tessera, Self::Redis, Self::RedisStack, Self::Valkey];
+        let all = [Self::Tessera, Self::Redis, Self::RedisStack, Self::Valkey, Self::Redis812];
         all.into_iter().find(|&dialect| dialect as u64 == number)
     }
 }
@@ -107,6 +109,8 @@ impl Origin {
         match self.recorded_dialect {
             Some(dialect) => dialect,
             None if self.valkey_version.is_some() => ModuleDialect::Valkey,
+            // Its release candidates have the number 8.11.
+            None if self.is_at_least([8, 11]) => ModuleDialect::Redis812,
             None if self.is_at_least([8, 0]) => ModuleDialect::Redis,
             None => ModuleDialect::RedisStack,
         }

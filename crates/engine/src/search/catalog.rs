@@ -121,7 +121,7 @@ impl Engine {
         let is_of_redis = session.is_primary
             && matches!(
                 *self.module_dialect.lock(),
-                ModuleDialect::Redis | ModuleDialect::RedisStack
+                ModuleDialect::Redis | ModuleDialect::Redis812 | ModuleDialect::RedisStack
             );
         let mut definitions = self.search.definitions.lock();
         if is_of_redis || !self.mode().intersects(Mode::CLUSTER) {

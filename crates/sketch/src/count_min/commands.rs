@@ -1,6 +1,6 @@
 //! The CMS commands.
 
-use super::{COUNTER_BYTES, CountMin, Shape};
+use super::{CELL_SIZES, CountMin, DEFAULT_CELL, Shape};
 use crate::arguments::{done, exists, position, positive, reply_info, words};
 use tessera_collections::{canonical_integer, parse_double};
 use tessera_datatype::KeyUse::{Insert, Read, ReadUpdate, Update};
@@ -8,6 +8,8 @@ use tessera_datatype::{Call, Command, Done, Error, Keys};
 
 const NO_KEY: Error = Error::new("CMS: key does not exist");
 const INVALID_ARGUMENTS: Error = Error::new("CMS: invalid init arguments");
+const OVERFLOW: &str = "CMS: INCRBY overflow";
+const UNDERFLOW: &str = "CMS: INCRBY underflow";
 const EACH_ROW: &str = "O(D) for each item, with depth D";
 
 pub(super) const COMMANDS: &[Command] = &[
@@ -21,15 +23,15 @@ pub(super) const COMMANDS: &[Command] = &[
         "Describes a count-min sketch.",
         "key",
     ),
-    Command::new("cms.initbydim", 4, Insert, initbydim).fast().doc(
+    Command::new("cms.initbydim", -4, Insert, initbydim).fast().doc(
         "O(1)",
         "Creates a count-min sketch of a given size.",
-        "key width depth",
+        "key width depth [CELL_SIZE bytes]",
     ),
-    Command::new("cms.initbyprob", 4, Insert, initbyprob).fast().doc(
+    Command::new("cms.initbyprob", -4, Insert, initbyprob).fast().doc(
         "O(1)",
         "Creates a count-min sketch for a given error and its probability.",
-        "key error probability",
+        "key error probability [CELL_SIZE bytes]",
     ),
     Command::new("cms.merge", -4, Update, merge).keys(Keys::Merge).doc(
         "O(W * D) for each source, with width W and depth D",
@@ -44,13 +46,15 @@ pub(super) const COMMANDS: &[Command] = &[
 ];
 
 fn initbydim(call: &mut Call<'_>, args: &[&[u8]]) -> Done {
+    let cell = parse_cell(&args[4..])?;
     check_absent(call, args[1])?;
     let width = positive(args[2]).ok_or(Error::new("CMS: invalid width"))?;
     let depth = positive(args[3]).ok_or(Error::new("CMS: invalid depth"))?;
-    create(call, args[1], width, depth)
+    create(call, args[1], width, depth, cell)
 }
 
 fn initbyprob(call: &mut Call<'_>, args: &[&[u8]]) -> Done {
+    let cell = parse_cell(&args[4..])?;
     check_absent(call, args[1])?;
     let fraction = |text| parse_double(text).filter(|it| *it > 0.0 && *it < 1.0);
     let error = fraction(args[2]).ok_or(Error::new("CMS: invalid overestimation value"))?;
@@ -58,10 +62,23 @@ fn initbyprob(call: &mut Call<'_>, args: &[&[u8]]) -> Done {
     let width = (2.0 / error).ceil() as u64;
     // Redis uses single precision. Logarithms vary by platform, so replicas get the result.
     let depth = ((probability as f32).log10() / 0.5_f32.log10()).ceil() as u64;
-    create(call, args[1], width, depth)?;
-    let dimensions = format!("{width} {depth}");
+    create(call, args[1], width, depth, cell)?;
+    let option = if cell == DEFAULT_CELL { String::new() } else { format!(" CELL_SIZE {cell}") };
+    let dimensions = format!("{width} {depth}{option}");
     call.cx().propagate_instead(&|| vec![words("CMS.INITBYDIM", args[1], &dimensions)]);
     Ok(())
+}
+
+fn parse_cell(options: &[&[u8]]) -> Result<u64, Error> {
+    match options {
+        [] => Ok(DEFAULT_CELL),
+        [name, bytes] if name.eq_ignore_ascii_case(b"CELL_SIZE") => {
+            let cell = positive(bytes).filter(|cell| CELL_SIZES.contains(cell));
+            cell.ok_or(Error::new("CMS: CELL_SIZE must be 1, 2, 4 or 8"))
+        }
+        [_, _] => Err(Error::new("CMS: unknown argument")),
+        _ => Err(Error::Arity),
+    }
 }
 
 fn check_absent(call: &mut Call<'_>, key: &[u8]) -> Done {
@@ -71,20 +88,22 @@ fn check_absent(call: &mut Call<'_>, key: &[u8]) -> Done {
     }
 }
 
-fn create(call: &mut Call<'_>, key: &[u8], width: u64, depth: u64) -> Done {
+fn create(call: &mut Call<'_>, key: &[u8], width: u64, depth: u64, cell: u64) -> Done {
     if !(1..=i64::MAX.cast_unsigned()).contains(&width.saturating_mul(depth)) {
         return Err(INVALID_ARGUMENTS);
     }
-    let shape = Shape::new(width, depth);
+    let shape = Shape::new(width, depth, cell);
     let shape = shape.ok_or(Error::new("CMS: Insufficient memory to create the key"))?;
-    call.cx().check_growth(shape.counters() * COUNTER_BYTES)?;
+    call.cx().check_growth(shape.bytes())?;
     call.create(key, CountMin::new(shape))?;
     done(call.cx())
 }
 
-fn increment(text: &[u8]) -> Result<u64, Error> {
-    let number = canonical_integer(text).ok_or(Error::new("CMS: Cannot parse number"))?;
-    number.try_into().map_err(|_| Error::new("CMS: Number cannot be negative"))
+fn increment(text: &[u8]) -> Result<i64, Error> {
+    match canonical_integer(text).ok_or(Error::new("CMS: Cannot parse number"))? {
+        i64::MIN => Err(Error::new("CMS: invalid increment")),
+        number => Ok(number),
+    }
 }
 
 fn incrby(call: &mut Call<'_>, args: &[&[u8]]) -> Done {
@@ -94,14 +113,32 @@ fn incrby(call: &mut Call<'_>, args: &[&[u8]]) -> Done {
     }
     let found = call.edit(args[1], |sketch: &mut CountMin, cx| {
         sketch.counters.check_writes(pairs.len() * sketch.shape.depth as usize, cx)?;
-        cx.changed(pairs.len() as u64);
+        let saturates = cx.is_replayed() && !cx.is_from_redis_8_12();
+        let mut refused = Vec::new();
         let reply = cx.reply();
         reply.array(pairs.len());
-        for [item, text] in pairs {
-            match sketch.add(item, increment(text).expect("it was checked")) {
-                u32::MAX => reply.error("CMS: INCRBY overflow"),
-                estimate => reply.integer(estimate.into()),
+        for (at, [item, text]) in pairs.iter().enumerate() {
+            let increment = increment(text).expect("it was checked");
+            match (sketch.add(item, increment), u64::try_from(increment)) {
+                (Some(estimate), _) => reply.integer(estimate.cast_signed()),
+                (None, Ok(increment)) if saturates => {
+                    sketch.add_saturating(item, increment);
+                    reply.integer(sketch.estimate(item).cast_signed());
+                }
+                (None, _) => {
+                    refused.push(at);
+                    reply.error(if increment < 0 { UNDERFLOW } else { OVERFLOW });
+                }
             }
+        }
+        cx.changed((pairs.len() - refused.len()) as u64);
+        // A replica would let the counters of a refused increment saturate.
+        if (1..pairs.len()).contains(&refused.len()) {
+            cx.propagate_instead(&|| {
+                let kept = (0..pairs.len()).filter(|at| refused.binary_search(at).is_err());
+                let words = args[..2].iter().chain(kept.flat_map(|at| &pairs[at]));
+                vec![words.map(|word| word.to_vec()).collect()]
+            });
         }
         Ok(())
     });
@@ -113,7 +150,7 @@ fn query(call: &mut Call<'_>, args: &[&[u8]]) -> Done {
     let found = call.read(args[1], |sketch: &CountMin, cx| {
         let reply = cx.reply();
         reply.array(items.len());
-        items.iter().for_each(|item| reply.integer(sketch.estimate(item).into()));
+        items.iter().for_each(|item| reply.integer(sketch.estimate(item).cast_signed()));
         Ok(())
     });
     found?.ok_or(NO_KEY)
@@ -121,8 +158,10 @@ fn query(call: &mut Call<'_>, args: &[&[u8]]) -> Done {
 
 fn info(call: &mut Call<'_>, args: &[&[u8]]) -> Done {
     let found = call.read(args[1], |sketch: &CountMin, cx| {
-        let Shape { width, depth } = sketch.shape;
-        let fields = [("width", width.into()), ("depth", depth.into()), ("count", sketch.total)];
+        let Shape { width, depth, .. } = sketch.shape;
+        let mut fields =
+            vec![("width", width.into()), ("depth", depth.into()), ("count", sketch.total)];
+        fields.extend(sketch.shape.special_cell().map(|cell| ("cell_size", cell)));
         reply_info(cx.reply(), &fields);
         Ok(())
     });
@@ -138,12 +177,15 @@ fn merge(call: &mut Call<'_>, args: &[&[u8]]) -> Done {
         let weight = weights.get(1 + at).map_or(Some(1), |text| canonical_integer(text));
         let weight = weight.ok_or(Error::new("CMS: invalid weight value"))?;
         let source = call.peek(key, |sketch: &CountMin, _| Ok(sketch.clone()))?.ok_or(NO_KEY)?;
-        if source.shape != shape {
+        if (source.shape.width, source.shape.depth) != (shape.width, shape.depth) {
             return Err(Error::new("CMS: width/depth is not equal"));
+        }
+        if source.shape.cell != shape.cell {
+            return Err(Error::new("CMS: cell size is not equal"));
         }
         terms.push((source, weight));
     }
-    call.cx().check_growth(shape.counters() * COUNTER_BYTES)?;
+    call.cx().check_growth(shape.bytes())?;
     let sum = CountMin::sum(shape, &terms).ok_or(Error::new("CMS: MERGE overflow"))?;
     call.edit(args[1], |sketch: &mut CountMin, _| {
         *sketch = sum;

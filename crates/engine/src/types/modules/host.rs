@@ -1,6 +1,6 @@
 //! The engine as the [`Host`] of the types that bring their own commands.
 
-use super::{keys, memory, reach};
+use super::{ModuleDialect, dialect, keys, memory, reach};
 use crate::client::acl;
 use crate::keys::db::Key;
 use crate::{Args, Cx, Db, Done, EventClass, Fail};
@@ -162,6 +162,10 @@ impl Context for Client<'_, '_> {
 
     fn is_replayed(&self) -> bool {
         self.cx.session.follows()
+    }
+
+    fn is_from_redis_8_12(&self) -> bool {
+        dialect(self.cx) == Some(ModuleDialect::Redis812)
     }
 
     fn may_read(&self, key: &[u8]) -> bool {
