@@ -80,10 +80,20 @@ impl Series {
 
     /// The nearest sample that is not NaN: before `time`, or else from `time` on.
     pub(crate) fn neighbor(&self, time: u64, is_before: bool) -> Option<Sample> {
+        self.neighbor_where(time, is_before, |_| true)
+    }
+
+    /// The same among the samples that pass a test.
+    pub(crate) fn neighbor_where(
+        &self,
+        time: u64,
+        is_before: bool,
+        passes: impl Fn(&Sample) -> bool,
+    ) -> Option<Sample> {
         let (from, to) = if is_before { (0, time.checked_sub(1)?) } else { (time, u64::MAX) };
         let mut found = None;
         self.scan(from, to, is_before, &mut |batch| {
-            found = batch.iter().find(|sample| !sample.value.is_nan()).copied();
+            found = batch.iter().find(|sample| !sample.value.is_nan() && passes(sample)).copied();
             found.is_none()
         });
         found

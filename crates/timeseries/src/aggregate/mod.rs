@@ -155,14 +155,10 @@ impl Accumulator {
         })
     }
 
-    /// The value that EMPTY reports for a bucket without samples.
+    /// The value that EMPTY reports for a bucket without samples, unless its neighbors decide.
     pub(crate) fn empty_result(&self) -> f64 {
         use Aggregator::*;
-        match (self.aggregator, self.state) {
-            (Sum | Count | CountNan | CountAll, _) => 0.0,
-            (Last, State::Value(value)) => value,
-            _ => f64::NAN,
-        }
+        if matches!(self.aggregator, Sum | Count | CountNan | CountAll) { 0.0 } else { f64::NAN }
     }
 
     /// Shows the items of its state.

@@ -221,7 +221,13 @@ fn increment(call: &mut Call<'_>, args: &[&[u8]], sign: f64, event: &'static str
         None | Some([b"*", ..]) => None,
         Some(values) => Some(values.first().and_then(|text| parse_time(text)).ok_or(INVALID_TIME)?),
     };
-    let sample = Sample { time: given.unwrap_or_else(|| call.cx().now()), value: sign * value };
+    let mut time = given.unwrap_or_else(|| call.cx().now());
+    if call.cx().is_replayed() {
+        // Redis up to 8.8 leaves the time to its replicas, whose clocks may be behind or ahead.
+        let last = call.peek(key, |series: &Series, _| Ok(series.last_or_zero().time));
+        time = time.max(last.ok().flatten().unwrap_or(0));
+    }
+    let sample = Sample { time, value: sign * value };
     let write = Write { sample, policy: Some(DuplicatePolicy::Last), is_increment: true };
     let written = write.run_alone(call, key, options);
     let (_, made) = written.map_err(|error| renaming_wrong_type(error, WRONG_TYPE))?;

@@ -1,7 +1,8 @@
 //! The aggregation of a range: one row for each bucket, in the order in which the samples come.
 //!
-//! EMPTY adds the buckets between those with samples. With TWA it also adds those at the ends of
-//! the range, if the series has values on both sides of them.
+//! EMPTY adds the buckets between those with samples. It also adds those at the ends of the range,
+//! if the series has values on both sides of them. Only values that pass the filters count. A
+//! bucket has the same result in both directions.
 
 use super::{Aggregation, EMPTY_MAX, Range, Rows};
 use crate::aggregate::{Accumulator, Aggregator, Bucket, interpolate};
@@ -18,6 +19,8 @@ pub(super) struct Buckets<'a> {
     values: Vec<f64>,
     /// The last one that was looked up. A long run of NaN would otherwise be read for each bucket.
     hole: Option<Hole>,
+    /// The latest value before the empty buckets that come next, if the scan has passed it.
+    carried: Option<f64>,
 }
 
 /// The time between two values of a series, or before or after all of them.
@@ -37,6 +40,13 @@ impl<'a> Buckets<'a> {
         rows: Rows<'a>,
     ) -> Buckets<'a> {
         let aggregators = &aggregation.aggregators;
+        let accumulator = |&aggregator| {
+            Accumulator::new(match aggregator {
+                Aggregator::First if range.is_reversed => Aggregator::Last,
+                Aggregator::Last if range.is_reversed => Aggregator::First,
+                other => other,
+            })
+        };
         Buckets {
             range,
             aggregation,
@@ -44,9 +54,10 @@ impl<'a> Buckets<'a> {
             rows,
             is_weighted: aggregators.contains(&Aggregator::Twa),
             open: None,
-            accumulators: aggregators.iter().map(|&it| Accumulator::new(it)).collect(),
+            accumulators: aggregators.iter().map(accumulator).collect(),
             values: vec![0.0; aggregators.len()],
             hole: None,
+            carried: None,
         }
     }
 
@@ -61,6 +72,10 @@ impl<'a> Buckets<'a> {
             };
             let len = samples.iter().take_while(|it| bucket.contains(it.time)).count();
             self.accumulators.iter_mut().for_each(|it| it.add(&samples[..len]));
+            if self.aggregation.reports_empty && !self.range.is_reversed {
+                let last = samples[..len].iter().rfind(|it| !it.value.is_nan());
+                self.carried = last.map(|it| it.value).or(self.carried);
+            }
             samples = &samples[len..];
         }
         self.rows.left > 0
@@ -69,6 +84,9 @@ impl<'a> Buckets<'a> {
     pub(super) fn finish(mut self) {
         if self.rows.left == 0 {
             return;
+        }
+        if self.range.is_reversed {
+            self.carried = None;
         }
         if let Some(open) = self.open {
             self.close(open, self.neighbor(open, self.range.is_reversed));
@@ -79,6 +97,9 @@ impl<'a> Buckets<'a> {
     /// Moves on to the bucket of a sample.
     fn advance(&mut self, sample: Sample) -> Bucket {
         let bucket = self.aggregation.grid.bucket(sample.time);
+        if self.range.is_reversed {
+            self.carried = Some(sample.value).filter(|it| !it.is_nan());
+        }
         let mut neighbor = None;
         match self.open {
             Some(open) => self.close(open, Some(sample)),
@@ -102,7 +123,7 @@ impl<'a> Buckets<'a> {
     fn neighbor(&self, bucket: Bucket, is_before: bool) -> Option<Sample> {
         let time =
             if is_before { self.edges(bucket)[0] } else { bucket.last.min(self.range.to) + 1 };
-        self.is_weighted.then(|| self.series.neighbor(time, is_before))?
+        self.is_weighted.then(|| self.range.neighbor(self.series, time, is_before))?
     }
 
     fn close(&mut self, bucket: Bucket, neighbor: Option<Sample>) {
@@ -120,11 +141,15 @@ impl<'a> Buckets<'a> {
     }
 
     fn empty_result(&mut self, index: usize, bucket: Bucket) -> f64 {
-        if self.accumulators[index].aggregator() != Aggregator::Twa {
-            return self.accumulators[index].empty_result();
-        }
         let edges = self.edges(bucket);
-        self.hole_at(edges[0]).average(edges)
+        match self.aggregation.aggregators[index] {
+            Aggregator::Twa => self.hole_at(edges[0]).average(edges),
+            Aggregator::Last => {
+                let before = self.carried.or_else(|| Some(self.hole_at(edges[0]).before?.value));
+                before.unwrap_or(f64::NAN)
+            }
+            _ => self.accumulators[index].empty_result(),
+        }
     }
 
     fn put(&mut self, bucket: Bucket) {
@@ -134,8 +159,7 @@ impl<'a> Buckets<'a> {
 
     /// Reports the empty buckets between two others. `None` stands for an end of the range.
     fn fill(&mut self, behind: Option<Bucket>, ahead: Option<Bucket>) {
-        let is_inside = behind.is_some() && ahead.is_some();
-        if !self.aggregation.reports_empty || !is_inside && !self.is_weighted {
+        if !self.aggregation.reports_empty {
             return;
         }
         let is_reversed = self.range.is_reversed;
@@ -145,7 +169,7 @@ impl<'a> Buckets<'a> {
         let Some(to) = to.filter(|&to| from <= to) else { return };
         let grid = self.aggregation.grid;
         let mut bucket = grid.bucket(if is_reversed { to } else { from });
-        if self.is_weighted {
+        if behind.is_none() || ahead.is_none() {
             let hole = self.hole_at(self.edges(bucket)[0]);
             if hole.before.is_none() || hole.after.is_none() {
                 return;
@@ -170,17 +194,18 @@ impl<'a> Buckets<'a> {
 
     fn hole_at(&mut self, time: u64) -> Hole {
         let known = self.hole.filter(|hole| hole.contains(time));
-        *self.hole.insert(known.unwrap_or_else(|| Hole::find(self.series, time)))
+        *self.hole.insert(known.unwrap_or_else(|| Hole::find(self.range, self.series, time)))
     }
 }
 
 impl Hole {
-    fn find(series: &Series, time: u64) -> Hole {
-        let [before, after] = [true, false].map(|is_before| series.neighbor(time, is_before));
+    fn find(range: &Range, series: &Series, time: u64) -> Hole {
+        let neighbor = |time, is_before| range.neighbor(series, time, is_before);
+        let [before, after] = [true, false].map(|is_before| neighbor(time, is_before));
         let distance = match (before, after) {
-            (Some(only), None) => series.neighbor(only.time, true).map(|it| only.time - it.time),
+            (Some(only), None) => neighbor(only.time, true).map(|it| only.time - it.time),
             (None, Some(only)) => {
-                let next = only.time.checked_add(1).and_then(|time| series.neighbor(time, false));
+                let next = only.time.checked_add(1).and_then(|time| neighbor(time, false));
                 next.map(|it| it.time - only.time)
             }
             _ => None,

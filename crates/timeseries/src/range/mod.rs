@@ -116,6 +116,12 @@ impl Range {
         }
     }
 
+    /// The nearest value that passes the filters, also outside the range: before `time`, or else
+    /// from `time` on.
+    fn neighbor(&self, series: &Series, time: u64, is_before: bool) -> Option<Sample> {
+        series.neighbor_where(time, is_before, |sample| self.passes(sample))
+    }
+
     fn passes(&self, sample: &Sample) -> bool {
         self.values.is_none_or(|[min, max]| min <= sample.value && sample.value <= max)
             && (self.times.is_empty() || self.times.binary_search(&sample.time).is_ok())

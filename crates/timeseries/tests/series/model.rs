@@ -77,6 +77,34 @@ proptest! {
     }
 
     #[test]
+    fn empty_buckets_lie_between_values_in_any_range_and_direction(
+        aggregator in prop::sample::select(&["count", "first", "last"][..]),
+        samples in prop::collection::btree_map(0..200_u64, 0..12_u8, 0..20),
+        (from, len, lowest) in (0..20_u64, 1..20_u64, 0..4_u8),
+    ) {
+        let mut host = create(TestHost::new(TYPES), true);
+        let mut model = Model::new();
+        for (time, value) in samples {
+            add(&mut host, &mut model, time, value.into());
+        }
+        model.retain(|_, value| *value >= lowest.into());
+        let full = aggregated(&model, aggregator, 10, 0);
+        let bucket = |start: u64| {
+            let before = model.range(..start).next_back().filter(|_| aggregator == "last");
+            let empty = if aggregator == "count" { 0.0 } else { f64::NAN };
+            let is_between = full.range(..=start).count() > 0 && full.range(start..).count() > 0;
+            let value = full.get(&start).or(before.map(|it| it.1)).copied().unwrap_or(empty);
+            is_between.then_some((start, value))
+        };
+        let (from, to) = (from * 10, (from + len) * 10 - 1);
+        let mut expected = comparable((from..to).step_by(10).filter_map(bucket));
+        let range = format!("{from} {to} FILTER_BY_VALUE {lowest} 99 AGGREGATION {aggregator} 10");
+        prop_assert_eq!(&rows(&mut host, &format!("TS.RANGE a {range} EMPTY")), &expected);
+        expected.reverse();
+        prop_assert_eq!(&rows(&mut host, &format!("TS.REVRANGE a {range} EMPTY")), &expected);
+    }
+
+    #[test]
     fn a_destination_is_the_aggregate_of_its_source(
         is_compressed: bool,
         aggregator in prop::sample::select(&AGGREGATORS[..]),

@@ -90,3 +90,19 @@ fn empty_buckets_are_limited() {
         TS.RANGE a - + COUNT 2 AGGREGATION sum 1 EMPTY => *2 *2 :0 +1 *2 :1 +0",
     );
 }
+
+/// These are the replies of Redis 8.10.
+#[test]
+fn first_last_and_empty_buckets_follow_the_time_and_not_the_direction_or_the_range() {
+    host_after(
+        "TS.CREATE k
+        TS.MADD k 10 100 k 15 105 k 40 110 k 45 115
+        TS.REVRANGE k - + AGGREGATION last,first 10 => *2 *3 :40 +115 +110 *3 :10 +105 +100
+        TS.RANGE k 20 49 AGGREGATION sum 10 EMPTY => *3 *2 :20 +0 *2 :30 +0 *2 :40 +225
+        TS.REVRANGE k 20 49 AGGREGATION last 10 EMPTY => *3 *2 :40 +115 *2 :30 +105 *2 :20 +105
+        TS.RANGE k 25 29 AGGREGATION last,first 10 EMPTY => *1 *3 :20 +105 +NaN
+        TS.RANGE k 0 99 AGGREGATION count 30 EMPTY => *2 *2 :0 +2 *2 :30 +2
+        TS.RANGE k 20 29 FILTER_BY_TS 10 45 AGGREGATION last 10 EMPTY => *1 *2 :20 +100
+        TS.RANGE k 20 + FILTER_BY_VALUE 0 105 AGGREGATION sum 10 EMPTY => *0",
+    );
+}

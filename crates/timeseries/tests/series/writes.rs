@@ -116,3 +116,18 @@ fn the_clock_is_propagated_as_a_number() {
         assert_eq!(propagated(&host), [expected]);
     }
 }
+
+#[test]
+fn a_replayed_increment_is_never_earlier_than_the_last_sample() {
+    let mut host = host_after(
+        "TS.ADD s 9000000000000000 5
+        TS.INCRBY s 1 ~> timestamp must be equal to or higher",
+    );
+    host.context.is_replayed = true;
+    check(
+        &mut host,
+        "TS.INCRBY s 1 => :9000000000000000
+        TS.DECRBY s 3 TIMESTAMP 8999999999999999 => :9000000000000000
+        TS.RANGE s - + => *1 *2 :9000000000000000 +3",
+    );
+}
