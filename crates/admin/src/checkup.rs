@@ -16,6 +16,8 @@ pub struct Checkup {
     pub(crate) certificates: Vec<Certificate>,
     pub(crate) transactions: Vec<Undecided>,
     pub(crate) scripts: Vec<SpanningScript>,
+    /// The search indexes of another server that have lost parts, each with these in words.
+    pub(crate) left_out: Vec<String>,
     /// `None`: it does not share settings.
     pub(crate) sharing: Option<Sharing>,
     /// `None`: it does not record backups.
@@ -96,7 +98,10 @@ impl Checkup {
             true => session.ask(&["CLUSTER", "SCRIPTS"])?,
             false => Reply::Null,
         };
+        let search = session.ask(&["INFO", "search"])?.text().unwrap_or_default();
+        let left_out = (0..).map_while(|at| info_field(&search, &format!("search_left_out{at}")));
         Ok(Checkup {
+            left_out: left_out.map(str::to_owned).collect(),
             scripts: scripts.array().unwrap_or_default().iter().filter_map(read_script).collect(),
             sharing: Sharing::ask(session, &cluster)?,
             backup: LastBackup::ask(session, &cluster)?,

@@ -39,6 +39,7 @@ use tessera_client::Reply;
 pub use tessera_client::cluster::Refusal;
 use tessera_client::cluster::{Link, LinkError};
 pub use tessera_plan as plan;
+pub use tessera_search as search;
 
 /// A connection to one node, in RESP2.
 pub trait Query {

@@ -10,6 +10,8 @@
 //! "search-1 " postcard(map of (kind, name) to (version, optional words))
 //! ```
 
+mod adopted;
+
 use crate::{Error, Filter, Settings};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
@@ -107,7 +109,8 @@ impl Catalog {
 
     /// The options that were set, each with its value.
     pub fn options(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
-        self.all(Kind::Setting).filter_map(|(name, words)| Some((name, &words.first()?[..])))
+        let options = self.all(Kind::Setting).filter(|(name, _)| adopted::subject(name).is_none());
+        options.filter_map(|(name, words)| Some((name, &words.first()?[..])))
     }
 
     /// The options of FT.CONFIG. `defaults` has the names and values that directives have set.
@@ -169,8 +172,9 @@ impl Catalog {
     /// The changes that drop the indexes and aliases of at most this version. All nodes arrive at
     /// the same ones.
     pub fn dropping_up_to(&self, version: u64) -> Catalog {
-        let dropped = self.0.iter().filter(|((kind, _), entry)| {
-            *kind != Kind::Setting && entry.words.is_some() && entry.version <= version
+        let dropped = self.0.iter().filter(|((kind, name), entry)| {
+            let is_option = *kind == Kind::Setting && adopted::subject(name).is_none();
+            !is_option && entry.words.is_some() && entry.version <= version
         });
         let tombstone = |it: &Entry| Entry { version: it.version.saturating_add(1), words: None };
         Catalog(dropped.map(|(key, entry)| (key.clone(), tombstone(entry))).collect())
@@ -238,6 +242,7 @@ impl Edit<'_> {
         self.check_room(Kind::Index, name)?;
         let definition = Definition::parse(args)?;
         Filter::of(&definition)?;
+        self.forget_left_out(Some(name));
         self.put(Kind::Index, name, Some(definition.to_args()));
         Ok(())
     }
@@ -253,6 +258,7 @@ impl Edit<'_> {
         let catalog = self.catalog;
         let (name, _) = catalog.resolve(name).ok_or_else(|| no_such_index(name))?;
         self.put(Kind::Index, name, None);
+        self.forget_left_out(Some(name));
         for (alias, _) in catalog.aliases().filter(|(_, target)| *target == name) {
             self.put(Kind::Alias, alias, None);
         }
@@ -270,6 +276,10 @@ impl Edit<'_> {
     }
 
     fn set_option(&mut self, name: &[u8], value: &[u8]) -> Result<(), Error> {
+        if name.eq_ignore_ascii_case(b"LEFT_OUT") && value.eq_ignore_ascii_case(b"none") {
+            self.forget_left_out(None);
+            return Ok(());
+        }
         Settings::default().set(name, value)?;
         self.put(Kind::Setting, &name.to_ascii_uppercase(), Some(vec![value.to_vec()]));
         Ok(())

@@ -42,4 +42,4 @@ pub use part::{Part, Statistics};
 pub use request::{Request, explain};
 pub use settings::Settings;
 pub use shard::Shard;
-pub use takeover::Takeover;
+pub use takeover::{Takeover, describe_left_out};

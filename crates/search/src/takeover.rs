@@ -1,8 +1,9 @@
 //! The definitions of Redis and valkey-search, as changes of a catalog.
 //!
-//! An unsupported definition is left out with a warning. The keys are not affected, so it stops
-//! neither a load nor a replica.
+//! An unsupported part is left out with a warning, and the catalog records it for the doctor. The
+//! keys are not affected, so it stops neither a load nor a replica.
 
+use crate::error::shown;
 use crate::{Catalog, Error};
 use tessera_collections::module::{AuxItem, ModuleAux};
 use tessera_index::foreign::{self, Foreign, Item, Update};
@@ -39,12 +40,11 @@ impl Takeover {
         let mut takeover = Takeover::new(catalog);
         match indexes {
             Ok(indexes) => indexes.into_iter().for_each(|index| takeover.adopt(index)),
-            Err(error) => takeover.warnings.push(format!(
-                "Left out the search indexes of {}, of the type {}: {error}. The keys are not \
-                 affected.",
-                aux.id.describe_module(),
-                aux.id
-            )),
+            Err(error) => {
+                let module = aux.id.describe_module();
+                let what = format!("all indexes of {module}, of the type {} ({error})", aux.id);
+                takeover.warn(b"*", &what);
+            }
         }
         takeover
     }
@@ -56,19 +56,21 @@ impl Takeover {
         let name = full.strip_prefix(b"_").unwrap_or(&full).strip_prefix(b"ft.")?;
         let mut takeover = Takeover::new(catalog);
         match (name, &args[1..]) {
-            (b"create" | b"_createifnx", [name, rest @ ..]) => takeover.adopt(Foreign {
-                name: name.to_vec(),
-                database: db as u32,
-                args: rest.iter().map(|arg| arg.to_vec()).collect(),
-                aliases: Vec::new(),
-                left_out: Vec::new(),
-            }),
-            (b"alter" | b"_alterifnx", rest @ [_, ..]) => takeover.run(b"FT.ALTER", rest),
+            // RediSearch replicates this command under its other name.
+            (b"create", [name, rest @ ..]) => {
+                takeover.adopt(foreign::valkey_created(name, db as u32, rest));
+            }
+            (b"_createifnx", [name, rest @ ..]) => {
+                takeover.adopt(foreign::redis_created(name, db as u32, rest));
+            }
+            (b"alter" | b"_alterifnx", [name, rest @ ..]) => {
+                takeover.alter(&foreign::redis_altered(name, rest));
+            }
             (b"dropindex" | b"_dropindexifx" | b"drop" | b"_dropifx", [name, ..]) => {
                 takeover.drop_index(name, db as u32);
             }
-            (b"aliasadd" | b"_aliasaddifnx" | b"aliasupdate", rest @ [_, _]) => {
-                takeover.run(b"FT.ALIASUPDATE", rest);
+            (b"aliasadd" | b"_aliasaddifnx" | b"aliasupdate", [alias, name]) => {
+                takeover.set_alias(alias, name);
             }
             (b"aliasdel" | b"_aliasdelifx", [alias]) => {
                 _ = takeover.change(&[b"FT.ALIASDEL", alias])
@@ -76,66 +78,115 @@ impl Takeover {
             (b"_restoreifnx", [_, version, payload]) => {
                 let version = str::from_utf8(version).ok()?.parse().ok()?;
                 match foreign::redis_restored(version, payload) {
-                    Ok(index) if catalog.resolve(&index.name).is_some() => {}
+                    Ok(index) if catalog.has_index(&index.name) => {}
                     Ok(index) => takeover.adopt(index),
-                    Err(error) => takeover.warn(b"", &error.to_string()),
+                    Err(error) => takeover.warn(b"*", &format!("a whole index ({error})")),
                 }
             }
             (b"internal_update", [id, entry, ..]) => match foreign::valkey_update(id, entry) {
                 Ok(Update::Create(index)) => takeover.adopt(index),
                 Ok(Update::Drop { name, database }) => takeover.drop_index(&name, database),
                 Ok(Update::Other) => {}
-                Err(error) => takeover.warn(id, &error.to_string()),
+                Err(error) => takeover.warn(id, &format!("the whole index ({error})")),
             },
-            (b"synupdate" | b"synadd", [name, ..]) => takeover.warn(name, "synonyms are left out"),
+            (b"synupdate" | b"synadd", [name, ..]) => takeover.warn(name, "synonyms"),
             (b"dictadd" | b"dictdel", [name, ..]) => {
-                takeover.warn(name, "dictionaries are left out");
+                let name = name.escape_ascii();
+                takeover.warnings.push(format!("The search dictionary '{name}' is left out"));
             }
             _ => return None,
         }
         Some(takeover)
     }
 
+    /// Names a part that is left out.
     fn warn(&mut self, name: &[u8], what: &str) {
-        let (name, what) = (name.escape_ascii(), what.escape_debug());
-        self.warnings.push(format!("The search index '{name}' is not taken over whole: {what}"));
+        let what: String = what.chars().map(|it| if it.is_control() { ' ' } else { it }).collect();
+        let name = &self.catalog.resolve(name).map_or(name, |it| it.0).to_vec();
+        self.apply(self.catalog.leaving_out(name, Some(&what)));
+        self.warnings.push(format!("The search index {}", describe_left_out(name, &[what])));
+    }
+
+    fn apply(&mut self, changes: Catalog) {
+        self.catalog.apply(changes.clone());
+        self.changes.apply(changes);
     }
 
     /// Versions come from the catalog alone, so all readers of a stream get the same ones.
     fn change(&mut self, args: &[&[u8]]) -> Result<(), Error> {
         let changes = self.catalog.changes_of(args, 0)?;
-        self.catalog.apply(changes.clone());
-        self.changes.apply(changes);
+        self.apply(changes);
         Ok(())
     }
 
-    fn run(&mut self, command: &[u8], args: &[&[u8]]) {
-        if let Err(error) = self.change(&[&[command], args].concat()) {
-            self.warn(args[0], &error.to_string());
+    /// Runs FT.CREATE or FT.ALTER. `what` is lost if that fails.
+    fn define(&mut self, command: &[u8], index: &Foreign, what: &str) {
+        let mut args = vec![command, &index.name];
+        args.extend(index.args.iter().map(Vec::as_slice));
+        if let Err(error) = self.change(&args) {
+            self.warn(&index.name, &format!("{what} ({error})"));
+        }
+        index.left_out.iter().for_each(|what| self.warn(&index.name, what));
+    }
+
+    fn alter(&mut self, index: &Foreign) {
+        if !self.catalog.lacks_index(&index.name) {
+            self.define(b"FT.ALTER", index, "the fields of an FT.ALTER");
         }
     }
 
     fn drop_index(&mut self, name: &[u8], database: u32) {
-        if database == 0 {
-            // It may have been left out.
+        if database != 0 || self.catalog.lacks_index(name) {
+            self.apply(self.catalog.leaving_out(&in_database(name, database), None));
+        } else {
+            // It may be unknown.
             let _ = self.change(&[b"FT.DROPINDEX", name]);
+        }
+    }
+
+    fn set_alias(&mut self, alias: &[u8], name: &[u8]) {
+        if self.catalog.has_index(alias) && self.catalog.has_index(name) {
+            return self.apply(self.catalog.hidden_alias(alias, name));
+        }
+        if let Err(error) = self.change(&[b"FT.ALIASUPDATE", alias, name]) {
+            // Otherwise it would go on naming its former index.
+            let _ = self.change(&[b"FT.ALIASDEL", alias]);
+            self.warn(name, &format!("the alias `{}` ({error})", shown(alias)));
         }
     }
 
     fn adopt(&mut self, index: Foreign) {
         let name = &index.name[..];
         if index.database != 0 {
-            return self.warn(name, "only database 0 can have indexes");
+            let what = "the whole index (only database 0 can have indexes)";
+            return self.warn(&in_database(name, index.database), what);
         }
-        index.left_out.iter().for_each(|what| self.warn(name, what));
-        let mut args: Vec<&[u8]> = index.args.iter().map(Vec::as_slice).collect();
-        // The other server indexes all keys too when it next loads them.
-        let mut options = args.iter().take_while(|arg| !arg.eq_ignore_ascii_case(b"schema"));
-        if let Some(at) = options.position(|arg| arg.eq_ignore_ascii_case(b"skipinitialscan")) {
-            args.remove(at);
+        if self.catalog.has_index(name) {
+            self.drop_index(name, 0);
         }
-        self.drop_index(name, 0);
-        self.run(b"FT.CREATE", &[&[name], &args[..]].concat());
-        index.aliases.iter().for_each(|alias| self.run(b"FT.ALIASUPDATE", &[alias, name]));
+        // In Redis an index hides an alias of its name, until the index is dropped.
+        let hidden = self.catalog.aliases().find(|it| it.0 == name).map(|it| it.1.to_vec());
+        let _ = self.change(&[b"FT.ALIASDEL", name]);
+        self.define(b"FT.CREATE", &index, "the whole index");
+        if let Some(target) = hidden.filter(|_| self.catalog.has_index(name)) {
+            self.set_alias(name, &target);
+        }
+        index.aliases.iter().for_each(|alias| self.set_alias(alias, name));
     }
+}
+
+/// The name under which the lost parts of an index are recorded. It is valkey-search's.
+fn in_database(name: &[u8], database: u32) -> Vec<u8> {
+    if database == 0 {
+        name.to_vec()
+    } else {
+        [format!("{{{database}}}").as_bytes(), name].concat()
+    }
+}
+
+/// Says on one line which parts an index has lost, after the words "The search index".
+pub fn describe_left_out(name: &[u8], parts: &[impl AsRef<[u8]>]) -> String {
+    let parts: Vec<_> = parts.iter().map(|it| String::from_utf8_lossy(it.as_ref())).collect();
+    let parts = parts.join("; ").replace(['\r', '\n'], " ");
+    format!("'{}' is not taken over whole. Left out: {parts}", name.escape_ascii())
 }

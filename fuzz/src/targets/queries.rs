@@ -95,6 +95,9 @@ fn redis_payload() -> Vec<u8> {
     REDIS_INDEX.split(' ').flat_map(item).collect()
 }
 
+const FOREIGN_CREATE: &str = "PREFIX 1 a NOSTOPWORDS PUNCTUATION , TEMPORARY 9 SCHEMA t AS u TEXT \
+    PHONETIC dm:en s GEOSHAPE FLAT v VECTOR HNSW 8 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2 RERANK x";
+
 /// Another server's definition is refused, or yields arguments that can be parsed or refused.
 pub fn foreign_indexes(bytes: &[u8]) {
     let valkey = |schema: &[u8]| {
@@ -104,11 +107,18 @@ pub fn foreign_indexes(bytes: &[u8]) {
     };
     assert!(foreign::redis_restored(26, &redis_payload()).is_ok() && valkey(VALKEY_INDEX).is_ok());
     let mut vary = Vary::new(bytes);
-    let version = if vary.flag() { 16 + vary.below(13) as u32 } else { 26 };
+    let version = if vary.flag() { 16 + vary.below(15) as u32 } else { 26 };
     let input = vary.input(&[redis_payload(), VALKEY_INDEX.to_vec()]);
     let _ = foreign::valkey_update(bytes, &input);
     let from_redis = foreign::redis_restored(version, &input);
-    for index in valkey(&input).unwrap_or_default().into_iter().chain(from_redis) {
+    let command = vary.input(&[FOREIGN_CREATE.into()]);
+    let args: Vec<&[u8]> = command.split(|&byte| byte == b' ').collect();
+    let created = [
+        foreign::redis_created(b"i", 0, &args),
+        foreign::redis_altered(b"i", &args),
+        foreign::valkey_created(b"i", 0, &args),
+    ];
+    for index in valkey(&input).unwrap_or_default().into_iter().chain(from_redis).chain(created) {
         let _ = Definition::parse(&index.args);
     }
 }

@@ -8,6 +8,7 @@ mod checkup;
 mod durable;
 mod handover;
 mod health;
+mod indexes;
 mod memory;
 mod outage;
 mod placement;
@@ -82,6 +83,7 @@ pub fn examine(survey: &Survey) -> Vec<Finding> {
     sizes::disks(survey, &mut find);
     values::examine(survey, &mut find);
     scripts::examine(survey, &mut find);
+    indexes::examine(survey, &mut find);
     backup::examine(survey, &mut find);
     versions(survey, &mut find);
     shared_settings::examine(survey, &mut find);

@@ -10,6 +10,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use tessera_admin::search::{Catalog, Takeover};
 use tessera_rdb::{CheckFailure, CheckReport, Error, Item, Seen, Unwrapped, check};
 use tessera_slot::Millis;
 
@@ -119,6 +120,12 @@ fn say_item(out: &mut dyn Write, offset: u64, item: &Item) {
             say(out, offset, format_args!("AUX FIELD {} = '{}'", shown(name), shown(value)));
         }
         Item::SelectDb(db) => say(out, offset, format_args!("Selecting DB ID {db}")),
+        Item::ModuleAux(aux) if aux.id.has_indexes() => {
+            say(out, offset, format_args!("MODULE AUX data with search indexes: {}", aux.id));
+            for warning in Takeover::of_aux(&Catalog::default(), aux).warnings {
+                let _ = writeln!(out, "[warning] {warning}");
+            }
+        }
         Item::ModuleAux(aux) => {
             say(out, offset, format_args!("MODULE AUX data, passed over: {}", aux.id));
         }

@@ -42,6 +42,7 @@ impl Definition {
         out.option("LANGUAGE_FIELD", self.language_field.as_deref());
         out.option("SCORE_FIELD", self.score_field.as_deref());
         out.option("PAYLOAD_FIELD", self.payload_field.as_deref());
+        self.dialect.iter().for_each(|dialect| out.text(&format!("DIALECT {dialect}")));
         out.flag("MAXTEXTFIELDS", self.max_text_fields);
         out.flag("NOOFFSETS", self.no_offsets);
         out.flag("NOHL", self.no_highlight);

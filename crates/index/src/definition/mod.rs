@@ -55,6 +55,8 @@ pub struct Definition {
     pub no_frequencies: bool,
     /// `MAXTEXTFIELDS`, which has no effect: any index may have 128 text fields.
     pub max_text_fields: bool,
+    /// `DIALECT`: the dialect of queries that name none. It overrides FT.CONFIG's default.
+    pub dialect: Option<usize>,
     /// The schema. Elsewhere, a field is given by its position here.
     pub fields: Vec<Field>,
 }

@@ -109,6 +109,10 @@ fn index_option(definition: &mut Definition, name: &[u8], args: &mut Arguments<'
             return Err(unsupported(&format!("MINSTEMSIZE other than {STEMMED_BYTES_MIN}")));
         }
         "WITHOFFSETS" => definition.no_offsets = false,
+        "DIALECT" => match args.count(option)? {
+            dialect @ 1..=4 => definition.dialect = Some(dialect),
+            _ => return Err(bad_arguments(option, OUT_OF_BOUNDS)),
+        },
         "NOOFFSETS" => definition.no_offsets = true,
         "NOHL" => definition.no_highlight = true,
         "NOFIELDS" => definition.no_fields = true,

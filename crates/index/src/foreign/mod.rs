@@ -3,11 +3,13 @@
 //! Each function yields arguments of FT.CREATE. What cannot be taken over is left out and named, so
 //! that the rest of an index still works. The caller reads the file, and hands over its items.
 
+mod commands;
 mod payload;
 mod protobuf;
 mod redis;
 mod valkey;
 
+pub use commands::{redis_altered, redis_created, valkey_created};
 pub use redis::{redis_aux, redis_restored};
 pub use valkey::{Update, valkey_aux, valkey_update};
 
@@ -40,7 +42,7 @@ pub struct Foreign {
     pub args: Vec<Vec<u8>>,
     /// Its aliases.
     pub aliases: Vec<Vec<u8>>,
-    /// The parts that the arguments lack, in words for the log.
+    /// The parts that the arguments lack, in words for the operator.
     pub left_out: Vec<String>,
 }
 

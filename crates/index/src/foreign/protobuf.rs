@@ -42,6 +42,12 @@ impl<'a> Message<'a> {
         all.filter(move |it| it.0 == field).map(|it| it.1)
     }
 
+    /// The lowest number of a field beyond the `last` one that is known.
+    pub(super) fn field_after(mut self, last: u64) -> Option<u64> {
+        let all = std::iter::from_fn(move || take_field(&mut self.0));
+        all.map(|it| it.0).filter(|&field| field > last).min()
+    }
+
     pub(super) fn has(self, field: u64) -> bool {
         self.values(field).next().is_some()
     }

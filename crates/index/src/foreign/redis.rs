@@ -1,4 +1,4 @@
-//! RediSearch's definitions, in encoding versions 17 (RediSearch 2.0) to 27 (Redis 8.10).
+//! RediSearch's definitions, in encoding versions 17 (RediSearch 2.0) to 29 (Redis 8.12).
 
 use super::payload::Payload;
 use super::{Foreign, Item, Items, malformed};
@@ -18,8 +18,10 @@ mod since {
     /// This version also drops the capacities, and adds epsilon.
     pub(super) const SVS: u32 = 25;
     pub(super) const RERANK: u32 = 27;
+    pub(super) const COMPRESSED_GRAPHS: u32 = 28;
 }
-const LATEST: u32 = 27;
+/// Version 29 differs from 28 only for indexes on disk, whose files are not RDB files alone.
+const LATEST: u32 = 29;
 
 mod index_flag {
     pub(super) const OFFSETS: u64 = 0x1;
@@ -242,6 +244,8 @@ impl Reader<'_> {
                 let ef_construction = items.number()? as usize;
                 let ef_runtime = items.number()? as usize;
                 let epsilon = if version >= since::SVS { items.double()? } else { 0.0 };
+                // The compression and its training threshold. Vectors keep their precision here.
+                items.skip_numbers(2 * usize::from(version >= since::COMPRESSED_GRAPHS))?;
                 items.skip_numbers(usize::from(version >= since::RERANK))?;
                 hnsw(m, ef_construction, ef_runtime, epsilon)
             }

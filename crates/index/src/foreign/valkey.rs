@@ -1,7 +1,7 @@
 //! valkey-search's definitions. The numbers of fields are those of its `.proto` files.
 
 use super::protobuf::Message;
-use super::{Foreign, Item, Items, malformed};
+use super::{Foreign, Item, Items};
 use crate::bytes::parse_count;
 use crate::definition::hnsw;
 use crate::error::{Result, shown};
@@ -18,6 +18,7 @@ mod schema {
     pub(super) const NAME: u64 = 1;
     pub(super) const PREFIXES: u64 = 2;
     pub(super) const KEY_TYPE: u64 = 3;
+    pub(super) const LANGUAGE: u64 = 4;
     pub(super) const SCORE: u64 = 5;
     pub(super) const ATTRIBUTES: u64 = 6;
     pub(super) const DATABASE: u64 = 8;
@@ -27,6 +28,7 @@ mod schema {
     pub(super) const MIN_STEM_SIZE: u64 = 12;
     pub(super) const SKIP_INITIAL_SCAN: u64 = 13;
     pub(super) const SCORE_FIELD: u64 = 14;
+    pub(super) const FILTER: u64 = 15;
 }
 
 mod index {
@@ -41,9 +43,23 @@ mod vector {
     pub(super) const METRIC: u64 = 3;
     pub(super) const ELEMENT: u64 = 4;
     pub(super) const HNSW: u64 = 6;
+    pub(super) const FLAT: u64 = 7;
 }
 
 const DEFAULT_PUNCTUATION: &[u8] = b",.<>{}[]\"':;!@#$%^&*()-+=~/\\|?";
+
+/// Its queries have no dialect 1.
+const DIALECT: usize = 2;
+/// These are in the order of their numbers, which start at 1.
+const ELEMENTS: [Element; 3] = [Element::F32, Element::F16, Element::BF16];
+const METRICS: [Metric; 3] = [Metric::L2, Metric::Ip, Metric::Cosine];
+
+/// The options of text that a [`Definition`] cannot hold. `None` stands for the default.
+#[derive(Default)]
+pub(super) struct TextOptions<'a> {
+    pub(super) punctuation: Option<&'a [u8]>,
+    pub(super) min_stem_size: Option<usize>,
+}
 
 /// The effect of `FT.INTERNAL_UPDATE`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -116,17 +132,18 @@ fn definition(message: Message<'_>) -> Result<Foreign> {
         ..Foreign::default()
     };
     let score = f32::from_bits(message.number(schema::SCORE) as u32);
-    let score_field = message.strings(schema::SCORE_FIELD).find(|name| !name.is_empty());
+    let text = |field| message.strings(field).find(|it| !it.is_empty()).map(<[u8]>::to_vec);
     let mut definition = Definition {
         key_type: if message.number(schema::KEY_TYPE) == 2 { KeyType::Json } else { KeyType::Hash },
         prefixes: message.strings(schema::PREFIXES).map(<[u8]>::to_vec).collect(),
         score: if message.has(schema::SCORE) { score.into() } else { 1.0 },
-        score_field: score_field.map(<[u8]>::to_vec),
+        score_field: text(schema::SCORE_FIELD),
+        filter: text(schema::FILTER),
         ..Definition::default()
     };
     for attribute in message.strings(schema::ATTRIBUTES) {
         let attribute = Message::new(attribute)?;
-        match field(attribute)? {
+        match field(attribute, &mut foreign)? {
             Some(field) => definition.fields.push(field),
             None => foreign.left_out.push(format!("field `{}`", shown(attribute.string(1)))),
         }
@@ -134,63 +151,90 @@ fn definition(message: Message<'_>) -> Result<Foreign> {
     if message.number(schema::SKIP_INITIAL_SCAN) != 0 {
         foreign.left_out.push("SKIPINITIALSCAN".to_owned());
     }
+    // English is number 1.
+    if let language @ 2.. = message.number(schema::LANGUAGE) {
+        foreign.left_out.push(format!("LANGUAGE number {language}"));
+    }
+    if let key_type @ 3.. = message.number(schema::KEY_TYPE) {
+        foreign.left_out.push(format!("key type number {key_type}"));
+    }
+    let unknown = message.field_after(schema::FILTER);
+    foreign.left_out.extend(unknown.map(|number| format!("unknown option number {number}")));
     // Versions without text fields do not write the options of text.
     if definition.text_fields().next().is_some() {
-        text_options(message, &mut definition, &mut foreign);
+        definition.no_offsets = message.number(schema::WITH_OFFSETS) == 0;
+        let mut words: Vec<_> = message.strings(schema::STOP_WORDS).map(<[u8]>::to_vec).collect();
+        words.sort();
+        if !words.iter().eq(STOP_WORDS.iter().map(|word| word.as_bytes())) {
+            definition.stop_words = Some(words);
+        }
     }
-    Ok(foreign.with(&definition))
+    let text = TextOptions {
+        punctuation: Some(message.string(schema::PUNCTUATION)),
+        min_stem_size: Some(message.number(schema::MIN_STEM_SIZE) as usize).filter(|&it| it > 0),
+    };
+    Ok(finish(foreign, definition, &text))
 }
 
-fn text_options(message: Message<'_>, definition: &mut Definition, foreign: &mut Foreign) {
-    definition.no_offsets = message.number(schema::WITH_OFFSETS) == 0;
-    let mut words: Vec<Vec<u8>> = message.strings(schema::STOP_WORDS).map(<[u8]>::to_vec).collect();
-    words.sort();
-    if !words.iter().eq(STOP_WORDS.iter().map(|word| word.as_bytes())) {
-        definition.stop_words = Some(words);
+/// Gives an index the rules that are the same in snapshots and commands.
+pub(super) fn finish(
+    mut foreign: Foreign,
+    mut definition: Definition,
+    text: &TextOptions<'_>,
+) -> Foreign {
+    definition.dialect = Some(DIALECT);
+    let has_text = definition.text_fields().next().is_some();
+    for (is_lost, what) in [
+        (has_text && text.punctuation.is_some_and(|it| it != DEFAULT_PUNCTUATION), "PUNCTUATION"),
+        (has_text && text.min_stem_size.is_some_and(|it| it != STEMMED_BYTES_MIN), "MINSTEMSIZE"),
+        // A comparison with a missing field is false here, but can admit the document there.
+        (definition.filter.is_some(), "documents that lack a field which FILTER compares"),
+    ] {
+        foreign.left_out.extend(is_lost.then(|| what.to_owned()));
     }
-    if message.string(schema::PUNCTUATION) != DEFAULT_PUNCTUATION {
-        foreign.left_out.push("PUNCTUATION".to_owned());
-    }
-    if ![0, STEMMED_BYTES_MIN as u64].contains(&message.number(schema::MIN_STEM_SIZE)) {
-        foreign.left_out.push("MINSTEMSIZE".to_owned());
-    }
+    foreign.with(&definition)
 }
 
 /// An attribute is its alias, its identifier and its index. `None` if that is of an unknown type.
-fn field(attribute: Message<'_>) -> Result<Option<Field>> {
+fn field(attribute: Message<'_>, foreign: &mut Foreign) -> Result<Option<Field>> {
     let mut field = Field::new(attribute.string(2), attribute.string(1), Kind::Numeric);
     let kinds = attribute.message(3)?;
-    if kinds.has(index::VECTOR) {
-        let Some(options) = vectors(kinds.message(index::VECTOR)?)? else { return Ok(None) };
+    let unknown = if kinds.has(index::VECTOR) {
+        let vector = kinds.message(index::VECTOR)?;
+        let Some(options) = vectors(vector)? else { return Ok(None) };
         field.kind = Kind::Vector(options);
+        vector.field_after(vector::FLAT).or(vector.message(vector::HNSW)?.field_after(3))
     } else if kinds.has(index::TAG) {
         let tag = kinds.message(index::TAG)?;
         let separator = tag.string(1).first().copied();
         field.kind = Kind::Tag { separator, case_sensitive: tag.number(2) != 0 };
+        tag.field_after(2)
     } else if kinds.has(index::TEXT) {
         let text = kinds.message(index::TEXT)?;
         let weight = if text.has(3) { f64::from_bits(text.number(3)) } else { 1.0 };
         field.suffix_trie = text.number(1) != 0;
         field.kind = Kind::Text { weight, no_stem: text.number(2) != 0 };
-    } else if !kinds.has(index::NUMERIC) {
+        text.field_after(3)
+    } else if kinds.has(index::NUMERIC) {
+        kinds.message(index::NUMERIC)?.field_after(0)
+    } else {
         return Ok(None);
+    };
+    if let Some(number) = unknown.or(attribute.field_after(3)) {
+        foreign.leave_out(&format!("unknown option number {number}"), &field);
     }
     Ok(Some(field))
 }
 
+/// `None` if the metric or the type of the elements is unknown.
 fn vectors(message: Message<'_>) -> Result<Option<Options>> {
-    let metric = match message.number(vector::METRIC) {
-        1 => Metric::L2,
-        2 => Metric::Ip,
-        3 => Metric::Cosine,
-        _ => return Err(malformed()),
-    };
+    let position = |field| (message.number(field) as usize).wrapping_sub(1);
+    let known = ELEMENTS.get(position(vector::ELEMENT)).zip(METRICS.get(position(vector::METRIC)));
     let graph = message.message(vector::HNSW)?;
     let [m, ef_construction, ef_runtime] = [1, 2, 3].map(|field| graph.number(field) as usize);
     let has_graph = message.has(vector::HNSW);
     let algorithm =
         if has_graph { hnsw(m, ef_construction, ef_runtime, 0.0) } else { Algorithm::Flat };
     let dimension = message.number(vector::DIMENSION) as usize;
-    let options = Options { dimension, element: Element::F32, metric, algorithm };
-    Ok((message.number(vector::ELEMENT) == 1).then_some(options))
+    Ok(known.map(|(&element, &metric)| Options { dimension, element, metric, algorithm }))
 }

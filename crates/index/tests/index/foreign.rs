@@ -18,7 +18,8 @@ fn redis_index(version: u32) -> Vec<Item> {
     let graph = match version {
         ..25 => "1000 8 100 20",
         25 | 26 => "8 100 20 0.01",
-        _ => "8 100 20 0.01 1",
+        27 => "8 100 20 0.01 1",
+        _ => "8 100 20 0.01 1 10240 1",
     };
     let index_all = if version >= 24 { "0" } else { "" };
     items(&format!(
@@ -43,7 +44,7 @@ fn assert_is_redis_index(index: &Foreign) {
 
 #[test]
 fn each_version_of_redis_aux_data_is_read() {
-    for version in 23..=27 {
+    for version in 23..=29 {
         let all = [items("2"), redis_index(version), redis_index(version)].concat();
         let indexes = foreign::redis_aux(version, &mut all.iter().cloned()).unwrap();
         assert_eq!(indexes.len(), 2);
@@ -52,7 +53,7 @@ fn each_version_of_redis_aux_data_is_read() {
             assert!(foreign::redis_aux(version, &mut all[..len].iter().cloned()).is_err());
         }
     }
-    assert!(foreign::redis_aux(28, &mut items("0").into_iter()).is_err());
+    assert!(foreign::redis_aux(30, &mut items("0").into_iter()).is_err());
 }
 
 #[test]
@@ -79,10 +80,11 @@ fn nested(field: u8, parts: &[&[u8]]) -> Vec<u8> {
     [&[field << 3 | 2, bytes.len() as u8 | 0x80, (bytes.len() >> 7) as u8][..], &bytes].concat()
 }
 
+fn attribute(name: &[u8], index: Vec<u8>) -> Vec<u8> {
+    nested(6, &[&nested(1, &[name]), &nested(2, &[b"my_", name]), &nested(3, &[&index])])
+}
+
 fn valkey_schema() -> Vec<u8> {
-    let attribute = |name: &[u8], index: Vec<u8>| {
-        nested(6, &[&nested(1, &[name]), &nested(2, &[b"my_", name]), &nested(3, &[&index])])
-    };
     let graph = nested(6, &[&[8, 8, 16, 100, 24, 20]]);
     [
         nested(1, &[b"idx"]),
@@ -98,8 +100,9 @@ fn valkey_schema() -> Vec<u8> {
 
 fn assert_is_valkey_index(index: &Foreign) {
     let expected = define(
-        "PREFIX 1 doc: SCHEMA my_n AS n NUMERIC my_g AS g TAG SEPARATOR ; CASESENSITIVE my_v AS v \
-         VECTOR HNSW 12 TYPE FLOAT32 DIM 4 DISTANCE_METRIC IP M 8 EF_CONSTRUCTION 100 EF_RUNTIME 20",
+        "PREFIX 1 doc: DIALECT 2 SCHEMA my_n AS n NUMERIC my_g AS g TAG SEPARATOR ; CASESENSITIVE \
+         my_v AS v VECTOR HNSW 12 TYPE FLOAT32 DIM 4 DISTANCE_METRIC IP M 8 EF_CONSTRUCTION 100 \
+         EF_RUNTIME 20",
     );
     assert_eq!(Definition::parse(&index.args), Ok(expected));
     assert_eq!((&index.name[..], index.database), (&b"idx"[..], 5));
@@ -126,4 +129,33 @@ fn a_valkey_update_creates_or_drops() {
     let dropped = Update::Drop { name: b"idx".to_vec(), database: 5 };
     assert_eq!(foreign::valkey_update(b"{5}idx", &[8, 2]), Ok(dropped));
     assert!(foreign::valkey_update(b"idx", &entry[..entry.len() - 1]).is_err());
+}
+
+#[test]
+fn a_valkey_index_keeps_its_filter_and_short_floats_and_names_what_is_unknown() {
+    let vector = |metric, element| nested(1, &[&[8, 4, 24, metric, 32, element]]);
+    let schema = [
+        nested(15, &[b"@g=='a'"]),
+        attribute(b"half", vector(1, 2)),
+        attribute(b"brain", vector(1, 3)),
+        attribute(b"element", vector(1, 4)),
+        attribute(b"metric", vector(4, 1)),
+        attribute(b"g", nested(3, &[&nested(1, &[b","]), &[3 << 3, 1]])),
+        // The language, and field 16.
+        vec![4 << 3, 2, 0x80, 1, 1],
+    ];
+    let section = Item::String(nested(3, &[&schema.concat()]));
+    let indexes = foreign::valkey_aux(&mut items("0 1").into_iter().chain([section])).unwrap();
+    let expected = define(
+        "FILTER @g=='a' DIALECT 2 SCHEMA \
+         my_half AS half VECTOR FLAT 6 TYPE FLOAT16 DIM 4 DISTANCE_METRIC L2 \
+         my_brain AS brain VECTOR FLAT 6 TYPE BFLOAT16 DIM 4 DISTANCE_METRIC L2 my_g AS g TAG",
+    );
+    assert_eq!(Definition::parse(&indexes[0].args), Ok(expected));
+    assert_eq!(
+        indexes[0].left_out.join("; "),
+        "field `element`; field `metric`; unknown option number 3 of field `g`; \
+         LANGUAGE number 2; unknown option number 16; \
+         documents that lack a field which FILTER compares"
+    );
 }

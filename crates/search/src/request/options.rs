@@ -35,7 +35,7 @@ impl<'a> Options<'a> {
             settings,
             query: QueryOptions { min_prefix: settings.min_prefix, ..QueryOptions::default() },
             timeout_ms: settings.timeout_ms,
-            dialect: settings.dialect,
+            dialect: definition.dialect.unwrap_or(settings.dialect),
             has_dialect: false,
             scorer: settings.scorer.as_bytes(),
             tanh_factor: settings.tanh_factor,

@@ -5,3 +5,4 @@ mod cluster;
 mod limits;
 mod model;
 mod replies;
+mod takeover;

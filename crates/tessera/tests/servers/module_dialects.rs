@@ -1,10 +1,11 @@
-//! The JSON and Bloom commands of other servers mean here what they meant there.
+//! The module commands of other servers mean here what they meant there.
 
-use crate::common::eventually;
 use crate::common::server::{Server, start};
 use crate::common::wire::command;
+use crate::common::{TESSERA, eventually};
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{TcpListener, TcpStream};
+use std::process::Command;
 use tessera_engine::modules::ModuleId;
 use tessera_rdb::{Checksum, Version, Writer};
 
@@ -182,13 +183,80 @@ fn a_replica_takes_over_the_indexes_of_a_stream_and_keeps_them_in_its_file() {
     primary.write_all(&stream(&lines)).unwrap();
     await_reply(&replica, "EXISTS k", "1");
     replica.await_log("The search index 'shapes' is not taken over whole");
-    replica.await_log("synonyms are left out");
+    replica.await_log("Left out: synonyms");
     replica.run_all(&["REPLICAOF NO ONE", "FT.DROPINDEX valkey"]);
     replica.kill();
     replica.restart();
     assert_eq!(replica.say("FT._LIST").array().len(), 1);
     let found = replica.wire().ask(&["FT.SEARCH", "alias", "@n:[1 1] @t:{x}", "NOCONTENT"]);
     assert_eq!(found.array()[1].text(), "k");
+}
+
+#[test]
+fn an_index_of_valkey_search_keeps_dialect_2() {
+    let (_temp, replica) = start(&[]);
+    let mut primary = lead(&replica, &snapshot(VALKEY));
+    let lines =
+        ["FT.CREATE i NOSTOPWORDS SCHEMA t TAG n NUMERIC", "HSET near t a n 1", "HSET far t a n 9"];
+    primary.write_all(&stream(&lines)).unwrap();
+    await_reply(&replica, "EXISTS far", "1");
+    let count = |options: &[&str]| {
+        let words = [&["FT.SEARCH", "i", "-@t:{b} @n:[0 5]"], options].concat();
+        replica.wire().ask(&words).array()[0].integer()
+    };
+    assert_eq!([count(&[]), count(&["DIALECT", "1"])], [1, 2]);
+}
+
+#[test]
+fn check_rdb_and_the_doctor_name_the_parts_that_an_index_loses() {
+    let tool = |words: &[&str]| {
+        let output = Command::new(TESSERA).args(words).output().unwrap();
+        String::from_utf8(output.stdout).unwrap().split_whitespace().collect::<Vec<_>>().join(" ")
+    };
+    // The index `i` has a numeric field, and field 13 of its schema is set.
+    let schema = b"\x0a\x01i\x32\x0a\x0a\x01n\x12\x01n\x1a\x02\x12\x00\x68\x01";
+    let id = ModuleId::new("Vk-Search", 1).0.to_be_bytes();
+    let items = [&b"\x02\x02\x02\x00\x02\x01\x05\x13\x1a\x11"[..], schema, b"\x00"].concat();
+    let file = [&b"REDIS0010\xf7\x81"[..], &id, &items, b"\xff", &[0; 8]].concat();
+    let (_temp, mut node) = start(&["--cluster-enabled", "yes"]);
+    crate::common::primaries::join(&[&node]);
+    node.run_all(&["CLUSTER SAVECONFIG"]);
+    node.kill();
+    let path = node.dir.join("dump.rdb");
+    std::fs::write(&path, file).unwrap();
+    let lost = "The search index 'i' is not taken over whole. Left out: SKIPINITIALSCAN";
+    let report = tool(&["check-rdb", path.to_str().unwrap()]);
+    assert!(report.contains(lost) && report.contains("RDB looks OK"), "{report}");
+
+    // The record outlives the other server's file.
+    node.restart();
+    node.run_all(&["SAVE"]);
+    node.kill();
+    node.restart();
+    crate::common::primaries::await_well(&[&node]);
+    let doctor = || tool(&["cluster", "doctor", &format!("127.0.0.1:{}", node.port)]);
+    assert!(doctor().contains(lost), "{}", doctor());
+    node.run_all(&["FT.CONFIG SET LEFT_OUT none"]);
+    assert!(!doctor().contains("search index"), "{}", doctor());
+}
+
+#[test]
+fn a_counter_overflows_as_it_did_on_the_primary_also_after_a_restart() {
+    const REDIS_8_12: Fields = &[("redis-ver", "8.12.0")];
+    for (fields, last, wanted) in [(REDIS_8, "0", u32::MAX), (REDIS_8_12, "-2", 3)] {
+        let (_temp, mut replica) = start(&["--appendonly", "yes", "--appendfsync", "always"]);
+        let mut primary = lead(&replica, &snapshot(fields));
+        replica.await_info("aof_rewrite_scheduled", "0");
+        replica.await_info("aof_rewrite_in_progress", "0");
+        let increments = format!("CMS.INCRBY c x 5 x 4294967295 x {last}");
+        primary.write_all(&stream(&["CMS.INITBYDIM c 9 2", &increments, "SET end 1"])).unwrap();
+        await_reply(&replica, "EXISTS end", "1");
+        assert_eq!(replica.say("CMS.QUERY c x").array()[0].integer(), i64::from(wanted));
+        replica.run_all(&["REPLICAOF NO ONE", "SET end 2"]);
+        replica.kill();
+        replica.restart();
+        assert_eq!(replica.say("CMS.QUERY c x").array()[0].integer(), i64::from(wanted));
+    }
 }
 
 #[test]

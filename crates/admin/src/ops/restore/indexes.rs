@@ -31,6 +31,10 @@ pub(super) fn create(cx: &Context<'_>, links: &mut Links, catalog: &Catalog) -> 
         add(cx, links, "index", &create)?;
     }
     for (alias, name) in catalog.aliases() {
+        if catalog.has_index(alias) {
+            cx.warn(&format!("Left out the alias {}, which an index hides.", shown(alias)));
+            continue;
+        }
         let command = if cx.options.replaces { "FT.ALIASUPDATE" } else { "FT.ALIASADD" };
         add(cx, links, "alias", &[command.as_bytes(), alias, name])?;
     }

@@ -32,7 +32,7 @@ pub(super) const SECTIONS: &[Section] = &[
     section("transfers", "Transfers", false, transfers),
     section("cpu", "CPU", true, cpu),
     section("modules", "Modules", true, modules),
-    section("search", "Search", false, |_, source, lines| lines.metrics(metrics::SEARCH, source)),
+    section("search", "Search", false, search),
     section("commandstats", "Commandstats", false, command_stats),
     section("errorstats", "Errorstats", true, error_stats),
     section("latencystats", "Latencystats", false, latency_stats),
@@ -56,6 +56,14 @@ fn modules(_: &mut Db<'_, '_>, _: &Source<'_>, lines: &mut Lines) {
         let (name, version) = (family.name, family.version);
         let rest = "api=1,filters=0,usedby=[],using=[],options=[]";
         lines.add("module", format!("name={name},ver={version},{rest}"));
+    }
+}
+
+fn search(_: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
+    lines.metrics(metrics::SEARCH, source);
+    for (index, (name, parts)) in source.engine.search.catalog().left_out().enumerate() {
+        let text = tessera_search::describe_left_out(name, parts);
+        lines.add(format!("search_left_out{index}"), text);
     }
 }
 
