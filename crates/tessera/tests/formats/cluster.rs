@@ -51,6 +51,8 @@ fn nodes_conf_keeps_its_nodes_epochs_and_registers() {
             assert_ne!(variable(&before, name), "0");
             assert_eq!(variable(&after, name), variable(&before, name));
         }
+        // The node has verified it.
+        assert_eq!(before.contains(" checksum "), fixture.format >= 5);
         if fixture.format >= 3 {
             assert_eq!(variable(&after, "inSync"), variable(&before, "inSync"));
             let [old, new] = [&before, &after].map(|text| variable(text, "keptCopy"));

@@ -11,7 +11,7 @@ use crate::common::wire::{Reply, Wire};
 use crate::common::{TESSERA, free_ports};
 
 /// The released commits. The first one wrote format 1.
-const RELEASES: [&str; 4] = ["0aae6f0", "08bc06a0", "a296b8aa", "4e7bf0c1"];
+const RELEASES: [&str; 5] = ["0aae6f0", "08bc06a0", "a296b8aa", "4e7bf0c1", "cff4d892"];
 /// The first client port in the files.
 const RECORDED_PORT: u16 = 20_100;
 /// The number of client ports in the files.

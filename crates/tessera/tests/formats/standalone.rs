@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::process::Command;
 
+use crate::common::TESSERA;
 use crate::fixture::copies;
 
 #[test]
@@ -26,6 +28,28 @@ fn an_append_only_file_has_every_value_and_can_be_continued() {
         server.restart();
         assert_eq!(server.say("GETDEL new").text(), "value");
         fixture.assert_replies("data", &mut server.wire());
+    }
+}
+
+#[test]
+fn the_checksums_of_an_append_only_file_reveal_a_changed_value() {
+    for fixture in copies("data", 5) {
+        let dir = fixture.dir().join("appendonlydir");
+        let check = || {
+            let manifest = dir.join("appendonly.aof.manifest");
+            Command::new(TESSERA).arg("check-aof").arg(manifest).output().unwrap()
+        };
+        assert!(check().status.success(), "{:?}", check());
+        let path = dir.join("appendonly.aof.2.incr.aof");
+        let mut bytes = fs::read(&path).unwrap();
+        let at = bytes.windows(9).position(|it| it == b"two words").unwrap();
+        bytes[at] = b'T';
+        fs::write(path, bytes).unwrap();
+        let output = check();
+        assert!(
+            !output.status.success() && format!("{output:?}").contains("checksum"),
+            "{output:?}"
+        );
     }
 }
 

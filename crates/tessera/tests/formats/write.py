@@ -92,6 +92,104 @@ VALUES = [
         ["BF.RESERVE @ 0.001 2", "BF.MADD @ a b c d"],
         ["BF.MEXISTS @ a b c d e f", "BF.CARD @", "BF.INFO @ FILTERS", "BF.INFO @ CAPACITY"],
     ),
+    (
+        5,
+        "vectors",
+        [
+            """VADD @ VALUES 3 1 0 0 a SETATTR '{"year":1999}'""",
+            "VADD @ VALUES 3 0 1 0 b",
+            "VADD @ VALUES 3 1 1 0 c",
+            "VADD @ VALUES 3 0 0 1 d",
+            "VREM @ d",
+        ],
+        ["VCARD @", "VEMB @ c RAW", "VSIM @ ELE a", "VSIM @ ELE b FILTER .year==1999"],
+    ),
+    (
+        5,
+        "reduced-vectors",
+        [f"VADD @ REDUCE 2 VALUES 4 {it} NOQUANT" for it in ["1 2 3 4 a", "4 -3 2 1 b"]],
+        ["VDIM @", "VEMB @ b RAW", "VSIM @ VALUES 4 1 2 3 4"],
+    ),
+    (5, "binary-vectors", ["VADD @ VALUES 3 1 -1 1 a BIN"], ["VEMB @ a"]),
+    (
+        5,
+        "array",
+        ["ARINSERT @ a 7 1.5", f"ARSET @ 5000000000 {LONG}", "ARDEL @ 1"],
+        ["ARCOUNT @", "ARNEXT @", "ARSCAN @ 0 5000000000"],
+    ),
+    (
+        5,
+        "series",
+        [
+            "TS.CREATE @ RETENTION 9000 CHUNK_SIZE 48 DUPLICATE_POLICY sum LABELS name @",
+            "TS.CREATE @:avg ENCODING UNCOMPRESSED",
+            "TS.CREATE @:twa",
+            "TS.CREATERULE @ @:avg AGGREGATION avg 20 5",
+            "TS.CREATERULE @ @:twa AGGREGATION twa 20",
+            "TS.MADD " + " ".join(f"@ {7 * step} {step}.1" for step in range(12)),
+            "TS.ADD @ 7 2",
+            "TS.INCRBY @ 3 TIMESTAMP 78",
+            "TS.DEL @ 20 22",
+        ],
+        [
+            "TS.RANGE @ - +",
+            "TS.RANGE @:avg - + LATEST",
+            "TS.RANGE @:twa - + LATEST",
+            "TS.MGET WITHLABELS FILTER name=@",
+        ],
+    ),
+    (
+        5,
+        "cuckoo",
+        ["CF.RESERVE @ 4", "CF.INSERT @ ITEMS a a b c d e f g", "CF.DEL @ b"],
+        ["CF.MEXISTS @ a b c d e f g h", "CF.COUNT @ a"],
+    ),
+    (
+        5,
+        "count-min",
+        # These counters stop at their maximum.
+        ["CMS.INITBYDIM @ 16 3", "CMS.INCRBY @ a 5 b 2 full 4294967290", "CMS.INCRBY @ full 9"],
+        ["CMS.QUERY @ a b full absent", "CMS.INFO @"],
+    ),
+    (
+        5,
+        "top-k",
+        ["TOPK.RESERVE @ 2 8 3 0.9", "TOPK.ADD @ a b a c", "TOPK.INCRBY @ d 9"],
+        ["TOPK.LIST @ WITHCOUNT", "TOPK.COUNT @ a b c d"],
+    ),
+    (
+        5,
+        "t-digest",
+        ["TDIGEST.CREATE @ COMPRESSION 10", "TDIGEST.ADD @ " + " ".join(map(str, range(90)))],
+        ["TDIGEST.MIN @", "TDIGEST.MAX @", "TDIGEST.QUANTILE @ 0.1 0.5 0.9"],
+    ),
+]
+
+# The commands that define and fill indexes, and those that query them. `%` stands for a prefix.
+SEARCH_WRITES = [
+    "FT.CONFIG SET MINPREFIX 3",
+    "FT.CREATE %hashes PREFIX 1 %doc: FILTER @n!=13 LANGUAGE german SCORE_FIELD rank "
+    "STOPWORDS 1 alte SCHEMA t TEXT WEIGHT 2 g AS tags TAG SEPARATOR ; CASESENSITIVE INDEXMISSING "
+    "n NUMERIC SORTABLE v VECTOR HNSW 8 TYPE UINT8 DIM 2 DISTANCE_METRIC L2 M 4",
+    *[f"HSET %doc:{n} n {n} v {chr(97 + n)}{chr(65 + n * 7 % 20)}" for n in range(20)],
+    "HSET %doc:1 t 'alte Katzen' g Red;green place 2.35,48.85 rank 0.5",
+    "HSET %doc:2 t Katze g red",
+    "FT.ALTER %hashes SCHEMA ADD place GEO",
+    "FT.ALIASADD %alias %hashes",
+    "FT.CREATE %documents ON JSON PREFIX 1 %json SCHEMA $.a[0] AS first NUMERIC",
+    "FT.CREATE %dropped SCHEMA n NUMERIC",
+    "FT.DROPINDEX %dropped",
+]
+SEARCH_READS = [
+    "FT.CONFIG GET MINPREFIX",
+    "FT.SEARCH %alias * LIMIT 0 0",
+    "FT.SEARCH %hashes 'alte katze' NOCONTENT WITHSCORES SCORER DOCSCORE",
+    "FT.SEARCH %hashes @tags:{Red} NOCONTENT",
+    "FT.SEARCH %hashes ismissing(@tags) NOCONTENT SORTBY n DESC LIMIT 0 2 DIALECT 2",
+    "FT.SEARCH %hashes '@place:[2 49 50 km]' NOCONTENT",
+    "FT.SEARCH %hashes '*=>[KNN 3 @v $v AS d]' PARAMS 2 v fP SORTBY d RETURN 1 d DIALECT 2",
+    "FT.SEARCH %documents '@first:[1 1]' NOCONTENT",
+    "FT.SEARCH %dropped *",
 ]
 
 
@@ -197,6 +295,12 @@ def fill(port, prefix):
             key = prefix + name
             run(port, *[line.replace("@", key) for line in writes])
             reads += [line.replace("@", key) for line in ["TYPE @", "PEXPIRETIME @", *readers]]
+    if FORMAT >= 5:
+        run(port, *[line.replace("%", prefix) for line in SEARCH_WRITES])
+        reads += [line.replace("%", prefix) for line in SEARCH_READS]
+        # A query waits for the build. The graph is saved once its vectors are linked.
+        run(port, f"FT.SEARCH {prefix}hashes *")
+        await_reply(port, "INFO search", "search_unlinked_vectors:0")
     return reads
 
 
@@ -215,6 +319,8 @@ def write_data():
     run(PORT, "SELECT 5", "SET increment 2", "SAVE")
     record("data", PORT, [*reads, "DBSIZE", "SELECT 5", "DBSIZE", "MGET base increment"])
     stop_all()
+    if FORMAT >= 5:
+        assert all(b"tessera-graph" in it.read_bytes() for it in WORK.glob("data/**/*.rdb"))
     keep("data", "data")
 
 
@@ -291,7 +397,9 @@ def write_journal():
     process.kill()
     stop_all()
     assert "0-299" not in (WORK / "journal/nodes.conf").read_text(), "too late: try again"
-    assert b"0-299" in (WORK / "journal/nodes.conf.journal").read_bytes()
+    # Since format 5 a record has only the bytes that changed.
+    journal = (WORK / "journal/nodes.conf.journal").read_bytes()
+    assert journal.startswith(b"journal2") if FORMAT >= 5 else b"0-299" in journal
     keep("journal", "journal", without=())
 
 
