@@ -12,7 +12,7 @@ from pathlib import Path
 from control_plane import ControlPlane, run
 from kubelet import Kubelet
 from pod_network import Network
-from scenarios import SCENARIOS, apply_over_previous
+from scenarios import SCENARIOS
 from upgrades import UPGRADES
 
 ALL = SCENARIOS | UPGRADES
@@ -46,8 +46,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--only", nargs="+", choices=ALL, default=list(ALL))
     parser.add_argument("--manual", action="store_true", help="run no test, and keep running")
     parser.add_argument("--pod-zones", action="store_true", help="label pods as 1.35 does")
-    parser.add_argument("--previous", type=Path, help="release 0.2.0, to test an upgrade from it")
-    parser.add_argument("--program-0-3-0", type=Path, help="the executable of that release's image")
+    parser.add_argument("--program-0-4-0", type=Path, help="the executable of that release's image")
     parser.add_argument("--isolated", action="store_true", help=argparse.SUPPRESS)
     args = parser.parse_args()
     missing = [it for it in [*PROGRAMS.split(), args.program.absolute()] if not shutil.which(it)]
@@ -66,9 +65,7 @@ def main() -> None:
     assert os.getpid() == 1
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     program = Path(shutil.copy(args.program, directory / "tessera"))
-    images = {"tessera:latest": args.previous.absolute()} if args.previous else {}
-    if args.program_0_3_0:
-        images["tessera:0.3.0"] = args.program_0_3_0.absolute()
+    images = {"tessera:0.4.0": args.program_0_4_0.absolute()} if args.program_0_4_0 else {}
     network = Network(directory)
     api = ControlPlane(directory, args.pod_zones)
     kubelet = Kubelet(api, network, lambda image: images.get(image, program))
@@ -80,8 +77,6 @@ def main() -> None:
             time.sleep(3600)
     for name in args.only:
         ALL[name](kubelet)
-    if args.previous:
-        apply_over_previous(kubelet)
     print("All scenarios have passed.")
 
 

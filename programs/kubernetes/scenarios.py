@@ -15,7 +15,6 @@ from kubelet import ZONES, Kubelet
 from release import CHART, PREFIX, ROOT, Release, helm, kubectl, secret
 
 MANIFEST = "packaging/kubernetes/tessera.yaml"
-RELEASE_0_2_0 = "a296b8aaca89c126b9640409105b44428b484499"
 
 
 def install(kubelet: Kubelet, release: str, values: str) -> Release:
@@ -260,23 +259,6 @@ def plain(kubelet: Kubelet) -> None:
     kubectl("delete secret tessera")
     kubectl("delete pvc -l app=tessera")
     eventually("the pods are gone", lambda: not cluster.pods())
-
-
-def apply_over_previous(kubelet: Kubelet) -> None:
-    cluster = apply(kubelet, run("git", "-C", str(ROOT), "show", f"{RELEASE_0_2_0}:{MANIFEST}"))
-    eventually("the pods run", lambda: all(cluster.ask(pod, "PING") for pod in range(6)))
-    # The policy rejects the Job that did this.
-    nodes = [f"{pod.address}:6379" for pod in cluster.pods().values()]
-    flags = ["--cluster-replicas", "1", "--cluster-yes", "-a", cluster.options["password"]]
-    run(str(kubelet.image("tessera:latest")), "cluster", "create", *nodes, *flags)
-    kubectl("rollout status statefulset/tessera --timeout=5m")
-    with redis.RedisCluster("tessera-nodes", 6379, **cluster.options) as client:
-        assert all(client.set(key, "old") for key in "abc")
-    with cluster.under_load("the plain manifest over that of 0.2.0"):
-        kubectl("apply -f -", (ROOT / MANIFEST).read_text())
-        kubectl("rollout status statefulset/tessera --timeout=5m")
-        cluster.await_idle(3, 6)
-    assert cluster.proxy().mget(list("abc")) == ["old"] * 3
 
 
 SCENARIOS = {it.__name__: it for it in (restarts, scaling, options, backups, plain)}

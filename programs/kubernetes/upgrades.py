@@ -1,4 +1,4 @@
-"""Upgrades from the chart of 0.3.0, and tools that only render the chart, as Argo CD does."""
+"""Upgrades from the chart of 0.4.0, and tools that only render the chart, as Argo CD does."""
 
 import re
 import ssl
@@ -9,13 +9,13 @@ from kubelet import Kubelet
 from release import CHART, ROOT, Release, helm, kubectl, secret
 from scenarios import create_claim, log_in, uninstall
 
-RELEASE_0_3_0 = "4e7bf0c1ad7a65830fe54901cf8876a2f7a5f51b"
+RELEASE_0_4_0 = "cff4d89248e43b90d4bb204c81997897e1bd67a5"
 SECRETS = ("auth", "ca", "tls")
 
 
-def chart_0_3_0(kubelet: Kubelet) -> Path:
-    archive = kubelet.api.directory / "tessera-0.3.0.tgz"
-    tree = f"{RELEASE_0_3_0}:{CHART.relative_to(ROOT)}"
+def chart_0_4_0(kubelet: Kubelet) -> Path:
+    archive = kubelet.api.directory / "tessera-0.4.0.tgz"
+    tree = f"{RELEASE_0_4_0}:{CHART.relative_to(ROOT)}"
     run("git", "-C", str(ROOT), "archive", "--prefix=tessera/", "-o", str(archive), tree)
     return archive
 
@@ -90,18 +90,18 @@ def remove(release: str, values: str, cluster: Release) -> None:
     eventually("the pods are gone", lambda: not cluster.pods())
 
 
-def from_0_3_0(kubelet: Kubelet) -> None:
-    helm("install", "old", "dashboard.enabled=true", chart_0_3_0(kubelet))
+def from_0_4_0(kubelet: Kubelet) -> None:
+    helm("install", "old", "dashboard.enabled=true", chart_0_4_0(kubelet))
     cluster = connect(kubelet, "old")
     old = secrets(cluster)
-    with cluster.under_load("an upgrade from 0.3.0"):
+    with cluster.under_load("an upgrade from 0.4.0"):
         cluster.await_idle(3, 7)
-        assert {it.container["image"] for it in cluster.pods().values()} == {"tessera:0.3.0"}
+        assert {it.container["image"] for it in cluster.pods().values()} == {"tessera:0.4.0"}
         helm("upgrade", "old", "shards=3")
-        assert all(it.container["image"] != "tessera:0.3.0" for it in cluster.pods().values())
+        assert all(it.container["image"] != "tessera:0.4.0" for it in cluster.pods().values())
         cluster.await_idle(3, 7)
         cluster.assert_copies_apart()
-        assert_only_renewed(cluster, old)
+        assert secrets(cluster) == old
     with cluster.under_load("an upgrade renews the certificate, without a restart"):
         pods = cluster.pods()
         old = secrets(cluster)
@@ -139,31 +139,17 @@ def applies(kubelet: Kubelet) -> None:
     uninstall("piped", cluster)
 
 
-def sync_0_3_0_twice(kubelet: Kubelet, release: str, values: str) -> Release:
-    """That chart replaces the Secrets at each sync. The guide says how to recover from it."""
-    sync(release, values, chart_0_3_0(kubelet))
-    first = connect(kubelet, release)
-    first.await_idle(1, 3)
-    first.proxy().set("early", "yes")
-    sync(release, values, chart_0_3_0(kubelet))
-    cluster = connect(kubelet, release)
-    assert cluster.options["password"] != first.options["password"]
-    kubectl(f"delete pod -l app.kubernetes.io/instance={release}")
-    cluster.await_idle(1, 3)
-    assert cluster.proxy().get("early") == "yes"
-    return cluster
-
-
 def syncs(kubelet: Kubelet) -> None:
     create_claim(kubelet, "synced")
     values = "shards=1,dashboard.enabled=true,backup.enabled=true,backup.existingClaim=synced"
-    cluster = sync_0_3_0_twice(kubelet, "argo", f"{values},resize.enabled=false")
+    sync("argo", values, chart_0_4_0(kubelet))
+    cluster = connect(kubelet, "argo")
+    cluster.await_idle(1, 3)
     old = secrets(cluster)
-    with cluster.under_load("a sync from 0.3.0"):
+    with cluster.under_load("a sync from 0.4.0"):
         sync("argo", values)
         cluster.await_idle(1, 3)
-        assert_only_renewed(cluster, old)
-    old = secrets(cluster)
+        assert secrets(cluster) == old
     with cluster.under_load("syncs that scale out and in, restarts, and a backup"):
         sync("argo", f"{values},shards=2")
         cluster.await_idle(2, 5)
@@ -182,4 +168,4 @@ def syncs(kubelet: Kubelet) -> None:
     remove("argo", values, cluster)
 
 
-UPGRADES = {it.__name__: it for it in (from_0_3_0, applies, syncs)}
+UPGRADES = {it.__name__: it for it in (from_0_4_0, applies, syncs)}

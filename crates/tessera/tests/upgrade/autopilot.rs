@@ -8,7 +8,7 @@ use crate::common::primaries::{id, slots_of};
 use crate::common::wire::field_of;
 use crate::common::{TESSERA, eventually};
 use crate::nodes::{Mode, Node, Nodes};
-use crate::{await_load, data, release, start_verifiers};
+use crate::{await_load, data, release, search, start_verifiers};
 
 fn find<'a>(nodes: &'a Nodes, name: &str) -> &'a Node {
     nodes.all.iter().find(|node| id(&node.server) == name).expect("it keeps its id")
@@ -72,8 +72,10 @@ fn upgrade_with_autopilot(is_leader_first: bool) {
     let temp = tempfile::tempdir().unwrap();
     let mut nodes = Nodes::start(&previous, temp.path(), Mode::Autopilot);
     data::write(&mut nodes.all[0].proxy());
+    search::write(&mut nodes.all[0].proxy());
     // Autopilot waits while nodes reply slowly, so the clients must not saturate the machine.
     let verifiers = start_verifiers(temp.path(), &nodes.all[0], &["-i", "0.2"]);
+    let counter = search::Counter::start(&nodes);
     let mut count = 0;
     await_load(&nodes, &mut count);
 
@@ -116,6 +118,7 @@ fn upgrade_with_autopilot(is_leader_first: bool) {
     for verifier in verifiers {
         verifier.interrupt().assert_clean();
     }
+    counter.assert_clean();
     data::assert_intact(&nodes, count);
     assert!(nodes.all.iter().all(Node::is_upgraded));
 }

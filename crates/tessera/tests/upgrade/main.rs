@@ -2,8 +2,7 @@
 //! it.
 //!
 //! `cargo test --workspace --test upgrade` runs it; a plain `cargo test` does not. The first run
-//! builds the previous release from git. `TESSERA_UPGRADE_FROM` names another commit, which must
-//! have durable writes and the proxy port; with release 0.2.0, pass `--skip autopilot`.
+//! builds the previous release from git. `TESSERA_UPGRADE_FROM` names a later commit.
 //! `TESSERA_UPGRADE_PROGRAM` names a program that is already built.
 
 #[path = "../common/mod.rs"]
@@ -20,6 +19,7 @@ mod data;
 mod moves;
 mod nodes;
 mod release;
+mod search;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -61,22 +61,22 @@ fn await_load(nodes: &Nodes, count: &mut i64) {
         let counters: Vec<i64> = client.say("EXEC").array().iter().map(|it| it.integer()).collect();
         assert_eq!(counters, [*count; 3], "through {}", node.server.port);
         data::extend(&mut client, *count);
+        search::assert_queries(node);
+        search::create_and_drop(nodes, node, *count);
     }
 }
 
-/// Leaves named voters as docs/guides/voters.md describes it, and lets the previous release lead a
-/// shard.
+/// Lets the previous release lead a shard again, with named voters.
 fn downgrade_and_return(nodes: &mut Nodes, previous: &Path, count: &mut i64) {
     nodes.switch_to("named");
     nodes.fail_over(2);
     await_load(nodes, count);
-    nodes.switch_to("primaries");
     nodes.restart_replica(2, previous);
     nodes.fail_over(2);
     await_load(nodes, count);
     nodes.fail_over(2);
     nodes.upgrade_replica(2);
-    nodes.switch_to("named");
+    nodes.await_rule("named");
 }
 
 fn upgrade_under_load(mode: Mode) {
@@ -86,10 +86,9 @@ fn upgrade_under_load(mode: Mode) {
     let mut nodes = Nodes::start(&program, temp.path(), mode);
     let ids = BTreeMap::from(nodes.all.each_ref().map(|node| (node.address(), id(&node.server))));
     data::write(&mut nodes.all[0].proxy());
+    search::write(&mut nodes.all[0].proxy());
     let verifiers = start_verifiers(temp.path(), &nodes.all[0], &[]);
-    // Release 0.2.0 has no named voters, and moves slots by config epoch.
-    let has_handover =
-        nodes.all[0].server.say("CLUSTER INFO").text().contains("cluster_voter_rule");
+    let counter = search::Counter::start(&nodes);
     let rule = if mode == Mode::Durable { "named" } else { "primaries" };
     let mut count = 0;
     await_load(&nodes, &mut count);
@@ -104,22 +103,20 @@ fn upgrade_under_load(mode: Mode) {
         await_load(&nodes, &mut count);
     }
     moves::exchange_slots(&nodes, 0, 1);
-    nodes.await_promise(&[0, 1], has_handover);
-    nodes.await_promise(&[2], true);
+    nodes.await_promise();
     for shard in 0..3 {
         nodes.fail_over(shard);
         await_load(&nodes, &mut count);
         // This shard has a new primary and an old replica. The next one has the opposite, except
         // in the last round.
         moves::exchange_slots(&nodes, shard, (shard + 1) % 3);
-        nodes.await_promise(&[shard, (shard + 1) % 3], has_handover);
-        nodes.await_rule(if has_handover { rule } else { "primaries" });
+        nodes.await_promise();
+        nodes.await_rule(rule);
         nodes.upgrade_replica(shard);
         await_load(&nodes, &mut count);
     }
-    nodes.await_promise(&[0, 1, 2], true);
     moves::exchange_slots(&nodes, 0, 1);
-    nodes.await_promise(&[0, 1, 2], true);
+    nodes.await_promise();
     nodes.await_rule(rule);
     downgrade_and_return(&mut nodes, &program, &mut count);
 
@@ -127,6 +124,7 @@ fn upgrade_under_load(mode: Mode) {
     for verifier in verifiers {
         verifier.interrupt().assert_clean();
     }
+    counter.assert_clean();
     data::assert_intact(&nodes, count);
     for node in &nodes.all {
         assert!(node.is_upgraded());

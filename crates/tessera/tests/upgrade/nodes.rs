@@ -14,8 +14,6 @@ use crate::common::server::Server;
 use crate::common::wire::{Wire, field_of};
 use crate::common::{TESSERA, eventually, free_ports, http};
 
-const MOVED_BY_EPOCH: &str = "durable_writes_reason:slots have moved by config epoch";
-
 /// How the cluster replicates.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Mode {
@@ -75,15 +73,6 @@ impl Node {
     /// A numeric field of INFO.
     pub(crate) fn number(&self, field: &str) -> u64 {
         self.server.wire().info("everything", field).parse().expect(field)
-    }
-
-    /// Waits until its writes are durable, apart from slots that have moved in the mixed cluster.
-    fn await_durable_writes(&self) {
-        eventually("writes are durable", || {
-            let info = self.server.say("INFO replication").text();
-            let holds = info.contains("durable_writes:yes") || info.contains(MOVED_BY_EPOCH);
-            if holds { Ok(()) } else { Err(info) }
-        });
     }
 
     /// Whether its process runs the program under test.
@@ -188,20 +177,16 @@ impl Nodes {
             });
             if self.mode != Mode::Asynchronous {
                 node.server.await_info("sync_replicas", "1");
-                node.await_durable_writes();
+                node.server.await_info("durable_writes", "yes");
             }
         }
         self.await_agreement();
     }
 
-    /// Waits until the upgraded nodes of these shards say whether the durable promise holds.
-    pub(crate) fn await_promise(&self, shards: &[usize], holds: bool) {
-        let word = if holds && self.mode != Mode::Asynchronous { "yes" } else { "no" };
-        for (index, node) in self.all.iter().enumerate() {
-            if shards.contains(&(index % 3)) && node.is_upgraded() {
-                node.server.await_info("durable_writes", word);
-            }
-        }
+    /// Waits until all nodes report durable writes, or none in an asynchronous cluster.
+    pub(crate) fn await_promise(&self) {
+        let word = if self.mode == Mode::Asynchronous { "no" } else { "yes" };
+        self.all.iter().for_each(|node| node.server.await_info("durable_writes", word));
     }
 
     /// Sets `cluster-voters` on all nodes, and waits until they have switched.
@@ -211,9 +196,9 @@ impl Nodes {
         self.await_rule(rule);
     }
 
-    /// Waits until the upgraded nodes report this voter rule, and no change that is due.
+    /// Waits until all nodes report this voter rule, and no change that is due.
     pub(crate) fn await_rule(&self, rule: &str) {
-        for node in self.all.iter().filter(|node| node.is_upgraded()) {
+        for node in &self.all {
             eventually(rule, || {
                 let voting = Voting::read(&node.server.say("CLUSTER INFO").text());
                 let is_settled = voting.rule.word() == rule && !voting.is_changing;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The commit of the previous release.
-const PREVIOUS: &str = "4e7bf0c1ad7a65830fe54901cf8876a2f7a5f51b";
+const PREVIOUS: &str = "cff4d89248e43b90d4bb204c81997897e1bd67a5";
 
 /// The environment variable that names another commit.
 const VARIABLE: &str = "TESSERA_UPGRADE_FROM";
