@@ -16,6 +16,8 @@ pub enum Keys {
     Triples,
     /// The first argument is the destination, and the second counts the sources behind it.
     Merge,
+    /// The first argument counts the keys behind it, which are only read.
+    Counted,
 }
 
 /// The effect of a command on its keys, as COMMAND and ACL see it.

@@ -63,3 +63,11 @@ impl Label {
         out.extend(entries.filter_map(|(entry, _)| entry.1.clone()));
     }
 }
+
+/// Appends the names that have any label, once for each.
+pub(crate) fn all_names(out: &mut Vec<Name>) {
+    for shard in &INDEX {
+        let shard = shard.lock().unwrap_or_else(PoisonError::into_inner);
+        out.extend(shard.keys().filter_map(|(_, name)| name.clone()));
+    }
+}

@@ -39,14 +39,17 @@ pub(crate) fn parse_value(text: &[u8]) -> Option<f64> {
 pub(crate) fn reply_row(reply: &mut Reply, time: u64, values: &[f64]) {
     reply.array(1 + values.len());
     reply.integer(time.cast_signed());
-    for &value in values {
-        if reply.protocol == Protocol::Resp3 {
-            reply.double_text(DoubleText::default().format(value));
-        } else {
-            reply.buf.push(b'+');
-            write_value(&mut reply.buf, value);
-            reply.buf.extend_from_slice(b"\r\n");
-        }
+    values.iter().for_each(|&value| reply_value(reply, value));
+}
+
+#[inline]
+pub(crate) fn reply_value(reply: &mut Reply, value: f64) {
+    if reply.protocol == Protocol::Resp3 {
+        reply.double_text(DoubleText::default().format(value));
+    } else {
+        reply.buf.push(b'+');
+        write_value(&mut reply.buf, value);
+        reply.buf.extend_from_slice(b"\r\n");
     }
 }
 

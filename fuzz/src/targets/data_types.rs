@@ -116,7 +116,8 @@ pub fn t_digests(bytes: &[u8]) {
 
 /// The part of a label query that a shard sends is refused, or makes a reply.
 pub fn label_query_parts(bytes: &[u8]) {
-    const QUERIES: [&str; 4] = [
+    const QUERIES: [&str; 5] = [
+        "TS.QUERYLABELS LABELS",
         "TS.MRANGE - + WITHLABELS FILTER a=b",
         "TS.MREVRANGE - + FILTER a=b GROUPBY a REDUCE avg",
         "TS.MGET SELECTED_LABELS a c FILTER a=b",

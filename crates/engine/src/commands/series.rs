@@ -42,6 +42,13 @@ pub(super) const COMMANDS: &[Command] = &[
         "Lists the series that have some labels.",
         "condition [condition ...]",
     ),
+    Command::new("ts.querylabels", -2, run).flags(READ).doc(
+        TIME_SERIES,
+        "8.10.0",
+        "O(N) for N series with the rarest label, or for all series",
+        "Lists the names of labels, or the values of one label.",
+        "<LABELS|VALUES label> [FILTER condition [condition ...]]",
+    ),
     Command::new("timeseries.refreshcluster", -1, refresh_cluster).flags(Flags::NOSCRIPT).doc(
         TIME_SERIES,
         "8.0.0",

@@ -57,7 +57,7 @@ const NAMED: &[(Route, &str)] = &[
     (Route::Nodes, "pubsub|numpat slowlog|get slowlog|len slowlog|reset"),
     (Route::Nodes, "debug|set-active-expire debug|quicklist-packed-threshold"),
     (Route::Nodes, "debug|set-disable-deny-scripts debug|set-skip-checksum-validation"),
-    (Route::Search, "ts.mrange ts.mrevrange ts.mget ts.queryindex"),
+    (Route::Search, "ts.mrange ts.mrevrange ts.mget ts.queryindex ts.querylabels"),
     (Route::Primaries, "debug|reload"),
     (Route::Primaries, "function|load function|delete function|flush function|restore"),
     (Route::Primaries, "function|list function|dump"),

@@ -58,7 +58,9 @@ impl Purpose {
             b"ft.search" | b"ft.aggregate" | b"ft.hybrid" | b"ft.info" | b"ft.tagvals" => {
                 Purpose::Query
             }
-            b"ts.mrange" | b"ts.mrevrange" | b"ts.mget" | b"ts.queryindex" => Purpose::Series,
+            b"ts.mrange" | b"ts.mrevrange" | b"ts.mget" | b"ts.queryindex" | b"ts.querylabels" => {
+                Purpose::Series
+            }
             _ => Purpose::Change,
         })
     }

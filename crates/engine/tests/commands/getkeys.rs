@@ -35,8 +35,8 @@ fn every_command_that_counts_its_keys_is_here() {
     let mut client = Client::new();
     let all = client.run("command info");
     let counted = all.matches("|$6|keynum|").count();
-    // MSETEX counts pairs: `strings.rs` has it. The two merges of sketches are tested below.
-    assert_eq!(counted, COUNTED.len() + 3);
+    // MSETEX counts pairs: `strings.rs` has it. The four of the module types are tested below.
+    assert_eq!(counted, COUNTED.len() + 5);
     for (head, _) in COUNTED {
         let name = head.split(' ').next().expect("a name");
         let info = client.run(&format!("command info {name}"));
@@ -103,4 +103,16 @@ fn a_merge_of_sketches_has_its_destination_and_its_sources() {
     for call in ["cms.merge d 2 a b WEIGHTS 1 2", "tdigest.merge d 2 a b OVERRIDE"] {
         assert_eq!(client.run(&format!("command getkeys {call}")), "*3|$1|d|$1|a|$1|b");
     }
+}
+
+#[test]
+fn a_join_of_time_series_has_its_keys_and_refuses_a_wrong_number_itself() {
+    let not_positive = "-ERR TSDB: numkeys must be a positive integer";
+    Client::new().expect(&[
+        ("command getkeys ts.nrange 2 a b - +", "*2|$1|a|$1|b"),
+        ("command getkeys ts.nrevrange 1 a - + LATEST", "*1|$1|a"),
+        ("ts.nrange 0 a - +", not_positive),
+        ("ts.nrange x a - +", not_positive),
+        ("ts.nrange 9 a - +", "-ERR wrong number of arguments for 'ts.nrange' command"),
+    ]);
 }

@@ -2,6 +2,7 @@
 
 mod add;
 mod create;
+mod join;
 mod links;
 mod read;
 
@@ -19,6 +20,10 @@ const INCREMENT: &str = "key value [TIMESTAMP timestamp] [RETENTION milliseconds
     [IGNORE max-time-diff max-value-diff] [LABELS <label value>...]";
 const RANGE: &str = "key from to [LATEST] [FILTER_BY_TS timestamp...] [FILTER_BY_VALUE min max] \
     [COUNT count] [ALIGN align] [AGGREGATION aggregators duration [BUCKETTIMESTAMP edge] [EMPTY]]";
+const JOIN: &str = "numkeys key [key ...] from to [LATEST] [FILTER_BY_TS timestamp...] \
+    [FILTER_BY_VALUE min max] [COUNT count] [ALIGN align] \
+    [AGGREGATION aggregators... duration [BUCKETTIMESTAMP edge] [EMPTY]]";
+const JOIN_COST: &str = "O(K * M) for K keys and M timestamps in the range";
 const WRITE_COST: &str = "O(R) for R rules; an earlier timestamp rewrites a chunk and a bucket";
 const RANGE_COST: &str = "O(log N + M) for M samples in the chunks of the range";
 
@@ -86,10 +91,25 @@ pub(crate) const COMMANDS: &[Command] = &[
         "Adds samples to existing time series.",
         "<key timestamp value>...",
     ),
+    Command::new("ts.nrange", -5, Read, join::nrange).keys(Keys::Counted).doc(
+        JOIN_COST,
+        "Returns a range of several time series, with one row for each timestamp.",
+        JOIN,
+    ),
+    Command::new("ts.nrevrange", -5, Read, join::nrevrange).keys(Keys::Counted).doc(
+        JOIN_COST,
+        "Returns a range of several time series from the end, with one row for each timestamp.",
+        JOIN,
+    ),
     Command::new("ts.range", -4, Read, read::range).doc(
         RANGE_COST,
         "Returns or aggregates a range of a time series.",
         RANGE,
+    ),
+    Command::new("ts.read", -3, Read, read::read).doc(
+        RANGE_COST,
+        "Returns the samples of a time series from a timestamp on.",
+        "key timestamp [MAX_COUNT count]",
     ),
     Command::new("ts.revrange", -4, Read, read::revrange).doc(
         RANGE_COST,

@@ -2,11 +2,13 @@
 
 use super::links::Links;
 use super::required;
+use crate::args::has;
 use crate::chunks::Chunk;
-use crate::number::{reply_row, reply_sample};
+use crate::number::{parse_time, reply_row, reply_sample};
 use crate::query::{reply_label, reply_pairs};
 use crate::range::{EMPTY_MAX, Range, TOO_MANY_EMPTY};
 use crate::{Sample, Series};
+use tessera_collections::canonical_integer;
 use tessera_datatype::{Call, Context, DataType, Done, Error, Intent};
 use tessera_resp::{Protocol, Reply};
 
@@ -26,7 +28,7 @@ pub(super) fn get(call: &mut Call<'_>, args: &[&[u8]]) -> Done {
 }
 
 /// The open bucket of the rule that feeds a key.
-fn latest(call: &mut Call<'_>, key: &[u8]) -> Result<Option<Sample>, Error> {
+pub(super) fn latest(call: &mut Call<'_>, key: &[u8]) -> Result<Option<Sample>, Error> {
     let source = required(call.read(key, |series: &Series, _| Ok(series.source.clone())))?;
     let Some(source) = source else { return Ok(None) };
     if !call.reach(key, &source)? {
@@ -48,21 +50,52 @@ pub(super) fn revrange(call: &mut Call<'_>, args: &[&[u8]]) -> Done {
 fn reply_range(call: &mut Call<'_>, key: &[u8], range: Result<Range, Error>) -> Done {
     let wants_latest = range.as_ref().is_ok_and(|range| range.wants_latest);
     let latest = if wants_latest { latest(call, key)? } else { None };
-    required(call.read(key, |series: &Series, cx| {
-        let reply = cx.reply();
-        let start = reply.buf.len();
-        let mut rows = 0;
-        let mut empty_values = 0;
-        range?.run(series, latest, &mut empty_values, &mut |time, values| {
-            rows += 1;
-            reply_row(reply, time, values);
-        });
-        if empty_values > EMPTY_MAX {
-            return Err(TOO_MANY_EMPTY);
+    required(call.read(key, |series: &Series, cx| reply_rows(cx.reply(), series, &range?, latest)))
+}
+
+fn reply_rows(reply: &mut Reply, series: &Series, range: &Range, latest: Option<Sample>) -> Done {
+    let start = reply.buf.len();
+    let mut rows = 0;
+    let mut empty_values = 0;
+    range.run(series, latest, &mut empty_values, &mut |time, values| {
+        rows += 1;
+        reply_row(reply, time, values);
+    });
+    if empty_values > EMPTY_MAX {
+        return Err(TOO_MANY_EMPTY);
+    }
+    reply.put_before(start, |reply| reply.array(rows));
+    Ok(())
+}
+
+pub(super) fn read(call: &mut Call<'_>, args: &[&[u8]]) -> Done {
+    let count = match &args[3..] {
+        [] => usize::MAX,
+        options if has(options, "BLOCK") => {
+            return Err(Error::new("ERR TSDB: BLOCK is not supported; poll with TS.READ instead"));
         }
-        reply.put_before(start, |reply| reply.array(rows));
-        Ok(())
-    }))
+        [name, count] if name.eq_ignore_ascii_case(b"MAX_COUNT") => {
+            let count = canonical_integer(count).filter(|&count| count > 0);
+            count.ok_or(Error::new("TSDB: MAX_COUNT must be a positive integer"))? as usize
+        }
+        _ => return Err(Error::Arity),
+    };
+    let from = match args[2] {
+        b"-" | b"+" | b"$" => 0,
+        text => parse_time(text).ok_or(Error::new("TSDB: invalid timestamp"))?,
+    };
+    let found = call.read(args[1], |series: &Series, cx| {
+        let from = match (args[2], series.chunks.last()) {
+            (b"+", Some(last)) => last.time,
+            (b"$", Some(last)) => last.time.saturating_add(1),
+            _ => from,
+        };
+        reply_rows(cx.reply(), series, &Range::since(from, count), None)
+    });
+    if found?.is_none() {
+        call.cx().reply().array(0);
+    }
+    Ok(())
 }
 
 pub(super) fn info(call: &mut Call<'_>, args: &[&[u8]]) -> Done {

@@ -1,11 +1,11 @@
 //! Conditions on labels.
 
-use crate::index::Label;
+use crate::index::{Label, all_names};
 use crate::labels::Identity;
 use tessera_datatype::Error;
 
-/// Conditions that must all hold. At least one of them names the values that a label must have.
-#[derive(Debug)]
+/// Conditions that must all hold. If there are any, one names the values that a label must have.
+#[derive(Debug, Default)]
 pub(super) struct Filter(Vec<Condition>);
 
 #[derive(Debug)]
@@ -36,7 +36,10 @@ impl Filter {
     pub(super) fn candidates(&self, see: &mut dyn FnMut(&[u8])) {
         let rarest = self.indexed().min_by_key(|it| it.labels().map(Label::count).sum::<usize>());
         let mut names = Vec::new();
-        rarest.expect("parsing has found one").labels().for_each(|it| it.names(&mut names));
+        match rarest {
+            Some(rarest) => rarest.labels().for_each(|it| it.names(&mut names)),
+            None => all_names(&mut names),
+        }
         names.sort();
         names.dedup();
         names.iter().for_each(|name| see(name));

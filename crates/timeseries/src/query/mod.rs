@@ -1,4 +1,5 @@
-//! TS.MRANGE, TS.MREVRANGE, TS.MGET and TS.QUERYINDEX, which select series by their labels.
+//! TS.MRANGE, TS.MREVRANGE, TS.MGET, TS.QUERYINDEX and TS.QUERYLABELS, which select series by their
+//! labels.
 //!
 //! Each shard filters and aggregates its own series. The node that was asked sorts them, and
 //! reduces the groups.
@@ -19,9 +20,10 @@ use tessera_datatype::Error;
 
 const SELECTED_MAX: usize = 50;
 /// The words that end the list of SELECTED_LABELS.
-const KEYWORDS: [&str; 9] = [
+const KEYWORDS: [&str; 10] = [
     "AGGREGATION",
     "COUNT",
+    "EXCLUDEEMPTY",
     "FILTER",
     "FILTER_BY_TS",
     "FILTER_BY_VALUE",
@@ -45,7 +47,7 @@ pub struct Query {
 enum Samples {
     None,
     Last { wants_latest: bool },
-    Range(Range),
+    Range { range: Range, excludes_empty: bool },
 }
 
 /// The labels that the reply has for each series.
@@ -54,6 +56,10 @@ enum Labels {
     All,
     /// Their names match in any case.
     Selected(Vec<Vec<u8>>),
+    /// The reply has only the distinct names of the labels.
+    DistinctNames,
+    /// The reply has only the distinct values of this label.
+    DistinctValues(Vec<u8>),
 }
 
 /// GROUPBY. As in Redis, the series are aggregated forward, and only the groups are reversed.
@@ -66,7 +72,7 @@ struct Grouping {
 }
 
 impl Query {
-    /// Reads one of the four commands, beginning with its name.
+    /// Reads one of the commands, beginning with its name.
     ///
     /// # Errors
     /// The reply to wrong arguments.
@@ -79,6 +85,7 @@ impl Query {
                 labels: Labels::Selected(Vec::new()),
                 grouping: None,
             }),
+            b"ts.querylabels" => Query::parse_distinct(args),
             b"ts.mget" if args.len() >= 2 => {
                 let (options, conditions) =
                     args.split_at(position(args, "FILTER").ok_or(Error::Arity)?);
@@ -95,6 +102,26 @@ impl Query {
         }
     }
 
+    /// Reads `<LABELS | VALUES label> [FILTER condition ...]`.
+    fn parse_distinct(args: &[&[u8]]) -> Result<Query, Error> {
+        let (kind, rest) = args.split_first().ok_or(Error::Arity)?;
+        let (labels, rest) = match (&kind.to_ascii_lowercase()[..], rest) {
+            (b"labels", rest) => (Labels::DistinctNames, rest),
+            (b"values", [name, rest @ ..]) => (Labels::DistinctValues(name.to_vec()), rest),
+            (b"values", []) => return Err(Error::Arity),
+            _ => return Err(Error::new("ERR TSDB: unknown subtype, must be one of LABELS|VALUES")),
+        };
+        let filter = match rest {
+            [] => Filter::default(),
+            [word, ..] if !word.eq_ignore_ascii_case(b"FILTER") => {
+                return Err(Error::new("ERR TSDB: unknown argument, expected FILTER"));
+            }
+            [_] => return Err(Error::new("ERR TSDB: FILTER given with no filter expressions")),
+            [_, conditions @ ..] => Filter::parse(conditions)?,
+        };
+        Ok(Query { filter, samples: Samples::None, labels, grouping: None })
+    }
+
     fn parse_range(args: &[&[u8]], is_reversed: bool) -> Result<Query, Error> {
         let filter_at = position(&args[2..], "FILTER").map(|at| at + 2);
         let options = &args[..filter_at.unwrap_or(args.len())];
@@ -105,16 +132,24 @@ impl Query {
             return Err(Error::new("ERR TSDB: GROUPBY should always come after filter"));
         }
         let (conditions, group) = rest.split_at(position(rest, "GROUPBY").unwrap_or(rest.len()));
+        let is_flag = |word: &&[u8]| word.eq_ignore_ascii_case(b"EXCLUDEEMPTY");
+        // The label of GROUPBY may have any name.
+        let mut flags = options.iter().chain(conditions).chain(group.iter().skip(2));
+        let excludes_empty = flags.any(is_flag);
+        if excludes_empty && !group.is_empty() {
+            return Err(Error::new("ERR TSDB: EXCLUDEEMPTY is not allowed with GROUPBY"));
+        }
+        let conditions: Vec<_> = conditions.iter().copied().filter(|it| !is_flag(it)).collect();
         if conditions.is_empty() {
             return Err(Error::new("ERR TSDB: missing labels for filter argument"));
         }
-        let filter = Filter::parse(conditions)?;
+        let filter = Filter::parse(&conditions)?;
         let grouping = if group.is_empty() { None } else { Some(parse_grouping(group, &range)?) };
         if grouping.is_some() && is_reversed {
             range.is_reversed = false;
             range.count = usize::MAX;
         }
-        Ok(Query { filter, samples: Samples::Range(range), labels, grouping })
+        Ok(Query { filter, samples: Samples::Range { range, excludes_empty }, labels, grouping })
     }
 
     /// Whether the reply has samples, and not just the names of keys.
@@ -138,7 +173,7 @@ impl Query {
         let wants_latest = match &self.samples {
             Samples::None => false,
             Samples::Last { wants_latest } => *wants_latest,
-            Samples::Range(range) => range.wants_latest,
+            Samples::Range { range, .. } => range.wants_latest,
         };
         if wants_latest { series.source.as_deref() } else { None }
     }
@@ -150,7 +185,8 @@ impl Query {
             packed::put(&mut labels, name);
             packed::put(&mut labels, value);
         }
-        if self.grouping.is_some() && labels.is_empty() {
+        let needs_labels = self.grouping.is_some() || self.lists_labels();
+        if needs_labels && labels.is_empty() {
             return;
         }
         let latest = self.latest_source(series).and(source).and_then(|it| it.latest_for(key));
@@ -161,7 +197,9 @@ impl Query {
             Samples::Last { .. } => {
                 latest.or(series.chunks.last()).iter().for_each(|it| put(it.time, &[it.value]));
             }
-            Samples::Range(range) => range.run(series, latest, &mut part.empty_values, &mut put),
+            Samples::Range { range, .. } => {
+                range.run(series, latest, &mut part.empty_values, &mut put)
+            }
         }
         // A row can only be among the last ones of its group if it is among those of its series.
         let count = self.grouping.as_ref().map_or(usize::MAX, |it| it.count);
@@ -169,10 +207,15 @@ impl Query {
         part.push(Entry { key, labels: &labels, rows });
     }
 
+    fn lists_labels(&self) -> bool {
+        matches!(self.labels, Labels::DistinctNames | Labels::DistinctValues(_))
+    }
+
     fn needs_label(&self, name: &[u8]) -> bool {
         match (&self.grouping, &self.labels) {
             (Some(grouping), _) => grouping.label == name,
-            (None, Labels::All) => true,
+            (None, Labels::All | Labels::DistinctNames) => true,
+            (None, Labels::DistinctValues(wanted)) => wanted == name,
             (None, Labels::Selected(names)) => names.iter().any(|it| it.eq_ignore_ascii_case(name)),
         }
     }

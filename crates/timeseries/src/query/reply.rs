@@ -6,6 +6,7 @@ use crate::aggregate::{Accumulator, Aggregator};
 use crate::number::{reply_row, reply_sample};
 use crate::range::{EMPTY_MAX, TOO_MANY_EMPTY};
 use crate::{Sample, packed};
+use std::collections::BTreeSet;
 use tessera_datatype::Done;
 use tessera_resp::{Protocol, Reply};
 
@@ -21,7 +22,17 @@ impl Query {
         let mut entries: Vec<_> = parts.iter().flat_map(Part::entries).collect();
         sort(&mut entries, |entry| entry.key);
         entries.dedup_by_key(|entry| entry.key);
-        if let Some(grouping) = &self.grouping {
+        if let Samples::Range { excludes_empty: true, .. } = self.samples {
+            entries.retain(|entry| !entry.rows.is_empty());
+        }
+        if self.lists_labels() {
+            let wants_names = matches!(self.labels, Labels::DistinctNames);
+            let labels = entries.iter().flat_map(|entry| packed::pairs(entry.labels));
+            let texts: BTreeSet<_> =
+                labels.map(|it| if wants_names { it.0 } else { it.1 }).collect();
+            reply.set(texts.len());
+            texts.iter().for_each(|text| reply.bulk(text));
+        } else if let Some(grouping) = &self.grouping {
             sort(&mut entries, group_of);
             let groups = entries.chunk_by(|one, other| group_of(one) == group_of(other));
             reply_pairs(reply, groups.clone().count());
@@ -37,7 +48,7 @@ impl Query {
     }
 
     fn reply_series(&self, reply: &mut Reply, entry: &Entry<'_>) {
-        let Samples::Range(range) = &self.samples else {
+        let Samples::Range { range, .. } = &self.samples else {
             let mut last = None;
             for_each_row(entry.rows, 1, &mut |time, row| {
                 last = Some(Sample { time, value: row[0] })

@@ -35,6 +35,21 @@ impl Range {
             aggregation,
         })
     }
+
+    /// The samples from a time on, without filters.
+    pub(crate) fn since(from: u64, count: usize) -> Range {
+        let (is_reversed, wants_latest) = (false, false);
+        let (times, values, aggregation) = (Vec::new(), None, None);
+        Range { from, to: u64::MAX, is_reversed, wants_latest, count, times, values, aggregation }
+    }
+
+    /// Replaces the aggregators, if it has any, with those of a list.
+    pub(crate) fn set_aggregators(&mut self, list: &[u8]) -> Parsed<()> {
+        if let Some(aggregation) = &mut self.aggregation {
+            aggregation.aggregators = parse_list(list)?;
+        }
+        Ok(())
+    }
 }
 
 /// Reads the first two arguments as the ends of a range.
@@ -65,9 +80,17 @@ fn parse_count(options: &[&[u8]]) -> Parsed<usize> {
 pub(crate) fn parse_aggregators(values: &[&[u8]]) -> Parsed<(Vec<Aggregator>, u64)> {
     let duration = values.get(1).and_then(|text| canonical_integer(text));
     let duration = duration.ok_or(Error::new("ERR TSDB: Couldn't parse AGGREGATION"))?;
+    let aggregators = parse_list(values[0])?;
+    if duration <= 0 {
+        return Err(Error::new("ERR TSDB: bucketDuration must be greater than zero"));
+    }
+    Ok((aggregators, duration as u64))
+}
+
+fn parse_list(list: &[u8]) -> Parsed<Vec<Aggregator>> {
     let mut aggregators = Vec::new();
-    for word in values[0].split(|&byte| byte == b',') {
-        if word.is_empty() && !values[0].is_empty() {
+    for word in list.split(|&byte| byte == b',') {
+        if word.is_empty() && !list.is_empty() {
             return Err(Error::new("ERR TSDB: Empty aggregation type in list"));
         }
         if aggregators.len() == AGGREGATORS_MAX {
@@ -75,10 +98,7 @@ pub(crate) fn parse_aggregators(values: &[&[u8]]) -> Parsed<(Vec<Aggregator>, u6
         }
         aggregators.push(Aggregator::of(word).ok_or(UNKNOWN_AGGREGATOR)?);
     }
-    if duration <= 0 {
-        return Err(Error::new("ERR TSDB: bucketDuration must be greater than zero"));
-    }
-    Ok((aggregators, duration as u64))
+    Ok(aggregators)
 }
 
 fn parse_aggregation(options: &[&[u8]]) -> Parsed<Option<Aggregation>> {

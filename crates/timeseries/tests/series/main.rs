@@ -47,11 +47,13 @@ fn query(host: &TestHost, line: &str) -> Result<String, Error> {
 fn ask(host: &mut TestHost, line: &str) -> String {
     let name = line.split_whitespace().next().expect("a command");
     let reply = match name {
-        "TS.MRANGE" | "TS.MREVRANGE" | "TS.MGET" | "TS.QUERYINDEX" => match query(host, line) {
-            Ok(reply) => reply,
-            Err(Error::Text(text)) => format!("-{text}"),
-            Err(error) => format!("{error:?}"),
-        },
+        "TS.MRANGE" | "TS.MREVRANGE" | "TS.MGET" | "TS.QUERYINDEX" | "TS.QUERYLABELS" => {
+            match query(host, line) {
+                Ok(reply) => reply,
+                Err(Error::Text(text)) => format!("-{text}"),
+                Err(error) => format!("{error:?}"),
+            }
+        }
         _ => host.line(line),
     };
     let lines = reply.split_terminator("\r\n").filter(|it| !it.starts_with('$') || *it == "$-1");

@@ -106,3 +106,23 @@ proptest! {
         }
     }
 }
+
+/// These commands are Redis 8.10's.
+#[test]
+fn labels_are_listed_and_empty_series_are_excluded() {
+    check(
+        &mut host_after(ROOMS),
+        "TS.QUERYLABELS LABELS => *2 kind room
+        TS.QUERYLABELS labels FILTER kind=heat room= => *1 kind
+        TS.QUERYLABELS VALUES room => *2 attic hall
+        TS.QUERYLABELS VALUES room FILTER kind=light => *1 hall
+        TS.QUERYLABELS VALUES ROOM => *0
+        TS.QUERYLABELS KEYS ~> unknown subtype
+        TS.QUERYLABELS LABELS kind=heat ~> expected FILTER
+        TS.QUERYLABELS LABELS FILTER ~> no filter expressions
+        TS.MRANGE 3 + FILTER kind=heat EXCLUDEEMPTY => *1 *3 a *0 *1 *2 :3 +5
+        TS.MREVRANGE 3 + SELECTED_LABELS x EXCLUDEEMPTY FILTER kind=heat ~> *1 *3 a *1 *2 x nil *1
+        TS.MRANGE - + FILTER kind=heat GROUPBY EXCLUDEEMPTY REDUCE sum => *0
+        TS.MRANGE - + FILTER kind=heat GROUPBY room REDUCE sum EXCLUDEEMPTY ~> is not allowed",
+    );
+}

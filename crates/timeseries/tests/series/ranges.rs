@@ -106,3 +106,32 @@ fn first_last_and_empty_buckets_follow_the_time_and_not_the_direction_or_the_ran
         TS.RANGE k 20 + FILTER_BY_VALUE 0 105 AGGREGATION sum 10 EMPTY => *0",
     );
 }
+
+/// These commands are Redis 8.10's.
+#[test]
+fn several_series_are_joined_by_time_and_one_is_read_from_a_time_on() {
+    host_after(
+        "TS.CREATE a
+        TS.CREATE b
+        TS.MADD a 1 1 a 12 2 a 13 3 b 12 7 b 25 8
+        TS.NRANGE 2 a b - 12 => *2 *2 :1 *2 +1 +NaN *2 :12 *2 +2 +7
+        TS.NREVRANGE 2 a b - + COUNT 2 => *2 *2 :25 *2 +NaN +8 *2 :13 *2 +3 +NaN
+        TS.NRANGE 2 a b 10 + AGGREGATION min,max count 10 => *2 *2 :10 *3 +2 +3 +1 \
+          *2 :20 *3 +NaN +NaN +1
+        TS.NRANGE 2 a b - + AGGREGATION sum count 50 COUNT 1 => *1 *2 :0 *2 +6 +2
+        TS.NRANGE 1 b - + AGGREGATION sum,count 50 => *1 *2 :0 *2 +15 +2
+        TS.NRANGE 2 a b - + AGGREGATION sum 10 ~> must be equal to numkeys
+        TS.NRANGE 2 a b - + AGGREGATION sum mode 10 ~> Unknown aggregation type
+        TS.NRANGE 2 a none - + ~> the key does not exist
+        TS.NRANGE 0 a - + ~> numkeys must be a positive integer
+        TS.NRANGE 2 a - + ~> wrong number of arguments
+        TS.READ a 2 => *2 *2 :12 +2 *2 :13 +3
+        TS.READ a - MAX_COUNT 1 => *1 *2 :1 +1
+        TS.READ a + => *1 *2 :13 +3
+        TS.READ a $ => *0
+        TS.READ none 0 => *0
+        TS.READ a x ~> invalid timestamp
+        TS.READ a 0 MAX_COUNT 0 ~> must be a positive integer
+        TS.READ a 0 BLOCK 10 1 ~> BLOCK is not supported",
+    );
+}

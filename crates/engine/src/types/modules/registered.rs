@@ -3,7 +3,7 @@
 use super::{TYPES, host};
 use crate::table::command::{Command, Family, Flags, Group, Handler, KeyPlace, KeyUse, Keys};
 use crate::table::values::integer;
-use crate::{Args, Cx, Db, Done, EventClass, Fail};
+use crate::{Args, Cx, Db, Done, EventClass};
 use std::marker::PhantomData;
 use tessera_datatype as datatype;
 use tessera_datatype::{Census, DataType, Type};
@@ -116,22 +116,26 @@ const fn entry<T: Listed>(command: &datatype::Command, handler: Handler) -> Comm
         datatype::Keys::FirstTwo => plain.keys(1, 2, 1),
         datatype::Keys::Triples => plain.keys(1, -1, 3),
         datatype::Keys::Merge => Command { keys: MERGED_KEYS, ..plain }.uses(MERGED_USES),
+        datatype::Keys::Counted => Command { keys: COUNTED_KEYS, ..plain },
     };
     keyed.doc(T::GROUP, T::SINCE, command.complexity, command.summary, command.syntax)
 }
 
 const MERGED_USES: &[KeyUse] = &[KeyUse::RW_UPDATE, KeyUse::RO_ACCESS];
 const MERGED_KEYS: Keys = Keys::Search {
-    find: merged_keys,
+    find: |args| Ok(std::iter::once(1).chain(counted_keys(args, 2)).collect()),
     specs: &[(KeyPlace::At(1), MERGED_USES[0]), (KeyPlace::Counted(2), MERGED_USES[1])],
 };
 
-/// The destination and the sources. A wrong count is left to the handler, which has the error text.
-#[allow(clippy::unnecessary_wraps, reason = "the table needs this signature")]
-fn merged_keys(args: Args<'_>) -> Result<Vec<usize>, Fail> {
-    let count = integer(args.at(2)).ok().and_then(|count| usize::try_from(count).ok());
-    let sources = (3..args.len()).take(count.unwrap_or(0));
-    Ok(std::iter::once(1).chain(sources).collect())
+const COUNTED_KEYS: Keys = Keys::Search {
+    find: |args| Ok(counted_keys(args, 1).collect()),
+    specs: &[(KeyPlace::Counted(1), KeyUse::RO_ACCESS)],
+};
+
+/// The keys behind a count. A wrong count is left to the handler, which has the error text.
+fn counted_keys(args: Args<'_>, count_at: usize) -> impl Iterator<Item = usize> {
+    let count = integer(args.at(count_at)).ok().and_then(|count| usize::try_from(count).ok());
+    (count_at + 1..args.len()).take(count.unwrap_or(0))
 }
 
 /// One of the registered types.

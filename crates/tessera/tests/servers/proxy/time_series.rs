@@ -43,6 +43,9 @@ fn every_node_answers_label_queries_as_one_server_would() {
         "TS.MGET LATEST FILTER kind=sum",
         "TS.QUERYINDEX all=yes",
         "TS.QUERYINDEX all=no",
+        "TS.QUERYLABELS LABELS",
+        "TS.QUERYLABELS VALUES group FILTER all=yes",
+        "TS.MRANGE 3 + FILTER all=yes EXCLUDEEMPTY",
         "TS.QUERYINDEX all!=no",
         "SELECT 1; TS.QUERYINDEX all=yes",
         "MULTI; TS.ALTER s:{0}0 LABELS all yes new yes; TS.QUERYINDEX new=yes; EXEC",
@@ -55,6 +58,9 @@ fn every_node_answers_label_queries_as_one_server_would() {
             }
         }
     }
+    let join = "TS.NRANGE 3 s:{0}0 s:{1}1 s:{2}2 1 1";
+    assert_eq!(run(&mut shards.client(0), join), "[[1 [0 1 2]]]");
+    assert_has(&run(&mut shards.nodes[0].wire(), join), "CROSSSLOT");
     let script = "EVAL return(redis.call('TS.QUERYINDEX','new=yes')) 0";
     assert_eq!(run(&mut single.wire(), script), "[s:{0}0]");
     assert_has(&run(&mut shards.client(0), script), "all shards");
