@@ -88,6 +88,14 @@ async function checkAggregate() {
   ]);
 }
 
+async function checkProfiles() {
+  const [[total], work] = await GlideFt.profileSearch(client, "glide", "shoes", { limited: true });
+  assert.deepEqual([total, work["Documents loaded"]], [3, 3]);
+  const options = { loadFields: ["@color"] };
+  const [rows, figures] = await GlideFt.profileAggregate(client, "glide", "@n:[0 0]", options);
+  assert.deepEqual([rows.map(object), figures.Results], [[{ color: "red" }], 1]);
+}
+
 async function checkJson() {
   const options = { dataType: /** @type {const} */ ("JSON"), prefixes: ["glide-json:"] };
   await GlideFt.create(client, "glide-json", [{ type: "TAG", name: "$.t", alias: "t" }], options);
@@ -101,6 +109,7 @@ async function checkCatalog() {
   await GlideFt.aliasadd(client, "glide", "glide-a");
   await GlideFt.aliasupdate(client, "glide-b", "glide");
   await GlideFt.aliasdel(client, "glide-a");
+  assert.equal(object(await GlideFt.aliaslist(client))["glide-b"], "glide");
   assert.equal((await GlideFt.info(client, "glide-b")).num_docs, ITEMS);
   const whole = await GlideFt.info(client, "glide", { scope: "PRIMARY", shardScope: "ALLSHARDS" });
   assert.equal(whole.index_name, "glide");
@@ -114,6 +123,7 @@ async function checkCatalog() {
 await create();
 await checkSearch();
 await checkAggregate();
+await checkProfiles();
 await checkJson();
 await checkCatalog();
 await client.del(["glide-json:1", ...Array.from({ length: ITEMS }, (_, n) => `glide:${n}`)]);

@@ -28,8 +28,8 @@ pub use definition::{Definition, Field, KeyType, Kind, element_name, metric_name
 pub use error::Error;
 pub use geo::Point;
 pub use index::{GraphCursor, Index, Info, Scope};
-pub use query::{Highlight, Near, Query, QueryOptions, Summary};
+pub use query::{Highlight, Near, NearWord, Query, QueryOptions, Spelling, Summary, Synonyms};
 pub use record::{Record, Value, json_path};
 pub use search::{Found, Hit, Order, Scorer, SortValue, Statistics, Top};
 pub use tessera_vector as vector;
-pub use text::{Language, spelled};
+pub use text::{Language, fold, spelled};

@@ -117,7 +117,8 @@ pub(crate) fn fold_into(text: &[u8], out: &mut Vec<u8>) {
     }
 }
 
-pub(crate) fn fold(text: &[u8]) -> Vec<u8> {
+/// A word in the form in which words are compared.
+pub fn fold(text: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(text.len());
     fold_into(text, &mut out);
     out

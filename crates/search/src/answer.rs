@@ -1,7 +1,8 @@
 //! The merged result of a request, and its reply in RESP2 and RESP3.
 
+use crate::Library;
 use crate::pipeline::Output;
-use crate::request::Info;
+use crate::request::{Corrections, Info, Profile};
 use crate::value::{Row, Value};
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,6 +16,8 @@ pub(crate) enum Content {
     Rows(Table),
     Tags(Vec<Row>),
     Info(Box<Info>),
+    Profile(Box<Profile>),
+    Corrections(Corrections),
 }
 
 /// The result of FT.SEARCH, FT.AGGREGATE or FT.HYBRID.
@@ -56,7 +59,14 @@ impl Answer {
         matches!(&self.0, Content::Rows(table) if table.layout.cursor().is_some())
     }
 
-    /// Writes the whole reply. FT.HYBRID reports the time that it has taken.
+    /// Gives it the form that a client library can read.
+    pub fn adapt_to(&mut self, library: Library) {
+        if let Content::Profile(profile) = &mut self.0 {
+            profile.is_flat = library == Library::Glide;
+        }
+    }
+
+    /// Writes the whole reply. FT.HYBRID and FT.PROFILE report the time that they have taken.
     pub fn write(&self, reply: &mut Reply, elapsed: Duration) {
         match &self.0 {
             Content::Rows(table) if matches!(table.layout.command, Command::Hybrid) => {
@@ -68,6 +78,8 @@ impl Answer {
                 rows.iter().for_each(|row| reply.bulk(&row.key));
             }
             Content::Info(info) => info.write(reply),
+            Content::Profile(profile) => profile.write(reply, elapsed),
+            Content::Corrections(corrections) => corrections.write(reply),
         }
     }
 }

@@ -1,4 +1,5 @@
-//! The catalog: the definitions of indexes, their aliases, and the options of FT.CONFIG.
+//! The catalog: the definitions of indexes, their aliases and synonyms, dictionaries, and the
+//! options of FT.CONFIG.
 //!
 //! Each entry has a version, and a deleted one stays as a tombstone. So two catalogs can be merged
 //! in any order, and the shards of a cluster converge by exchanging theirs.
@@ -11,6 +12,9 @@
 //! ```
 
 mod adopted;
+mod words;
+
+pub use words::SynonymTable;
 
 use crate::{Error, Filter, Settings};
 use serde::{Deserialize, Serialize};
@@ -34,6 +38,10 @@ enum Kind {
     Alias,
     /// Its word is the value.
     Setting,
+    /// It has the name of its index. `words.rs` has the words and the encoding of this kind.
+    Synonyms,
+    /// The same holds for its words and its encoding.
+    Dictionary,
 }
 
 /// An entry. The greater of two counts.
@@ -45,7 +53,7 @@ struct Entry {
 }
 
 /// The entries of a node, or some changes to them.
-#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Catalog(BTreeMap<(Kind, ByteBuf), Entry>);
 
 /// How the error of [`no_such_index`] begins.
@@ -142,7 +150,7 @@ impl Catalog {
             let (key, entry) = self.0.get_key_value(&(kind, name.to_vec().into()))?;
             entry.words.is_some().then(|| (key.clone(), entry.clone()))
         };
-        Catalog(keys.filter_map(entry).collect())
+        Catalog(keys.filter_map(entry).chain(self.synonyms_in_brief(target)).collect())
     }
 
     /// The entries of `other` that supersede those here.
@@ -169,8 +177,8 @@ impl Catalog {
         self.apply(self.news_in(other));
     }
 
-    /// The changes that drop the indexes and aliases of at most this version. All nodes arrive at
-    /// the same ones.
+    /// The changes that drop all entries of at most this version, except the options. All nodes
+    /// arrive at the same ones.
     pub fn dropping_up_to(&self, version: u64) -> Catalog {
         let dropped = self.0.iter().filter(|((kind, name), entry)| {
             let is_option = *kind == Kind::Setting && adopted::subject(name).is_none();
@@ -181,8 +189,8 @@ impl Catalog {
     }
 
     /// The changes that a command makes: FT.CREATE, ALTER, DROPINDEX, DROP, CONFIG SET, or one for
-    /// aliases. It has the least number of arguments that its name requires. Their version is at
-    /// least `now`, so that it exceeds those of a catalog that was lost.
+    /// aliases, synonyms or dictionaries. It has the least number of arguments that its name
+    /// requires. Their version is at least `now`, so that it exceeds those of a lost catalog.
     ///
     /// # Errors
     /// The reply to the command.
@@ -201,6 +209,11 @@ impl Catalog {
                 self.get(Kind::Alias, alias).ok_or_else(|| refusal("Alias does not exist"))?;
                 edit.put(Kind::Alias, alias, None);
             }
+            (b"ft.synupdate", [name, group, words @ ..]) => {
+                edit.update_synonyms(name, group, words)?;
+            }
+            (b"ft.dictadd", [name, words @ ..]) => edit.change_dictionary(name, words, true)?,
+            (b"ft.dictdel", [name, words @ ..]) => edit.change_dictionary(name, words, false)?,
             (b"ft.config", [_, name, value]) => edit.set_option(name, value)?,
             _ => return Err(refusal("ERR syntax error")),
         }
@@ -225,8 +238,15 @@ impl Edit<'_> {
         if name.len() > LONGEST_NAME {
             return Err(Error::Message(format!("ERR A name has at most {LONGEST_NAME} bytes")));
         }
+        if kind == Kind::Alias && words::unmarked(name).is_some() {
+            return Err(refusal("ERR This name of an alias is reserved"));
+        }
         if self.catalog.all(kind).filter(|(other, _)| *other != name).count() >= MOST_NAMES {
-            let what = if kind == Kind::Index { "indexes" } else { "aliases" };
+            let what = match kind {
+                Kind::Index => "indexes",
+                Kind::Dictionary => "dictionaries",
+                _ => "aliases",
+            };
             return Err(Error::Message(format!("ERR There can be at most {MOST_NAMES} {what}")));
         }
         Ok(())
@@ -259,6 +279,9 @@ impl Edit<'_> {
         let (name, _) = catalog.resolve(name).ok_or_else(|| no_such_index(name))?;
         self.put(Kind::Index, name, None);
         self.forget_left_out(Some(name));
+        if catalog.get(Kind::Synonyms, name).is_some() {
+            self.put(Kind::Synonyms, name, None);
+        }
         for (alias, _) in catalog.aliases().filter(|(_, target)| *target == name) {
             self.put(Kind::Alias, alias, None);
         }

@@ -11,6 +11,8 @@ const BYTES_PER_STEP: usize = 128;
 /// Counts work and bytes, and fails when the time is up or the rows are too large.
 pub(crate) struct Meter<'a> {
     pub(crate) stop: &'a dyn Fn() -> bool,
+    /// The documents that have been loaded, for FT.PROFILE.
+    pub(crate) loads: Cell<u64>,
     steps: Cell<usize>,
     bytes: Cell<usize>,
     bytes_max: usize,
@@ -18,7 +20,7 @@ pub(crate) struct Meter<'a> {
 
 impl<'a> Meter<'a> {
     pub(crate) fn new(stop: &'a dyn Fn() -> bool, bytes_max: usize) -> Meter<'a> {
-        Meter { stop, steps: Cell::new(0), bytes: Cell::new(0), bytes_max }
+        Meter { stop, loads: Cell::new(0), steps: Cell::new(0), bytes: Cell::new(0), bytes_max }
     }
 
     /// Counts steps of work.

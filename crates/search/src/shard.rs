@@ -22,6 +22,9 @@ pub trait Shard {
     /// are given.
     fn load(&self, key: &[u8], fields: Option<&[Vec<u8>]>) -> Result<Option<Record>, Error>;
 
+    /// A monotonic clock in microseconds.
+    fn clock_us(&self) -> u64;
+
     /// The fraction of the keys that has been indexed, while the index is being built.
     fn progress(&self) -> Option<f64> {
         None
@@ -134,6 +137,7 @@ impl<'a> Scan<'a> {
         let index = self.shard.index();
         // A key's lock and the copy of its value cost about ten steps.
         self.loader.meter.work(10)?;
+        self.loader.meter.loads.update(|loads| loads + 1);
         let Some(record) = self.shard.load(hit.key(), reading.fields.as_deref())? else {
             return Ok(Loaded::Gone);
         };

@@ -33,11 +33,21 @@ impl Takeover {
             AuxItem::Double(bits) => Item::Double(f64::from_bits(*bits)),
             AuxItem::Text(text) => Item::String(text.clone()),
         });
+        let mut takeover = Takeover::new(catalog);
+        if aux.id.name() == "scdtype00" {
+            match foreign::redis_dictionaries(&mut items) {
+                Ok(all) => all.iter().for_each(|(name, words)| {
+                    let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
+                    takeover.change_dictionary(b"FT.DICTADD", name, &words);
+                }),
+                Err(error) => takeover.warn(b"*", &format!("all dictionaries ({error})")),
+            }
+            return takeover;
+        }
         let indexes = match aux.id.name() == "Vk-Search" {
             true => foreign::valkey_aux(&mut items),
             false => foreign::redis_aux(aux.id.version().into(), &mut items),
         };
-        let mut takeover = Takeover::new(catalog);
         match indexes {
             Ok(indexes) => indexes.into_iter().for_each(|index| takeover.adopt(index)),
             Err(error) => {
@@ -89,10 +99,19 @@ impl Takeover {
                 Ok(Update::Other) => {}
                 Err(error) => takeover.warn(id, &format!("the whole index ({error})")),
             },
-            (b"synupdate" | b"synadd", [name, ..]) => takeover.warn(name, "synonyms"),
-            (b"dictadd" | b"dictdel", [name, ..]) => {
-                let name = name.escape_ascii();
-                takeover.warnings.push(format!("The search dictionary '{name}' is left out"));
+            (b"synupdate", [name, ..]) if catalog.lacks_index(name) => {}
+            (b"synupdate", [name, ..]) => {
+                if let Err(error) = takeover.change(&[&[&b"FT.SYNUPDATE"[..]], &args[1..]].concat())
+                {
+                    takeover.warn(name, &format!("synonyms ({error})"));
+                }
+            }
+            (b"synadd", [name, ..]) => takeover.warn(name, "the synonyms of FT.SYNADD"),
+            (b"dictadd", [name, words @ ..]) => {
+                takeover.change_dictionary(b"FT.DICTADD", name, words)
+            }
+            (b"dictdel", [name, words @ ..]) => {
+                takeover.change_dictionary(b"FT.DICTDEL", name, words)
             }
             _ => return None,
         }
@@ -127,6 +146,24 @@ impl Takeover {
             self.warn(&index.name, &format!("{what} ({error})"));
         }
         index.left_out.iter().for_each(|what| self.warn(&index.name, what));
+    }
+
+    fn change_dictionary(&mut self, command: &[u8], name: &[u8], words: &[&[u8]]) {
+        if let Err(error) = self.change(&[&[command, name], words].concat()) {
+            self.warn(b"*", &format!("words of the dictionary `{}` ({error})", shown(name)));
+        }
+    }
+
+    fn add_synonyms(&mut self, index: &Foreign) {
+        if index.synonyms.is_empty() || !self.catalog.has_index(&index.name) {
+            return;
+        }
+        let words = index.synonyms.iter();
+        let pairs = words.flat_map(|(word, groups)| groups.iter().map(|it| (&word[..], &it[..])));
+        match self.catalog.adding_synonyms(&index.name, pairs) {
+            Ok(changes) => self.apply(changes),
+            Err(error) => self.warn(&index.name, &format!("synonyms ({error})")),
+        }
     }
 
     fn alter(&mut self, index: &Foreign) {
@@ -168,6 +205,7 @@ impl Takeover {
         let hidden = self.catalog.aliases().find(|it| it.0 == name).map(|it| it.1.to_vec());
         let _ = self.change(&[b"FT.ALIASDEL", name]);
         self.define(b"FT.CREATE", &index, "the whole index");
+        self.add_synonyms(&index);
         if let Some(target) = hidden.filter(|_| self.catalog.has_index(name)) {
             self.set_alias(name, &target);
         }

@@ -11,13 +11,16 @@ use tessera_slot::SlotSet;
 const FIXED_BYTES: usize = 4 << 20;
 const BYTES_PER_BYTE: usize = 256;
 
-const CHANGES: [&str; 6] = [
+const CHANGES: [&str; 9] = [
     "FT.CREATE a PREFIX 1 p SCHEMA t TAG n NUMERIC",
     "FT.ALIASADD x a",
     "FT.CONFIG SET TIMEOUT 5",
     "FT.CREATE b SCHEMA t TEXT",
     "FT.ALTER x SCHEMA ADD g GEO",
     "FT.DROPINDEX b",
+    "FT.SYNUPDATE a g one two",
+    "FT.DICTADD d one two",
+    "FT.DICTDEL d one",
 ];
 
 /// Runs the commands that this catalog allows.

@@ -110,6 +110,12 @@ pub fn foreign_indexes(bytes: &[u8]) {
     let version = if vary.flag() { 16 + vary.below(15) as u32 } else { 26 };
     let input = vary.input(&[redis_payload(), VALKEY_INDEX.to_vec()]);
     let _ = foreign::valkey_update(bytes, &input);
+    let mut items = input.iter().map(|&byte| match byte % 3 {
+        0 => Item::Unsigned((byte / 3).into()),
+        1 => Item::String(vec![byte]),
+        _ => Item::Double(byte.into()),
+    });
+    let _ = foreign::redis_dictionaries(&mut items);
     let from_redis = foreign::redis_restored(version, &input);
     let command = vary.input(&[FOREIGN_CREATE.into()]);
     let args: Vec<&[u8]> = command.split(|&byte| byte == b' ').collect();

@@ -6,7 +6,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use tessera_index::{Definition, Index, Record, Scope, Value};
 use tessera_resp::{Protocol, Reply};
-use tessera_search::{Error, Part, Request, Settings, Shard, Statistics};
+use tessera_search::{Catalog, Error, Part, Request, Settings, Shard, Statistics};
 use tessera_slot::{Slot, SlotSet};
 
 const SCHEMA: &str = "SCHEMA t TEXT SORTABLE k TAG n NUMERIC g GEO \
@@ -26,6 +26,8 @@ static REQUESTS: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
          YIELD_SCORE_AS b COMBINE LINEAR 4 ALPHA 1 BETA 2 LOAD 2 @n @__score PARAMS 2 q aaaa",
         "FT.TAGVALS i k",
         "FT.INFO i",
+        "FT.PROFILE i SEARCH LIMITED QUERY red LIMIT 0 2",
+        "FT.SPELLCHECK i rad|@t:bleu DISTANCE 2 TERMS INCLUDE d TERMS EXCLUDE d DIALECT 2",
     ]
     .map(Vec::from)
     .into()
@@ -49,6 +51,14 @@ static INDEX: LazyLock<Index> = LazyLock::new(|| {
         index.put(&[key], Slot::of_key(&[key]), &record(key));
     }
     index
+});
+
+static CATALOG: LazyLock<Catalog> = LazyLock::new(|| {
+    let mut catalog = Catalog::default();
+    for line in ["FT.CREATE i SCHEMA t TEXT", "FT.SYNUPDATE i g red green", "FT.DICTADD d rod"] {
+        catalog.apply(catalog.changes_of(&words(line.as_bytes()), 0).expect("it is valid"));
+    }
+    catalog
 });
 
 fn words(line: &[u8]) -> Vec<&[u8]> {
@@ -77,6 +87,10 @@ impl Shard for Six<'_> {
         Scope { slots: &SlotSet::FULL, may_read: None, stop: self.stop }
     }
 
+    fn clock_us(&self) -> u64 {
+        0
+    }
+
     fn load(&self, key: &[u8], _: Option<&[Vec<u8>]>) -> Result<Option<Record>, Error> {
         Ok((key != b"1").then(|| record(if key == b"2" { b'9' } else { key[0] })))
     }
@@ -89,13 +103,13 @@ fn run(args: &[&[u8]], carry: &mut dyn FnMut(Vec<u8>) -> Vec<u8>) -> Result<(), 
     let shard = Six { stop: &stop };
     let mut settings = Settings::default();
     settings.set(b"MAX_QUERY_MEMORY", b"1000000")?;
-    let request = Request::parse(args, INDEX.definition(), &settings)?;
+    let request = Request::parse(args, INDEX.definition(), &settings, &CATALOG)?;
     let mut statistics = request.statistics(&shard)?;
     statistics.add(&Statistics::decode(&carry(statistics.encode()))?);
     let part = request.run(&shard, Some(&statistics))?;
     assert_eq!(Part::decode(&part.encode()).as_ref(), Ok(&part));
     let other = Part::decode(&carry(part.encode()))?;
-    let answer = request.finish(vec![part, other], &stop)?;
+    let answer = request.finish(vec![part, other], &CATALOG, &stop)?;
     for protocol in [Protocol::Resp2, Protocol::Resp3] {
         let mut reply = Reply::new(protocol);
         answer.write(&mut reply, Duration::ZERO);

@@ -23,8 +23,8 @@ pub enum AuxItem {
 }
 
 impl ModuleId {
-    /// Whether auxiliary data of this type defines search indexes.
+    /// Whether auxiliary data of this type defines search indexes or their dictionaries.
     pub fn has_indexes(self) -> bool {
-        matches!(self.name().as_str(), "ft_index0" | "Vk-Search")
+        matches!(self.name().as_str(), "ft_index0" | "scdtype00" | "Vk-Search")
     }
 }

@@ -20,6 +20,7 @@ const BY_CATALOG: &str = "O(N) for N indexes and aliases";
 const BY_KEYS: &str = "O(N) for N keys, in the background";
 const BY_MATCHES: &str = "O(N) for N matching documents";
 const BY_DOCUMENTS: &str = "O(N) for N documents";
+const BY_WORDS: &str = "O(N) for N synonyms and words of dictionaries";
 const BY_QUERY: &str = "O(N) for a query of N terms";
 
 pub(super) const COMMANDS: &[Command] = &[
@@ -141,6 +142,69 @@ pub(super) const COMMANDS: &[Command] = &[
         BY_QUERY,
         "Shows how a query is understood, as an array of lines.",
         "index query [option ...]",
+    ),
+    Command::new("ft.aliaslist", 2, run).flags(READ).doc(
+        SEARCH,
+        "8.10.0",
+        BY_CATALOG,
+        "Lists the aliases of an index.",
+        "index",
+    ),
+    Command::new("ft._aliaslist", 1, run).flags(READ).doc(
+        SEARCH,
+        "8.0.0",
+        BY_CATALOG,
+        "Lists all aliases with their indexes.",
+        "",
+    ),
+    Command::new("ft.profile", -5, run).flags(READ).doc(
+        SEARCH,
+        "8.0.0",
+        BY_MATCHES,
+        "Runs a query, and reports its work.",
+        "index <SEARCH|AGGREGATE> [LIMITED] QUERY query [option ...]",
+    ),
+    Command::new("ft.synupdate", -4, run).flags(GROW).doc(
+        SEARCH,
+        "8.0.0",
+        BY_WORDS,
+        "Adds words to a group of synonyms.",
+        "index group [SKIPINITIALSCAN] word [word ...]",
+    ),
+    Command::new("ft.syndump", 2, run).flags(READ).doc(
+        SEARCH,
+        "8.0.0",
+        BY_WORDS,
+        "Lists the synonyms of an index.",
+        "index",
+    ),
+    Command::new("ft.spellcheck", -3, run).flags(READ).doc(
+        SEARCH,
+        "8.0.0",
+        BY_DOCUMENTS,
+        "Suggests corrections for the words of a query.",
+        "index query [option ...]",
+    ),
+    Command::new("ft.dictadd", -3, run).flags(GROW).doc(
+        SEARCH,
+        "8.0.0",
+        BY_WORDS,
+        "Adds words to a dictionary.",
+        "dictionary word [word ...]",
+    ),
+    Command::new("ft.dictdel", -3, run).flags(WRITE).doc(
+        SEARCH,
+        "8.0.0",
+        BY_WORDS,
+        "Deletes words from a dictionary.",
+        "dictionary word [word ...]",
+    ),
+    Command::new("ft.dictdump", 2, run).flags(READ).doc(
+        SEARCH,
+        "8.0.0",
+        BY_WORDS,
+        "Lists the words of a dictionary.",
+        "dictionary",
     ),
 ];
 

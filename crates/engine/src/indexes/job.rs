@@ -54,6 +54,10 @@ impl Purpose {
             b"ft.drop" => Purpose::Delete,
             b"ft.config" if args.is(1, "set") => Purpose::Change,
             b"ft.config" | b"ft._list" | b"ft.explain" | b"ft.explaincli" => Purpose::Describe,
+            b"ft.aliaslist" | b"ft._aliaslist" | b"ft.syndump" | b"ft.dictdump" => {
+                Purpose::Describe
+            }
+            b"ft.profile" | b"ft.spellcheck" => Purpose::Query,
             b"ft.cursor" => Purpose::Cursor,
             b"ft.search" | b"ft.aggregate" | b"ft.hybrid" | b"ft.info" | b"ft.tagvals" => {
                 Purpose::Query

@@ -139,6 +139,8 @@ pub enum Response {
     Part(Box<PartResponse>),
     /// The client's reply.
     Reply(ByteBuf),
+    /// The node's catalog after a change of a dictionary, and the client's reply.
+    Counted(Holdings, u64),
 }
 
 /// The catalog of a node.

@@ -87,7 +87,8 @@ impl Job {
             Err(Setback::Unavailable(why)) => Response::Unavailable(why),
             Err(Setback::Refused(text)) => Response::Refused(text),
         };
-        let shows_data = matches!(response, Response::Part(_) | Response::Holdings(_));
+        let shows_data =
+            matches!(response, Response::Part(_) | Response::Holdings(_) | Response::Counted(..));
         reply.bulk(&wire::to_bytes(&response));
         Some(engine.whole_dependence().filter(|_| shows_data))
     }
@@ -131,8 +132,10 @@ impl Attempt<'_> {
         }
         let _global = self.engine.keyspace.enter(self.thread);
         self.check_writable()?;
-        self.change(&command.call)?;
-        reply.ok();
+        match self.change(&command.call)? {
+            Some(count) => reply.integer(count as i64),
+            None => reply.ok(),
+        }
         Ok(())
     }
 
@@ -204,12 +207,18 @@ impl Attempt<'_> {
         Err(Setback::Unavailable(why))
     }
 
-    fn change(&self, call: &Call) -> Result<(), Error> {
+    fn change(&self, call: &Call) -> Result<Option<u64>, Error> {
         let (args, now) = (call.args().to_vec(), self.engine.host().now().0);
         if call.db != 0 && call.args().is(0, "ft.create") {
             return Err(Error::Message("Cannot create index on db != 0".to_owned()));
         }
-        self.engine.change_catalog(self.thread, |catalog| catalog.changes_of(&args, now))
+        let mut count = None;
+        self.engine.change_catalog(self.thread, |catalog| {
+            let changes = catalog.changes_of(&args, now)?;
+            count = catalog.words_changed_by(&changes);
+            Ok(changes)
+        })?;
+        Ok(count)
     }
 
     /// Takes the newer entries of a coordinator, and then runs a client's change, if there is one.
@@ -231,7 +240,9 @@ impl Attempt<'_> {
                 let why = refusal.unwrap_or("CLUSTERDOWN Hash slot not served");
                 return Err(Setback::Unavailable(why.to_owned()));
             }
-            self.change(call)?;
+            if let Some(count) = self.change(call)? {
+                return Ok(Response::Counted(engine.search.holdings(engine.host().now()), count));
+            }
         }
         Ok(Response::Holdings(engine.search.holdings(engine.host().now())))
     }
@@ -248,9 +259,7 @@ impl Attempt<'_> {
         if Purpose::of(args) == Some(Purpose::Series) {
             return series::finish(args, parts, reply);
         }
-        if args.is(0, "ft._list") {
-            reply.set(catalog.indexes().count());
-            catalog.indexes().for_each(|(name, _)| reply.bulk(name));
+        if tessera_search::list(&words, catalog, reply)? {
             return Ok(());
         }
         if args.is(0, "ft.config") {
@@ -266,12 +275,12 @@ impl Attempt<'_> {
             self.engine.search.current.load().definition(catalog, args.at(1))?;
         let settings = catalog.settings(&command.extras.defaults);
         if Purpose::of(args) == Some(Purpose::Describe) {
-            return Ok(tessera_search::explain(&words, &definition, &settings, reply)?);
+            return Ok(tessera_search::explain(&words, &definition, &settings, catalog, reply)?);
         }
-        let request = tessera_search::Request::parse(&words, &definition, &settings)?;
+        let request = tessera_search::Request::parse(&words, &definition, &settings, catalog)?;
         self.limit_to(request.timeout());
         let parts = parts.iter().map(|part| Part::decode(part)).collect::<Result<_, _>>()?;
-        let answer = request.finish(parts, &|| self.must_stop())?;
+        let answer = request.finish(parts, catalog, &|| self.must_stop())?;
         self.write_answer(command, name, answer, reply)
     }
 
@@ -291,6 +300,7 @@ impl Attempt<'_> {
         if command.call.args().is(0, "ft.info") {
             engine.search.cursors.lock().count_into(&mut answer, self.caller(command, index));
         }
+        answer.adapt_to(command.extras.library);
         if !answer.wants_cursor() {
             let elapsed = engine.host().clock_us().saturating_sub(self.begun.get());
             answer.write(reply, Duration::from_micros(elapsed));

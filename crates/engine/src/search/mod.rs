@@ -50,7 +50,7 @@ impl Engine {
         let (args, catalog) = (command.call.args(), self.search.catalog());
         let settings = catalog.settings(&command.extras.defaults);
         let known = self.search.current.load().definition(&catalog, args.at(1)).ok();
-        let parse = |(_, definition)| Request::parse(&args.to_vec(), &definition, &settings).ok();
+        let parse = |(_, it)| Request::parse(&args.to_vec(), &it, &settings, &catalog).ok();
         let timeout = known.and_then(parse).map_or(settings.timeout(), |it| it.timeout());
         timeout.map(|timeout| timeout.as_millis().try_into().unwrap_or(u64::MAX))
     }

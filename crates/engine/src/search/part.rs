@@ -71,6 +71,10 @@ impl Shard for View<'_> {
         }
     }
 
+    fn clock_us(&self) -> u64 {
+        self.attempt.engine.host().clock_us()
+    }
+
     fn progress(&self) -> Option<f64> {
         self.instance.progress()
     }
@@ -212,7 +216,7 @@ impl Current {
     pub(super) fn request(&self, command: &Command) -> Result<Request, Error> {
         let definition = self.instance(command)?.index.definition();
         let settings = self.catalog.settings(&command.extras.defaults);
-        Request::parse(&command.call.args().to_vec(), definition, &settings)
+        Request::parse(&command.call.args().to_vec(), definition, &settings, &self.catalog)
     }
 }
 
@@ -231,7 +235,7 @@ pub(super) fn run_alone(
     attempt.await_index((instance, slots), command, progress)?;
     let reach = Reach { slots, excluded: HashSet::default(), watched: None, is_alone: true };
     let (part, _) = attempt.with_view((instance, &reach), command, |it| request.run(it, None))?;
-    let answer = request.finish(vec![part?], &|| attempt.must_stop())?;
+    let answer = request.finish(vec![part?], &current.catalog, &|| attempt.must_stop())?;
     Ok((instance.index.name().to_vec(), answer))
 }
 
@@ -319,6 +323,10 @@ impl SlotPart<'_> {
                 Content::Nothing,
                 self.unfinished(&|key| instance.covers(key), Counted::new())?,
             ));
+        }
+        // The coordinator of FT.SYNUPDATE makes sure that all shards know the command.
+        if Purpose::of(command.call.args()) == Some(Purpose::Change) {
+            return Ok((Content::Nothing, Vec::new()));
         }
         let query = match current.request(command) {
             Ok(query) => query,

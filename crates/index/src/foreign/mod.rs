@@ -10,7 +10,7 @@ mod redis;
 mod valkey;
 
 pub use commands::{redis_altered, redis_created, valkey_created};
-pub use redis::{redis_aux, redis_restored};
+pub use redis::{redis_aux, redis_dictionaries, redis_restored};
 pub use valkey::{Update, valkey_aux, valkey_update};
 
 use crate::error::{Result, invalid, shown};
@@ -31,6 +31,9 @@ pub enum Item {
     String(Vec<u8>),
 }
 
+/// A name, and the words that belong to it.
+pub type NamedList = (Vec<u8>, Vec<Vec<u8>>);
+
 /// An index of another server.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Foreign {
@@ -42,6 +45,8 @@ pub struct Foreign {
     pub args: Vec<Vec<u8>>,
     /// Its aliases.
     pub aliases: Vec<Vec<u8>>,
+    /// Its synonyms: words, each with its groups.
+    pub synonyms: Vec<NamedList>,
     /// The parts that the arguments lack, in words for the operator.
     pub left_out: Vec<String>,
 }
@@ -82,6 +87,13 @@ impl Items<'_> {
             Some(Item::Float(number)) => Ok(number.into()),
             _ => Err(malformed()),
         }
+    }
+
+    /// A string of RediSearch, which has a zero byte at its end.
+    fn name(&mut self) -> Result<Vec<u8>> {
+        let mut name = self.string()?;
+        name.pop_if(|byte| *byte == 0);
+        Ok(name)
     }
 
     fn string(&mut self) -> Result<Vec<u8>> {

@@ -1,7 +1,7 @@
 //! RediSearch's definitions, in encoding versions 17 (RediSearch 2.0) to 29 (Redis 8.12).
 
 use super::payload::Payload;
-use super::{Foreign, Item, Items, malformed};
+use super::{Foreign, Item, Items, NamedList, malformed};
 use crate::definition::hnsw;
 use crate::error::{Result, invalid, shown};
 use crate::{Definition, Field, KeyType, Kind, Language};
@@ -80,6 +80,26 @@ pub fn redis_aux(version: u32, items: &mut dyn Iterator<Item = Item>) -> Result<
     (0..count).map(|_| index(version, items)).collect()
 }
 
+/// The dictionaries in the aux data `scdtype00`: a count, and for each its name, a count, and its
+/// words, each with an unused score. Older releases also write empty data before the keys.
+///
+/// # Errors
+/// If the items are malformed.
+pub fn redis_dictionaries(items: &mut dyn Iterator<Item = Item>) -> Result<Vec<NamedList>> {
+    let mut items = items.peekable();
+    if items.peek().is_none() {
+        return Ok(Vec::new());
+    }
+    let mut items = Items(&mut items);
+    let count = items.number()?;
+    let dictionary = |_| {
+        let (name, count) = (items.name()?, items.number()?);
+        let word = |_| items.name().and_then(|word| items.double().map(|_| word));
+        Ok((name, (0..count).map(word).collect::<Result<_>>()?))
+    };
+    (0..count).map(dictionary).collect()
+}
+
 /// The index in the payload of `_FT._RESTOREIFNX SCHEMA`.
 ///
 /// # Errors
@@ -107,11 +127,8 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// A string with a zero byte at its end.
     fn name(&mut self) -> Result<Vec<u8>> {
-        let mut name = self.items.string()?;
-        name.pop_if(|byte| *byte == 0);
-        Ok(name)
+        self.items.name()
     }
 
     fn optional_name(&mut self) -> Result<Option<Vec<u8>>> {
@@ -143,14 +160,13 @@ impl Reader<'_> {
         }
         if has(index_flag::SYNONYMS) {
             for _ in 0..self.items.number()? {
-                self.name()?;
-                self.names()?;
+                let synonym = (self.name()?, self.names()?);
+                self.foreign.synonyms.push(synonym);
             }
         }
         let _timeout = self.items.number()?;
         self.foreign.aliases = self.names()?;
         for (flag, name) in [
-            (index_flag::SYNONYMS, "synonyms"),
             (index_flag::TEMPORARY, "TEMPORARY"),
             (index_flag::SKIP_INITIAL_SCAN, "SKIPINITIALSCAN"),
         ] {

@@ -1,6 +1,6 @@
 //! The query language: its tree, and what belongs to a query besides its text.
 //!
-//! Parsing resolves everything that the definition decides: fields, stop words and stems.
+//! Parsing resolves everything that the index decides: fields, stop words, stems and synonyms.
 //! Parameters take the place of single tokens, so their bytes are never read as syntax.
 
 mod attributes;
@@ -10,11 +10,14 @@ mod fields;
 mod lexer;
 mod parser;
 mod pattern;
+mod spelling;
 mod terms;
 mod vectors;
 
 pub use excerpt::{Highlight, Summary};
+pub use parser::Synonyms;
 pub(crate) use pattern::Pattern;
+pub use spelling::{NearWord, Spelling};
 pub use vectors::Near;
 
 use crate::definition::TextFields;
@@ -145,7 +148,7 @@ pub(crate) enum Clause {
         term: usize,
         is_expanded: bool,
     },
-    /// A word, its stem, and the words with that stem.
+    /// A word, its stem, the words with that stem, and its synonyms.
     Forms(Vec<Node>),
     Pattern(Box<Pattern>),
     /// `terms` is sorted by the terms' bytes.

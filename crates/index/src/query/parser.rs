@@ -29,10 +29,14 @@ pub(super) enum Context {
     Field,
 }
 
+/// Finds the words of all groups of synonyms that have a folded word. They may be repeated.
+pub type Synonyms<'a> = &'a dyn Fn(&[u8]) -> Vec<Vec<u8>>;
+
 pub(super) struct Parser<'a> {
     pub(super) lexer: Lexer<'a>,
     pub(super) options: &'a QueryOptions,
     pub(super) definition: &'a Definition,
+    pub(super) synonyms: Synonyms<'a>,
     pub(super) query: Query,
     /// Whether a field modifier of dialect 2 is open, in which no other may occur.
     pub(super) is_in_field: bool,
@@ -51,10 +55,23 @@ impl Query {
     /// # Errors
     /// If it is malformed, does not fit the definition, or exceeds a limit.
     pub fn parse(text: &[u8], options: &QueryOptions, definition: &Definition) -> Result<Query> {
+        Query::parse_with(text, options, definition, &|_| Vec::new())
+    }
+
+    /// Parses a query whose words also stand for their synonyms.
+    ///
+    /// # Errors
+    /// As for [`Query::parse`].
+    pub fn parse_with(
+        text: &[u8],
+        options: &QueryOptions,
+        definition: &Definition,
+        synonyms: Synonyms<'_>,
+    ) -> Result<Query> {
         if text.len() > TEXT_BYTES_MAX {
             return Err(invalid!("A query is limited to {TEXT_BYTES_MAX} bytes"));
         }
-        let mut parser = Parser::new(text, options, definition);
+        let mut parser = Parser::new(text, options, definition, synonyms);
         let root = match parser.lexer.token {
             Token::End => None,
             _ => parser.expression(Context::Group)?,
@@ -70,7 +87,12 @@ impl Query {
 }
 
 impl<'a> Parser<'a> {
-    fn new(text: &'a [u8], options: &'a QueryOptions, definition: &'a Definition) -> Parser<'a> {
+    fn new(
+        text: &'a [u8],
+        options: &'a QueryOptions,
+        definition: &'a Definition,
+        synonyms: Synonyms<'a>,
+    ) -> Parser<'a> {
         let mut parameters: Vec<usize> = (0..options.params.len()).collect();
         parameters.sort_by_key(|&at| &options.params[at].0);
         let query = Query {
@@ -89,6 +111,7 @@ impl<'a> Parser<'a> {
             lexer: Lexer::new(text, options.dialect < 2),
             options,
             definition,
+            synonyms,
             query,
             is_in_field: false,
             stemmed: stemmed_fields(definition),

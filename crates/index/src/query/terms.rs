@@ -54,17 +54,27 @@ impl Parser<'_> {
             return Ok(None);
         }
         let exact = self.exact(Space::Word, &word, false);
-        let fields = self.stemmed;
-        if self.options.verbatim || word.is_empty() || fields == 0 {
+        if self.options.verbatim || word.is_empty() {
             return Ok(Some(exact));
         }
-        let stem = self.query.language.stem(&word);
-        let others = self.exact(Space::Stem, stem.as_ref().unwrap_or(&word), true);
-        let mut forms = vec![exact, Node { fields, ..others }];
-        if let Some(stem) = stem {
-            forms.push(Node { fields, ..self.exact(Space::Word, &stem, true) });
+        let mut forms = vec![exact];
+        let fields = self.stemmed;
+        if fields != 0 {
+            let stem = self.query.language.stem(&word);
+            let others = self.exact(Space::Stem, stem.as_ref().unwrap_or(&word), true);
+            forms.push(Node { fields, ..others });
+            if let Some(stem) = stem {
+                forms.push(Node { fields, ..self.exact(Space::Word, &stem, true) });
+            }
         }
-        Ok(Some(Clause::Forms(forms).into()))
+        let mut synonyms = (self.synonyms)(&word);
+        synonyms.iter().try_for_each(|synonym| self.count(synonym.len()))?;
+        synonyms.sort_unstable();
+        synonyms.dedup();
+        for synonym in synonyms.iter().filter(|it| **it != word && !it.is_empty()) {
+            forms.push(self.exact(Space::Word, synonym, true));
+        }
+        Ok(if forms.len() == 1 { forms.pop() } else { Some(Clause::Forms(forms).into()) })
     }
 
     fn phrase(&mut self, text: &[u8]) -> Result<Option<Node>> {

@@ -10,7 +10,7 @@ use tessera_slot::Slot;
 /// A document that matches, as it was at that moment.
 #[derive(Debug, Clone)]
 pub struct Hit {
-    entry: Entry,
+    pub(crate) entry: Entry,
     /// The slot of its key.
     pub slot: Slot,
     /// Its score, or 0 if none was asked for.

@@ -39,7 +39,8 @@ fn assert_is_redis_index(index: &Foreign) {
     assert_eq!(Definition::parse(&index.args), Ok(expected));
     assert_eq!(index.name, b"idx");
     assert_eq!(index.aliases, [b"alias"]);
-    assert_eq!(index.left_out, ["PHONETIC of field `t`", "GEOSHAPE field `shape`", "synonyms"]);
+    assert_eq!(index.left_out, ["PHONETIC of field `t`", "GEOSHAPE field `shape`"]);
+    assert_eq!(index.synonyms, [(b"boy".to_vec(), vec![b"group".to_vec()])]);
 }
 
 #[test]

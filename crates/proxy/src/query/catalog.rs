@@ -116,18 +116,21 @@ impl Query<'_> {
             let request = Request::Change(survey.merged.clone(), self.command.clone());
             let timeout = self.task.hub().timeout();
             let deadline = self.task.now().plus(timeout);
-            match ask(self.task, decider, &request, Some(deadline)).await {
-                Ok(Response::Holdings(holdings)) => {
-                    survey.merged.merge(holdings.catalog.clone());
-                    survey.holdings.insert(decider, holdings);
-                    spread(self.task, &survey).await;
-                    return Ok(b"+OK\r\n".to_vec());
-                }
+            let (holdings, reply) = match ask(self.task, decider, &request, Some(deadline)).await {
+                Ok(Response::Holdings(holdings)) => (holdings, "+OK\r\n".to_owned()),
+                Ok(Response::Counted(holdings, count)) => (holdings, format!(":{count}\r\n")),
                 Ok(_) => return Err(nonsense(decider)),
-                Err(Miss::NotDone(why)) => self.pause(why).await?,
+                Err(Miss::NotDone(why)) => {
+                    self.pause(why).await?;
+                    continue;
+                }
                 Err(Miss::Unknown(_)) => return Err(Failure::Unknown),
                 Err(Miss::Refused(error)) => return Err(Failure::Refused(error)),
-            }
+            };
+            survey.merged.merge(holdings.catalog.clone());
+            survey.holdings.insert(decider, holdings);
+            spread(self.task, &survey).await;
+            return Ok(reply.into_bytes());
         }
     }
 }

@@ -66,6 +66,9 @@ async fn run_with(
     if matches!(purpose, Purpose::Query | Purpose::Describe) {
         command.extras.defaults = defaults;
     }
+    if call.args().is(0, "ft.profile") {
+        command.extras.library = library;
+    }
     let timeout = (purpose == Purpose::Query).then(|| task.shared.engine.search_timeout(&command));
     let mut query = Query {
         task,
@@ -75,6 +78,11 @@ async fn run_with(
         search: Search::default(),
     };
     match purpose {
+        Purpose::Change if call.args().is(0, "ft.synupdate") => {
+            // A shard of release 0.4.0 refuses this. It would not apply the synonyms.
+            query.gather(None).await?;
+            query.change_catalog().await
+        }
         Purpose::Change => query.change_catalog().await,
         Purpose::Delete => {
             query.gather(None).await?;
@@ -86,7 +94,10 @@ async fn run_with(
             query.finish(query.own_node()?, catalog, Vec::new()).await
         }
         Purpose::Query => {
-            let (catalog, parts) = query.rows().await?;
+            let (mut catalog, parts) = query.rows().await?;
+            if call.args().is(0, "ft.spellcheck") && call.args().len() > 3 {
+                catalog.apply(query.current_catalog(true).await?.only_dictionaries());
+            }
             query.finish(query.own_node()?, catalog, parts).await
         }
         Purpose::Series => {

@@ -53,14 +53,21 @@ fn count_watched(shard: &dyn Shard, scope: &Scope<'_>) -> Result<u64, Error> {
     Ok(count)
 }
 
-/// A shard's numbers, as one row.
-pub(super) fn part(shard: &dyn Shard) -> Result<Part, Error> {
+/// A shard's numbers, in which each document counts once.
+pub(super) fn numbers(shard: &dyn Shard) -> Result<tessera_index::Info, Error> {
     let (scope, watched) = (shard.scope(), shard.watched_slots().unwrap_or(&SlotSet::EMPTY));
     let unwatched = scope.slots.combined(watched, |all, watched| all & !watched);
     let listed = scope.slots.combined(watched, |all, watched| all & watched);
     let info = shard.index().info(&Scope { slots: &unwatched, ..scope });
+    let documents = info.documents + count_watched(shard, &Scope { slots: &listed, ..scope })?;
+    Ok(tessera_index::Info { documents, ..info })
+}
+
+/// A shard's numbers, as one row.
+pub(super) fn part(shard: &dyn Shard) -> Result<Part, Error> {
+    let info = numbers(shard)?;
     let counters: [u64; COUNTERS] = [
-        info.documents + count_watched(shard, &Scope { slots: &listed, ..scope })?,
+        info.documents,
         info.terms,
         info.records,
         info.inverted_bytes,

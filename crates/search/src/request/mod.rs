@@ -4,10 +4,14 @@ mod aggregate;
 mod hybrid;
 mod info;
 mod options;
+mod profile;
 mod search;
 mod selection;
+mod spelling;
 
 pub(crate) use info::Info;
+pub(crate) use profile::Profile;
+pub(crate) use spelling::Corrections;
 
 use crate::answer::{Answer, Content, Layout, Table};
 use crate::args::{Args, is, wrong_arity};
@@ -15,19 +19,22 @@ use crate::error::shown;
 use crate::meter::Meter;
 use crate::pipeline::{self, Pipeline};
 use crate::value::Row;
-use crate::{Error, Part, Settings, Shard, Statistics};
+use crate::{Catalog, Error, Part, Settings, Shard, Statistics};
 use hybrid::Hybrid;
 use options::Options;
+use profile::Figures;
 use selection::Selection;
+use spelling::Check;
 use std::sync::Arc;
 use std::time::Duration;
 use tessera_index::{Definition, Kind, spelled};
 use tessera_resp::Reply;
 
-/// A parsed FT.SEARCH, FT.AGGREGATE, FT.HYBRID, FT.TAGVALS or FT.INFO.
+/// A parsed FT.SEARCH, FT.AGGREGATE, FT.HYBRID, FT.PROFILE, FT.SPELLCHECK, FT.TAGVALS or FT.INFO.
 pub struct Request {
     definition: Arc<Definition>,
     task: Task,
+    is_profiled: bool,
     timeout_ms: usize,
     bytes_max: usize,
     rows_max: usize,
@@ -38,6 +45,7 @@ enum Task {
     Rows(Box<Plan>),
     Tags { field: usize },
     Info,
+    Spelling(Box<Check>),
 }
 
 /// How a command gets from documents to the rows of its reply.
@@ -50,14 +58,20 @@ struct Plan {
 }
 
 impl Request {
-    /// Parses a whole command line, for the index that its second argument names.
+    /// Parses a whole command line, for the index that its second argument names. The catalog has
+    /// its synonyms.
     pub fn parse(
         args: &[&[u8]],
         definition: &Arc<Definition>,
         settings: &Settings,
+        catalog: &Catalog,
     ) -> Result<Request, Error> {
-        let [command, _, rest @ ..] = args else { return Err(wrong_arity(args)) };
-        let mut options = Options::new(definition, settings);
+        let [command, index, rest @ ..] = args else { return Err(wrong_arity(args)) };
+        let is_profiled = is(command, "FT.PROFILE");
+        let mut head = Args::new(rest);
+        let command = if is_profiled { profile::read_head(&mut head)? } else { *command };
+        let rest = head.rest();
+        let mut options = Options::new(definition, settings, catalog.synonyms(index));
         let mut rows_max = usize::MAX;
         let rows = |plan| Task::Rows(Box::new(plan));
         let task = match *rest {
@@ -71,6 +85,9 @@ impl Request {
             [_, ..] if is(command, "FT.HYBRID") => {
                 rows(hybrid::parse(Args::new(rest), &mut options)?)
             }
+            [_, ..] if is(command, "FT.SPELLCHECK") => {
+                Task::Spelling(Box::new(Check::parse(Args::new(rest), &mut options)?))
+            }
             [name] if is(command, "FT.TAGVALS") => match definition.field(name) {
                 Some((field, it)) if matches!(it.kind, Kind::Tag { .. }) => Task::Tags { field },
                 Some(_) => return Err(Error::new("Not a tag field")),
@@ -82,9 +99,13 @@ impl Request {
             }
             _ => return Err(wrong_arity(args)),
         };
+        if is_profiled && matches!(&task, Task::Rows(plan) if plan.layout.cursor().is_some()) {
+            return Err(Error::new("FT.PROFILE does not support cursor"));
+        }
         Ok(Request {
             definition: Arc::clone(definition),
             task,
+            is_profiled,
             timeout_ms: options.timeout_ms,
             bytes_max: settings.query_bytes_max,
             rows_max,
@@ -95,6 +116,12 @@ impl Request {
     /// Its time limit, if it has one.
     pub fn timeout(&self) -> Option<Duration> {
         (self.timeout_ms > 0).then(|| Duration::from_millis(self.timeout_ms as u64))
+    }
+
+    /// The names of the dictionaries that it reads.
+    pub fn dictionaries(&self) -> Vec<Vec<u8>> {
+        let Task::Spelling(check) = &self.task else { return Vec::new() };
+        check.dictionaries().cloned().collect()
     }
 
     /// Whether its scores depend on the statistics of all shards.
@@ -119,6 +146,7 @@ impl Request {
         let plan = match &self.task {
             Task::Rows(plan) => plan,
             Task::Info => return info::part(shard),
+            Task::Spelling(check) => return check.run(shard, &meter),
             Task::Tags { field } => {
                 let tags = shard.index().tag_values(*field, &scope)?.into_iter();
                 let rows: Vec<Row> = tags.map(|key| Row { key, values: Vec::new() }).collect();
@@ -126,25 +154,41 @@ impl Request {
                 return Ok(Part::of(rows));
             }
         };
+        let begun = self.is_profiled.then(|| shard.clock_us());
         let statistics = match statistics {
             Some(statistics) => statistics,
             None => &self.statistics(shard)?,
         };
-        match &plan.hybrid {
-            Some(hybrid) => hybrid.run(plan, shard, statistics, &meter),
-            None => plan.selection.run(&plan.pipeline, shard, statistics, &meter),
+        let mut part = match &plan.hybrid {
+            Some(hybrid) => hybrid.run(plan, shard, statistics, &meter)?,
+            None => plan.selection.run(&plan.pipeline, shard, statistics, &meter)?,
+        };
+        if let Some(begun) = begun {
+            Figures::append(&mut part, shard.clock_us().saturating_sub(begun), &meter);
         }
+        Ok(part)
     }
 
-    /// Runs the coordinator's half, on the parts of all shards in any order.
-    pub fn finish(&self, parts: Vec<Part>, stop: &dyn Fn() -> bool) -> Result<Answer, Error> {
+    /// Runs the coordinator's half, on the parts of all shards in any order. The catalog has its
+    /// dictionaries.
+    pub fn finish(
+        &self,
+        mut parts: Vec<Part>,
+        catalog: &Catalog,
+        stop: &dyn Fn() -> bool,
+    ) -> Result<Answer, Error> {
         let meter = Meter::new(stop, self.bytes_max);
+        let profiled = parts.iter_mut().filter(|_| self.is_profiled);
+        let shards = profiled.map(Figures::take).collect::<Result<_, _>>()?;
         let mut part = Part::join(parts, &meter)?;
         let plan = match &self.task {
             Task::Rows(plan) => plan,
             Task::Info => {
                 let info = Info::of(Arc::clone(&self.definition), &part, self.cursors_max)?;
                 return Ok(Answer(Content::Info(Box::new(info))));
+            }
+            Task::Spelling(check) => {
+                return Ok(Answer(Content::Corrections(check.finish(part, catalog, &meter)?)));
             }
             Task::Tags { field } => {
                 let kind = &self.definition.fields[*field].kind;
@@ -169,7 +213,12 @@ impl Request {
         // Rows do not hold the names that the reply repeats.
         let names = rows.len().saturating_mul(plan.layout.output.name_bytes());
         Meter::new(stop, self.bytes_max).check(names)?;
-        Ok(Answer(Content::Rows(Table { layout: Arc::clone(&plan.layout), total, rows })))
+        let table = Table { layout: Arc::clone(&plan.layout), total, rows };
+        if !self.is_profiled {
+            return Ok(Answer(Content::Rows(table)));
+        }
+        let query = plan.selection.query.explain(&self.definition);
+        Ok(Answer(Content::Profile(Box::new(Profile { table, shards, query, is_flat: false }))))
     }
 }
 
@@ -178,10 +227,12 @@ pub fn explain(
     args: &[&[u8]],
     definition: &Arc<Definition>,
     settings: &Settings,
+    catalog: &Catalog,
     reply: &mut Reply,
 ) -> Result<(), Error> {
-    let [command, _, _, ..] = args else { return Err(wrong_arity(args)) };
-    let plan = search::parse(Args::new(&args[2..]), &mut Options::new(definition, settings))?;
+    let [command, index, _, ..] = args else { return Err(wrong_arity(args)) };
+    let mut options = Options::new(definition, settings, catalog.synonyms(index));
+    let plan = search::parse(Args::new(&args[2..]), &mut options)?;
     let text = plan.selection.query.explain(definition);
     if !is(command, "FT.EXPLAINCLI") {
         reply.bulk(&text);

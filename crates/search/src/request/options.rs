@@ -2,6 +2,7 @@
 
 use super::selection::Selection;
 use crate::args::{Args, is};
+use crate::catalog::SynonymTable;
 use crate::error::shown;
 use crate::{Error, Settings};
 use tessera_index::{Definition, KeyType, Language, Query, QueryOptions, Scorer};
@@ -19,6 +20,7 @@ pub(super) const EXACTNESS: [&str; 6] =
 pub(super) struct Options<'a> {
     pub(super) definition: &'a Definition,
     pub(super) settings: &'a Settings,
+    pub(super) synonyms: SynonymTable<'a>,
     pub(super) query: QueryOptions,
     pub(super) timeout_ms: usize,
     pub(super) dialect: usize,
@@ -29,10 +31,15 @@ pub(super) struct Options<'a> {
 }
 
 impl<'a> Options<'a> {
-    pub(super) fn new(definition: &'a Definition, settings: &'a Settings) -> Options<'a> {
+    pub(super) fn new(
+        definition: &'a Definition,
+        settings: &'a Settings,
+        synonyms: SynonymTable<'a>,
+    ) -> Options<'a> {
         Options {
             definition,
             settings,
+            synonyms,
             query: QueryOptions { min_prefix: settings.min_prefix, ..QueryOptions::default() },
             timeout_ms: settings.timeout_ms,
             dialect: definition.dialect.unwrap_or(settings.dialect),
@@ -67,16 +74,7 @@ impl<'a> Options<'a> {
     /// Reads an option of FT.SEARCH and FT.AGGREGATE, if one follows.
     pub(super) fn read(&mut self, args: &mut Args<'a>) -> Result<bool, Error> {
         let owned = |list: Args<'_>| Some(list.rest().iter().map(|arg| arg.to_vec()).collect());
-        if args.eat("DIALECT") {
-            args.peek().ok_or_else(|| Error::new("Need an argument for DIALECT"))?;
-            self.has_dialect = true;
-            self.dialect = match args.count("DIALECT") {
-                Ok(dialect @ 1..=4) => dialect,
-                _ => {
-                    return Err(Error::new("DIALECT requires a non negative integer >=1 and <= 4"));
-                }
-            };
-        } else if args.eat("SCORER") {
+        if args.eat("SCORER") {
             self.scorer = args.text("SCORER")?;
         } else if args.eat("VERBATIM") {
             self.query.verbatim = true;
@@ -94,8 +92,21 @@ impl<'a> Options<'a> {
         } else if args.eat("INKEYS") {
             self.query.in_keys = owned(args.list("INKEYS")?);
         } else if !EXACTNESS.iter().any(|option| args.eat(option)) {
-            return self.read_common(args);
+            return Ok(self.read_dialect(args)? || self.read_common(args)?);
         }
+        Ok(true)
+    }
+
+    /// Reads DIALECT, if it follows.
+    pub(super) fn read_dialect(&mut self, args: &mut Args<'a>) -> Result<bool, Error> {
+        if !args.eat("DIALECT") {
+            return Ok(false);
+        }
+        args.peek().ok_or_else(|| Error::new("Need an argument for DIALECT"))?;
+        let Ok(dialect @ 1..=4) = args.count("DIALECT") else {
+            return Err(Error::new("DIALECT requires a non negative integer >=1 and <= 4"));
+        };
+        (self.dialect, self.has_dialect) = (dialect, true);
         Ok(true)
     }
 
@@ -140,12 +151,14 @@ impl<'a> Options<'a> {
             Scorer::Bm25StdTanh(_) => Scorer::Bm25StdTanh(self.tanh_factor as f64),
             scorer => scorer,
         };
-        let mut query = Query::parse(text, &self.query, self.definition);
+        let (definition, table) = (self.definition, self.synonyms);
+        let parse = |options: &_| Query::parse_with(text, options, definition, &|it| table.of(it));
+        let mut query = parse(&self.query);
         // Dialect 1 has no parameters, and clients of valkey-search do not ask for dialect 2.
         let may_mean_2 = self.dialect == 1 && !self.has_dialect && !self.query.params.is_empty();
         if query.is_err() && may_mean_2 {
             self.query.dialect = 2;
-            query = Query::parse(text, &self.query, self.definition);
+            query = parse(&self.query);
         }
         let query = query?;
         for name in query.distance_names() {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tessera_index::{Definition, Index, Record, Scope, Value};
 use tessera_json::{Document, Limits};
 use tessera_resp::{Protocol, Reply};
-use tessera_search::{Answer, Error, Part, Request, Settings, Shard, Statistics};
+use tessera_search::{Answer, Catalog, Error, Part, Request, Settings, Shard, Statistics};
 use tessera_slot::{Slot, SlotSet};
 
 pub(crate) struct MapShard {
@@ -39,6 +39,11 @@ impl Shard for MapShard {
         Ok(record)
     }
 
+    /// Each load takes a millisecond.
+    fn clock_us(&self) -> u64 {
+        1000 * self.loads.get() as u64
+    }
+
     fn is_alone(&self) -> bool {
         self.is_alone
     }
@@ -55,6 +60,7 @@ impl Shard for MapShard {
 pub(crate) struct Cluster {
     pub(crate) definition: Arc<Definition>,
     pub(crate) settings: Settings,
+    pub(crate) catalog: Catalog,
     pub(crate) shards: Vec<MapShard>,
 }
 
@@ -100,7 +106,12 @@ impl Cluster {
             loads: Cell::new(0),
         };
         let shards = (0..shards).map(shard).collect();
-        Cluster { definition, settings: Settings::default(), shards }
+        Cluster { definition, settings: Settings::default(), catalog: Catalog::default(), shards }
+    }
+
+    /// Changes the catalog.
+    pub(crate) fn define(&mut self, line: &str) {
+        self.catalog.apply(self.catalog.changes_of(&borrowed(&words(line)), 0).unwrap());
     }
 
     fn shard_of(&mut self, key: &str) -> &mut MapShard {
@@ -132,7 +143,7 @@ impl Cluster {
     }
 
     pub(crate) fn request(&self, line: &str) -> Result<Request, Error> {
-        Request::parse(&borrowed(&words(line)), &self.definition, &self.settings)
+        Request::parse(&borrowed(&words(line)), &self.definition, &self.settings, &self.catalog)
     }
 
     /// Runs a request. Statistics and parts are encoded on their way.
@@ -145,7 +156,7 @@ impl Cluster {
         }
         let part = |shard| Part::decode(&request.run(shard, is_summed.then_some(&sum))?.encode());
         let parts = self.shards.iter().map(|shard| part(shard)).collect::<Result<_, _>>()?;
-        request.finish(parts, &|| false)
+        request.finish(parts, &self.catalog, &|| false)
     }
 
     pub(crate) fn ask_in(&self, protocol: Protocol, line: &str) -> String {

@@ -4,7 +4,7 @@ use crate::cluster::{Cluster, borrowed, words, written};
 use proptest::prelude::*;
 use std::time::Duration;
 use tessera_resp::{Protocol, Reply};
-use tessera_search::{Caller, Cursors, Error, Part};
+use tessera_search::{Caller, Catalog, Cursors, Error, Part};
 
 fn numbers(count: usize) -> Cluster {
     let mut cluster = Cluster::new(2, "SCHEMA n NUMERIC");
@@ -60,7 +60,10 @@ fn both_halves_fail_when_the_time_is_up() {
     let request = cluster.request("FT.AGGREGATE i * LOAD * TIMEOUT 7").unwrap();
     assert_eq!(request.timeout(), Some(Duration::from_millis(7)));
     let part = request.run(&cluster.shards[0], None).unwrap();
-    assert_eq!(request.finish(vec![part], &|| true).err(), Some(Error::Timeout));
+    assert_eq!(
+        request.finish(vec![part], &Catalog::default(), &|| true).err(),
+        Some(Error::Timeout)
+    );
     cluster.run_out_of_time();
     assert_eq!(request.run(&cluster.shards[0], None), Err(Error::Timeout));
 }
@@ -144,7 +147,7 @@ proptest! {
             bytes[position % len] = byte;
         }
         let write = |reply: &mut Reply| {
-            let answer = request.finish(vec![Part::decode(&bytes)?], &|| false)?;
+            let answer = request.finish(vec![Part::decode(&bytes)?], &Catalog::default(), &|| false)?;
             answer.write(reply, Duration::ZERO);
             Ok(())
         };

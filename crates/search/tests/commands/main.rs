@@ -6,3 +6,4 @@ mod limits;
 mod model;
 mod replies;
 mod takeover;
+mod words;

@@ -332,6 +332,39 @@ fn shapes_in_resp3() {
 }
 
 #[test]
+fn a_profile_has_the_reply_and_the_work_of_each_shard() {
+    let [single, three] = shops();
+    let line =
+        "FT.PROFILE i SEARCH LIMITED QUERY @kind:{fruit} SORTBY price RETURN 1 kind LIMIT 0 2";
+    let rows = "[:3 b [kind fruit,yellow] a [kind fruit]]";
+    let work = "Total profile time 2 Results :3 Documents loaded :2 Rows sent :2";
+    let query = "Parsed query TAG:@kind {\n  fruit\n}\n";
+    assert_eq!(
+        single.ask(line),
+        format!("[{rows} [Shards [[{work}]] Coordinator [{work} {query}]]]")
+    );
+    let mut answer = single.answer(line).unwrap();
+    answer.adapt_to(tessera_search::Library::Glide);
+    let flat = written(Resp2, |reply| {
+        answer.write(reply, std::time::Duration::from_millis(2));
+        Ok(())
+    });
+    assert_eq!(flat, format!("[{rows} [{work}]]"));
+
+    let steps = "* GROUPBY 1 @kind REDUCE COUNT 0 AS n";
+    let profile = three.ask_in(Resp3, &format!("FT.PROFILE i AGGREGATE QUERY {steps}"));
+    assert!(profile.contains(&format!("Documents loaded :{} Rows sent :3 P", three.take_loads())));
+    let plain = three.ask_in(Resp3, &format!("FT.AGGREGATE i {steps}"));
+    assert!(profile.starts_with(&format!("{{Results {plain} Profile {{Shards [{{")), "{profile}");
+    assert_eq!(profile.matches("Rows sent").count(), 4);
+    check(&[
+        ("FT.PROFILE i INFO QUERY *", "No `SEARCH` or `AGGREGATE` provided"),
+        ("FT.PROFILE i SEARCH * LIMIT 0 0", "The QUERY keyword is expected"),
+        ("FT.PROFILE i AGGREGATE QUERY * WITHCURSOR", "FT.PROFILE does not support cursor"),
+    ]);
+}
+
+#[test]
 fn info_has_the_order_of_redis_and_sums_over_shards() {
     let [_, mut shop] = shops();
     shop.put("e", "price many");
@@ -386,7 +419,7 @@ fn explain_has_a_line_for_each_node() {
     let [shop, _] = shops();
     let ask = |line| {
         written(Resp2, |reply| {
-            explain(&borrowed(&words(line)), &shop.definition, &shop.settings, reply)
+            explain(&borrowed(&words(line)), &shop.definition, &shop.settings, &shop.catalog, reply)
         })
     };
     assert_eq!(ask("FT.EXPLAIN i `red root` VERBATIM"), "INTERSECT {\n  red\n  root\n}\n");

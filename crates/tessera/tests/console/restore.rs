@@ -366,9 +366,13 @@ fn search_indexes_come_back_with_a_backup() {
     let (source, target) = (cluster::<2>(&temp), cluster::<3>(&temp));
     source[0].run_all(&["FT.CREATE docs SCHEMA n NUMERIC", "HSET b n 1"]);
     source[1].run_all(&["FT.ALIASADD alias docs", "FT.CONFIG SET TIMEOUT 77777", "HSET a n 2"]);
+    source[1].run_all(&["FT.SYNUPDATE docs g one two"]);
+    assert_eq!(source[0].say("FT.DICTADD words one").integer(), 1);
     let path = temp.path().join("backup");
     assert_eq!(run("backup", &source[0], &path, &[])["problems"], json!([]));
     restore(&target[0], &path, &[]);
+    assert_eq!(target[1].say("FT.SYNDUMP docs").array().len(), 4);
+    assert_eq!(target[1].say("FT.DICTDUMP words").array().len(), 1);
     assert_eq!(target[2].say("FT.SEARCH alias * LIMIT 0 0").array()[0].integer(), 2);
     let option = target[1].say("FT.CONFIG GET TIMEOUT");
     assert_eq!(option.array()[0].array()[1].text(), "77777");

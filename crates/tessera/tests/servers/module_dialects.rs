@@ -177,17 +177,20 @@ fn a_replica_takes_over_the_indexes_of_a_stream_and_keeps_them_in_its_file() {
         "_FT._DROPINDEXIFX dropped _FORCEKEEPDOCS",
         "_FT._CREATEIFNX shapes SCHEMA g GEOSHAPE",
         "FT.SYNUPDATE a group one two",
+        "FT.DICTADD words one two",
+        "FT.DICTDEL words one",
         "FT.CREATE valkey SCHEMA n NUMERIC",
         "HSET k t x n 1",
     ];
     primary.write_all(&stream(&lines)).unwrap();
     await_reply(&replica, "EXISTS k", "1");
     replica.await_log("The search index 'shapes' is not taken over whole");
-    replica.await_log("Left out: synonyms");
     replica.run_all(&["REPLICAOF NO ONE", "FT.DROPINDEX valkey"]);
     replica.kill();
     replica.restart();
     assert_eq!(replica.say("FT._LIST").array().len(), 1);
+    assert_eq!(replica.say("FT.SYNDUMP a").array()[2].text(), "two");
+    assert_eq!(replica.say("FT.DICTDUMP words").array()[0].text(), "two");
     let found = replica.wire().ask(&["FT.SEARCH", "alias", "@n:[1 1] @t:{x}", "NOCONTENT"]);
     assert_eq!(found.array()[1].text(), "k");
 }

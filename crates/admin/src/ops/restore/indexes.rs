@@ -11,10 +11,10 @@ use tessera_slot::Slot;
 
 const RETRY_EVERY: Duration = Duration::from_millis(100);
 
-/// Creates the indexes and aliases, and sets the options. One node spreads them to all shards.
-/// An index or alias that exists is replaced only with `--cluster-replace`.
+/// Creates the indexes, aliases and dictionaries, and sets the options. One node spreads them to
+/// all shards. An index or alias that exists is replaced only with `--cluster-replace`.
 pub(super) fn create(cx: &Context<'_>, links: &mut Links, catalog: &Catalog) -> Result<(), Error> {
-    if catalog.indexes().next().is_none() {
+    if catalog.indexes().next().is_none() && catalog.dictionaries().next().is_none() {
         return Ok(());
     }
     cx.step(&format!("Creating {} search index(es)", catalog.indexes().count()));
@@ -28,7 +28,18 @@ pub(super) fn create(cx: &Context<'_>, links: &mut Links, catalog: &Catalog) -> 
         }
         let mut create: Vec<&[u8]> = vec![b"FT.CREATE", name];
         create.extend(words.iter().map(|word| &word[..]));
-        add(cx, links, "index", &create)?;
+        if add(cx, links, "index", &create)? {
+            for (group, words) in catalog.synonyms(name).groups() {
+                // The option keeps a first word from being taken for it.
+                let head = [b"FT.SYNUPDATE", name, group, b"SKIPINITIALSCAN"];
+                check(call(links, &[&head, &words[..]].concat())?, name)?;
+            }
+        }
+    }
+    for name in catalog.dictionaries() {
+        let mut words: Vec<&[u8]> = vec![b"FT.DICTADD", name];
+        words.extend(catalog.dictionary(name).iter().map(|word| &word[..]));
+        check(call(links, &words)?, name)?;
     }
     for (alias, name) in catalog.aliases() {
         if catalog.has_index(alias) {
@@ -45,15 +56,15 @@ pub(super) fn create(cx: &Context<'_>, links: &mut Links, catalog: &Catalog) -> 
     Ok(())
 }
 
-/// Sends a command that adds an index or an alias. One that exists is kept.
-fn add(cx: &Context<'_>, links: &mut Links, kind: &str, words: &[&[u8]]) -> Result<(), Error> {
+/// Sends a command that adds an index or an alias. False: one exists, and is kept.
+fn add(cx: &Context<'_>, links: &mut Links, kind: &str, words: &[&[u8]]) -> Result<bool, Error> {
     let name = words[1];
     match call(links, words)? {
         Some(why) if why.contains("already exists") => {
             cx.warn(&format!("The search {kind} {} exists, and stays as it is.", shown(name)));
-            Ok(())
+            Ok(false)
         }
-        refusal => check(refusal, name),
+        refusal => check(refusal, name).map(|()| true),
     }
 }
 

@@ -214,6 +214,33 @@ fn all_shards_use_the_library_and_the_defaults_of_the_node_that_is_asked() {
 }
 
 #[test]
+fn synonyms_and_dictionaries_hold_on_all_shards_and_survive_a_restart() {
+    let mut shards = Shards::start("--appendonly yes --appendfsync always");
+    let mut client = shards.client(1);
+    run(&mut client, &format!("{CREATE};HSET doc:{{a}} body car;HSET doc:{{b}} body auto"));
+    run(&mut client, "HSET doc:{c} body car,cart;HSET doc:{c}2 body bus");
+    assert_eq!(run(&mut client, "FT.SYNUPDATE docs g car auto"), "OK");
+    assert_eq!(run(&mut client, "FT.DICTADD d cat dog;FT.DICTADD d dog cab cap"), "2");
+    assert_eq!(run(&mut shards.nodes[2].wire(), "FT.DICTDEL d cab cap cow"), "2");
+    let check = |wire: &mut Wire| {
+        await_reply(wire, "FT.SEARCH docs auto LIMIT 0 0", "[3]");
+        assert_eq!(run(wire, "FT.SYNDUMP docs"), "[auto [g] car [g]]");
+        assert_eq!(run(wire, "FT.DICTDUMP d"), "[cat dog]");
+        let suggested = run(wire, "FT.SPELLCHECK docs auto,carr,cad TERMS INCLUDE d");
+        let expected = "[[TERM carr [[0.5 car] [0.25 cart]]] [TERM cad [[0.5 car] [0 cat]]]]";
+        assert_eq!(suggested, expected);
+        let profile = run(wire, "FT.PROFILE docs SEARCH QUERY auto NOCONTENT");
+        assert_eq!(profile.matches("Results 1 Documents loaded 0").count(), 3, "{profile}");
+    };
+    check(&mut client);
+    shards.nodes.iter_mut().for_each(Server::kill);
+    shards.nodes.iter_mut().for_each(Server::restart);
+    await_well(&shards.all());
+    check(&mut shards.nodes[0].wire());
+    assert_eq!(run(&mut shards.client(2), "FLUSHALL;FT.DICTDUMP d"), "[]");
+}
+
+#[test]
 fn a_shard_that_cannot_search_is_named() {
     let mut shards = Shards::none("");
     shards.spawn();
