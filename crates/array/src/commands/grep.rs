@@ -1,15 +1,13 @@
 //! ARGREP.
 
 use super::{SYNTAX, answer, index, is, limit, reply_unsigned};
-use crate::pattern::Regex;
+use crate::pattern::{Budget, Regex};
 use memchr::memmem::Finder;
 use tessera_config::Glob;
 use tessera_datatype::{Call, Done, Error};
 
 const PREDICATES_MAX: usize = 250;
 const REGEX_BYTES_MAX: usize = 2048;
-/// The bytes that the automata of one command may take together.
-const AUTOMATA_BYTES_MAX: usize = 8 << 20;
 
 /// The arguments behind the range.
 struct Query<'a> {
@@ -69,9 +67,9 @@ impl<'a> Query<'a> {
             return Err(SYNTAX);
         }
         // NOCASE applies to the patterns before it too.
-        let mut room = AUTOMATA_BYTES_MAX;
+        let mut budget = Budget::new(patterns.iter().filter(|it| is(it.0, "RE")).count());
         for (kind, pattern) in patterns {
-            query.predicates.push(Predicate::new(kind, pattern, query.ignores_case, &mut room)?);
+            query.predicates.push(Predicate::new(kind, pattern, query.ignores_case, &mut budget)?);
         }
         Ok(query)
     }
@@ -88,7 +86,7 @@ impl<'a> Predicate<'a> {
         kind: &[u8],
         pattern: &'a [u8],
         ignores_case: bool,
-        room: &mut usize,
+        budget: &mut Budget,
     ) -> Result<Predicate<'a>, Error> {
         Ok(if is(kind, "EXACT") {
             Predicate::Exact(pattern)
@@ -98,7 +96,7 @@ impl<'a> Predicate<'a> {
         } else if is(kind, "GLOB") {
             Predicate::Glob(Glob::new(pattern, ignores_case))
         } else {
-            Predicate::Regex(Box::new(Regex::new(pattern, ignores_case, room)?))
+            Predicate::Regex(Box::new(Regex::new(pattern, ignores_case, budget)?))
         })
     }
 

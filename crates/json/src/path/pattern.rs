@@ -1,7 +1,12 @@
 //! The regular expressions of filters. A search takes time in proportion to the length of the text
 //! times the size of the expression, and is charged so before it runs.
+//!
+//! Most evaluations search little text, for which the Pike VM is the quickest to build. After much
+//! text an expression is compiled again, with literal search and a lazy DFA.
 
 use crate::{Error, Work};
+use regex_automata::Input;
+use regex_automata::meta;
 use regex_automata::nfa::thompson::pikevm::{Cache, PikeVM};
 use regex_automata::nfa::thompson::{Compiler, Config, WhichCaptures};
 use regex_syntax::ParserBuilder;
@@ -11,6 +16,10 @@ use regex_syntax::hir::{Hir, HirKind, Look};
 const PATTERN_BYTES_MAX: usize = 16 << 10;
 /// The bytes of its automaton at most.
 const AUTOMATON_BYTES_MAX: usize = 10 << 20;
+/// The bytes of its lazy DFA for each direction at most.
+const CACHE_BYTES_MAX: usize = 256 << 10;
+/// It is compiled again after so many bytes of text for each state of its automaton.
+const SLOW_BYTES_PER_STATE: usize = 64;
 /// The levels of its groups and repetitions at most.
 const NESTING_MAX: u32 = 64;
 /// The expressions that one evaluation keeps.
@@ -28,9 +37,44 @@ struct Pattern {
 }
 
 struct Program {
-    machine: PikeVM,
-    cache: Cache,
+    engine: Engine,
     steps_per_byte: usize,
+    /// Its tree until it is compiled again, and the bytes of text that are left until then.
+    upgrade: Option<(Hir, usize)>,
+}
+
+enum Engine {
+    Slow(PikeVM, Box<Cache>),
+    Fast(meta::Regex, Box<meta::Cache>),
+}
+
+impl Program {
+    fn matches(&mut self, text: &[u8]) -> bool {
+        let is_due = |(_, left): &mut (Hir, usize)| {
+            *left = left.saturating_sub(text.len() + 1);
+            *left == 0
+        };
+        if let Some(fast) = self.upgrade.take_if(is_due).and_then(|(tree, _)| fast_engine(&tree)) {
+            self.engine = fast;
+        }
+        match &mut self.engine {
+            Engine::Slow(machine, cache) => machine.is_match(cache, text),
+            Engine::Fast(machine, cache) => {
+                machine.search_half_with(cache, &Input::new(text).earliest(true)).is_some()
+            }
+        }
+    }
+}
+
+/// `None` if the automaton or its reverse is too large.
+fn fast_engine(tree: &Hir) -> Option<Engine> {
+    let config = meta::Config::new()
+        .nfa_size_limit(Some(AUTOMATON_BYTES_MAX / 2))
+        .hybrid_cache_capacity(CACHE_BYTES_MAX)
+        .which_captures(WhichCaptures::Implicit);
+    let machine = meta::Builder::new().configure(config).build_from_hir(tree).ok()?;
+    let cache = Box::new(machine.create_cache());
+    Some(Engine::Fast(machine, cache))
 }
 
 impl Patterns {
@@ -52,7 +96,7 @@ impl Patterns {
         let at = known.unwrap_or(self.0.len() - 1);
         let Some(program) = &mut self.0[at].program else { return Ok(false) };
         work.spend(program.steps_per_byte.saturating_mul(text.len() + 1))?;
-        Ok(program.machine.is_match(&mut program.cache, text))
+        Ok(program.matches(text))
     }
 }
 
@@ -76,9 +120,14 @@ fn compile(source: &[u8], is_whole: bool, work: &mut Work) -> Result<Option<Prog
         .which_captures(WhichCaptures::Implicit);
     let automaton = Compiler::new().configure(config).build_from_hir(&tree);
     let machine = automaton.and_then(PikeVM::new_from_nfa).map_err(|_| Error::Pattern)?;
-    work.spend(16 * machine.get_nfa().states().len())?;
-    let cache = machine.create_cache();
-    Ok(Some(Program { machine, cache, steps_per_byte: 1 + size(&tree) / 4 }))
+    let states = machine.get_nfa().states().len();
+    work.spend(16 * states)?;
+    let cache = Box::new(machine.create_cache());
+    Ok(Some(Program {
+        engine: Engine::Slow(machine, cache),
+        steps_per_byte: 1 + size(&tree) / 4,
+        upgrade: Some((tree, SLOW_BYTES_PER_STATE * states)),
+    }))
 }
 
 /// The parts of an expression that a search can be in at once, with repetitions written out.

@@ -68,3 +68,15 @@ fn the_work_of_a_path_is_limited() {
     let huge = "$..[?@ =~ '((a{999}){999}){999}']";
     assert_eq!(select(&deep, huge, &mut Work::of_steps(100_000)), Err(Error::Pattern));
 }
+
+#[test]
+fn a_regular_expression_matches_the_same_after_much_text() {
+    let lines = (0..3000).map(|at| format!(r#""line {at}: é {}""#, ["ok", "Error 7"][at % 2]));
+    let log = parse(&format!("[{}]", lines.collect::<Vec<_>>().join(",")));
+    for filter in ["search(@, 'Error')", "match(@, '.*é .{7}')", r"@ =~ '(?i)\\berror [0-9]$'"] {
+        let text = format!("$[?{filter}]");
+        let path = Path::parse(text.as_bytes()).unwrap();
+        let matches = path.select(&log, &mut Work::of_steps(usize::MAX)).unwrap();
+        assert_eq!(matches.len(), 1500, "{filter}");
+    }
+}
