@@ -213,6 +213,11 @@ impl<'a> View<'a> {
         Err(low)
     }
 
+    /// The number of its terms.
+    pub(crate) fn len(&self) -> usize {
+        self.count
+    }
+
     pub(crate) fn find(&self, term: &[u8]) -> Option<Occurrences<'a>> {
         self.search(term).ok().map(|at| self.term(at).1)
     }

@@ -2,6 +2,7 @@
 
 use super::proximity::{Proximity, spread};
 use super::score::Scoring;
+use super::sieve::{Positions, Sieves};
 use crate::definition::TextFields;
 use crate::entry::{Entry, Occurrences, Space, View, is_stem, occurrence_weight, text_of};
 use crate::error::Meter;
@@ -22,6 +23,7 @@ pub(super) struct Matcher<'a> {
     /// For each text field: what an occurrence of a word counts, and one of a stem.
     weights: SmallVec<[[u64; 2]; 4]>,
     spare_positions: Cell<Vec<u32>>,
+    sieves: Sieves<'a>,
 }
 
 /// The state while one entry is matched.
@@ -49,7 +51,8 @@ impl<'a> Matcher<'a> {
         });
         let scoring = statistics.map(|statistics| Scoring::new(query, statistics));
         let spare_positions = Cell::default();
-        Matcher { definition, query, meter, scoring, weights: weights.collect(), spare_positions }
+        let (weights, sieves) = (weights.collect(), Sieves::new(definition, query));
+        Matcher { definition, query, meter, scoring, weights, spare_positions, sieves }
     }
 
     pub(super) fn wants_scores(&self) -> bool {
@@ -103,7 +106,10 @@ impl<'a> Matcher<'a> {
                 Some(scoring.map_or(0.0, |it| it.term(*term, frequency, &trial.view)))
             }
             Clause::Pattern(pattern) => self.pattern(pattern, node, wants_positions, trial),
-            Clause::Tags { field, terms, patterns } => self.tags(*field, terms, patterns, view),
+            Clause::Tags { field, terms, patterns } => {
+                let selected = self.sieves.select(node, view, self.meter);
+                self.tags(*field, terms, among(patterns, selected.as_ref()), view)
+            }
             Clause::Missing { term, .. } => filter(view.find(&self.query.terms[*term]).is_some()),
             Clause::Range { field, min, max, .. } => {
                 let stored = view.values(*field);
@@ -139,8 +145,12 @@ impl<'a> Matcher<'a> {
         let compares = proximity.is_some() || needs_spread;
         let base = trial.positions.len();
         let mut lens: SmallVec<[usize; 8]> = SmallVec::new();
-        let mut total: Option<f64> = None;
-        for child in node.children() {
+        let selected = self.sieves.select(node, &trial.view, self.meter);
+        // The clauses that an intersection skips match, without a score and without positions.
+        let skipped = selected.as_ref().filter(|_| needs_all);
+        let skipped = skipped.map_or(0, |selected| node.children().len() - selected.len());
+        let mut total: Option<f64> = (skipped > 0).then_some(0.0);
+        for child in among(node.children(), selected.as_ref()) {
             let before = trial.positions.len();
             let Some(score) = self.node(child, wants_positions || compares, trial) else {
                 if needs_all {
@@ -164,7 +174,7 @@ impl<'a> Matcher<'a> {
             let lists = lens.iter().filter_map(|&len| rest.split_off(..len));
             let mut lists: SmallVec<[&[u32]; 8]> = lists.filter(|list| !list.is_empty()).collect();
             if needs_spread {
-                trial.spread = spread(&lists, lens.len());
+                trial.spread = spread(&lists, lens.len() + skipped);
             }
             total = total.filter(|_| proximity.is_none_or(|it| it.holds(&mut lists, self.meter)));
         }
@@ -225,11 +235,11 @@ impl<'a> Matcher<'a> {
         best
     }
 
-    fn tags(
+    fn tags<'p>(
         &self,
         field: usize,
         terms: &[usize],
-        patterns: &[Pattern],
+        patterns: impl Iterator<Item = &'p Pattern>,
         view: &View<'_>,
     ) -> Option<f64> {
         let all = &self.query.terms;
@@ -249,7 +259,7 @@ impl<'a> Matcher<'a> {
                 }
             }
         }
-        for pattern in patterns.iter().take_while(|_| self.meter.allows(2)) {
+        for pattern in patterns.take_while(|_| self.meter.allows(2)) {
             let is_match = |tag| self.meter.allows(1) && pattern.matches(text_of(tag), self.meter);
             if view.terms(&pattern.start).any(|it| is_match(it.0)) {
                 add(scoring.map_or(0.0, |it| it.constant(view)));
@@ -257,4 +267,10 @@ impl<'a> Matcher<'a> {
         }
         total
     }
+}
+
+/// The items at these positions, or all.
+fn among<'i, T>(items: &'i [T], positions: Option<&'i Positions>) -> impl Iterator<Item = &'i T> {
+    let count = positions.map_or(items.len(), Positions::len);
+    (0..count).map(move |at| &items[positions.map_or(at, |positions| positions[at] as usize)])
 }

@@ -10,6 +10,7 @@ mod matcher;
 mod nearest;
 mod proximity;
 mod score;
+mod sieve;
 mod statistics;
 mod top;
 

@@ -8,6 +8,7 @@ mod limits;
 mod matching;
 mod model;
 mod syntax;
+mod wide;
 
 use std::sync::Arc;
 use tessera_index::{
