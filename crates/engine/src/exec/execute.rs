@@ -19,6 +19,7 @@ use crate::{Args, Engine, Fail, Mode, ReplyMode, Session, ThreadStats};
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_config::Config;
 use tessera_resp::{Protocol, Reply};
+use tessera_slot::{Millis, Slot};
 use tessera_store::{AllSlots, Busy, ExclusiveGuard, KeyHash, MemberHash, SharedGuard};
 
 /// Commands that may be propagated to replicas: they are held back while writes are paused.
@@ -183,6 +184,12 @@ impl Engine {
             }
             _ => {}
         }
+        if self.waits.blocking.may_have_promises()
+            && self.is_behind_waiters(session, command, args, iteration.now)
+        {
+            let slot = prepared.first.map_or(Slot::MIN, |key| key.slot());
+            return Outcome::Wait(Park::Locked(Busy::slot(slot)));
+        }
         if session.transaction.is_some() && command.role != Role::AtOnce {
             return queue::in_transaction(
                 self, global, iteration, session, prepared, command, args, reply,
@@ -200,6 +207,26 @@ impl Engine {
             return self.run(global, iteration, session, prepared, command, args, reply);
         }
         outcome
+    }
+
+    /// Whether blocked clients of a proxy port must be served before a command, or before EXEC.
+    #[cold]
+    fn is_behind_waiters(
+        &self,
+        session: &Session,
+        command: &Command,
+        args: Args<'_>,
+        now: Millis,
+    ) -> bool {
+        match &session.transaction {
+            Some(transaction) if command.role == Role::Exec => {
+                let uses =
+                    transaction.commands().map(|(command, args)| (command, args, session.db));
+                self.yields_to_waiters(session, uses, now)
+            }
+            Some(_) => false,
+            None => self.yields_to_waiters(session, [(command, args, session.db)].into_iter(), now),
+        }
     }
 
     // the pieces of one iteration, all borrowed from different owners

@@ -47,6 +47,9 @@ impl Hooks<'_> {
 }
 
 impl<'a> Iteration<'a> {
+    /// The clock is read again between commands once they have run for so many nanoseconds.
+    pub const CLOCK_NANOS: u64 = 100_000;
+
     /// For what runs apart from a thread's clients. It serves nobody meanwhile, and is not timed.
     pub fn apart(
         thread: usize,

@@ -50,7 +50,7 @@ impl IoThread {
                 }
                 count += 1;
                 let session = &mut *pipeline.session;
-                let is_last = reply.buf.len() - start >= MOST_OUTPUT
+                let mut is_last = reply.buf.len() - start >= MOST_OUTPUT
                     // A later error would drop these strings with its own.
                     || !session.shared.strings.is_empty();
                 let next = keys_at(count).filter(|_| !is_last).map(|_| &requests[count].prepared);
@@ -60,6 +60,8 @@ impl IoThread {
                 if other.is_some() || row.times(request.len) || written >= limits.reply {
                     let call = request.finished(args, written);
                     finish(engine, &iteration, row, session, Outcome::Next, call);
+                    // Keys expire while slow commands run. The next pipeline has the new time.
+                    is_last |= self.clock.is_stale(row.ticks());
                 }
                 if let Some(other) = other {
                     row.switch_to(other, limits, engine.stats.thread(iteration.thread));

@@ -24,7 +24,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tessera_config::Config;
-use tessera_engine::{ClientInfo, Limits, Mail, Park, Session, client_memory_limit};
+use tessera_engine::{ClientInfo, Iteration, Limits, Mail, Park, Session, client_memory_limit};
 use tessera_platform::poll::{EventFlags, Events, Poller};
 use tessera_slot::Millis;
 
@@ -91,6 +91,26 @@ pub(super) struct Clock {
     pub(super) steady: Millis,
     /// The rate of the processor's counter, which times commands.
     pub(super) rate: Rate,
+    /// That counter when the clocks were read.
+    read_at: u64,
+}
+
+impl Clock {
+    fn new() -> Clock {
+        let (now, steady) = (time::unix(), time::monotonic());
+        Clock { now, steady, rate: Rate::default(), read_at: crate::system::ticks::now() }
+    }
+
+    /// Whether commands have run for too long since the clocks were read. The counter is at `ticks`.
+    #[inline]
+    pub(super) fn is_stale(&self, ticks: u64) -> bool {
+        let nanos = ticks.saturating_sub(self.read_at) as f64 * self.rate.nanos_per_tick;
+        nanos >= Iteration::CLOCK_NANOS as f64
+    }
+
+    pub(super) fn read(&mut self, ticks: u64) {
+        (self.now, self.steady, self.read_at) = (time::unix(), time::monotonic(), ticks);
+    }
 }
 
 /// The configuration, as this thread last loaded it.
@@ -207,7 +227,7 @@ impl IoThread {
             poller,
             accepting,
             conns: Conns::default(),
-            clock: Clock { now: time::unix(), steady: time::monotonic(), rate: Rate::default() },
+            clock: Clock::new(),
             lists: Lists::default(),
             waiting: Waiting::default(),
             budget,
@@ -253,8 +273,8 @@ impl IoThread {
             self.server.halt.wait();
         }
         let began = crate::system::ticks::now();
-        self.clock.now = time::unix();
-        self.clock.steady = time::monotonic();
+        self.clock.read(began);
+        let steady = self.clock.steady;
         self.note_generation();
         self.waiting.wait_budget.renew();
         self.load_config();
@@ -277,7 +297,7 @@ impl IoThread {
         }
         self.iterate();
         let nanos = self.note_iteration(began);
-        self.pace.iteration_ended = self.clock.steady.plus(nanos / 1_000_000);
+        self.pace.iteration_ended = steady.plus(nanos / 1_000_000);
         self.pace.work.nanos += nanos;
         Ok(())
     }
@@ -719,6 +739,7 @@ impl IoThread {
             self.budget.resting.retain(|&resting| resting != index);
             self.budget.passed_over.retain(|&resting| resting != index);
         }
+        conn.info().is_closed.store(true, Relaxed);
         self.server.engine.clients.remove(conn.info());
         match conn.state {
             State::Waiting(park) => self.unpark(park, index),

@@ -99,6 +99,12 @@ impl Row {
         Some(nanos)
     }
 
+    /// The counter when it was last read, which is after each command that may take long.
+    #[inline]
+    pub(crate) fn ticks(&self) -> u64 {
+        self.began
+    }
+
     /// No command runs from now on.
     pub(crate) fn stop(&mut self) {
         self.index = NOTHING;

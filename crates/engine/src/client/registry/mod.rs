@@ -91,6 +91,10 @@ pub struct ClientInfo {
     pub(crate) accounted: AtomicUsize,
     /// To be disconnected by its thread; set by [`Clients::kill`].
     pub killed: AtomicBool,
+    /// It has closed its side of the connection, and may still read.
+    pub has_hung_up: AtomicBool,
+    /// Its connection has ended.
+    pub is_closed: AtomicBool,
     /// The kind, as a number of [`ClientKind`].
     kind: AtomicUsize,
     /// Names; changed rarely.
@@ -166,6 +170,8 @@ impl ClientInfo {
             subscriptions: ClientSubscriptions::default(),
             tracking: ClientTracking { redirect: AtomicI64::new(-1), letters: AtomicU8::new(0) },
             accounted: AtomicUsize::new(0),
+            has_hung_up: AtomicBool::new(false),
+            is_closed: AtomicBool::new(false),
             killed: AtomicBool::new(false),
             kind: AtomicUsize::new(0),
             names: Mutex::default(),

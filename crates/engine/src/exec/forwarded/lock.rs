@@ -82,6 +82,10 @@ impl<'k> Serving<'_, '_, 'k> {
         }
         self.check_calls(&lock.checks)?;
         self.check_calls(&lock.looks)?;
+        if engine.intent_yields_to_waiters(self.session, lock, self.iteration.now) {
+            // This makes the coordinator release its other intents, which the waiter may need.
+            return Err(Detour::Moving);
+        }
         self.used(lock.patterns.iter())?;
         let mut used = self.used(lock.keys.iter().chain(&lock.copies))?;
         (used.is_wide, used.writes) = (lock.is_wide, lock.is_exclusive);

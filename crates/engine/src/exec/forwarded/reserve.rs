@@ -2,7 +2,8 @@
 //!
 //! It covers the first calls that have the same results together as one by one. A call ends the
 //! batch if it would be refused, if its key is in use or moving, or if a blocked client would have
-//! to be served before the next call. Nothing waits here, so all shards can be asked at once.
+//! to be served before the next call. So does a slow call, since the clock stands still in a batch.
+//! Nothing waits here, so all shards can be asked at once.
 
 use super::lock::acquire;
 use super::placement::Used;
@@ -12,6 +13,7 @@ use crate::exec::admission;
 use crate::keys::db::{Db, Key};
 use crate::peer::batch::Returns;
 use crate::peer::wire::{Call, Lock, Response};
+use crate::table::command::Flags;
 use tessera_collections::{AnyCollection, Hash, List};
 use tessera_slot::SlotState;
 use tessera_store::Entry;
@@ -20,6 +22,8 @@ use tessera_store::Entry;
 const MOST_ELEMENTS: usize = 512;
 /// The bytes of a reply for each element, beyond the element's memory.
 const FRAMING: usize = 32;
+/// The bytes of values that the calls of a batch may go through.
+const MOST_WORK: usize = 1 << 20;
 /// Slots share so many counters of the bytes that a batch adds.
 const COUNTERS: usize = 512;
 
@@ -27,6 +31,8 @@ const COUNTERS: usize = 512;
 struct Admitted<'c> {
     args: Args<'c>,
     returns: Returns,
+    /// Its time does not depend on the size of its values.
+    is_brief: bool,
     /// The end of its keys among those of all calls.
     end: usize,
 }
@@ -77,11 +83,13 @@ impl Serving<'_, '_, '_> {
         }
         self.check_calls(std::slice::from_ref(call)).ok()?;
         used.add(self.engine, command, args, call.db as usize);
-        Some(Admitted { args, returns, end: used.keys.len() })
+        let is_brief = command.flags.contains(Flags::BRIEF);
+        Some(Admitted { args, returns, is_brief, end: used.keys.len() })
     }
 }
 
-/// The number of calls up to the first whose reply may exhaust `room` bytes, inclusive.
+/// The number of calls up to the first whose reply may exhaust `room` bytes, inclusive. They
+/// end before one that would take too long.
 fn count_fitting(
     db: &mut Db<'_, '_>,
     used: &Used<'_>,
@@ -90,7 +98,7 @@ fn count_fitting(
 ) -> usize {
     // A reply may also contain the arguments of earlier calls.
     let mut added = [0; COUNTERS];
-    let mut start = 0;
+    let (mut start, mut work) = (0, 0);
     for (position, call) in calls.iter().enumerate() {
         for &(index, key) in &used.keys[start..call.end] {
             db.index = index;
@@ -99,6 +107,12 @@ fn count_fitting(
             if used.writes {
                 *added += call.args.bytes();
             }
+            if !call.is_brief && call.returns == Returns::Nothing {
+                work += db.peek_due(key).map_or(0, |found| work_bytes(&found.entry()));
+            }
+        }
+        if work > MOST_WORK {
+            return position;
         }
         if room == 0 {
             return position + 1;
@@ -132,6 +146,11 @@ fn reply_bytes(db: &mut Db<'_, '_>, key: Key<'_>, call: &Admitted<'_>, added: us
         return [0, -1].into_iter().filter_map(|end| list.with(end, |it| it.text_len())).sum();
     }
     value_bytes(&found.entry()).saturating_add(added)
+}
+
+/// About the bytes that a command goes through if it looks at a whole value.
+fn work_bytes(entry: &Entry) -> usize {
+    entry.any_collection().as_deref().map_or_else(|| entry.memory(0), |any| any.len() * FRAMING)
 }
 
 fn value_bytes(entry: &Entry) -> usize {

@@ -8,7 +8,7 @@ use crate::exec::transaction::{Transaction, exec};
 use crate::keys::evict::{self, Room};
 use crate::peer::wire::{ByteBuf, Call, Caller, Detour, NOT_FREE, OUT_OF_MEMORY, Origin, Response};
 use crate::script::digest_of;
-use crate::table::command::{Command, Flags, Group, Role, ScriptBy};
+use crate::table::command::{Command, Flags, Role, ScriptBy};
 use crate::{FinishedCall, Iteration, Mode, Outcome, Park};
 use tessera_resp::Reply;
 use tessera_slot::Millis;
@@ -27,21 +27,19 @@ pub(super) enum Memory {
     Granted,
 }
 
-/// Whether a command could see, or take, an element that a blocked client is about to get. A push
-/// only adds one, and need not wait.
-fn yields_to_waiters(command: &Command) -> bool {
-    matches!(command.group, Group::List | Group::SortedSet)
-        && (command.flags.contains(Flags::BLOCKING) || !command.flags.contains(Flags::DENYOOM))
-}
-
 impl Serving<'_, '_, '_> {
     /// Runs calls one by one.
     pub(super) fn run(&mut self, calls: &[Call], caller: &Caller) -> Response {
         let (mut reply, mut ends) = (Reply::new(self.protocol), Vec::with_capacity(calls.len()));
         let mut detour = None;
+        // The nanoseconds of the calls since the clock was read.
+        let mut spent = 0;
         for call in calls {
+            if spent >= Iteration::CLOCK_NANOS {
+                (self.iteration.now, spent) = (self.engine.host().now(), 0);
+            }
             self.set_caching(caller);
-            detour = self.run_one(call, &mut reply).err();
+            detour = self.run_one(call, &mut reply).map(|nanos| spent += nanos).err();
             if detour.is_some() {
                 break;
             }
@@ -53,7 +51,8 @@ impl Serving<'_, '_, '_> {
         Response::Ran { replies: reply.buf.into(), ends, detour }
     }
 
-    fn run_one(&mut self, call: &Call, reply: &mut Reply) -> Result<(), Detour> {
+    /// Returns the nanoseconds that the call has taken, if calls are timed.
+    fn run_one(&mut self, call: &Call, reply: &mut Reply) -> Result<u64, Detour> {
         let entry @ (command, index) = self.entry_of(call)?;
         // A message needs no shard.
         if command.name != "publish" {
@@ -61,11 +60,6 @@ impl Serving<'_, '_, '_> {
         }
         if command.role.is_script() {
             self.check_script(entry, call)?;
-        }
-        if yields_to_waiters(command)
-            && self.engine.is_promised_to_another(self.session, call, self.iteration.now)
-        {
-            return Err(Detour::Busy);
         }
         let (engine, args, start) = (self.engine, call.args(), reply.buf.len());
         let prepared = engine.prepare_found(Some(entry), args);
@@ -83,14 +77,13 @@ impl Serving<'_, '_, '_> {
         }
         let context = self.iteration.context(engine);
         context.stats.bump(|stats| &stats.commands, 1);
+        let nanos = stopwatch.nanos(begun, (stopwatch.ticks)());
         if stopwatch.is_running() {
-            let (nanos, reply) =
-                (stopwatch.nanos(begun, (stopwatch.ticks)()), reply.buf.len() - start);
-            let request = args.bytes();
+            let (request, reply) = (args.bytes(), reply.buf.len() - start);
             let call = FinishedCall { index, args, nanos, request, reply, is_nested: false };
             engine.note_call(&self.session.info, context, &call);
         }
-        Ok(())
+        Ok(nanos)
     }
 
     /// The detour of a call that a pause holds back. The brief hold of a backup is no outage.
@@ -107,6 +100,10 @@ impl Serving<'_, '_, '_> {
         self.check_calls(calls)?;
         for call in calls {
             self.check_script(self.entry_of(call)?, call)?;
+        }
+        let uses = calls.iter().filter_map(|it| Some((it.entry()?.0, it.args(), it.db as usize)));
+        if self.engine.yields_to_waiters(self.session, uses, self.iteration.now) {
+            return Err(Detour::Busy);
         }
         let replies = match watched {
             0 => self.run_unwatched(calls, self.iteration.now)?,

@@ -106,6 +106,11 @@ impl Transaction {
         self.conditions.as_deref().into_iter().chain(&self.queue)
     }
 
+    /// The commands, each with its arguments.
+    pub(crate) fn commands(&self) -> impl Iterator<Item = (&Command, Args<'_>)> {
+        self.calls().map(|queued| (queued.command, queued.args()))
+    }
+
     /// EXEC will refuse.
     pub(crate) fn spoil(&mut self) {
         self.is_broken = true;

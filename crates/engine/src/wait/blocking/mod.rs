@@ -18,6 +18,7 @@ mod cancel;
 mod serve;
 mod signal;
 mod timeout;
+mod yielding;
 
 pub(crate) use cancel::Ending;
 pub(crate) use serve::Unserved;
@@ -30,7 +31,7 @@ use parking_lot::Mutex;
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use tessera_resp::{Protocol, Reply};
 use tessera_slot::{Offset, Slot};
 use tessera_store::{KeyHash, SlotGuard, WaiterId};
@@ -235,6 +236,10 @@ pub struct Blocking {
     waiters: [Mutex<BTreeMap<WaiterId, Arc<Waiter>>>; SHARDS],
     /// The waiters whose operation waits for time. Only a signal's mutex is taken under it.
     timed: Mutex<BTreeMap<WaiterId, Arc<Waiter>>>,
+    /// Whether there are any.
+    has_timed: AtomicBool,
+    /// The commands that yield to promises. A leaf.
+    yielding: Mutex<yielding::Yielding>,
     /// Keys with waiters that were seen while a transaction held them, by database. A leaf.
     held: Mutex<BTreeSet<(usize, Vec<u8>)>>,
 }
@@ -343,17 +348,41 @@ impl Blocking {
         session.info.wait.blocked.store(true, Relaxed);
         *session.info.wait.waiter.lock() = Some(Arc::clone(&waiter));
         if waiter.is_timed {
-            self.timed.lock().insert(id, Arc::clone(&waiter));
+            self.set_timed(&waiter, true);
         }
         self.shard(id).lock().insert(id, waiter);
     }
 
     /// A waiter's operation has been taken out: it is not counted any more.
     fn forget(&self, waiter: &Waiter) {
-        self.shard(waiter.id).lock().remove(&waiter.id);
+        self.unlist(waiter);
         if waiter.is_timed || waiter.signal.is_some() {
-            self.timed.lock().remove(&waiter.id);
+            self.edit_timed(|timed| timed.remove(&waiter.id));
         }
+    }
+
+    fn set_timed(&self, waiter: &Arc<Waiter>, is_timed: bool) {
+        self.edit_timed(|timed| match is_timed {
+            true => timed.insert(waiter.id, Arc::clone(waiter)),
+            false => timed.remove(&waiter.id),
+        });
+    }
+
+    fn edit_timed<T>(&self, edit: impl FnOnce(&mut BTreeMap<WaiterId, Arc<Waiter>>) -> T) {
+        let mut timed = self.timed.lock();
+        edit(&mut timed);
+        self.has_timed.store(!timed.is_empty(), Relaxed);
+    }
+
+    /// False if no blocked client of a proxy port is about to be served.
+    #[inline]
+    pub(crate) fn may_have_promises(&self) -> bool {
+        self.has_timed.load(Relaxed)
+    }
+
+    /// As [`Blocking::forget`], but a promise to the waiter still holds.
+    fn unlist(&self, waiter: &Waiter) {
+        self.shard(waiter.id).lock().remove(&waiter.id);
         self.signalled.fetch_sub(usize::from(waiter.signal.is_some()), Relaxed);
         self.clients.fetch_sub(1, Relaxed);
         let mut own = waiter.info.wait.waiter.lock();

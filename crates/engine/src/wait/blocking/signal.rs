@@ -11,7 +11,7 @@
 use super::{Blocked, ReadyKey, Request, Served, Waiter};
 use crate::keys::db::{Db, Key};
 use crate::peer::intents::Address;
-use crate::peer::wire::{ByteBuf, Call, Note, Want};
+use crate::peer::wire::{ByteBuf, Note, Want};
 use crate::wait::cleanup::Cleanup;
 use crate::{Cx, Engine, Fail, Session};
 use parking_lot::Mutex;
@@ -23,7 +23,7 @@ use tessera_slot::{Millis, SlotState};
 use tessera_store::{SharedGuard, WaiterId};
 
 /// How long a promise lasts, in milliseconds.
-const PROMISE: u64 = 250;
+pub(super) const PROMISE: u64 = 250;
 
 /// When a client leaves a key to earlier waiters that are being served. The signal passes on to it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -116,29 +116,18 @@ impl Engine {
         matches!(want, Want::List | Want::Elements(_) | Want::SortedSet)
     }
 
-    /// Whether a client that has waited for longer than this one is about to take from a key of the
-    /// call. One server would have served it already, so the call must not come first.
-    pub(crate) fn is_promised_to_another(
+    /// Whether a waiter in front of `own` has a promise and waits for a key that passes the test.
+    pub(super) fn is_promised(
         &self,
-        session: &Session,
-        call: &Call,
+        is_used: impl Fn(&ReadyKey) -> bool,
+        own: Option<WaiterId>,
         now: Millis,
     ) -> bool {
-        if self.waits.blocking.timed.lock().is_empty() {
-            return false;
-        }
-        let own = session.signalled().map(|waiter| waiter.id);
-        call.keys().iter().any(|name| self.is_promised(name.db as usize, &name.key, own, now))
-    }
-
-    /// Whether a waiter in front of `own` has a promise and waits for this key.
-    fn is_promised(&self, db: usize, key: &[u8], own: Option<WaiterId>, now: Millis) -> bool {
         let timed = self.waits.blocking.timed.lock();
-        let mut earlier = timed.values().take_while(|waiter| own.is_none_or(|own| waiter.id < own));
-        earlier.any(|waiter| {
+        let earlier = timed.values().take_while(|waiter| own.is_none_or(|own| waiter.id < own));
+        earlier.filter(|waiter| waiter.keys.iter().any(&is_used)).any(|waiter| {
             let sent = waiter.signal.as_ref().and_then(|signal| *signal.sent.lock());
             sent.is_some_and(|at| now.0.abs_diff(at.0) <= PROMISE)
-                && waiter.keys.iter().any(|own| own.db == db && *own.bytes == *key)
         })
     }
 
@@ -161,7 +150,7 @@ impl Engine {
         });
         let earlier = db.locks.guard(key.hash.slot()).waiters_before(key.db, &key.bytes, own);
         len.is_some_and(|len| yields == Yields::Always || len <= earlier)
-            && self.is_promised(key.db, &key.bytes, own, db.now)
+            && self.is_promised(|other| other == key, own, db.now)
     }
 
     /// Wakes the signalled waiters whose missing keys may appear at another node. `thread` is the
@@ -191,11 +180,7 @@ impl Engine {
     /// While a promise is out, time alone may give its element to the next waiter.
     fn note_signal(&self, waiter: &Arc<Waiter>, signal: &Signal, sent: Option<Millis>) {
         *signal.sent.lock() = sent;
-        let mut timed = self.waits.blocking.timed.lock();
-        match sent {
-            Some(_) => timed.insert(waiter.id, Arc::clone(waiter)),
-            None => timed.remove(&waiter.id),
-        };
+        self.waits.blocking.set_timed(waiter, sent.is_some());
     }
 
     /// Queues a client at locked keys, or renews its signal if it stands there. Gives for each key
@@ -267,18 +252,20 @@ impl Engine {
             return;
         }
         if waiter.operation.lock().take().is_some() {
-            self.waits.blocking.forget(&waiter);
+            self.waits.blocking.unlist(&waiter);
             self.leave(global, &waiter);
         }
         if signal.sent.lock().is_some() {
             let keys = waiter.keys.iter().map(|key| (key.db, key.bytes.to_vec()));
             self.serve_news(global, thread, now, keys.collect());
         }
+        // The next waiter has its promise by now, so no command has come in between.
+        self.waits.blocking.set_timed(&waiter, false);
     }
 }
 
 impl Session {
-    fn signalled(&self) -> Option<Arc<Waiter>> {
+    pub(super) fn signalled(&self) -> Option<Arc<Waiter>> {
         self.info.wait.waiter.lock().clone()
     }
 }

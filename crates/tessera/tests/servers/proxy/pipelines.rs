@@ -130,3 +130,20 @@ fn a_halted_shard_holds_up_neither_earlier_commands_nor_other_clients() {
     shards.nodes[2].signal(Signal::CONT);
     assert_eq!([0; 21].map(|_| read(&mut client))[20], "30");
 }
+
+#[test]
+fn keys_expire_during_a_pipeline_but_not_during_a_transaction() {
+    let shards = Shards::start("");
+    let mut client = shards.client(0);
+    run(&mut client, "SETBIT a 33554431 1; SETBIT b 33554431 1; SETBIT c 33554431 1");
+    // No machine counts the bits of 120 MiB in 2 ms.
+    let (one_shard, all_shards) =
+        ("BITCOUNT a;".repeat(30), "BITCOUNT a; BITCOUNT b; BITCOUNT c;".repeat(30));
+    let lines = |slow: &str| format!("SET {{a}}token 1 PX 1; {slow} GET {{a}}token");
+    assert_eq!(run(&mut client, &lines(&all_shards)), "nil");
+    for mut client in [client, shards.nodes[2].wire()] {
+        assert_eq!(run(&mut client, &lines(&one_shard)), "nil");
+        let replies = run(&mut client, &format!("MULTI; {}; EXEC", lines(&one_shard)));
+        assert_eq!(replies, format!("[OK{} 1]", " 1".repeat(30)));
+    }
+}

@@ -103,3 +103,49 @@ fn a_key_of_another_type_does_not_end_a_wait() {
     assert_eq!(read(&mut client), "nil");
     assert_has(&run(&mut client, "BLPOP b a 0"), "WRONGTYPE");
 }
+
+#[test]
+fn a_waiter_is_served_before_the_next_command_of_the_writer() {
+    let shards = Shards::start("");
+    for (wait, feed, served) in [
+        ("BLPOP a 0", "RPUSH a go", "[a go]"),
+        ("BRPOP c a 0", "RPUSH a go", "[a go]"),
+        ("BLMPOP 0 1 a LEFT", "RPUSH a go", "[a [go]]"),
+        ("BLMOVE a c LEFT LEFT 0", "RPUSH a go", "go"),
+        ("BZPOPMIN a 0", "ZADD a 1 go", "[a go 1]"),
+        ("XREAD BLOCK 0 STREAMS a $", "XADD a 1-1 f go", "[[a [[1-1 [f go]]]]]"),
+        ("XREADGROUP GROUP g c BLOCK 0 STREAMS a >", "XADD a 1-1 f go", "[[a [[1-1 [f go]]]]]"),
+    ] {
+        let anywhere = [
+            "DEL a",
+            "SET a other",
+            "PEXPIRE a 0",
+            "RENAME a {a}other",
+            "MULTI; UNLINK a; EXEC",
+            "EVAL redis.call('del',KEYS[1]) 1 a",
+            "FLUSHALL",
+        ];
+        let on_normal_port = anywhere.map(|next| (shards.nodes[2].wire(), next));
+        let on_proxy_port =
+            anywhere.into_iter().chain(["DEL a b"]).map(|it| (shards.client(1), it));
+        for (mut writer, next) in on_proxy_port.chain(on_normal_port) {
+            run(&mut shards.client(1), "DEL a c");
+            if wait.starts_with("XREADGROUP") {
+                run(&mut writer, "XGROUP CREATE a g $ MKSTREAM");
+            }
+            let mut client = block(&shards, wait);
+            run(&mut writer, &format!("{feed}; {next}"));
+            assert_eq!(read(&mut client), served, "{wait}; {next}");
+        }
+    }
+}
+
+#[test]
+fn all_earlier_waiters_are_served_before_their_key_is_deleted() {
+    let shards = Shards::start("");
+    let (mut first, mut second) = (block(&shards, "BLPOP a 0"), shards.client(0));
+    send(&mut second, "BLPOP a 0");
+    await_blocked(&shards, "2");
+    assert_eq!(run(&mut shards.client(1), "RPUSH a x y z; DEL a"), "1");
+    assert_eq!([read(&mut first), read(&mut second)], ["[a x]", "[a y]"]);
+}
