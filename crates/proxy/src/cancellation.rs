@@ -11,9 +11,9 @@ use tessera_slot::Millis;
 const SILENCE: u64 = 250;
 /// The same for a command that waits for its keys.
 const CONTENTION: u64 = 20;
-/// How long the command of a client that has closed at once waits for keys or for a link, in
-/// milliseconds.
-pub(crate) const GRACE: u64 = 1000;
+/// How long the command of a client that has closed at once waits for keys, for a link or for a
+/// query, in milliseconds.
+pub const GRACE: u64 = 1000;
 
 /// The reason why a command waits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -44,6 +44,8 @@ pub(crate) struct Cancellation {
     waiting_since: Option<Millis>,
     /// The current command is useless without a client that reads its reply.
     needs_reader: bool,
+    /// The current command may have had a part of its effect, so it runs to its end.
+    must_finish: bool,
 }
 
 impl Cancellation {
@@ -52,6 +54,19 @@ impl Cancellation {
     }
 
     pub(crate) fn is_cancelled(&self) -> bool {
+        self.state == State::Cancelled && !self.must_finish
+    }
+
+    /// Sets whether the current command runs to its end, and returns whether it did before.
+    pub(crate) fn set_must_finish(&mut self, must_finish: bool) -> bool {
+        std::mem::replace(&mut self.must_finish, must_finish)
+    }
+
+    /// Whether nobody waits for a query any more, which has run for so many milliseconds.
+    pub(crate) fn has_left_query(&mut self, elapsed: u64) -> bool {
+        if self.state == State::HungUp && elapsed >= GRACE {
+            self.cancel();
+        }
         self.state == State::Cancelled
     }
 

@@ -52,6 +52,7 @@ mod transaction;
 mod upkeep;
 mod wait;
 
+pub use cancellation::GRACE;
 pub use reply::{Malformed, Scanner};
 
 use hub::{Future, Hub, Shared};
@@ -88,6 +89,8 @@ pub enum Effect {
     },
     /// Close a link. Nothing more is reported of it.
     Close(LinkId),
+    /// The same with a reset, so that its node drops the request that it is working on.
+    Reset(LinkId),
     /// Send a client the first replies of its job, and call [`Proxy::resume`] when it has room.
     Output {
         /// The client's id.

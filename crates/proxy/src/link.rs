@@ -38,8 +38,12 @@ const IDLE: u64 = 60_000;
 const LOOK_EVERY: u64 = 100;
 /// The most links for scripts to one node.
 const SCRIPT_LANES: u8 = 4;
-/// The most links for search to one node. So many of a thread's queries run there at once.
-const SEARCH_LANES: u8 = 16;
+/// The most links for search to one node. Each carries one request at a time.
+const SEARCH_LANES: u16 = 1024;
+/// The most of them that short requests take. More are opened only beside slow ones.
+const QUICK_SEARCHES: usize = 16;
+/// A search request is slow after so many milliseconds.
+pub(crate) const SLOW_SEARCH: u64 = 10;
 /// An empty buffer keeps so many bytes.
 const KEEP_BUFFER: usize = 32 << 10;
 
@@ -57,7 +61,7 @@ pub(crate) enum Lane {
     /// The same for one client, whose commands may block.
     Own { client: u64, db: u32, is_resp3: bool },
     /// The requests of search commands, which may take long.
-    Search(u8),
+    Search(u16),
 }
 
 impl Lane {
@@ -209,19 +213,36 @@ impl Hub {
         (0..SCRIPT_LANES).map(Lane::Scripts).find(is_free).unwrap_or(Lane::Scripts(0))
     }
 
-    /// The first lane for search that is free, or else the one with the fewest requests.
-    pub(crate) fn search_lane(&self, node: NodeId) -> Lane {
-        let load = |lane: &Lane| {
-            let link = self.links.by_lane.get(&(node, *lane)).map(|id| &self.links.by_id[id]);
-            link.map_or((false, 0), |link| match link.handshake.is_done() {
-                true => (link.is_stalled(self.now), link.pending.len()),
+    /// A link for search that owes no reply, since a request would wait behind that. `None`: the
+    /// current task is woken when one may be free, and must look again after [`SLOW_SEARCH`].
+    pub(crate) fn search_link(&mut self, node: NodeId) -> Option<Result<LinkId, Unreachable>> {
+        let lanes = (node, Lane::Search(0))..(node, Lane::Search(SEARCH_LANES));
+        let links = self.links.by_lane.range(lanes).map(|(_, id)| (*id, &self.links.by_id[id]));
+        let (mut quick, mut is_opening) = (Vec::new(), false);
+        for (id, link) in links {
+            if !link.handshake.is_done() {
                 // Further links to a node that does not reply would not reply either.
-                false => (false, usize::from(!link.is_stalled(self.now)) * link.waiting.len()),
-            })
-        };
-        let lanes = (0..SEARCH_LANES).map(Lane::Search);
-        let free = lanes.clone().find(|lane| load(lane) == (false, 0));
-        free.or_else(|| lanes.min_by_key(load)).expect("there are lanes")
+                is_opening |= link.waiting.iter().all(|&task| task == self.current)
+                    || link.is_stalled(self.now);
+            } else if link.pending.is_empty() {
+                return Some(Ok(id));
+            } else if link.is_silent_for(SLOW_SEARCH, self.now) {
+                continue;
+            }
+            quick.push((link.waiting.iter().filter(|&&task| task != self.current).count(), id));
+        }
+        let is_unused = |lane: &Lane| !self.links.by_lane.contains_key(&(node, *lane));
+        if !is_opening
+            && quick.len() < QUICK_SEARCHES
+            && let Some(lane) = (0..SEARCH_LANES).map(Lane::Search).find(is_unused)
+        {
+            return self.link(node, lane);
+        }
+        let waiting = &mut self.links.by_id.get_mut(&quick.into_iter().min()?.1)?.waiting;
+        if !waiting.contains(&self.current) {
+            waiting.push(self.current);
+        }
+        None
     }
 
     /// The link of a lane, if it takes requests. `None`: the current task is woken when it may.
@@ -450,9 +471,13 @@ impl Hub {
         for ticket in &mut link.pending {
             ticket.take_if(|(task, _)| *task == self.current);
         }
-        if link.pending.iter().all(Option::is_none) {
-            self.close_own(id);
+        if link.pending.iter().any(Option::is_some) {
+            return;
         }
+        // Release 0.4.0 goes on with a query whose link is closed in order.
+        let is_search = matches!(link.lane, Lane::Search(_));
+        self.remove_link(id);
+        self.effects.push(if is_search { Effect::Reset(id) } else { Effect::Close(id) });
     }
 
     fn close(&mut self, engine: &Engine, id: LinkId, why: Unreachable) {

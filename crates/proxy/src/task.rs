@@ -46,7 +46,7 @@ impl Failure {
 pub(crate) struct Lost;
 
 /// The number of a request, by which its reply is waited for.
-pub(crate) struct Ticket(u64);
+pub(crate) struct Ticket(pub(crate) u64);
 
 /// The context of a job.
 #[derive(Clone)]
@@ -115,6 +115,11 @@ impl Task {
             )),
             _ => Ok(()),
         }
+    }
+
+    /// Sets whether the current command runs to its end without its client. Returns whether it did.
+    pub(crate) fn set_must_finish(&self, must_finish: bool) -> bool {
+        self.with_client(|client| client.cancellation.set_must_finish(must_finish)) == Some(true)
     }
 
     /// Notes a write, for WAIT.
@@ -265,19 +270,6 @@ impl Task {
         deadline: Option<Millis>,
     ) -> Option<Arrived> {
         self.until(deadline, |hub| hub.take_arrived(ticket.0)).await
-    }
-
-    /// The same, and `None` also when the client is gone.
-    pub(crate) async fn arrival_while_connected(
-        &self,
-        ticket: Ticket,
-        deadline: Option<Millis>,
-    ) -> Option<Arrived> {
-        let arrived = self.until(deadline, |hub| {
-            let is_gone = hub.waiting_client(self.caller.client).is_some_and(|it| it.is_gone);
-            hub.take_arrived(ticket.0).map(Some).or(is_gone.then_some(None))
-        });
-        arrived.await.flatten()
     }
 
     /// The response to a request. A link ends if it owes one for too long.

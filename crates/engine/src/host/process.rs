@@ -106,6 +106,8 @@ pub struct HostStatus {
     pub io_threads: usize,
     /// Clients that wait for something else than keys.
     pub waiting_clients: usize,
+    /// Search commands that run on this node, or wait for a thread.
+    pub searches: usize,
     /// Resident memory of the process, bytes; `None`: unknown.
     pub resident: Option<u64>,
     /// Memory of the machine, bytes.

@@ -10,7 +10,13 @@ use tessera_store::FEED_PARTS;
 #[derive(Default)]
 pub(crate) struct Indexer {
     pub(crate) parts: [CachePadded<Part>; FEED_PARTS],
+    /// The background steps, and those of them that have looked beyond the feed.
     pub(crate) steps: AtomicUsize,
+    pub(crate) rounds: AtomicUsize,
+    /// The position of the index whose turn for maintenance it is.
+    pub(crate) turn: AtomicUsize,
+    /// Too many vectors were unlinked when they were last counted.
+    pub(crate) lacks_links: AtomicBool,
     /// The unlinked vectors that are not blamed on writers.
     pub(crate) inherited_vectors: AtomicUsize,
     /// About so many evicted keys are still in the indexes.

@@ -42,9 +42,7 @@ impl Definitions {
     }
 
     pub(crate) fn apply(&mut self, changes: Catalog) {
-        let mut catalog = Catalog::clone(&self.catalog);
-        catalog.apply(changes);
-        self.catalog = Arc::new(catalog);
+        Arc::make_mut(&mut self.catalog).apply(changes);
     }
 }
 

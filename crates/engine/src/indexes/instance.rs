@@ -3,13 +3,14 @@
 //! A new index *scans* every slot for its documents. When a slot has been emptied at once, the
 //! index *sweeps* its own documents for those of that slot. A query waits only for its own slots.
 
+use super::Scan;
 use parking_lot::Mutex;
 use serde_bytes::ByteBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use tessera_index::{Definition, Index, Record};
 use tessera_search::{Error, Filter};
-use tessera_slot::{SLOT_COUNT, Slot, SlotSet};
+use tessera_slot::{Slot, SlotSet};
 
 /// The chunks of an index's vector graphs, as a snapshot has them.
 pub(crate) type Graphs = Arc<Vec<Vec<u8>>>;
@@ -25,8 +26,8 @@ pub(crate) struct Instance {
     pub(crate) is_of_load: bool,
     filter: Option<Filter>,
     is_retired: AtomicBool,
-    /// Its scan waits for memory.
-    pub(crate) is_paused: AtomicBool,
+    /// Other indexes may share it.
+    pub(crate) scan: Arc<Scan>,
     /// A leaf.
     gaps: Mutex<Gaps>,
     /// The sweep under way. Its thread keeps this locked during a step.
@@ -34,10 +35,6 @@ pub(crate) struct Instance {
 }
 
 struct Gaps {
-    unscanned: SlotSet,
-    /// The first slot whose scan has not begun, and the cursors of those that have paused.
-    next: u16,
-    paused: Vec<(Slot, u64)>,
     /// The graphs that were loaded. Until the scan ends, a snapshot saves these again.
     graphs: Option<Graphs>,
     /// The slots that wait for a sweep, and those of the present one.
@@ -57,6 +54,7 @@ impl Instance {
         name: &[u8],
         words: &[ByteBuf],
         graphs: Option<Graphs>,
+        scan: Arc<Scan>,
         seed: u64,
     ) -> Result<Instance, Error> {
         let definition = Arc::new(Definition::parse(words)?);
@@ -77,15 +75,8 @@ impl Instance {
             is_of_load: graphs.is_some(),
             filter,
             is_retired: AtomicBool::new(false),
-            is_paused: AtomicBool::new(false),
-            gaps: Mutex::new(Gaps {
-                unscanned: SlotSet::FULL,
-                next: 0,
-                paused: Vec::new(),
-                graphs,
-                emptied: SlotSet::EMPTY,
-                sweeping: SlotSet::EMPTY,
-            }),
+            scan,
+            gaps: Mutex::new(Gaps { graphs, emptied: SlotSet::EMPTY, sweeping: SlotSet::EMPTY }),
             sweep: Mutex::default(),
         })
     }
@@ -114,36 +105,27 @@ impl Instance {
 
     /// The part of the slots that have been scanned; `None`: all.
     pub(crate) fn progress(&self) -> Option<f64> {
-        let left = self.gaps.lock().unscanned.len();
-        (left > 0).then(|| 1.0 - left as f64 / SLOT_COUNT as f64)
+        self.scan.progress()
+    }
+
+    /// Whether its scan waits for memory that may not come.
+    pub(crate) fn is_paused(&self) -> bool {
+        self.scan.is_paused.load(SeqCst)
     }
 
     /// Whether it has the documents of these slots, and no others of them.
     pub(crate) fn is_complete_for(&self, slots: &SlotSet) -> bool {
+        if !self.scan.has_passed(slots) {
+            return false;
+        }
         let gaps = self.gaps.lock();
         let misses = |gap: &SlotSet| gap.is_empty() || gap.combined(slots, |a, b| a & b).is_empty();
-        misses(&gaps.unscanned) && misses(&gaps.emptied) && misses(&gaps.sweeping)
+        misses(&gaps.emptied) && misses(&gaps.sweeping)
     }
 
-    /// A slot and a cursor for one step of the scan, which [`Instance::end_scan_step`] must follow.
-    pub(crate) fn begin_scan_step(&self) -> Option<(Slot, u64)> {
-        let mut gaps = self.gaps.lock();
-        gaps.paused.pop().or_else(|| {
-            let slot = Slot::new(gaps.next)?;
-            gaps.next += 1;
-            Some((slot, 0))
-        })
-    }
-
-    /// `cursor` is `None` at the end of the slot.
-    pub(crate) fn end_scan_step(&self, slot: Slot, cursor: Option<u64>) {
-        let mut gaps = self.gaps.lock();
-        if let Some(cursor) = cursor {
-            return gaps.paused.push((slot, cursor));
-        }
-        gaps.unscanned.remove(slot);
-        if gaps.next as usize == SLOT_COUNT && gaps.unscanned.is_empty() && gaps.graphs.is_some() {
-            drop(gaps);
+    /// Its scan has ended.
+    pub(crate) fn note_scanned(&self) {
+        if self.is_of_load {
             self.index.finish_restoring();
             self.gaps.lock().graphs = None;
         }

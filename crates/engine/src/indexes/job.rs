@@ -7,21 +7,39 @@ use crate::peer::wire::TransactionId;
 
 /// The thread that runs a job.
 pub trait Driver {
-    /// Called often during long work. False: the client is gone.
-    fn is_wanted(&self) -> bool;
-    /// Waits for a moment. False: this thread cannot, and the job starts again later.
-    fn wait(&self) -> bool;
-}
-
-/// A thread that never waits.
-impl Driver for () {
-    fn is_wanted(&self) -> bool {
-        true
+    /// Called often during long work, with nothing locked. It may pause the job.
+    fn interruption(&self) -> Option<Interruption> {
+        None
     }
 
+    /// Whether the job's client has left.
+    fn is_abandoned(&self) -> bool {
+        false
+    }
+
+    /// Waits for a moment. False: this thread cannot, and the job starts again later.
     fn wait(&self) -> bool {
         false
     }
+
+    /// The job times out at this time, by the monotonic clock in microseconds.
+    fn note_deadline(&self, _deadline: u64) {}
+
+    /// The job is not [abandoned](Interruption::Abandoned) from now on, since it would be left half
+    /// done.
+    fn outlive_client(&self) {}
+}
+
+/// A thread that never waits.
+impl Driver for () {}
+
+/// Why a job must stop.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Interruption {
+    /// Its client has left.
+    Abandoned,
+    /// Shorter jobs need its thread. It starts again later.
+    Preempted,
 }
 
 /// The kinds of search commands.

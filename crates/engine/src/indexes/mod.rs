@@ -6,15 +6,19 @@ pub(crate) mod backlog;
 mod definitions;
 mod instance;
 pub(crate) mod job;
+mod prefixes;
+mod scan;
 pub mod wire;
 
 pub(crate) use definitions::{Definitions, SavedGraphs};
 pub(crate) use instance::{Graphs, Instance};
+pub(crate) use scan::Scan;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use backlog::Indexer;
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use prefixes::Prefixes;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tessera_search::{Catalog, Cursors};
@@ -46,6 +50,32 @@ pub(crate) struct Current {
     pub(crate) catalog: Arc<Catalog>,
     /// By name. A definition that this release cannot read has none.
     pub(crate) instances: BTreeMap<Vec<u8>, Arc<Instance>>,
+    /// The same, for taking turns.
+    pub(crate) listed: Vec<Arc<Instance>>,
+    by_prefix: Prefixes<usize>,
+    /// Their scans that had not ended, the oldest first.
+    pub(crate) scans: Vec<Arc<Scan>>,
+}
+
+impl Current {
+    /// `scans` may have some that none of the indexes needs.
+    pub(crate) fn new(
+        catalog: Arc<Catalog>,
+        instances: BTreeMap<Vec<u8>, Arc<Instance>>,
+        mut scans: Vec<Arc<Scan>>,
+    ) -> Current {
+        let listed: Vec<_> = instances.values().cloned().collect();
+        let prefixes = listed.iter().map(|it| &it.index.definition().prefixes[..]);
+        let by_prefix = Prefixes::new(prefixes.enumerate());
+        let needed: BTreeSet<_> = listed.iter().map(|it| Arc::as_ptr(&it.scan)).collect();
+        scans.retain(|scan| !scan.is_done() && needed.contains(&Arc::as_ptr(scan)));
+        Current { catalog, instances, listed, by_prefix, scans }
+    }
+
+    /// The indexes that have a prefix of this key.
+    pub(crate) fn covering(&self, key: &[u8]) -> impl Iterator<Item = &Instance> + use<'_> {
+        self.by_prefix.of(key).map(|&at| &*self.listed[at])
+    }
 }
 
 impl Search {
@@ -65,7 +95,7 @@ impl Search {
             return Some(0);
         }
         let current = self.current.load();
-        let is_awaited = |it: &&Arc<Instance>| it.is_of_load && !it.is_paused.load(Relaxed);
+        let is_awaited = |it: &&Arc<Instance>| it.is_of_load && !it.is_paused();
         let rebuilt = current.instances.values().filter(is_awaited);
         rebuilt.filter_map(|instance| instance.progress()).map(|it| (it * 100.0) as u32).min()
     }
@@ -104,8 +134,10 @@ impl Search {
         self.indexer.surplus_bytes.store(surplus, Relaxed);
     }
 
-    /// The bytes that the indexes take for the keys of a slot.
-    pub(crate) fn slot_memory(&self, slot: Slot) -> u64 {
-        self.sum(|instance| instance.index.slot_memory(slot))
+    /// The bytes that the indexes take for the keys of each slot, from `first` on.
+    pub(crate) fn slot_memory(&self, first: Slot, count: usize) -> Vec<usize> {
+        let mut sums = vec![0; count];
+        self.current.load().listed.iter().for_each(|it| it.index.add_slot_memory(first, &mut sums));
+        sums
     }
 }

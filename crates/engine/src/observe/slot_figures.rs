@@ -22,6 +22,8 @@ const RECENT: usize = 3;
 const WALK_EVERY: u64 = 5000;
 /// The buckets that are measured under one lock.
 const BUCKETS: usize = 64;
+/// The search indexes are asked for the bytes of so many slots at once.
+const INDEX_SLOTS: usize = 256;
 /// The assumed bytes of a key in a slot that has not been measured.
 const USUAL_KEY: u32 = 100;
 /// The largest keys are remembered for slots from this size or this load on.
@@ -131,6 +133,8 @@ impl Position {
 pub struct SlotSurveyor {
     counted_at: Millis,
     counts: u32,
+    /// The bytes of the search indexes for the group of slots that the walk is in.
+    index_bytes: Vec<usize>,
     /// Keys may have changed since the last walk began.
     is_outdated: bool,
     began_at: Millis,
@@ -219,7 +223,10 @@ impl SlotSurveyor {
         }
         let tables = guard.table_memory() as u64;
         drop(guard);
-        let tables = tables + engine.search.slot_memory(slot);
+        if slot.index().is_multiple_of(INDEX_SLOTS) {
+            self.index_bytes = engine.search.slot_memory(slot, INDEX_SLOTS);
+        }
+        let tables = tables + self.index_bytes[slot.index() % INDEX_SLOTS] as u64;
         let next = Position { slot: position.slot + 1, ..Position::default() };
         let Position { keys, bytes, largest, .. } = std::mem::replace(position, next);
         let mut table = figures.table.lock();

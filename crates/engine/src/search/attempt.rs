@@ -4,7 +4,7 @@
 
 use super::{deletion, part, series};
 use crate::indexes::Current;
-use crate::indexes::job::{Driver, Job, Progress, Purpose, Source};
+use crate::indexes::job::{Driver, Interruption, Job, Progress, Purpose, Source};
 use crate::indexes::wire::{self, CATALOG_SLOT, CURSOR_BITS, Command, Request, Response};
 use crate::peer::wire::{ByteBuf, Call};
 use crate::table::command::Flags;
@@ -48,6 +48,8 @@ pub(super) struct Attempt<'a> {
     /// When the client's command began, and when its time is up, as [`Job::begun`].
     begun: Cell<u64>,
     deadline: Cell<u64>,
+    /// Why the driver has stopped it.
+    interruption: Cell<Option<Interruption>>,
 }
 
 impl Job {
@@ -64,14 +66,15 @@ impl Job {
         reply: &mut Reply,
     ) -> Option<Option<Offset>> {
         let (begun, deadline) = (Cell::new(self.begun), Cell::new(u64::MAX));
-        let attempt = Attempt { engine, thread, driver, begun, deadline };
+        let attempt =
+            Attempt { engine, thread, driver, begun, deadline, interruption: Cell::new(None) };
         let payload = match &self.source {
             Source::Coordinator(payload) => payload,
             Source::Client(command) => {
                 let protocol = std::mem::replace(&mut reply.protocol, command.protocol());
                 let outcome = attempt.run_alone(command, &mut self.progress, reply);
                 reply.protocol = protocol;
-                match outcome {
+                match attempt.explain(outcome) {
                     Ok(()) => {}
                     Err(Setback::Later) => return None,
                     Err(Setback::Unavailable(text) | Setback::Refused(text)) => {
@@ -81,7 +84,7 @@ impl Job {
                 return Some(engine.whole_dependence());
             }
         };
-        let response = match attempt.serve(payload, &mut self.progress) {
+        let response = match attempt.explain(attempt.serve(payload, &mut self.progress)) {
             Ok(response) => response,
             Err(Setback::Later) => return None,
             Err(Setback::Unavailable(why)) => Response::Unavailable(why),
@@ -95,14 +98,28 @@ impl Job {
 }
 
 impl Attempt<'_> {
-    /// Whether the work must end: the time is up, or the client is gone.
+    /// Whether the work must end: the time is up, or the driver interrupts it.
     pub(super) fn must_stop(&self) -> bool {
-        self.engine.host().clock_us() >= self.deadline.get() || !self.driver.is_wanted()
+        if self.engine.host().clock_us() >= self.deadline.get() {
+            return true;
+        }
+        self.interruption.set(self.interruption.get().or_else(|| self.driver.interruption()));
+        self.interruption.get().is_some()
+    }
+
+    /// Work that has stopped reports a timeout. This puts an interruption in its place.
+    fn explain<T>(&self, result: Result<T, Setback>) -> Result<T, Setback> {
+        result.map_err(|setback| match self.interruption.get() {
+            Some(Interruption::Abandoned) => Setback::Refused(super::ABANDONED.to_owned()),
+            Some(Interruption::Preempted) => Setback::Later,
+            None => setback,
+        })
     }
 
     pub(super) fn limit_to(&self, timeout: Option<Duration>) {
         let micros = timeout.map_or(u64::MAX, |it| it.as_micros().try_into().unwrap_or(u64::MAX));
         self.deadline.set(self.begun.get().saturating_add(micros));
+        self.driver.note_deadline(self.deadline.get());
     }
 
     /// The command has taken so many milliseconds before this job.
@@ -197,10 +214,10 @@ impl Attempt<'_> {
             error.to_owned()
         } else if is_paused && mode.intersects(Mode::CLUSTER) {
             "CLUSTERDOWN A shard has paused its writes".to_owned()
-        } else if is_paused && self.driver.is_wanted() {
+        } else if is_paused && !self.driver.is_abandoned() {
             return Err(Setback::Later);
         } else if is_paused {
-            return Err(Error::Timeout.into());
+            super::ABANDONED.to_owned()
         } else {
             return Ok(());
         };

@@ -18,6 +18,7 @@ pub(super) fn run_alone(
     command: &Command,
     progress: &mut Option<Box<Progress>>,
 ) -> Result<(), Setback> {
+    attempt.driver.outlive_client();
     attempt.check_role()?;
     let current = attempt.engine.current_indexes();
     let documents = (&**current.instance(command)?, &SlotSet::FULL);

@@ -4,9 +4,9 @@
 //! and indexed under the mutex of its part of the feed, so an older value never replaces a newer.
 
 use super::records::{self, Unreadable, Wanted};
-use crate::indexes::Instance;
 use crate::indexes::backlog::{Keys, Part, Position};
-use crate::keys::evict;
+use crate::indexes::{Current, Instance, Scan};
+use crate::keys::evict::{self, Relief};
 use crate::table::command::{Command, Flags, Group};
 use crate::{Args, Engine, Mode, Session};
 use std::sync::Arc;
@@ -25,6 +25,10 @@ const MOST_BACKLOG: usize = 2048;
 const MOST_UNLINKED: usize = 8192;
 /// While the feed has keys, one in so many background steps does other work.
 const OTHER_WORK_EVERY: usize = 8;
+/// A step looks at so many indexes at most, so that its cost does not grow with their number.
+const STEP_INDEXES: usize = 32;
+/// The oldest so many scans take turns. Later ones wait, and gather further indexes meanwhile.
+const SCANS_AT_ONCE: usize = 2;
 /// A scan pauses when memory exceeds `maxmemory` by this part of it. Without the margin a full
 /// node could not build its indexes again after a restart.
 const MEMORY_MARGIN: u64 = 10;
@@ -34,9 +38,9 @@ const MEMORY_MARGIN: u64 = 10;
 pub(super) enum Lag {
     /// There is more to index.
     Work,
-    /// Other threads, a script or a transaction must finish first.
+    /// Other threads, eviction, a script or a transaction must finish first.
     Others,
-    /// Its scan has paused.
+    /// Its scan lacks memory, and nothing can be evicted.
     Memory,
 }
 
@@ -52,18 +56,25 @@ pub(super) struct Worker<'e> {
 pub fn work(engine: &Engine, thread: usize) -> bool {
     let worker = Worker { engine, thread };
     let current = engine.current_indexes();
-    let step = engine.search.indexer.steps.fetch_add(1, Relaxed);
+    let indexer = &engine.search.indexer;
+    let step = indexer.steps.fetch_add(1, Relaxed);
+    // The sums over all indexes are renewed as much more rarely as they take longer.
+    let period = 1 + current.listed.len() / STEP_INDEXES;
     let mut has_worked = worker.follow_any_part(step);
     if !has_worked || step.is_multiple_of(OTHER_WORK_EVERY) {
-        let instances = current.instances.values();
-        let first = step / OTHER_WORK_EVERY % current.instances.len().max(1);
-        let mut in_turn = instances.clone().skip(first).chain(instances.take(first));
-        has_worked |= in_turn.any(|instance| worker.maintain(instance));
+        let round = indexer.rounds.fetch_add(1, Relaxed);
+        has_worked |= worker.scan_any(&current, round);
+        has_worked |= worker.maintain_any(&current, round.is_multiple_of(period));
         worker.free_retired();
-        engine.search.estimate_memory(&current);
-        engine.search.cursors.lock().expire(engine.host().now().0);
+        if round.is_multiple_of(period) {
+            engine.search.estimate_memory(&current);
+            engine.search.cursors.lock().expire(engine.host().now().0);
+        }
     }
-    worker.review_backlog(current.instances.values());
+    if step.is_multiple_of(period) {
+        worker.review_links(&current);
+    }
+    worker.review_backlog();
     has_worked
 }
 
@@ -88,8 +99,13 @@ impl Worker<'_> {
         slots: &SlotSet,
         (position, now): (&Position, u64),
     ) -> Result<(), Lag> {
-        if !instance.is_complete_for(slots) {
-            let has_worked = self.sweep(instance) || self.scan(instance)?;
+        let is_complete = instance.is_complete_for(slots);
+        // A scan goes on without an index that was replaced.
+        if instance.is_retired() {
+            return Err(Lag::Others);
+        }
+        if !is_complete {
+            let has_worked = self.sweep(instance) || self.scan(&instance.scan)?;
             return Err(if has_worked { Lag::Work } else { Lag::Others });
         }
         self.follow_feed(position)?;
@@ -180,8 +196,7 @@ impl Worker<'_> {
     /// The indexes are looked up after the key was taken. A newer one finds it by its scan.
     fn refresh_all(&self, key: &[u8]) -> Result<(), Unreadable> {
         let current = self.engine.search.current.load();
-        let mut covering = current.instances.values().filter(|instance| instance.covers(key));
-        covering.try_for_each(|instance| self.refresh(instance, key))
+        current.covering(key).try_for_each(|instance| self.refresh(instance, key))
     }
 
     /// Indexes the present value of a key. Its part of the feed is locked.
@@ -214,22 +229,33 @@ impl Worker<'_> {
         }
     }
 
-    /// Takes a step of an index's scan. False: there is none for this thread.
-    fn scan(&self, instance: &Instance) -> Result<bool, Lag> {
+    /// Takes a step of some scan. False: there is none for this thread.
+    fn scan_any(&self, current: &Current, round: usize) -> bool {
+        let scans = current.scans.iter().filter(|scan| !scan.is_done());
+        let mut in_turn = scans.clone().skip(round % SCANS_AT_ONCE).take(1).chain(scans);
+        in_turn.any(|scan| self.scan(scan) == Ok(true))
+    }
+
+    /// Takes a step of a scan. False: there is none for this thread.
+    fn scan(&self, scan: &Arc<Scan>) -> Result<bool, Lag> {
+        let search = &self.engine.search;
+        if !scan.has_begun.load(SeqCst) {
+            let _joining = search.retired.lock();
+            scan.has_begun.store(true, SeqCst);
+        }
+        let current = search.current.load_full();
         let (mut indexed, mut has_worked) = (0, false);
         for _ in 0..STEP_SLOTS {
-            let Some((slot, cursor)) = instance.begin_scan_step() else { break };
-            match self.scan_slot(instance, slot, cursor) {
-                Ok((count, next)) => {
-                    instance.end_scan_step(slot, (next != 0).then_some(next));
-                    indexed += count + usize::from(next != 0);
-                    has_worked = true;
-                }
-                Err(lag) => {
-                    instance.end_scan_step(slot, Some(cursor));
-                    return Err(lag);
-                }
+            let Some((slot, cursor)) = scan.begin_step() else { break };
+            let (count, next) = self
+                .scan_slot(&current, scan, slot, cursor)
+                .inspect_err(|_| _ = scan.end_step(slot, Some(cursor)))?;
+            if scan.end_step(slot, (next != 0).then_some(next)) {
+                let members = current.listed.iter().filter(|it| Arc::ptr_eq(&it.scan, scan));
+                members.for_each(|instance| instance.note_scanned());
             }
+            indexed += count + usize::from(next != 0);
+            has_worked = true;
             if indexed >= STEP_KEYS {
                 break;
             }
@@ -238,31 +264,49 @@ impl Worker<'_> {
     }
 
     /// Indexes some buckets of a slot. Returns the number of documents, and the next cursor.
-    fn scan_slot(&self, instance: &Instance, slot: Slot, cursor: u64) -> Result<(usize, u64), Lag> {
+    fn scan_slot(
+        &self,
+        current: &Current,
+        scan: &Arc<Scan>,
+        slot: Slot,
+        cursor: u64,
+    ) -> Result<(usize, u64), Lag> {
+        let members = |key: &[u8]| current.covering(key).filter(|it| Arc::ptr_eq(&it.scan, scan));
         let mut keys = Vec::new();
         let mut global = self.engine.keyspace.enter(self.thread);
         let mut guard = global.lock_or_yield(slot).ok_or(Lag::Others)?;
         guard.join_feed();
         let next = guard.documents_from(cursor, STEP_BUCKETS, |key| {
-            keys.extend(instance.covers(key).then(|| key.to_vec()));
+            keys.extend(members(key).next().map(|_| key.to_vec()));
         });
         drop(guard);
         drop(global);
-        if !keys.is_empty() && self.must_pause(instance) {
-            return Err(Lag::Memory);
+        if !keys.is_empty() {
+            self.check_memory(scan)?;
         }
-        keys.iter().for_each(|key| _ = self.refresh_or_postpone(instance, key));
-        Ok((keys.len(), next))
+        let mut count = 0;
+        for key in &keys {
+            for instance in members(key) {
+                self.refresh_or_postpone(instance, key);
+                count += 1;
+            }
+        }
+        Ok((count, next))
     }
 
-    /// Whether a scan lacks memory. Replicas pause too, since no eviction by the primary limits
+    /// Fails while a scan lacks memory. Replicas pause too, since no eviction by the primary limits
     /// what they build.
-    fn must_pause(&self, instance: &Instance) -> bool {
+    fn check_memory(&self, scan: &Scan) -> Result<(), Lag> {
         let config = self.engine.config();
         let limit = config.memory.maxmemory.0;
         let lacks_memory = limit > 0 && evict::excess(self.engine, &config) > limit / MEMORY_MARGIN;
-        instance.is_paused.store(lacks_memory, Relaxed);
-        lacks_memory
+        let relief = lacks_memory.then(|| evict::relief(self.engine, &config));
+        scan.is_paused.store(relief.is_some_and(|relief| relief != Relief::Coming), SeqCst);
+        match relief {
+            None => Ok(()),
+            Some(Relief::Coming | Relief::Possible) => Err(Lag::Others),
+            Some(Relief::Impossible) => Err(Lag::Memory),
+        }
     }
 
     /// Takes a step of an index's sweep. False: there is none for this thread.
@@ -288,10 +332,20 @@ impl Worker<'_> {
         true
     }
 
+    /// Takes a step for one of the next indexes. That keeps its turn unless this `is_last_step`.
+    fn maintain_any(&self, current: &Current, is_last_step: bool) -> bool {
+        let (turn, all) = (&self.engine.search.indexer.turn, &current.listed);
+        let first = turn.load(Relaxed);
+        let next = first..first + STEP_INDEXES.min(all.len());
+        let found = next.clone().find(|at| self.maintain(&all[at % all.len()]));
+        let end = found.map_or(next.end, |at| at + usize::from(is_last_step));
+        turn.store(end % all.len().max(1), Relaxed);
+        found.is_some()
+    }
+
     fn maintain(&self, instance: &Instance) -> bool {
         self.expire(instance, self.engine.host().now().0) == Err(Lag::Work)
             || self.sweep(instance)
-            || self.scan(instance) == Ok(true)
             || instance.index.work()
     }
 
@@ -303,11 +357,11 @@ impl Worker<'_> {
         drop(unused);
     }
 
-    /// Makes the writers of indexed keys wait while the indexes are behind.
-    fn review_backlog<'i>(&self, instances: impl Iterator<Item = &'i Arc<Instance>>) {
+    /// Notes whether writers have added too many vectors that are not linked yet.
+    fn review_links(&self, current: &Current) {
         let (engine, indexer) = (self.engine, &self.engine.search.indexer);
         let (mut unlinked, mut is_scanning) = (0, false);
-        for instance in instances {
+        for instance in &current.listed {
             let vectors = instance.index.unlinked();
             unlinked += vectors;
             is_scanning |= vectors > 0 && instance.progress().is_some();
@@ -317,10 +371,16 @@ impl Worker<'_> {
             indexer.inherited_vectors.store(unlinked, Relaxed);
         }
         let inherited = indexer.inherited_vectors.fetch_min(unlinked, Relaxed);
+        indexer.lacks_links.store(unlinked > inherited + MOST_UNLINKED, Relaxed);
+    }
+
+    /// Makes the writers of indexed keys wait while the indexes are behind.
+    fn review_backlog(&self) {
+        let (engine, indexer) = (self.engine, &self.engine.search.indexer);
         let taken: usize = indexer.parts.iter().map(|part| part.taken.load(Relaxed)).sum();
         let backlog = self.feed().backlog() + taken;
         indexer.evicted.fetch_min(backlog, Relaxed);
-        let is_behind = backlog > MOST_BACKLOG || unlinked > inherited + MOST_UNLINKED;
+        let is_behind = backlog > MOST_BACKLOG || indexer.lacks_links.load(Relaxed);
         if is_behind != engine.mode().intersects(Mode::INDEXES_BEHIND) {
             engine.set_mode(Mode::INDEXES_BEHIND, is_behind);
         }

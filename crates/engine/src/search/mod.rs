@@ -25,18 +25,23 @@ mod part;
 mod records;
 mod series;
 
-pub use crate::indexes::job::{Driver, Purpose};
+pub use crate::indexes::job::{Driver, Interruption, Purpose};
 pub use crate::indexes::wire;
 pub use indexer::work;
 pub use series::RESULT_TOO_LARGE;
 pub use tessera_search::{Catalog, Library, Statistics};
 
-use crate::indexes::{Current, Instance};
+use crate::indexes::{Current, Instance, Scan};
 use crate::{Engine, Mode};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
 use tessera_search::Request;
 use tessera_slot::SlotSet;
+
+/// The error of a query whose client has closed its side, and is not waited for any longer.
+pub const ABANDONED: &str =
+    "ERR The client closed its connection during a slow query. The query was canceled";
 
 /// The error of a query whose time is up.
 pub fn timeout_error() -> String {
@@ -100,6 +105,9 @@ impl Engine {
     /// The indexes of a catalog. Those of `before` stay if their definitions do.
     fn indexes_of(&self, catalog: Arc<Catalog>, before: Option<&Current>) -> Current {
         let mut instances = BTreeMap::new();
+        let mut scans = before.map(|before| before.scans.clone()).unwrap_or_default();
+        let open = scans.pop_if(|scan| !scan.has_begun.load(SeqCst));
+        let scan: Arc<Scan> = open.unwrap_or_default();
         for (name, words) in catalog.indexes() {
             let kept = before.and_then(|before| before.instances.get(name));
             if let Some(kept) = kept.filter(|kept| kept.words == words) {
@@ -107,7 +115,7 @@ impl Engine {
                 continue;
             }
             let graphs = self.search.definitions.lock().loaded_graphs(name);
-            match Instance::new(name, words, graphs, self.random()) {
+            match Instance::new(name, words, graphs, Arc::clone(&scan), self.random()) {
                 Ok(instance) => drop(instances.insert(name.to_vec(), Arc::new(instance))),
                 Err(error) => {
                     let name = name.escape_ascii();
@@ -115,6 +123,7 @@ impl Engine {
                 }
             }
         }
-        Current { catalog, instances }
+        scans.push(scan);
+        Current::new(catalog, instances, scans)
     }
 }

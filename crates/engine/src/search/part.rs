@@ -25,7 +25,9 @@ use tessera_store::SlotStates;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// A query helps to index for so many microseconds, before it lets other jobs have its thread.
-const TURN: u64 = 20_000;
+const TURN: u64 = 500;
+/// FT.INFO helps for so many, before it reports an index that is still being built.
+const INFO_TURN: u64 = 20_000;
 /// The buckets of a migrating slot that are listed under one lock.
 const BUCKETS: usize = 256;
 
@@ -126,8 +128,8 @@ impl Attempt<'_> {
                 states: 0,
             })
         });
-        let turn_end = engine.host().clock_us() + TURN;
         let is_info = command.call.args().is(0, "ft.info");
+        let turn_end = engine.host().clock_us() + if is_info { INFO_TURN } else { TURN };
         loop {
             let lag = if progress.prepared.is_empty() {
                 match worker.catch_up(instance, slots, (&progress.position, progress.now)) {
@@ -192,13 +194,10 @@ impl Attempt<'_> {
 fn lateness(instance: &Instance, lag: Lag) -> String {
     let Some(progress) = instance.progress() else { return Error::Timeout.to_string() };
     let percent = (progress * 100.0) as u32;
-    match lag {
-        Lag::Memory => {
-            format!("OOM The index is built to {percent} %, and needs more memory than 'maxmemory'")
-        }
-        Lag::Work | Lag::Others => {
-            format!("{}: the index is still being built ({percent} %)", Error::Timeout)
-        }
+    if lag == Lag::Memory || instance.is_paused() {
+        format!("OOM The index is built to {percent} %, and needs more memory than 'maxmemory'")
+    } else {
+        format!("{}: the index is still being built ({percent} %)", Error::Timeout)
     }
 }
 
@@ -207,9 +206,11 @@ impl Current {
     pub(super) fn instance(&self, command: &Command) -> Result<&Arc<Instance>, Error> {
         let name = command.call.args().at(1);
         let (name, words) = self.catalog.resolve(name).ok_or_else(|| no_such_index(name))?;
-        self.instances.get(name).ok_or_else(|| match Instance::new(name, words, None, 0) {
-            Ok(_) => no_such_index(name),
-            Err(error) => error,
+        self.instances.get(name).ok_or_else(|| {
+            match Instance::new(name, words, None, Arc::default(), 0) {
+                Ok(_) => no_such_index(name),
+                Err(error) => error,
+            }
         })
     }
 
@@ -317,6 +318,7 @@ impl SlotPart<'_> {
             Err(error) => return failed(error),
         };
         if Purpose::of(command.call.args()) == Some(Purpose::Delete) {
+            attempt.driver.outlive_client();
             attempt.await_index((instance, slots), command, progress)?;
             deletion::delete(attempt, (instance, slots), command)?;
             return Ok((

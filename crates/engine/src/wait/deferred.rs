@@ -14,7 +14,7 @@ use crate::client::shared::change::{Change, not_shared};
 use crate::client::shared::report::Report;
 use crate::commands::UserQuery;
 use crate::commands::{key_sizes, server_config as config};
-use crate::indexes::job::{Driver, Job};
+use crate::indexes::job::{Driver, Job, Source};
 use crate::migration::by_key::Migration;
 use crate::table::args::OwnedArgs;
 use crate::{ClientInfo, Cx, DebugRequest, DelayedReply, Done, Engine, Fail, FailoverRequest};
@@ -143,6 +143,12 @@ impl Deferred {
     /// Whether the next task is one for a search thread.
     pub fn is_search(&self) -> bool {
         self.gaps.front().is_some_and(|gap| matches!(gap.task, Task::Search(_)))
+    }
+
+    /// Whether the next task is a search for the coordinator of another client's command.
+    pub fn is_for_coordinator(&self) -> bool {
+        let task = self.gaps.front().map(|gap| &gap.task);
+        matches!(task, Some(Task::Search(job)) if matches!(job.source, Source::Coordinator(_)))
     }
 
     /// Runs the next task, which [is a search](Deferred::is_search), with nothing locked. False: it

@@ -176,3 +176,37 @@ fn only_the_writers_of_documents_wait_while_the_indexes_are_behind() {
     while search::work(&client.engine, 0) {}
     client.expect(&[("HSET doc:new n 1", ":1"), ("FT.SEARCH docs * LIMIT 0 0", "*1|:3000")]);
 }
+
+#[test]
+fn many_new_indexes_share_one_pass_through_the_keys() {
+    let steps_with = |indexes: usize| {
+        let mut client = Client::new();
+        for number in 0..600 {
+            client.run(&format!("HSET p{}:{number} n {number}", number % 3));
+        }
+        for number in 0..indexes {
+            client.run(&format!("FT.CREATE i{number} PREFIX 1 p{number}: SCHEMA n NUMERIC"));
+        }
+        let steps = (0..).take_while(|_| search::work(&client.engine, 0)).count();
+        assert!(client.run("INFO search").contains("search_documents:600"));
+        client.expect(&[("HSET p1:new n 1", ":1"), ("FT.SEARCH i1 * LIMIT 0 0", "*1|:201")]);
+        steps
+    };
+    let (few, many) = (steps_with(3), steps_with(300));
+    assert!(many < 2 * few, "{many} steps instead of {few}");
+}
+
+#[test]
+fn an_index_that_is_created_during_a_scan_misses_no_key() {
+    let mut client = Client::new();
+    for number in 0..600 {
+        client.run(&format!("HSET doc:{number} n {number}"));
+    }
+    for name in ["first", "second", "third"] {
+        client.expect(&[(&format!("FT.CREATE {name} SCHEMA n NUMERIC"), "+OK")]);
+        (0..5).for_each(|_| assert!(search::work(&client.engine, 0)));
+    }
+    client.expect(&[("FT.DROPINDEX first", "+OK")]);
+    while search::work(&client.engine, 0) {}
+    assert!(client.run("INFO search").contains("search_documents:1200"));
+}

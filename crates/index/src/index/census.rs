@@ -66,8 +66,10 @@ impl Census {
         count
     }
 
-    pub(super) fn share(&self, slot: Slot) -> f64 {
-        self.by_slot.get(&slot).map_or(0.0, |it| it.documents as f64 / self.all.documents as f64)
+    /// The slots from `first` on that have documents, each with its part of them.
+    pub(super) fn shares(&self, first: Slot) -> impl Iterator<Item = (Slot, f64)> {
+        let all = self.all.documents as f64;
+        self.by_slot.range(first..).map(move |(slot, count)| (*slot, count.documents as f64 / all))
     }
 
     pub(super) fn memory(&self) -> usize {

@@ -39,7 +39,7 @@ pub struct Scope<'a> {
 /// The searchable form of the documents that a definition covers.
 ///
 /// All methods may be called from many threads at once, except that the writes of one key must
-/// follow each other. No lock is held while a caller's function runs, apart from `stop`.
+/// follow each other. No lock is held while a caller's function runs.
 pub struct Index {
     name: Vec<u8>,
     pub(crate) definition: Arc<Definition>,
@@ -128,10 +128,14 @@ impl Index {
         self.vectors.iter().map(|(_, vectors)| vectors.memory()).sum()
     }
 
-    /// A slot's share of [`Index::memory`], by its number of documents.
-    pub fn slot_memory(&self, slot: Slot) -> usize {
-        let share = self.census.lock().share(slot);
-        if share == 0.0 { 0 } else { (self.memory() as f64 * share) as usize }
+    /// Adds the shares of [`Index::memory`] that the slots from `first` on have by their numbers of
+    /// documents.
+    pub fn add_slot_memory(&self, first: Slot, sums: &mut [usize]) {
+        let memory = self.memory() as f64;
+        for (slot, share) in self.census.lock().shares(first) {
+            let Some(sum) = sums.get_mut(slot.index() - first.index()) else { break };
+            *sum += (memory * share) as usize;
+        }
     }
 
     /// The earliest deadline of a document.

@@ -113,6 +113,7 @@ impl Query<'_> {
                 continue;
             };
             self.task.check_wanted()?;
+            let had_to_finish = self.task.set_must_finish(true);
             let request = Request::Change(survey.merged.clone(), self.command.clone());
             let timeout = self.task.hub().timeout();
             let deadline = self.task.now().plus(timeout);
@@ -121,6 +122,7 @@ impl Query<'_> {
                 Ok(Response::Counted(holdings, count)) => (holdings, format!(":{count}\r\n")),
                 Ok(_) => return Err(nonsense(decider)),
                 Err(Miss::NotDone(why)) => {
+                    self.task.set_must_finish(had_to_finish);
                     self.pause(why).await?;
                     continue;
                 }

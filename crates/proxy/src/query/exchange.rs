@@ -1,11 +1,17 @@
 //! Search requests and their responses.
 
-use crate::link::{Arrived, Unreachable};
+use crate::cancellation::GRACE;
+use crate::hub::Hub;
+use crate::link::{Arrived, SLOW_SEARCH, Unreachable};
 use crate::task::{Failure, Task, Ticket};
 use crate::{LinkId, reply};
-use tessera_engine::search::timeout_error;
 use tessera_engine::search::wire::{self, Request, Response};
+use tessera_engine::search::{ABANDONED, Purpose, timeout_error};
 use tessera_slot::{Millis, NodeId};
+
+/// The milliseconds for which a request waits for a link. A busy node may be slow to accept one,
+/// and the next try comes only after all other shards have replied.
+const LINK_WAIT: u64 = 1000;
 
 /// Why a request has no result. Each has the error that the client gets if it stays so.
 #[derive(Debug)]
@@ -49,28 +55,81 @@ pub(super) async fn ask_all(
         let payload = question.request.encode();
         (link, task.command(link, &[b"PEER", b"SEARCH", &payload]))
     };
+    let asked_at = task.now();
     // All links are opened before any is waited for.
     let mut begun = Vec::new();
     for question in questions {
-        let lane = task.hub().search_lane(question.node);
-        let link = task.hub().link(question.node, lane);
-        begun.push((lane, link.map(|link| link.map(|link| send(link, question)))));
+        let link = task.hub().search_link(question.node);
+        begun.push(link.map(|link| link.map(|link| send(link, question))));
     }
     let mut sent = Vec::new();
-    for (question, (lane, at_once)) in questions.iter().zip(begun) {
+    for (question, at_once) in questions.iter().zip(begun) {
         sent.push(match at_once {
             Some(result) => result,
-            None => task.link(question.node, lane).await.map(|link| send(link, question)),
+            None => free_link(task, question).await.map(|link| send(link, question)),
         });
     }
     let mut results = Vec::new();
     for (question, sent) in questions.iter().zip(sent) {
         results.push(match sent {
-            Ok(sent) => response(task, question, sent).await,
+            Ok(sent) => response(task, question, sent, asked_at).await,
             Err(why) => Err(unreachable(question.node, why)),
         });
     }
     results
+}
+
+/// A link for one request, if there is one soon. A canceled command gets none.
+async fn free_link(task: &Task, question: &Question<'_>) -> Result<LinkId, Unreachable> {
+    let end = task.now().plus(LINK_WAIT).min(question.deadline.unwrap_or(Millis(u64::MAX)));
+    loop {
+        let next_look = Some(task.now().plus(SLOW_SEARCH + 1));
+        let link = task.until(next_look, |hub| hub.search_link(question.node)).await;
+        task.check_wanted().map_err(|_| Unreachable::Down("the client has hung up".to_owned()))?;
+        match link {
+            Some(link) => return link,
+            None if task.now() < end => {}
+            None => return Err(Unreachable::Down("it does not reply".to_owned())),
+        }
+    }
+}
+
+/// If only the reply makes a request worthwhile: the milliseconds that its query took before it.
+fn age_of_query(request: &Request) -> Option<u64> {
+    match request {
+        Request::Part(part) if Purpose::of(part.command.call.args()) == Some(Purpose::Delete) => {
+            None
+        }
+        Request::Part(part) => Some(part.elapsed),
+        Request::Finish { elapsed, .. } => Some(*elapsed),
+        _ => None,
+    }
+}
+
+/// The fate of a request, unless it is given up.
+async fn arrival(
+    task: &Task,
+    &Question { node, request, deadline }: &Question<'_>,
+    ticket: Ticket,
+    asked_at: Millis,
+) -> Result<Arrived, Miss> {
+    let age = age_of_query(request);
+    let end_of_grace = age.map(|age| asked_at.plus(GRACE.saturating_sub(age)));
+    let look = |hub: &mut Hub| {
+        let elapsed = age.map(|age| age + hub.now.since(asked_at));
+        let has_left = hub.waiting_client(task.caller.client).is_some_and(|client| match elapsed {
+            Some(elapsed) => client.cancellation.has_left_query(elapsed),
+            None => client.is_gone && client.cancellation.is_cancelled(),
+        });
+        let arrived = hub.take_arrived(ticket.0).map(Ok);
+        arrived.or_else(|| has_left.then(|| Err(Miss::Refused(ABANDONED.to_owned()))))
+    };
+    for limit in [end_of_grace.into_iter().chain(deadline).min(), deadline] {
+        if let Some(arrived) = task.until(limit, look).await {
+            return arrived;
+        }
+    }
+    Err(Miss::Unknown(format!("{}: node {node} does not reply", timeout_error())))
 }
 
 fn unreachable(node: NodeId, why: Unreachable) -> Miss {
@@ -95,17 +154,19 @@ fn cannot_search(node: NodeId) -> String {
 /// Waits for a response. A link that is given up is closed.
 async fn response(
     task: &Task,
-    &Question { node, deadline, .. }: &Question<'_>,
+    question: &Question<'_>,
     (link, ticket): (LinkId, Ticket),
+    asked_at: Millis,
 ) -> Result<Response, Miss> {
+    let node = question.node;
     let lost = || format!("CLUSTERDOWN The link to node {node} has ended");
-    let reply = match task.arrival_while_connected(ticket, deadline).await {
-        Some(Arrived::Reply(reply)) => reply,
-        Some(Arrived::Unsent) => return Err(Miss::NotDone(lost())),
-        Some(_) => return Err(Miss::Unknown(lost())),
-        None => {
+    let reply = match arrival(task, question, ticket, asked_at).await {
+        Ok(Arrived::Reply(reply)) => reply,
+        Ok(Arrived::Unsent) => return Err(Miss::NotDone(lost())),
+        Ok(_) => return Err(Miss::Unknown(lost())),
+        Err(miss) => {
             task.hub().abandon(link);
-            return Err(Miss::Unknown(format!("{}: node {node} does not reply", timeout_error())));
+            return Err(miss);
         }
     };
     if let Some(error) = reply::error_text(&reply) {

@@ -1,8 +1,9 @@
 //! Search commands and the label queries of time series, on any port of a cluster.
 //!
-//! Queries take long, so they do not share the links of other commands. A thread has a few plain
-//! links to each node for them, and sends `PEER SEARCH` over the one that is least busy. Even the
-//! merging of the shards' parts is such a request, to this node: it must not delay the I/O thread.
+//! Queries take long, so they do not share the links of other commands. A thread has plain links
+//! to each node for them, and sends `PEER SEARCH` over one that is free. Closing it ends the query
+//! there. Even the merging of the shards' parts is such a request, to this node: it must not delay
+//! the I/O thread.
 //!
 //! | file | what |
 //! | --- | --- |
@@ -85,6 +86,8 @@ async fn run_with(
         }
         Purpose::Change => query.change_catalog().await,
         Purpose::Delete => {
+            task.check_wanted()?;
+            task.set_must_finish(true);
             query.gather(None).await?;
             query.search.note_progress();
             query.change_catalog().await

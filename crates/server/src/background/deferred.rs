@@ -9,6 +9,7 @@
 
 use super::shared_changes::{Request, SharedChanges};
 use crate::server::Server;
+use crate::server::searches::SearchJob;
 use crate::system::time;
 use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
@@ -156,7 +157,9 @@ impl Worker<'_> {
                 engine.host().after_cluster(&client, reply)
             }
             Progress::Done(reply) => Some(reply),
-            Progress::Searches(deferred) => return self.server.searches.push((client, deferred)),
+            Progress::Searches(deferred) => {
+                return self.server.searches.push(SearchJob::new(client, deferred));
+            }
             Progress::Proposes(deferred, edits) => {
                 let ticket = self.changes.add(Request { client, deferred, refused_at });
                 self.notify_core(Event::ChangeSettings { ticket, edits });

@@ -4,16 +4,16 @@
 //! They yield the processor between short steps, so that I/O threads do not wait for a time slice.
 
 use crate::server::Server;
-use crate::server::searches::SearchJob;
+use crate::server::searches::{Class, Patience, REVIEW_EVERY, SearchJob};
 use parking_lot::{Condvar, Mutex};
 use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
-use tessera_engine::search::{self, Driver};
-use tessera_engine::{ClientInfo, Mode};
+use tessera_engine::search::{self, Driver, Interruption};
+use tessera_engine::{ClientInfo, Deferred, Mode};
 
-/// A job is long after this time, and from then on yields this often.
+/// A job yields the processor this often.
 const SLICE: Duration = Duration::from_micros(500);
 /// A job that waits for a key or for other threads looks again after this time.
 const WAIT: Duration = Duration::from_micros(200);
@@ -38,8 +38,10 @@ pub(crate) fn add_searcher(server: &Arc<Server>, thread: usize) {
 }
 
 fn run_searches(server: &Arc<Server>, thread: usize) {
+    let is_over =
+        |job: &SearchJob| server.engine.host().clock_us() >= job.deadline || job.is_abandoned();
     loop {
-        match server.searches.begin(IDLE) {
+        match server.searches.begin(IDLE, &is_over) {
             Some(job) => {
                 add_searcher(server, thread);
                 run_job(server, thread, job);
@@ -55,21 +57,37 @@ fn run_searches(server: &Arc<Server>, thread: usize) {
     }
 }
 
-fn run_job(server: &Server, thread: usize, (client, mut deferred): SearchJob) {
-    let turn = Turn::new(server, thread, &client);
-    let is_done = deferred.search(&server.engine, thread, &turn);
-    if !is_done && !turn.is_long.get() {
-        turn.wait();
+fn run_job(server: &Server, thread: usize, mut job: SearchJob) {
+    let client = Arc::clone(&job.client);
+    let turn = Turn::new(server, thread, &client, &job);
+    let begun = Instant::now();
+    let is_done = job.deferred.search(&server.engine, thread, &turn);
+    if !is_done && begun.elapsed() < WAIT {
+        std::thread::sleep(WAIT);
     }
     turn.send_writes();
-    let rest =
-        if is_done { deferred.send(&server.engine, thread, &client) } else { Some(deferred) };
-    server.searches.end(turn.is_long.get());
+    (job.class, job.deadline, job.patience) =
+        (turn.class.get(), turn.deadline.get(), turn.patience.get());
+    let rest = match is_done {
+        true => job.deferred.send(&server.engine, thread, &client).map(Rest::Tasks),
+        false => Some(Rest::Same(job)),
+    };
+    server.searches.end(turn.has_place.get().then_some(turn.class.get()));
     match rest {
-        Some(rest) if rest.is_search() => server.searches.push((client, rest)),
-        Some(rest) => server.deferred.push(client, rest),
+        Some(Rest::Same(job)) => server.searches.push(job),
+        Some(Rest::Tasks(rest)) if rest.is_search() => {
+            server.searches.push(SearchJob::new(client, rest));
+        }
+        Some(Rest::Tasks(rest)) => server.deferred.push(client, rest),
         None => {}
     }
+}
+
+/// What is left of a job after its turn.
+enum Rest {
+    Same(SearchJob),
+    /// The further tasks of a transaction.
+    Tasks(Deferred),
 }
 
 /// One turn of a job on its thread.
@@ -77,22 +95,31 @@ struct Turn<'a> {
     server: &'a Server,
     thread: usize,
     client: &'a ClientInfo,
+    /// As in [`SearchJob`].
+    patience: Cell<Option<Patience>>,
+    deadline: Cell<u64>,
+    class: Cell<Class>,
+    /// It runs in its class, and since when. Otherwise it has to give up its thread.
+    has_place: Cell<bool>,
+    placed_at: Cell<Instant>,
     yielded_at: Cell<Instant>,
-    is_long: Cell<bool>,
-    is_gone: Cell<bool>,
     /// The changes that search threads had made when the log's readers were last woken.
     changes: Cell<u64>,
 }
 
 impl<'a> Turn<'a> {
-    fn new(server: &'a Server, thread: usize, client: &'a ClientInfo) -> Turn<'a> {
+    fn new(server: &'a Server, thread: usize, client: &'a ClientInfo, job: &SearchJob) -> Turn<'a> {
+        let now = Instant::now();
         Turn {
             server,
             thread,
             client,
-            yielded_at: Cell::new(Instant::now()),
-            is_long: Cell::new(false),
-            is_gone: Cell::new(false),
+            patience: Cell::new(job.patience),
+            deadline: Cell::new(job.deadline),
+            class: Cell::new(job.class),
+            has_place: Cell::new(true),
+            placed_at: Cell::new(now),
+            yielded_at: Cell::new(now),
             changes: Cell::new(server.engine.stats.thread(thread).dirty.load(Relaxed)),
         }
     }
@@ -104,29 +131,56 @@ impl<'a> Turn<'a> {
         }
     }
 
-    fn note_long(&self) {
-        if !self.is_long.replace(true) {
-            self.server.searches.note_long();
+    /// Moves to the next class, and waits for a place there. False: it has got none.
+    fn move_on(&self) -> bool {
+        let searches = &self.server.searches;
+        let Some(ticket) = searches.promote(self.class.replace(self.class.get().next())) else {
+            return false;
+        };
+        while !searches.resume(ticket) {
+            if self.is_abandoned() || self.server.engine.host().clock_us() >= self.deadline.get() {
+                searches.withdraw(ticket);
+                return false;
+            }
+            std::thread::park_timeout(REVIEW_EVERY);
         }
-        self.is_gone.set(self.server.engine.clients.get(self.client.id).is_none());
+        self.placed_at.set(Instant::now());
+        true
     }
 }
 
 impl Driver for Turn<'_> {
-    fn is_wanted(&self) -> bool {
-        if self.yielded_at.get().elapsed() >= SLICE {
-            self.note_long();
+    fn interruption(&self) -> Option<Interruption> {
+        if self.has_place.get() && self.yielded_at.get().elapsed() >= SLICE {
             self.send_writes();
-            std::thread::yield_now();
+            if self.placed_at.get().elapsed() >= self.class.get().allowance() {
+                self.has_place.set(self.move_on());
+            } else if self.class.get() != Class::default() {
+                std::thread::yield_now();
+            }
             self.yielded_at.set(Instant::now());
         }
-        !self.is_gone.get()
+        if self.is_abandoned() {
+            return Some(Interruption::Abandoned);
+        }
+        (!self.has_place.get()).then_some(Interruption::Preempted)
+    }
+
+    fn is_abandoned(&self) -> bool {
+        self.patience.get().is_some_and(|patience| patience.has_left(self.client))
     }
 
     fn wait(&self) -> bool {
-        self.note_long();
         std::thread::sleep(WAIT);
-        true
+        self.interruption() != Some(Interruption::Preempted)
+    }
+
+    fn note_deadline(&self, deadline: u64) {
+        self.deadline.set(deadline);
+    }
+
+    fn outlive_client(&self) {
+        self.patience.set(None);
     }
 }
 

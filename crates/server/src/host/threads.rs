@@ -1,6 +1,7 @@
 //! Other threads: those of clients, and those that work in the background.
 
 use super::ServerHost;
+use crate::server::searches::SearchJob;
 use std::sync::Arc;
 use tessera_engine::{ClientInfo, Deferred, DelayedReply, ThreadHost};
 use tessera_store::Flushed;
@@ -42,7 +43,7 @@ impl ThreadHost for ServerHost {
     fn defer(&self, client: &Arc<ClientInfo>, deferred: Deferred) -> Option<Deferred> {
         let server = self.server();
         if deferred.is_search() {
-            server.searches.push((Arc::clone(client), deferred));
+            server.searches.push(SearchJob::new(Arc::clone(client), deferred));
             return None;
         }
         let queue = if deferred.is_lengthy() { &server.migrations } else { &server.deferred };

@@ -89,7 +89,7 @@ pub(crate) struct Conn {
     pub(super) kept: Vec<Kept>,
     /// The state of its job at the coordinator.
     pub(super) job: JobState,
-    /// A client of the proxy port has closed its side. Input may still be unread.
+    /// The coordinator knows that the client has closed its side. Input may still be unread.
     pub(super) has_hung_up: bool,
     /// Much of its input has piled up while a job waited for a shard.
     pub(super) has_delayed_input: bool,
@@ -150,7 +150,8 @@ impl Conn {
         let mut flags = EventFlags::empty();
         flags.set(EventFlags::IN, !self.ignores_input && self.state != State::Throttled);
         flags.set(EventFlags::OUT, self.wants_write);
-        flags.set(EventFlags::RDHUP, self.session.is_proxied() && !self.has_hung_up);
+        let awaits_end = self.session.is_proxied() || self.has_job() && self.ignores_input;
+        flags.set(EventFlags::RDHUP, awaits_end && !self.has_hung_up);
         // A broken connection would be reported again and again while its last commands run.
         flags.set(EventFlags::EDGE, self.has_hung_up && self.ignores_input);
         flags

@@ -8,10 +8,11 @@ use super::thread::{IoThread, LINKS};
 use crate::net::accept::{Accepted, Place, Transport, keep_alive};
 use crate::net::outgoing::Route;
 use crate::net::socket::{ClientSocket, Received};
-use socket2::{Domain, Socket, Type};
+use socket2::{Domain, SockRef, Socket, Type};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
+use std::time::Duration;
 use tessera_platform::poll::EventFlags;
 use tessera_proxy::LinkId;
 use tessera_slot::NodeId;
@@ -69,6 +70,14 @@ impl Links {
             link.output.extend_from_slice(&bytes);
         }
         self.memory += link.output.capacity();
+    }
+
+    /// Closes a link with a reset, which its node cannot take for a client that still reads.
+    pub(super) fn reset(&mut self, id: LinkId) {
+        if let Some(link) = self.by_id.get(&id) {
+            let _ = SockRef::from(link.socket.descriptor()).set_linger(Some(Duration::ZERO));
+        }
+        self.close(id);
     }
 
     pub(super) fn close(&mut self, id: LinkId) {

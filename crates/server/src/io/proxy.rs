@@ -57,11 +57,16 @@ pub(super) struct JobState {
 }
 
 impl Conn {
+    /// Whether the client waits for the coordinator. On a normal port that is for a search command.
+    pub(super) fn has_job(&self) -> bool {
+        matches!(self.state, State::Waiting(Park::Proxy { .. }))
+    }
+
     /// Whether the client's further commands can stay in the socket for now.
     pub(super) fn has_enough_for_job(&self, allowance: &Allowance) -> bool {
         let limit = if self.has_delayed_input { allowance.delayed_input } else { allowance.input };
         // A client may send all its commands before it reads, and a blocked one may leave.
-        matches!(self.state, State::Waiting(Park::Proxy { .. }))
+        self.has_job()
             && !(self.job.is_blocked || self.job.lacks_room || self.ignores_input)
             && self.input_bytes() > limit
     }
@@ -193,6 +198,7 @@ impl IoThread {
             Effect::Connect { link, node } => self.connect_link(link, node),
             Effect::Send { link, bytes } => self.coordinator().links.queue(link, bytes),
             Effect::Close(link) => self.coordinator().links.close(link),
+            Effect::Reset(link) => self.coordinator().links.reset(link),
             Effect::Output { client, bytes } => self.change_job(client, |thread, conn| {
                 conn.output.take_buffer(thread);
                 conn.output.reply.buf.extend_from_slice(&bytes);
@@ -252,7 +258,8 @@ impl IoThread {
     #[cold]
     pub(super) fn note_hang_up(&mut self, index: ConnId) {
         let Some(conn) = self.conns.get_mut(index) else { return };
-        if !conn.session.is_proxied() || conn.has_hung_up {
+        conn.info().has_hung_up.store(true, Relaxed);
+        if !(conn.session.is_proxied() || conn.has_job()) || conn.has_hung_up {
             return;
         }
         conn.has_hung_up = true;
@@ -264,6 +271,8 @@ impl IoThread {
 
     /// A client's job is done, or the client is gone.
     pub(super) fn end_job(server: &crate::server::Server, conn: &mut Conn) {
+        // The coordinator forgets the client of a normal port, and is told again with its next job.
+        conn.has_hung_up &= conn.session.is_proxied();
         conn.has_delayed_input &= conn.input_bytes() > Allowance::FULL.input;
         if std::mem::take(&mut conn.job).is_blocked {
             server.blocked_at_proxy.fetch_sub(1, Relaxed);

@@ -20,6 +20,7 @@ pub(crate) fn status(server: &Server) -> HostStatus {
         config_file: server.paths.config_file.clone().unwrap_or_default(),
         io_threads: server.io_threads,
         waiting_clients: server.parked_clients(),
+        searches: server.searches.count(),
         resident: os::resident_memory(),
         total_memory: memory::total(),
         cgroup_memory_limit: crate::system::cgroup::memory_limit().map_or(0, |limit| limit.0),

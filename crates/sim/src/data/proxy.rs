@@ -134,7 +134,7 @@ impl Node {
                 Some(None) => ctx.out.push(Output::Send { link: link_of(link), bytes }),
                 None => {}
             },
-            Effect::Close(link) => {
+            Effect::Close(link) | Effect::Reset(link) => {
                 links.remove(&link_of(link));
                 ctx.out.push(Output::Close { link: link_of(link) });
             }

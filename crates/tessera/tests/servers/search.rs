@@ -233,3 +233,15 @@ fn queries_that_wait_delay_no_other_client_and_end_at_their_timeout() {
         assert_eq!(wire.read_reply().unwrap().array()[0].integer(), 1);
     }
 }
+
+#[test]
+fn a_query_in_a_full_cache_waits_for_eviction() {
+    let (_temp, server) = start(&["--maxmemory-policy", "allkeys-lru"]);
+    fill(&server, 0..10_000);
+    let limit = figure(&server, "used_memory");
+    // The slowest eviction falls behind the build.
+    let settings = format!("CONFIG SET maxmemory {limit} maxmemory-eviction-tenacity 0");
+    server.run_all(&[&settings, CREATE]);
+    assert!(count(&mut server.wire(), "*") > 0);
+    await_figure(&server, "evicted_keys", |count| count > 0);
+}

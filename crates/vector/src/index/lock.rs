@@ -65,11 +65,12 @@ impl<T> Reader<'_, T> {
     }
 
     /// Runs `body` without the lock.
-    pub(super) fn unlocked(&mut self, body: impl FnOnce()) {
+    pub(super) fn unlocked<R>(&mut self, body: impl FnOnce() -> R) -> R {
         RwLockReadGuard::unlocked(&mut self.guard, || {
-            body();
+            let result = body();
             self.lock.let_writers_pass();
-        });
+            result
+        })
     }
 }
 

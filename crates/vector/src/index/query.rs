@@ -122,8 +122,8 @@ struct Query<'a> {
 
 impl Query<'_> {
     fn pause(&mut self) -> Result<(), QueryError> {
-        self.state.pause();
-        if (self.search.stop)() { Err(QueryError::Stopped) } else { Ok(()) }
+        // `stop` may wait for long.
+        if self.state.unlocked(self.search.stop) { Err(QueryError::Stopped) } else { Ok(()) }
     }
 
     fn cut(&mut self) {

@@ -58,6 +58,16 @@ pub enum Room {
     None,
 }
 
+/// Whether eviction is going to remove an excess of memory.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Relief {
+    Coming,
+    /// It depends on a primary, or on the end of a pause.
+    Possible,
+    /// Nothing can be evicted.
+    Impossible,
+}
+
 /// A thread's knowledge about memory.
 #[derive(Default)]
 struct ThreadRoom {
@@ -85,6 +95,8 @@ pub(crate) struct Eviction {
     inherited: AtomicU64,
     /// Whether the background thread is working through a backlog.
     is_in_background: AtomicBool,
+    /// The last attempt to make room has found nothing to evict.
+    is_exhausted: AtomicBool,
     /// Since when there is too little memory, Unix ms; 0: there is enough.
     exceeded_since: AtomicU64,
     /// How long there was too little, ms, without the present time.
@@ -99,6 +111,7 @@ impl Eviction {
             limit: AtomicU64::new(0),
             inherited: AtomicU64::new(0),
             is_in_background: AtomicBool::new(false),
+            is_exhausted: AtomicBool::new(false),
             exceeded_since: AtomicU64::new(0),
             exceeded: AtomicU64::new(0),
         }
@@ -114,6 +127,10 @@ impl Eviction {
     }
 
     fn note(&self, room: Room, now: Millis) {
+        // Every batch comes here, so the shared line is written only at a change.
+        if self.is_exhausted.load(Relaxed) != (room == Room::None) {
+            self.is_exhausted.store(room == Room::None, Relaxed);
+        }
         let since = self.exceeded_since.load(Relaxed);
         match room {
             // One of several threads counts the time.
@@ -169,6 +186,19 @@ pub fn make_room_in_background(engine: &Engine, thread: usize, now: Millis) -> R
     let room = enforce_limit(cycle, &mut engine.keyspace.enter(thread), true);
     engine.keys.eviction.is_in_background.store(room == Room::Running, Relaxed);
     room
+}
+
+/// The prospect of work that waits for memory, and evicts nothing itself.
+pub(crate) fn relief(engine: &Engine, config: &Config) -> Relief {
+    if Policy::of(&config.memory, lfu(config)).is_none() {
+        Relief::Impossible
+    } else if !may_evict(engine, engine.host().now(), config) {
+        Relief::Possible
+    } else if engine.keys.eviction.is_exhausted.load(Relaxed) {
+        Relief::Impossible
+    } else {
+        Relief::Coming
+    }
 }
 
 /// Whether the thread's last attempt to make room has left an allowance for its writers.

@@ -20,6 +20,9 @@ pub(crate) const SEARCH: Metrics = &[
     Metric::bytes("search_used_memory_indexes", "Bytes in all indexes.", |source| {
         Whole(source.engine.search.sum(|it| it.index.memory()))
     }),
+    Metric::gauge("search_active_queries", "Search commands that run or wait here.", |source| {
+        Whole(source.status.searches as u64)
+    }),
     Metric::gauge("search_rebuilding", "1 while the indexes of loaded data are built.", |source| {
         Whole(source.engine.search.rebuild_progress().is_some().into())
     }),

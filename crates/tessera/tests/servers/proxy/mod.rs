@@ -19,6 +19,7 @@ mod scripts;
 mod search;
 mod security;
 mod settings;
+mod slow_queries;
 mod steps;
 mod stopping;
 mod time_series;
