@@ -111,7 +111,7 @@ spec:
             matchLabels: {app: tessera}
       containers:
         - name: tessera
-          image: tessera:0.4.0
+          image: tessera:0.5.0
           args:
             - server
             - /etc/tessera/tessera.conf
