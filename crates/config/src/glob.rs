@@ -88,6 +88,13 @@ impl Glob {
         }
     }
 
+    /// Whether every text that begins with `prefix` matches, apart from the empty one.
+    pub fn matches_all_with(&self, prefix: &[u8]) -> bool {
+        let ends_with_star = self.tail.as_ref().is_some_and(|tail| tail.0.is_empty());
+        let is_only_stars = self.head.0.is_empty() && self.middle.is_empty();
+        ends_with_star && (is_only_stars || self.matches(prefix))
+    }
+
     #[inline]
     fn middle_matches(&self, mut text: &[u8]) -> bool {
         for search in &self.middle {
@@ -227,6 +234,26 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    #[test]
+    fn a_pattern_covers_a_prefix_only_if_it_matches_whatever_follows() {
+        for (pattern, prefix, covers) in [
+            ("*", "", true),
+            ("app:*", "app:", true),
+            ("app:*", "app:doc:", true),
+            ("a?p:[0-9]*:*", "app:12:", true),
+            ("app:*", "app", false),
+            ("app:*", "", false),
+            ("app:", "app:", false),
+            ("app:?*", "app:", false),
+            ("app:*:", "app:x:", false),
+            ("app:\\*", "app:*", false),
+            ("app:[*", "app:*", false),
+        ] {
+            let glob = Glob::new(pattern.as_bytes(), false);
+            assert_eq!(glob.matches_all_with(prefix.as_bytes()), covers, "{pattern} {prefix}");
+        }
+    }
 
     #[test]
     fn patterns() {

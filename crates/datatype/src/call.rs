@@ -29,9 +29,6 @@ pub trait Context {
         false
     }
 
-    /// Whether the client's user may read a key that the command does not name.
-    fn may_read(&self, key: &[u8]) -> bool;
-
     /// Asks for memory that can be far more than the size of the request, before allocating it.
     ///
     /// # Errors
@@ -211,7 +208,8 @@ impl<'a> Call<'a> {
     }
 
     /// Gets access to a key that is linked to a `named` one of the command. Returns false if there
-    /// can be no such link, because the two lie in different slots of a cluster.
+    /// can be no such link, because the two lie in different slots of a cluster. It is false too
+    /// if a read's user may not read that key. A write fails if its user may not write to it.
     ///
     /// It fails if the key is busy, and the command then runs again. So a command must reach all
     /// such keys before it changes anything.

@@ -253,10 +253,6 @@ impl Context for TestContext {
         self.is_replayed
     }
 
-    fn may_read(&self, _: &[u8]) -> bool {
-        true
-    }
-
     fn check_growth(&mut self, bytes: usize) -> Done {
         if self.growth_limit.is_some_and(|limit| bytes > limit) {
             return Err(Error::Refused);

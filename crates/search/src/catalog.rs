@@ -141,6 +141,34 @@ impl Catalog {
         Some((name, self.get(Kind::Index, name)?))
     }
 
+    /// The key prefixes of the index that has this name or alias. A definition that this release
+    /// cannot read may cover any key.
+    pub fn prefixes_of(&self, name: &[u8]) -> Vec<Vec<u8>> {
+        let prefixes = |words| Definition::parse(words).map_or(vec![Vec::new()], |it| it.prefixes);
+        self.resolve(name).map(|(_, words)| prefixes(words)).unwrap_or_default()
+    }
+
+    /// The key prefixes of all indexes whose queries these changes affect, before and after them.
+    /// A dictionary belongs to the keys that begin with its name.
+    pub fn prefixes_affected_by(&self, changes: &Catalog) -> Vec<Vec<u8>> {
+        let mut prefixes = Vec::new();
+        for ((kind, name), entry) in &changes.0 {
+            match kind {
+                Kind::Index => {
+                    prefixes.extend([self, changes].iter().flat_map(|it| it.prefixes_of(name)));
+                }
+                Kind::Alias => {
+                    let names = entry.words.iter().flatten().chain([name]);
+                    prefixes.extend(names.flat_map(|name| self.prefixes_of(name)));
+                }
+                Kind::Synonyms => prefixes.extend(self.prefixes_of(name)),
+                Kind::Dictionary => prefixes.push(name.to_vec()),
+                Kind::Setting => prefixes.push(Vec::new()),
+            }
+        }
+        prefixes
+    }
+
     /// The entries on which a query of this index or alias depends.
     pub fn excerpt(&self, name: &[u8]) -> Catalog {
         let target = self.resolve(name).map_or(name, |(target, _)| target);

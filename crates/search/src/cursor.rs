@@ -21,6 +21,9 @@ const CURSORS_MAX: usize = 8192;
 pub struct Caller<'a> {
     /// The ACL user. Only the user who has opened a cursor can use it.
     pub user: &'a [u8],
+    /// A digest of the keys that the user may read; `None`: all keys of the index. A cursor has
+    /// rows of the keys that its user could read when it was opened.
+    pub rights: Option<u64>,
     /// The name of the index, and not of an alias.
     pub index: &'a [u8],
     /// The time in milliseconds.
@@ -45,6 +48,7 @@ pub(crate) struct CursorCounts {
 struct Cursor {
     id: u64,
     user: Vec<u8>,
+    rights: Option<u64>,
     index: Vec<u8>,
     options: CursorOptions,
     expires_ms: u64,
@@ -55,6 +59,10 @@ struct Cursor {
 }
 
 impl Cursor {
+    fn is_of(&self, caller: Caller<'_>) -> bool {
+        self.user == caller.user && self.index == caller.index
+    }
+
     /// Writes the next batch, and tells whether rows are left.
     fn read(&mut self, now_ms: u64, reply: &mut Reply) -> bool {
         let batch: Vec<Row> = self.rows.by_ref().take(self.options.count).collect();
@@ -84,11 +92,12 @@ impl Cursors {
         let memory = table.rows.iter().map(Row::memory).sum();
         self.expire(caller.now_ms);
         if table.rows.len() > options.count {
-            self.check_room(caller.index, options.cursors_max, memory)?;
+            self.check_room(caller, options.cursors_max, memory)?;
         }
         let mut cursor = Cursor {
             id,
             user: caller.user.to_vec(),
+            rights: caller.rights,
             index: caller.index.to_vec(),
             options,
             expires_ms: 0,
@@ -103,8 +112,8 @@ impl Cursors {
         Ok(())
     }
 
-    fn check_room(&self, index: &[u8], max: usize, memory: usize) -> Result<(), Error> {
-        if self.open.iter().filter(|cursor| cursor.index == index).count() >= max {
+    fn check_room(&self, caller: Caller<'_>, max: usize, memory: usize) -> Result<(), Error> {
+        if self.open.iter().filter(|cursor| cursor.is_of(caller)).count() >= max {
             return Err(Error::new(format!(
                 "INDEX_CURSOR_LIMIT of {max} has been reached for an index"
             )));
@@ -146,11 +155,10 @@ impl Cursors {
     ) -> Result<(), Error> {
         let [_, action, _, _, options @ ..] = args else { return Err(wrong_arity(args)) };
         let id = Cursors::id_of(args).ok_or_else(|| Error::new("Bad cursor ID"))?;
-        let before = self.open.len();
+        let is_due = |it: &&Cursor| it.is_of(caller) && it.expires_ms < caller.now_ms;
+        let due = self.open.iter().filter(is_due).count();
         self.expire(caller.now_ms);
-        let position = self.open.iter().position(|cursor| {
-            cursor.id == id && cursor.user == caller.user && cursor.index == caller.index
-        });
+        let position = self.open.iter().position(|it| it.id == id && it.is_of(caller));
         if is(action, "READ") {
             let mut options = Args::new(options);
             let count = if options.eat("COUNT") { options.count("COUNT")? } else { 0 };
@@ -160,6 +168,9 @@ impl Cursors {
             let position =
                 position.ok_or_else(|| Error::new(format!("Cursor not found, id: {id}")))?;
             let cursor = &mut self.open[position];
+            if caller.rights.is_some() && caller.rights != cursor.rights {
+                return Err(Error::new("NOPERM The user's keys have changed since the query"));
+            }
             if count > 0 {
                 cursor.options.count = count;
             }
@@ -170,7 +181,7 @@ impl Cursors {
             self.open.swap_remove(position.ok_or_else(|| Error::new("Cursor does not exist"))?);
             reply.ok();
         } else if is(action, "GC") {
-            write_count((before - self.open.len()) as u64, reply);
+            write_count(due as u64, reply);
         } else {
             return Err(Error::new("Unknown subcommand"));
         }

@@ -5,7 +5,7 @@ use crate::{Catalog, Error, no_such_index};
 use tessera_index::spelled;
 use tessera_resp::Reply;
 
-/// Runs FT._LIST, FT.ALIASLIST, FT._ALIASLIST, FT.SYNDUMP or FT.DICTDUMP. False: it is none of them.
+/// Runs FT._LIST, FT.ALIASLIST, FT._ALIASLIST, FT.SYNDUMP or FT.DICTDUMP. False: it is another.
 ///
 /// # Errors
 /// If its index does not exist.

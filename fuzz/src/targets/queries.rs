@@ -8,7 +8,8 @@ use tessera_index::{
 };
 use tessera_slot::{Slot, SlotSet};
 
-const SCOPE: Scope<'static> = Scope { slots: &SlotSet::FULL, may_read: None, stop: &|| false };
+const SCOPE: Scope<'static> =
+    Scope { slots: &SlotSet::FULL, may_read: None, is_private: false, stop: &|| false };
 
 const DEFINITIONS: [&str; 2] = [
     "PREFIX 1 k SCORE_FIELD n SCHEMA t TEXT WEIGHT 2 INDEXEMPTY SORTABLE t AS g TAG INDEXMISSING \
@@ -53,7 +54,7 @@ pub fn index_definitions(bytes: &[u8]) {
     let index = Index::new(b"i", Arc::new(definition), 1);
     index.put(b"k", Slot::MIN, &record(bytes));
     index.remove(b"k");
-    assert_eq!(index.info(&SCOPE).records, 0);
+    assert_eq!(index.info(&SCOPE).expect("nothing stops it").records, 0);
 }
 
 /// A query is refused, or finds a document by the postings exactly if it matches it without them.

@@ -84,7 +84,7 @@ impl Shard for Six<'_> {
     }
 
     fn scope(&self) -> Scope<'_> {
-        Scope { slots: &SlotSet::FULL, may_read: None, stop: self.stop }
+        Scope { slots: &SlotSet::FULL, may_read: None, is_private: false, stop: self.stop }
     }
 
     fn clock_us(&self) -> u64 {

@@ -1,7 +1,7 @@
 //! Functions: FUNCTION, and the calls of functions. How one runs: `script/`.
 
 use crate::script::{RestorePolicy, functions};
-use crate::table::command::{Command, Flags, Group};
+use crate::table::command::{Command, Flags, Group, Rights};
 use crate::table::container::{container, help};
 use crate::{Args, Cx, Db, Done, Fail};
 use tessera_config::Glob;
@@ -17,13 +17,11 @@ const SUCCEEDED: &[&str] = &["request_policy:all_shards", "response_policy:all_s
 pub(super) const FUNCTION: Command = Command::new("function", -2, container)
     .doc(SCRIPTING, "7.0.0", "Depends on subcommand.", "Manages function libraries.", "")
     .subcommands(&[
-        Command::new("delete", 3, delete).flags(CHANGE).tips(SUCCEEDED).doc(
-            SCRIPTING,
-            "7.0.0",
-            "O(1)",
-            "Deletes a library.",
-            "library-name",
-        ),
+        Command::new("delete", 3, delete)
+            .flags(CHANGE)
+            .rights(Rights::Administers)
+            .tips(SUCCEEDED)
+            .doc(SCRIPTING, "7.0.0", "O(1)", "Deletes a library.", "library-name"),
         Command::new("dump", 2, dump).flags(Flags::NOSCRIPT).doc(
             SCRIPTING,
             "7.0.0",
@@ -31,13 +29,17 @@ pub(super) const FUNCTION: Command = Command::new("function", -2, container)
             "Serializes all libraries for FUNCTION RESTORE.",
             "",
         ),
-        Command::new("flush", -2, flush).flags(CHANGE).tips(SUCCEEDED).doc(
-            SCRIPTING,
-            "7.0.0",
-            "O(N) for N functions deleted",
-            "Deletes all libraries.",
-            "[ASYNC|SYNC]",
-        ),
+        Command::new("flush", -2, flush)
+            .flags(CHANGE)
+            .rights(Rights::Administers)
+            .tips(SUCCEEDED)
+            .doc(
+                SCRIPTING,
+                "7.0.0",
+                "O(N) for N functions deleted",
+                "Deletes all libraries.",
+                "[ASYNC|SYNC]",
+            ),
         Command::new("help", 2, show_help).flags(Flags::LOADING.union(Flags::STALE)).doc(
             SCRIPTING,
             "7.0.0",
@@ -59,20 +61,24 @@ pub(super) const FUNCTION: Command = Command::new("function", -2, container)
                 "Describes the libraries.",
                 "[LIBRARYNAME library-name-pattern] [WITHCODE]",
             ),
-        Command::new("load", -3, load).flags(LOAD).tips(SUCCEEDED).doc(
+        Command::new("load", -3, load).flags(LOAD).rights(Rights::Administers).tips(SUCCEEDED).doc(
             SCRIPTING,
             "7.0.0",
             "O(1), excluding compilation",
             "Loads a library and returns its name.",
             "[REPLACE] function-code",
         ),
-        Command::new("restore", -3, restore).flags(LOAD).tips(SUCCEEDED).doc(
-            SCRIPTING,
-            "7.0.0",
-            "O(N) for N functions",
-            "Loads libraries from a FUNCTION DUMP payload.",
-            "serialized-value [FLUSH|APPEND|REPLACE]",
-        ),
+        Command::new("restore", -3, restore)
+            .flags(LOAD)
+            .rights(Rights::Administers)
+            .tips(SUCCEEDED)
+            .doc(
+                SCRIPTING,
+                "7.0.0",
+                "O(N) for N functions",
+                "Loads libraries from a FUNCTION DUMP payload.",
+                "serialized-value [FLUSH|APPEND|REPLACE]",
+            ),
         Command::new("stats", 2, stats)
             .flags(Flags::NOSCRIPT.union(Flags::ALLOW_BUSY))
             .tips(&[

@@ -9,6 +9,7 @@ use super::{
 };
 use crate::Args;
 use crate::table::command::{Categories, Command};
+use crate::table::rights::require_rights;
 use crate::types::modules;
 pub(crate) use crate::types::modules::{families, loaders};
 use crate::types::{bitmap, geo, hash, hyperloglog, list, set, sorted_set, stream, string};
@@ -38,6 +39,22 @@ const FAMILIES: &[&[Command]] = &[
     peer::COMMANDS,
 ];
 
+/// The tables that follow those of the registered types.
+const LAST_FAMILIES: &[&[Command]] = &[series::COMMANDS, search::COMMANDS, sentinel::COMMANDS];
+
+const _: () = {
+    let mut at = 0;
+    while at < FAMILIES.len() {
+        require_rights(FAMILIES[at]);
+        at += 1;
+    }
+    at = 0;
+    while at < LAST_FAMILIES.len() {
+        require_rights(LAST_FAMILIES[at]);
+        at += 1;
+    }
+};
+
 /// A command in the index.
 pub(super) struct Indexed {
     pub(super) command: &'static Command,
@@ -49,11 +66,7 @@ pub(super) struct Indexed {
 pub(super) static ALL: LazyLock<Vec<Indexed>> = LazyLock::new(|| {
     let mut all = Vec::new();
     let of_modules = modules::commands();
-    let families = FAMILIES.iter().copied().chain(of_modules).chain([
-        series::COMMANDS,
-        search::COMMANDS,
-        sentinel::COMMANDS,
-    ]);
+    let families = FAMILIES.iter().copied().chain(of_modules).chain(LAST_FAMILIES.iter().copied());
     for command in families.flatten() {
         let at = all.len() as u32;
         all.push(Indexed { command, parent: None });

@@ -1,48 +1,48 @@
 //! The label queries of time series. A standalone server runs them here, one slot at a time, and a
 //! cluster through the coordinator of search (`search/series.rs`).
 
-use crate::client::acl;
-use crate::table::command::{Command, Flags};
+use crate::table::command::{Command, Flags, KeyUse, Rights};
 use crate::types::modules::series::{LabelQuery, SeriesSource};
 use crate::types::modules::{TIME_SERIES, fail_of};
 use crate::{Args, Cx, Db, Done, Fail};
 use tessera_store::Entry;
 
 const READ: Flags = Flags::READONLY.union(Flags::WALKS);
+const READS: Rights = Rights::Others(KeyUse::RO_ACCESS);
 const BY_SAMPLES: &str = "O(N+M) for N series with the rarest label, and M samples in the range";
 const BY_SERIES: &str = "O(N) for N series with the rarest label";
 const RANGE: &str = "from to [option ...] FILTER condition [condition ...]";
 
 pub(super) const COMMANDS: &[Command] = &[
-    Command::new("ts.mrange", -4, run).flags(READ).doc(
+    Command::new("ts.mrange", -4, run).flags(READ).rights(READS).doc(
         TIME_SERIES,
         "8.0.0",
         BY_SAMPLES,
         "Returns a range of samples from each series that has some labels.",
         RANGE,
     ),
-    Command::new("ts.mrevrange", -4, run).flags(READ).doc(
+    Command::new("ts.mrevrange", -4, run).flags(READ).rights(READS).doc(
         TIME_SERIES,
         "8.0.0",
         BY_SAMPLES,
         "Returns a range of samples from each series that has some labels, newest first.",
         RANGE,
     ),
-    Command::new("ts.mget", -3, run).flags(READ).doc(
+    Command::new("ts.mget", -3, run).flags(READ).rights(READS).doc(
         TIME_SERIES,
         "8.0.0",
         BY_SERIES,
         "Returns the last sample of each series that has some labels.",
         "[option ...] FILTER condition [condition ...]",
     ),
-    Command::new("ts.queryindex", -2, run).flags(READ).doc(
+    Command::new("ts.queryindex", -2, run).flags(READ).rights(READS).doc(
         TIME_SERIES,
         "8.0.0",
         BY_SERIES,
         "Lists the series that have some labels.",
         "condition [condition ...]",
     ),
-    Command::new("ts.querylabels", -2, run).flags(READ).doc(
+    Command::new("ts.querylabels", -2, run).flags(READ).rights(READS).doc(
         TIME_SERIES,
         "8.10.0",
         "O(N) for N series with the rarest label, or for all series",
@@ -69,37 +69,24 @@ fn run(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     if cx.config.cluster.enabled {
         return super::search::coordinate(cx, args);
     }
-    let mut source = OwnKeys { db, cx };
+    let pass = cx.pass(args);
     for key in query.candidates() {
-        query.add(&mut source, &key)?;
+        query.add(db, &pass, &key)?;
     }
     query.query.finish(vec![query.part], cx.reply).map_err(|error| fail_of(error, ""))
 }
 
-struct OwnKeys<'a, 'w, 'k, 'c> {
-    db: &'a mut Db<'w, 'k>,
-    cx: &'a Cx<'c>,
-}
-
-impl SeriesSource for OwnKeys<'_, '_, '_, '_> {
+impl SeriesSource for Db<'_, '_> {
     type Error = Fail;
 
     fn show(&mut self, key: &[u8], see: &mut dyn FnMut(&Entry)) -> Done {
-        let (index, now, hash) = (self.db.index, self.db.now, self.db.place(key).hash);
-        let guard = self.db.lock_slot(hash.slot())?;
+        let (index, now, hash) = (self.index, self.now, self.place(key).hash);
+        let guard = self.lock_slot(hash.slot())?;
         if let Some(entry) = guard.entry(index, key, hash)
             && entry.expiry().is_none_or(|at| at > now)
         {
             see(&entry);
         }
         Ok(())
-    }
-
-    fn may_read(&self, key: &[u8]) -> bool {
-        acl::may_read_key(self.cx.engine, self.cx.session, key)
-    }
-
-    fn refusal(text: &'static str) -> Fail {
-        Fail::text(text)
     }
 }

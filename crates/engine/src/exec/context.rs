@@ -1,11 +1,14 @@
 //! The context of a command, beside its keys.
 
+use crate::client::acl::Pass;
 use crate::exec::iteration::CallContext;
 use crate::keys::db::Key;
 use crate::push::events::{EventClass, Notifier};
+use crate::table::command::Command;
 use crate::wait::blocking::{After, Blocked, ReadyKey, Request};
 use crate::{Args, Db, Done, Engine, Hooks, Promise, Served, Session, ThreadStats};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use tessera_collections::Kind;
 use tessera_config::Config;
 use tessera_log::WriteBatch;
@@ -47,6 +50,9 @@ pub enum Park {
     Locked(Busy),
     /// Another thread will complete the client with its reply.
     Elsewhere,
+    /// A search thread runs a command that comes before a transaction's others. EXEC runs again
+    /// after [`Session::finish_early`] has got its reply.
+    Early,
     /// The thread's coordinator takes the client's [job](Engine::take_job), and completes it.
     Proxy {
         /// The command is EXEC, which runs again with the job's replies.
@@ -63,6 +69,7 @@ impl Park {
                 | Park::Crowded
                 | Park::Memory { .. }
                 | Park::Locked(_)
+                | Park::Early
                 | Park::Proxy { runs_again: true }
                 | Park::Acknowledged { runs_again: true, .. }
         )
@@ -178,6 +185,18 @@ impl PlainSet {
 }
 
 impl Cx<'_> {
+    /// The pass of the running call.
+    #[inline]
+    pub(crate) fn pass(&self, args: Args<'_>) -> Pass {
+        Pass::of_session(self.engine, self.session, || self.entry(), args)
+    }
+
+    /// The entry of the running call in the command table.
+    pub(crate) fn entry(&self) -> (&'static Command, u32) {
+        let index = self.session.info.activity.last_command.load(Relaxed).saturating_sub(1) as u32;
+        (crate::commands::entry(index), index)
+    }
+
     /// The context and the session of a command that this one calls.
     #[inline]
     pub(crate) fn parts(&mut self) -> (CallContext<'_>, &mut Session) {

@@ -1,10 +1,15 @@
 //! Where a command of the proxy port runs.
 
 use crate::commands::index;
-use crate::table::command::{Command, Flags, Keys};
+use crate::table::command::{Command, Flags, Group, Keys};
+use crate::table::values::integer;
 use crate::{Args, Engine};
 use std::sync::LazyLock;
 use tessera_cluster::RoutingView;
+
+/// The error of a command that only a cluster's coordinator can run.
+pub(crate) const NEEDS_ALL_SHARDS: &str = "ERR This command concerns all shards. Scripts cannot \
+                                           run it, and transactions need the proxy port";
 
 /// Where a command of the proxy port runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -53,6 +58,7 @@ const NAMED: &[(Route, &str)] = &[
     (Route::Wait, "wait waitaof"),
     (Route::Nodes, "script|load script|flush script|exists script|kill function|kill"),
     (Route::Nodes, "config|set acl|setuser acl|deluser config|rewrite acl|save acl|load"),
+    (Route::Nodes, "client|kill"),
     (Route::Nodes, "pubsub|channels pubsub|numsub pubsub|shardchannels pubsub|shardnumsub"),
     (Route::Nodes, "pubsub|numpat slowlog|get slowlog|len slowlog|reset"),
     (Route::Nodes, "debug|set-active-expire debug|quicklist-packed-threshold"),
@@ -121,6 +127,7 @@ impl Route {
             // The handler says what is wrong with the arguments.
             Route::Keys | Route::Blocking if has_no_keys(command, args) => Route::Here,
             Route::Nodes if command.name == "set" && !sets_data_directives(args) => Route::Here,
+            Route::Nodes if command.group == Group::Connection && !kills_user(args) => Route::Here,
             route => route,
         }
     }
@@ -153,6 +160,21 @@ fn is_in_shard(engine: &Engine) -> bool {
 
 fn has_no_keys(command: &Command, args: Args<'_>) -> bool {
     command.keys.first().is_none() && command.keys.positions(args).unwrap_or_default().is_empty()
+}
+
+/// Whether a CLIENT KILL is for the clients of a user, on whichever node they are. An id means a
+/// client of one node.
+fn kills_user(args: Args<'_>) -> bool {
+    let (mut at, mut names_user) = (2, false);
+    while at + 1 < args.len() {
+        if args.is(at, "id") {
+            return false;
+        }
+        names_user |= args.is(at, "user");
+        let more_ids = args.from(at + 2).take_while(|word| integer(word).is_ok()).count();
+        at += 2 + more_ids;
+    }
+    names_user
 }
 
 /// Whether a CONFIG SET reaches every node even without shared settings.

@@ -3,17 +3,18 @@
 //! A job runs with nothing locked. One that has to wait gives its thread up, and starts again.
 
 use super::{deletion, part, series};
+use crate::client::acl::Pass;
 use crate::indexes::Current;
 use crate::indexes::job::{Driver, Interruption, Job, Progress, Purpose, Source};
 use crate::indexes::wire::{self, CATALOG_SLOT, CURSOR_BITS, Command, Request, Response};
 use crate::peer::wire::{ByteBuf, Call};
 use crate::table::command::Flags;
-use crate::{Engine, Fail, Mode, Route};
+use crate::{Engine, Fail, Mode, Route, Session};
 use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 use tessera_index::Definition;
-use tessera_resp::Reply;
+use tessera_resp::{Protocol, Reply};
 use tessera_search::{Answer, Caller, Catalog, Error, Part, no_such_index};
 use tessera_slot::{Offset, SlotState};
 
@@ -53,6 +54,21 @@ pub(super) struct Attempt<'a> {
 }
 
 impl Job {
+    /// The job of a client's command outside a cluster.
+    pub(crate) fn of_client(
+        engine: &Engine,
+        session: &Session,
+        call: Call,
+        protocol: Protocol,
+    ) -> Job {
+        let user = session.account.as_ref().map(|it| it.name.to_vec()).unwrap_or_default().into();
+        let library = session.library;
+        let is_resp3 = protocol == Protocol::Resp3 && !library.needs_resp2(call.args().at(0));
+        let extras = wire::Extras { library, defaults: engine.config().search.options() };
+        let source = Source::Client(Command { call, user, is_resp3, extras });
+        Job { source, begun: engine.host().clock_us(), progress: None }
+    }
+
     /// Runs the job on the calling thread, however long it has to wait.
     pub(crate) fn run_to_end(mut self, engine: &Engine, thread: usize, reply: &mut Reply) {
         while self.run(engine, (thread, &()), reply).is_none() {}
@@ -127,6 +143,11 @@ impl Attempt<'_> {
         self.begun.set(self.begun.get().saturating_sub(millis.saturating_mul(1000)));
     }
 
+    /// The rights of a command's user on this node.
+    pub(super) fn pass(&self, command: &Command) -> Result<Pass, Setback> {
+        Pass::of(&self.engine.acl, &command.user, &command.call).map_err(Setback::Refused)
+    }
+
     /// Runs a command outside a cluster.
     fn run_alone(
         &self,
@@ -149,7 +170,7 @@ impl Attempt<'_> {
         }
         let _global = self.engine.keyspace.enter(self.thread);
         self.check_writable()?;
-        match self.change(&command.call)? {
+        match self.change(command)? {
             Some(count) => reply.integer(count as i64),
             None => reply.ok(),
         }
@@ -168,7 +189,7 @@ impl Attempt<'_> {
             Request::Merge(catalog) => self.merge(catalog, None),
             Request::Change(catalog, command) => {
                 check_command(&command)?;
-                self.merge(catalog, Some(&command.call))
+                self.merge(catalog, Some(&command))
             }
             Request::Part(request) => {
                 check_command(&request.command)?;
@@ -224,14 +245,17 @@ impl Attempt<'_> {
         Err(Setback::Unavailable(why))
     }
 
-    fn change(&self, call: &Call) -> Result<Option<u64>, Error> {
+    /// Runs a change, if its user may read all keys of every index that it affects.
+    fn change(&self, command: &Command) -> Result<Option<u64>, Setback> {
+        let (call, pass) = (&command.call, self.pass(command)?);
         let (args, now) = (call.args().to_vec(), self.engine.host().now().0);
         if call.db != 0 && call.args().is(0, "ft.create") {
-            return Err(Error::Message("Cannot create index on db != 0".to_owned()));
+            return Err(Setback::Refused("Cannot create index on db != 0".to_owned()));
         }
         let mut count = None;
         self.engine.change_catalog(self.thread, |catalog| {
             let changes = catalog.changes_of(&args, now)?;
+            check_covers(&pass, &catalog.prefixes_affected_by(&changes))?;
             count = catalog.words_changed_by(&changes);
             Ok(changes)
         })?;
@@ -239,16 +263,16 @@ impl Attempt<'_> {
     }
 
     /// Takes the newer entries of a coordinator, and then runs a client's change, if there is one.
-    fn merge(&self, offered: Catalog, call: Option<&Call>) -> Result<Response, Setback> {
+    fn merge(&self, offered: Catalog, change: Option<&Command>) -> Result<Response, Setback> {
         let engine = self.engine;
         let mut global = engine.keyspace.enter(self.thread);
         self.check_role()?;
         let news = engine.search.catalog().news_in(offered);
-        if !news.is_empty() || call.is_some() {
+        if !news.is_empty() || change.is_some() {
             self.check_writable()?;
             engine.change_catalog(self.thread, |catalog| Ok(catalog.news_in(news)))?;
         }
-        if let Some(call) = call {
+        if let Some(command) = change {
             let refusal = engine.host().routing().and_then(|it| it.refusal(CATALOG_SLOT, true));
             let guard = global.lock_or_yield(CATALOG_SLOT);
             let state = guard.as_ref().map(|guard| guard.state());
@@ -257,7 +281,7 @@ impl Attempt<'_> {
                 let why = refusal.unwrap_or("CLUSTERDOWN Hash slot not served");
                 return Err(Setback::Unavailable(why.to_owned()));
             }
-            if let Some(count) = self.change(call)? {
+            if let Some(count) = self.change(command)? {
                 return Ok(Response::Counted(engine.search.holdings(engine.host().now()), count));
             }
         }
@@ -276,6 +300,9 @@ impl Attempt<'_> {
         if Purpose::of(args) == Some(Purpose::Series) {
             return series::finish(args, parts, reply);
         }
+        if args.is(0, "ft.dictdump") {
+            check_covers(&self.pass(command)?, &[args.at(1).to_vec()])?;
+        }
         if tessera_search::list(&words, catalog, reply)? {
             return Ok(());
         }
@@ -285,7 +312,7 @@ impl Attempt<'_> {
         if args.is(0, "ft.cursor") {
             let name = args.get(2).unwrap_or_default();
             let index = catalog.resolve(name).map_or(name, |(index, _)| index);
-            let caller = self.caller(command, index);
+            let caller = self.caller(command, index)?;
             return Ok(self.engine.search.cursors.lock().command(&words, caller, reply)?);
         }
         let (name, definition) =
@@ -297,13 +324,31 @@ impl Attempt<'_> {
         let request = tessera_search::Request::parse(&words, &definition, &settings, catalog)?;
         self.limit_to(request.timeout());
         let parts = parts.iter().map(|part| Part::decode(part)).collect::<Result<_, _>>()?;
-        let answer = request.finish(parts, catalog, &|| self.must_stop())?;
+        let answer = self.merge_parts(command, &request, parts, catalog)?;
         self.write_answer(command, name, answer, reply)
     }
 
-    fn caller<'c>(&self, command: &'c Command, index: &'c [u8]) -> Caller<'c> {
+    /// Runs the coordinator's half of a query, if its user may read the dictionaries that it names.
+    pub(super) fn merge_parts(
+        &self,
+        command: &Command,
+        request: &tessera_search::Request,
+        parts: Vec<Part>,
+        catalog: &Catalog,
+    ) -> Result<Answer, Setback> {
+        let dictionaries = request.dictionaries();
+        if !dictionaries.is_empty() {
+            check_covers(&self.pass(command)?, &dictionaries)?;
+        }
+        Ok(request.finish(parts, catalog, &|| self.must_stop())?)
+    }
+
+    fn caller<'c>(&self, command: &'c Command, index: &'c [u8]) -> Result<Caller<'c>, Setback> {
         let user = if command.user.is_empty() { b"default" } else { &command.user[..] };
-        Caller { user, index, now_ms: self.engine.host().now().0 }
+        let pass = self.pass(command)?;
+        let reads_all = pass.covers(&self.engine.search.catalog().prefixes_of(index));
+        let rights = (!reads_all).then(|| pass.digest());
+        Ok(Caller { user, rights, index, now_ms: self.engine.host().now().0 })
     }
 
     fn write_answer(
@@ -315,7 +360,8 @@ impl Attempt<'_> {
     ) -> Result<(), Setback> {
         let engine = self.engine;
         if command.call.args().is(0, "ft.info") {
-            engine.search.cursors.lock().count_into(&mut answer, self.caller(command, index));
+            let caller = self.caller(command, index)?;
+            engine.search.cursors.lock().count_into(&mut answer, caller);
         }
         answer.adapt_to(command.extras.library);
         if !answer.wants_cursor() {
@@ -324,14 +370,22 @@ impl Attempt<'_> {
             return Ok(());
         }
         let tag = engine.host().routing().map_or(0, |view| wire::cursor_tag(view.myself().id));
+        let caller = self.caller(command, index)?;
         let mut cursors = engine.search.cursors.lock();
         let mut ids =
             std::iter::repeat_with(|| tag << CURSOR_BITS | engine.random() >> CURSOR_BITS);
         let id = ids.find(|&id| id != 0 && !cursors.contains(id)).expect("the ids do not end");
         // Background threads end the cursors that are not read.
         engine.search.is_used.store(true, std::sync::atomic::Ordering::Relaxed);
-        Ok(cursors.open(answer, id, self.caller(command, index), reply)?)
+        Ok(cursors.open(answer, id, caller, reply)?)
     }
+}
+
+/// Fails unless a pass allows all keys with these prefixes.
+pub(super) fn check_covers(pass: &Pass, prefixes: &[Vec<u8>]) -> Result<(), Error> {
+    let text = "NOPERM User does not have the required permissions for all keys that begin with \
+                the index's prefixes or the dictionary's name";
+    pass.covers(prefixes).then_some(()).ok_or_else(|| Error::Message(text.to_owned()))
 }
 
 /// Fails unless a coordinator has sent a search command with enough arguments.

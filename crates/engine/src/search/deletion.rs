@@ -1,10 +1,11 @@
 //! FT.DROPINDEX with DD: the documents are deleted one by one, as the client's own DEL would.
 
-use super::attempt::{Attempt, Setback};
+use super::attempt::{Attempt, Setback, check_covers};
 use crate::indexes::Instance;
 use crate::indexes::job::Progress;
 use crate::indexes::wire::Command;
 use crate::peer::wire::{Call, Origin};
+use crate::table::command::KeyUse;
 use crate::{ClientInfo, Iteration, Outcome, Session};
 use std::sync::Arc;
 use tessera_resp::Reply;
@@ -33,6 +34,9 @@ pub(super) fn delete(
     command: &Command,
 ) -> Result<(), Setback> {
     let engine = attempt.engine;
+    // A refusal must come before the first deletion, and not depend on which keys there are.
+    let pass = attempt.pass(command)?.for_use(KeyUse::RW_ACCESS_DELETE);
+    check_covers(&pass, &instance.index.definition().prefixes)?;
     // No connection has this client's id, so a wake-up for it goes nowhere.
     let info = ClientInfo::new(engine.clients.next_id(), String::new(), String::new(), -1, 0, 0);
     let mut session = Session::new(Arc::new(info), true);

@@ -8,7 +8,6 @@ use super::attempt::{Attempt, Setback};
 use super::indexer::{Lag, Worker};
 use super::records::{self, Unreadable, Wanted};
 use super::{deletion, series};
-use crate::client::acl::Reader;
 use crate::indexes::job::{Progress, Purpose};
 use crate::indexes::wire::{
     Command, Content, Holdings, PartRequest, PartResponse, Slots, Unfinished,
@@ -39,6 +38,7 @@ pub(super) struct View<'a> {
     instance: &'a Instance,
     slots: &'a SlotSet,
     may_read: Option<KeyTest<'a>>,
+    is_private: bool,
     stop: &'a dyn Fn() -> bool,
     is_alone: bool,
     /// The slots whose counted keys are recorded, and the digests of those keys.
@@ -54,7 +54,12 @@ impl Shard for View<'_> {
     }
 
     fn scope(&self) -> Scope<'_> {
-        Scope { slots: self.slots, may_read: self.may_read, stop: self.stop }
+        Scope {
+            slots: self.slots,
+            may_read: self.may_read,
+            is_private: self.is_private,
+            stop: self.stop,
+        }
     }
 
     fn load(&self, key: &[u8], fields: Option<&[Vec<u8>]>) -> Result<Option<Record>, Error> {
@@ -163,18 +168,19 @@ impl Attempt<'_> {
         command: &Command,
         run: impl FnOnce(&View<'_>) -> Result<T, Error>,
     ) -> Result<(Result<T, Error>, Counted), Setback> {
-        let reader = Reader::of(&self.engine.acl, &command.user, &command.call);
-        let reader = reader.map_err(Setback::Refused)?;
+        let pass = self.pass(command)?;
+        let is_private = !pass.covers(&instance.index.definition().prefixes);
         let Reach { slots, excluded, watched, is_alone } = reach;
         let may_read = |key: &[u8]| {
-            reader.may_read(key) && (excluded.is_empty() || !excluded.contains(&xxh3_64(key)))
+            pass.allows(key) && (excluded.is_empty() || !excluded.contains(&xxh3_64(key)))
         };
-        let sees_all = reader.reads_all() && excluded.is_empty();
+        let sees_all = !is_private && excluded.is_empty();
         let view = View {
             attempt: self,
             instance,
             slots,
             may_read: (!sees_all).then_some(&may_read),
+            is_private,
             stop: &|| self.must_stop(),
             is_alone: *is_alone,
             watched: *watched,
@@ -236,7 +242,7 @@ pub(super) fn run_alone(
     attempt.await_index((instance, slots), command, progress)?;
     let reach = Reach { slots, excluded: HashSet::default(), watched: None, is_alone: true };
     let (part, _) = attempt.with_view((instance, &reach), command, |it| request.run(it, None))?;
-    let answer = request.finish(vec![part?], &current.catalog, &|| attempt.must_stop())?;
+    let answer = attempt.merge_parts(command, &request, vec![part?], &current.catalog)?;
     Ok((instance.index.name().to_vec(), answer))
 }
 

@@ -3,7 +3,6 @@
 use super::attempt::{Attempt, Setback};
 use super::part::{Counted, SlotPart};
 use crate::Args;
-use crate::client::acl::Reader;
 use crate::indexes::wire::{Content, Holdings, PartResponse, Slots};
 use crate::peer::wire::ByteBuf;
 use crate::types::modules::fail_of;
@@ -25,9 +24,8 @@ pub(super) fn run(part: &SlotPart<'_>) -> Result<PartResponse, Setback> {
     let SlotPart { attempt, request, slots, .. } = *part;
     let (engine, command) = (attempt.engine, &request.command);
     let mut query = LabelQuery::parse(command.call.args())?;
-    let reader = Reader::of(&engine.acl, &command.user, &command.call);
-    let reader = reader.map_err(Setback::Refused)?;
-    let mut source = ShardKeys { attempt, reader, db: command.call.db as usize };
+    let pass = attempt.pass(command)?;
+    let mut source = ShardKeys { attempt, db: command.call.db as usize };
     if source.db >= engine.keyspace.databases() {
         return Err(Setback::Refused("ERR DB index is out of range".to_owned()));
     }
@@ -42,7 +40,10 @@ pub(super) fn run(part: &SlotPart<'_>) -> Result<PartResponse, Setback> {
     let mut counted = Counted::new();
     for key in query.candidates() {
         let (slot, digest) = (Slot::of_key(&key), xxh3_64(&key));
-        if slots.contains(slot) && !excluded.contains(&digest) && query.add(&mut source, &key)? {
+        if slots.contains(slot)
+            && !excluded.contains(&digest)
+            && query.add(&mut source, &pass, &key)?
+        {
             counted.entry(slot).or_default().push(digest);
         }
         if query.part.bytes() as u64 > bytes_max {
@@ -68,7 +69,6 @@ pub(super) fn finish(args: Args<'_>, parts: &[ByteBuf], reply: &mut Reply) -> Re
 
 struct ShardKeys<'a> {
     attempt: &'a Attempt<'a>,
-    reader: Reader,
     db: usize,
 }
 
@@ -106,13 +106,5 @@ impl SeriesSource for ShardKeys<'_> {
             drop(global);
             self.wait()?;
         }
-    }
-
-    fn may_read(&self, key: &[u8]) -> bool {
-        self.reader.may_read(key)
-    }
-
-    fn refusal(text: &'static str) -> Setback {
-        Setback::Refused(text.to_owned())
     }
 }

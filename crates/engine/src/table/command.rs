@@ -3,6 +3,7 @@
 
 use crate::table::categories::word_set;
 pub(crate) use crate::table::categories::{Categories, KeyUse};
+pub(crate) use crate::table::rights::Rights;
 use crate::{Args, Cx, Db, Done, Fail};
 
 word_set! {
@@ -35,6 +36,7 @@ word_set! {
         24 BRIEF "", "As quick as its kind, unless it has much to read or write. Not shown.";
         25 OTHER_DATABASE "", "May write to its keys in another database. Not shown.";
         26 FOLLOWS_LINKS "", "May use the keys to which its values link. Not shown.";
+        27 DEFERS "", "Uses data after its locks are released, also in a transaction. Not shown.";
     }
 }
 
@@ -244,6 +246,8 @@ pub struct Command {
     pub key_uses: &'static [KeyUse],
     /// How a call uses its keys, where that depends on its arguments.
     pub use_by: Option<fn(Args<'_>) -> KeyUse>,
+    /// Its use of the keys that it does not name.
+    pub rights: Rights,
     /// The channels among the arguments.
     pub channels: ChannelUse,
     /// The calls that run with the exclusive global lock, outside cluster mode; beside
@@ -365,6 +369,7 @@ impl Command {
             keys: Keys::None,
             key_uses: &[],
             use_by: None,
+            rights: Rights::NamedOnly,
             channels: ChannelUse::None,
             alone_if: None,
             touches: Touches::Key,

@@ -7,6 +7,7 @@ pub(crate) mod categories;
 pub(crate) mod command;
 pub(crate) mod container;
 pub(crate) mod error;
+pub(crate) mod rights;
 pub(crate) mod syntax;
 pub(crate) mod values;
 

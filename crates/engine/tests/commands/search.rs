@@ -131,14 +131,59 @@ fn a_user_finds_and_deletes_only_the_keys_that_it_may() {
 }
 
 #[test]
-fn a_query_runs_after_its_transaction_and_not_in_a_script() {
+fn a_cursor_ends_when_its_user_loses_keys() {
+    let mut client = client();
+    client.expect(&[
+        ("HSET doc:a n 1", ":1"),
+        ("HSET doc:b n 2", ":1"),
+        ("HSET doc:c n 3", ":1"),
+        ("ACL SETUSER u on nopass ~doc:* +@all", "+OK"),
+        ("AUTH u x", "+OK"),
+    ]);
+    let first = client.run("FT.AGGREGATE docs * LOAD 1 @n WITHCURSOR COUNT 1");
+    let read = format!("FT.CURSOR READ docs {}", first.rsplit(':').next().unwrap());
+    client.expect(&[("ACL SETUSER u ~more:*", "+OK")]);
+    assert!(client.run(&read).starts_with("*2|"));
+    client.expect(&[("ACL SETUSER u resetkeys ~doc:a", "+OK")]);
+    assert!(client.run(&read).starts_with("-NOPERM"));
+}
+
+#[test]
+fn an_index_changes_only_for_a_user_who_may_read_all_of_its_prefixes() {
+    let mut client = client();
+    client.expect(&[
+        ("HSET doc:1 n 1", ":1"),
+        ("ACL SETUSER u on nopass ~app:* %R~doc:* %W~log:* +@all (~secret:* +get)", "+OK"),
+        ("AUTH u x", "+OK"),
+        ("FT.CREATE both PREFIX 2 app:x doc: SCHEMA t TAG", "+OK"),
+    ]);
+    for prefixes in ["", "PREFIX 1 app ", "PREFIX 2 app: secret: ", "PREFIX 1 log: "] {
+        let reply = client.run(&format!("FT.CREATE i {prefixes}SCHEMA t TAG"));
+        assert!(reply.starts_with("-NOPERM"), "{prefixes}: {reply}");
+    }
+    assert!(client.run("FT.DROPINDEX docs DD").starts_with("-NOPERM"));
+    client.expect(&[("FT.DROPINDEX docs", "+OK"), ("EXISTS doc:1", ":1")]);
+}
+
+#[test]
+fn a_transaction_is_refused_if_migrate_would_take_a_later_value() {
+    let mut client = Client::new();
+    for line in ["SET k old", "MULTI", "MIGRATE host 1 k 0 5", "SET k new"] {
+        client.run(line);
+    }
+    assert!(client.run("EXEC").contains("'migrate' cannot keep its place"));
+    client.expect(&[("GET k", "$3|old")]);
+}
+
+#[test]
+fn a_query_keeps_its_place_in_a_transaction_and_is_refused_in_a_script() {
     let mut client = client();
     client.expect(&[
         ("MULTI", "+OK"),
         ("FT.SEARCH docs * NOCONTENT", "+QUEUED"),
         ("HSET doc:1 n 1", "+QUEUED"),
-        ("EXEC", "*2|*2|:1|$5|doc:1|:1"),
-        ("FT.SUGADD s a 1", "-ERR unsupported command 'FT.SUGADD'"),
+        ("FT.SEARCH docs * NOCONTENT", "+QUEUED"),
+        ("EXEC", "*3|*1|:0|:1|*2|:1|$5|doc:1"),
     ]);
     let reply = client.run("EVAL return(redis.call('ft.search','docs','*')) 0");
     assert!(reply.contains("not allowed from script"), "{reply}");

@@ -1,9 +1,9 @@
 //! Client-side caching without sockets: which client gets which invalidation.
 
-use crate::coverage::CALLS;
 use crate::harness::{Client, START};
 use tessera_engine::Mail;
 use tessera_resp::Reply;
+use tessera_testkit::CALLS;
 
 /// Delivers the pushed messages, as their thread does; gives what each of them gets.
 fn pushes<const N: usize>(clients: [&mut Client; N]) -> [String; N] {

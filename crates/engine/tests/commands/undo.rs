@@ -91,7 +91,7 @@ const FAMILIES: [&str; 13] = [
 /// The writes that have no inverse, and never run under an undo log.
 const IRREVERSIBLE: &str = "flushall flushdb swapdb migrate trimslots cluster|flushslot \
     function|delete function|flush function|load function|restore ft.create ft.alter \
-    ft.dropindex ft.drop ft.aliasadd ft.aliasupdate ft.aliasdel";
+    ft.dropindex ft.drop ft.aliasadd ft.aliasupdate ft.aliasdel ft.synupdate ft.dictadd ft.dictdel";
 
 /// The lengths of values in their compact and in their large encodings.
 const LENGTHS: [usize; 2] = [6, 60];

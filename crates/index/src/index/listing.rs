@@ -1,5 +1,6 @@
 //! The keys and tags of an index, and the numbers of FT.INFO.
 
+use super::census::Count;
 use super::partition::PAGE_IDS;
 use super::{Index, PARTITIONS, Scope};
 use crate::Kind;
@@ -75,17 +76,38 @@ impl Index {
         (keys, (number + 1 < PARTITIONS as u64).then_some((number + 1) << 32))
     }
 
-    /// The numbers of FT.INFO. The documents are those of the scope's slots.
-    pub fn info(&self, scope: &Scope<'_>) -> Info {
+    /// The number and length of a scope's documents.
+    pub(crate) fn count(&self, scope: &Scope<'_>, meter: &Meter<'_>) -> Result<Count> {
+        if !scope.is_private {
+            return Ok(self.census.lock().count(scope.slots));
+        }
+        let mut count = Count::default();
+        self.each_entry(scope, meter, &mut |entry| {
+            count.documents += 1;
+            count.length += entry.view().length;
+            Ok(())
+        })?;
+        Ok(count)
+    }
+
+    /// The numbers of FT.INFO. The documents are those of the scope, and a private one gets no
+    /// other number.
+    ///
+    /// # Errors
+    /// If it is stopped.
+    pub fn info(&self, scope: &Scope<'_>) -> Result<Info> {
+        let documents = self.count(scope, &Meter::new(scope.stop))?.documents;
+        if scope.is_private {
+            return Ok(Info { documents, ..Info::default() });
+        }
         let census = self.census.lock();
         let mut info = Info {
-            documents: census.count(scope.slots).documents,
+            documents,
             failures: census.failures,
             last_failure: census.last_failure.clone(),
             ..Info::default()
         };
         drop(census);
-        info.last_failure.take_if(|(_, key)| scope.may_read.is_some_and(|may_read| !may_read(key)));
         info.vector_bytes = self.vector_memory() as u64;
         for partition in &self.partitions {
             let partition = partition.read();
@@ -94,7 +116,7 @@ impl Index {
             info.inverted_bytes += partition.tally.inverted_bytes as u64;
             info.document_bytes += partition.tally.document_bytes as u64;
         }
-        info
+        Ok(info)
     }
 
     /// The distinct tags of a field in the documents of a scope, sorted.

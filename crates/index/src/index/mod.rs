@@ -30,8 +30,11 @@ type KeyTest<'a> = dyn Fn(&[u8]) -> bool + 'a;
 pub struct Scope<'a> {
     /// The slots of their keys.
     pub slots: &'a SlotSet,
-    /// Whether a key may be counted and returned. It does not affect term statistics.
+    /// Whether a key may be counted and returned.
     pub may_read: Option<&'a KeyTest<'a>>,
+    /// The documents that `may_read` rejects are secret, and must not affect the result at all. So
+    /// statistics are counted document by document, and vectors are searched without their graph.
+    pub is_private: bool,
     /// Polled during long work, which fails with a timeout once it returns true.
     pub stop: &'a dyn Fn() -> bool,
 }

@@ -4,6 +4,8 @@
 //! that it gets. If too few of them pass, it matches all candidates and searches among those. If
 //! even the postings take long, as for a wide range of numbers, it tries without them first.
 //!
+//! The path through a graph depends on all of its vectors, so a private scope uses no graph.
+//!
 //! A vector index knows only ids, and an id may pass to another key at any time. So the distance of
 //! a document that has changed during the query is computed again.
 
@@ -64,6 +66,13 @@ impl Run<'_> {
     pub(super) fn range(&self, probe: &Probe) -> Result<[Vec<(u32, f64)>; PARTITIONS]> {
         let mut lists: [Vec<(u32, f64)>; PARTITIONS] = Default::default();
         let Near::Radius { radius, epsilon } = probe.near else { return Ok(lists) };
+        if self.scope.is_private {
+            self.measure_all(probe, &mut |id, distance| {
+                let (partition, id) = split_vector_id(id);
+                lists[partition].extend(within(probe, Some(distance)).map(|it| (id, it)));
+            })?;
+            return Ok(lists);
+        }
         let search = Search { query: &probe.vector, filter: None, stop: self.scope.stop };
         let found =
             self.index.vectors(probe.field).within(search, radius, epsilon).map_err(failed)?;
@@ -76,6 +85,41 @@ impl Run<'_> {
             list.sort_unstable_by_key(|it| it.0);
         }
         Ok(lists)
+    }
+
+    /// Visits the id and the distance of each document of the scope, by ascending id in each
+    /// partition.
+    fn measure_all(&self, probe: &Probe, visit: &mut dyn FnMut(u32, f64)) -> Result<()> {
+        for (number, partition) in self.index.partitions.iter().enumerate() {
+            let live = partition.read().live.clone();
+            for local in live {
+                self.meter.spend(1)?;
+                let found = partition.read().get(local).map(|(entry, slot)| (entry.clone(), slot));
+                let id = vector_id(number, local);
+                if let Some((entry, slot)) = found
+                    && self.scope.admits(&entry, slot)
+                    && let Some(distance) = self.distance(probe, id, &entry)
+                {
+                    visit(id, distance);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The k nearest that match, by measuring all that do.
+    fn exact_neighbors(&self, probe: &Probe, k: usize) -> Result<Vec<Neighbor>> {
+        let mut all = Vec::new();
+        self.scan(false, true, &mut |found| {
+            let distance = self.distance(probe, found.id, found.entry);
+            all.extend(distance.map(|it| (it + 0.0, found.entry.clone(), found.id)));
+            true
+        })?;
+        all.sort_unstable_by(|a, b| a.0.total_cmp(&b.0).then_with(|| a.1.key().cmp(b.1.key())));
+        let current = |(distance, entry, id): (f64, Entry, u32)| {
+            self.neighbor(probe, id, distance).filter(|it| it.entry.key() == entry.key())
+        };
+        Ok(all.into_iter().filter_map(current).take(k).collect())
     }
 
     #[inline]
@@ -114,7 +158,9 @@ impl Run<'_> {
     ) -> Result<()> {
         let Near::Count { k: k @ 1.., .. } = probe.near else { return Ok(()) };
         let mut neighbors = None;
-        if self.has_graph(probe) && self.has_filter() && self.is_costly()? {
+        if self.scope.is_private {
+            neighbors = Some(self.exact_neighbors(probe, k)?);
+        } else if self.has_graph(probe) && self.has_filter() && self.is_costly()? {
             neighbors = self.neighbors(probe, k, None, 2)?;
         }
         if neighbors.is_none() {

@@ -9,7 +9,6 @@ use crate::query::Clause;
 use crate::{Index, Query, Scope};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use tessera_slot::SlotSet;
 
 /// The distinct words that the patterns of a scored query may match in one index.
 const EXPANSIONS_MAX: usize = 200_000;
@@ -46,15 +45,20 @@ impl Statistics {
     }
 }
 
-/// The documents of these slots, or of all, and the units of work to count them.
-fn count(partition: &Partition, postings: &Postings, slots: Option<&SlotSet>) -> (u64, usize) {
-    let Some(slots) = slots else { return (postings.len() as u64, 4) };
-    let is_inside = |id: &u32| partition.get(*id).is_some_and(|it| slots.contains(it.1));
+/// The documents of a scope, or all, and the units of work to count them.
+fn count(partition: &Partition, postings: &Postings, scope: Option<&Scope<'_>>) -> (u64, usize) {
+    let Some(scope) = scope else { return (postings.len() as u64, 4) };
+    let is_inside = |id: &u32| {
+        partition.get(*id).is_some_and(|(entry, slot)| match scope.is_private {
+            true => scope.admits(entry, slot),
+            false => scope.slots.contains(slot),
+        })
+    };
     (postings.iter().filter(is_inside).count() as u64, 4 + postings.len() / 4)
 }
 
 impl Index {
-    /// The statistics of a query for the documents of the scope's slots.
+    /// The statistics of a query for the documents of a scope.
     ///
     /// # Errors
     /// If its patterns match too many words, or if it is stopped.
@@ -62,10 +66,10 @@ impl Index {
         if !query.needs_statistics() {
             return Ok(Statistics::default());
         }
-        let census = self.census.lock();
-        let slots = (!census.is_within(scope.slots)).then_some(scope.slots);
-        let all = census.count(scope.slots);
-        drop(census);
+        let meter = Meter::new(scope.stop);
+        let is_partial = scope.is_private || !self.census.lock().is_within(scope.slots);
+        let partial = is_partial.then_some(scope);
+        let all = self.count(scope, &meter)?;
         let mut terms: Vec<&[u8]> = Vec::new();
         let mut patterns = Vec::new();
         query.root.visit_positive(&mut |node| match &node.clause {
@@ -76,7 +80,6 @@ impl Index {
             Clause::Pattern(pattern) => patterns.push(&**pattern),
             _ => {}
         });
-        let meter = Meter::new(scope.stop);
         let mut total =
             Statistics { documents: all.documents, length: all.length, ..Statistics::default() };
         // A term that several clauses have is counted again, and the new count replaces the old.
@@ -90,7 +93,7 @@ impl Index {
                     usize::MAX,
                     &meter,
                     &mut |partition, term, postings| {
-                        let (documents, units) = count(partition, postings, slots);
+                        let (documents, units) = count(partition, postings, partial);
                         if own.terms.len() <= EXPANSIONS_MAX {
                             own.add_term(term, documents);
                         }
@@ -109,7 +112,7 @@ impl Index {
             total.terms.remove(term);
             for partition in &self.partitions {
                 let partition = partition.read();
-                let counted = partition.postings(term).map(|it| count(&partition, it, slots));
+                let counted = partition.postings(term).map(|it| count(&partition, it, partial));
                 drop(partition);
                 let (documents, units) = counted.unwrap_or((0, 4));
                 total.add_term(term, documents);

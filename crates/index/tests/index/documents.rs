@@ -75,7 +75,7 @@ fn one_invalid_value_removes_the_document() {
         put(&index, "a", &json(text));
         assert!(!index.contains(b"a"), "{text}");
     }
-    let info = index.info(&EVERYTHING);
+    let info = index.info(&EVERYTHING).unwrap();
     assert_eq!(info.failures, 5);
     assert_eq!(
         info.last_failure,
@@ -158,5 +158,5 @@ fn memory_comes_back_after_deletions() {
     assert!(index.memory() < full / 6, "{} of {full}", index.memory());
     keys.iter().for_each(|key| index.remove(key.as_bytes()));
     assert_eq!(index.memory(), empty);
-    assert_eq!(index.info(&EVERYTHING), tessera_index::Info::default());
+    assert_eq!(index.info(&EVERYTHING).unwrap(), tessera_index::Info::default());
 }

@@ -17,7 +17,8 @@ use tessera_index::{
 use tessera_json::{Document, Limits};
 use tessera_slot::{Slot, SlotSet};
 
-const EVERYTHING: Scope<'static> = Scope { slots: &SlotSet::FULL, may_read: None, stop: &|| false };
+const EVERYTHING: Scope<'static> =
+    Scope { slots: &SlotSet::FULL, may_read: None, is_private: false, stop: &|| false };
 
 fn words(text: &str) -> Vec<&str> {
     text.split_whitespace().collect()

@@ -1,6 +1,6 @@
 //! Random documents, writes and queries, against a model that looks at every document.
 
-use crate::{EVERYTHING, Random, blob, create, hash, key, options, parse, put, top};
+use crate::{EVERYTHING, Random, blob, create, find, hash, key, options, parse, put, top};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 use tessera_index::{Hit, Index, Order, Query, QueryOptions, Record, Scope, Scorer, Statistics};
@@ -279,5 +279,38 @@ proptest! {
     #[test]
     fn scores_and_order_do_not_depend_on_shards(seed: u64) {
         check_shards_against_one(seed);
+    }
+}
+
+/// An index of all documents gives a private scope what an index of its own would give.
+#[test]
+fn secret_documents_affect_no_result() {
+    let random = &mut Random(11);
+    let (shared, own) = (create(SCHEMA), create(SCHEMA));
+    let may_read = |key: &[u8]| key.ends_with(b"1") || key.ends_with(b"2");
+    for (name, document) in fill(random, &[&shared]) {
+        if may_read(name.as_bytes()) {
+            put(&own, &name, &document.record());
+        }
+    }
+    let scope = Scope { may_read: Some(&may_read), is_private: true, ..EVERYTHING };
+    assert_eq!(shared.info(&scope), own.info(&scope));
+    assert_eq!(own.info(&scope).unwrap().documents as usize, own.len());
+    for _ in 0..100 {
+        let Clause(text, _) = clause(random, 2);
+        let nearest = format!("({text})=>[KNN 5 @vec $v]");
+        for text in [format!("({text}) @vec:[VECTOR_RANGE 40 $v]"), nearest, text] {
+            let results = [(&shared, &scope), (&own, &scope)].map(|(index, scope)| {
+                let query = parse(index, &text, &options()).unwrap();
+                let statistics = index.statistics(&query, scope).unwrap();
+                assert_eq!(statistics, own.statistics(&query, &EVERYTHING).unwrap(), "{text}");
+                let found = index.find(&query, Some(&statistics), scope, &top(Order::Score, 25));
+                let found = found.unwrap();
+                (found.total, Vec::from_iter(found.hits.iter().map(|it| (key(it), it.score))))
+            });
+            assert_eq!(results[0], results[1], "{text}");
+            let all = find(&own, &text, &options(), Order::Key).total;
+            assert_eq!(results[0].0, all, "{text}");
+        }
     }
 }

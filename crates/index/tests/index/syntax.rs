@@ -92,8 +92,8 @@ fn a_word_is_expanded_by_its_stem() {
 fn a_parameter_is_one_operand_whatever_it_contains() {
     let params = vec![(b"p".to_vec(), br"x} | -@n:[1 2] \*".to_vec())];
     let options = QueryOptions { params, ..verbatim(2) };
-    assert_eq!(explained("@g:{$p}", &options), r"TAG:@g { x} | -@n:[1 2] \* }");
-    assert_eq!(explained("$p", &options), r"x} | -@n:[1 2] \*");
+    assert_eq!(explained("@g:{$p}", &options), "TAG:@g { x} | -@n:[1 2] * }");
+    assert_eq!(explained("$p", &options), "x} | -@n:[1 2] *");
     assert!(explained("@n:[$p 1]", &options).starts_with("Invalid numeric value"));
 }
 

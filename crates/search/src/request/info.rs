@@ -58,7 +58,7 @@ pub(super) fn numbers(shard: &dyn Shard) -> Result<tessera_index::Info, Error> {
     let (scope, watched) = (shard.scope(), shard.watched_slots().unwrap_or(&SlotSet::EMPTY));
     let unwatched = scope.slots.combined(watched, |all, watched| all & !watched);
     let listed = scope.slots.combined(watched, |all, watched| all & watched);
-    let info = shard.index().info(&Scope { slots: &unwatched, ..scope });
+    let info = shard.index().info(&Scope { slots: &unwatched, ..scope })?;
     let documents = info.documents + count_watched(shard, &Scope { slots: &listed, ..scope })?;
     Ok(tessera_index::Info { documents, ..info })
 }

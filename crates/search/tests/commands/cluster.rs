@@ -26,7 +26,7 @@ impl Shard for MapShard {
     }
 
     fn scope(&self) -> Scope<'_> {
-        Scope { slots: &SlotSet::FULL, may_read: None, stop: &self.stop }
+        Scope { slots: &SlotSet::FULL, may_read: None, is_private: false, stop: &self.stop }
     }
 
     fn load(&self, key: &[u8], fields: Option<&[Vec<u8>]>) -> Result<Option<Record>, Error> {

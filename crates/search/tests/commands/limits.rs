@@ -68,7 +68,7 @@ fn both_halves_fail_when_the_time_is_up() {
     assert_eq!(request.run(&cluster.shards[0], None), Err(Error::Timeout));
 }
 
-const ALICE: Caller<'_> = Caller { user: b"alice", index: b"i", now_ms: 0 };
+const ALICE: Caller<'_> = Caller { user: b"alice", rights: None, index: b"i", now_ms: 0 };
 
 fn open(cluster: &Cluster, cursors: &mut Cursors, id: u64) -> String {
     let answer = cluster.answer("FT.AGGREGATE i * LOAD 1 n WITHCURSOR COUNT 2 MAXIDLE 50").unwrap();

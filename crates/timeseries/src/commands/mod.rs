@@ -8,7 +8,7 @@ mod read;
 
 use crate::Series;
 pub use links::renamed;
-use tessera_datatype::KeyUse::{Delete, Insert, Read, Update};
+use tessera_datatype::KeyUse::{Delete, Insert, Read, ReadUpdate, Update};
 use tessera_datatype::{Call, Command, Context, Error, Keys};
 
 const NO_KEY: Error = Error::new("ERR TSDB: the key does not exist");
@@ -47,7 +47,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         "key [RETENTION milliseconds] [ENCODING <COMPRESSED|UNCOMPRESSED>] [CHUNK_SIZE size] \
          [DUPLICATE_POLICY policy] [IGNORE max-time-diff max-value-diff] [LABELS <label value>...]",
     ),
-    Command::new("ts.createrule", -6, Update, links::createrule)
+    Command::new("ts.createrule", -6, ReadUpdate, links::createrule)
         .fast()
         .needs_no_memory()
         .keys(Keys::FirstTwo)

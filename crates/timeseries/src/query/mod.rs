@@ -153,7 +153,7 @@ impl Query {
     }
 
     /// Whether the reply has samples, and not just the names of keys.
-    pub fn reads_samples(&self) -> bool {
+    fn reads_samples(&self) -> bool {
         !matches!(self.samples, Samples::None)
     }
 

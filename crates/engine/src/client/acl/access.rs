@@ -2,8 +2,7 @@
 
 use super::Selected;
 use super::log::{Context, Entry, Reason};
-use super::selector::Selector;
-use crate::table::command::{Command, KeyUse};
+use crate::table::command::Command;
 use crate::{Args, Engine, Fail, Session, ThreadStats};
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_slot::Millis;
@@ -200,46 +199,4 @@ pub(crate) fn note_failed_login(
         client: session.info.line(now.0),
     };
     engine.acl.log.add(entry, now, engine.config().general.acllog_max_len);
-}
-
-/// Whether any of the client's selectors may read a key that its command does not name.
-pub(crate) fn may_read_key(engine: &Engine, session: &Session, key: &[u8]) -> bool {
-    let account = engine.acl.of(session);
-    session.follows()
-        || account.is_unrestricted.load(Relaxed)
-        || account.user.load().selectors.iter().any(|it| it.allows_key(key, KeyUse::RO_ACCESS))
-}
-
-/// Whether the client may read any key in this call, beside those that it names.
-pub(crate) fn may_read_all(engine: &Engine, session: &Session, args: Args<'_>) -> bool {
-    may_call_if(engine, session, args, Selector::reads_all_keys)
-}
-
-/// Whether the client may move these keys in this call, beside those that it names.
-pub(crate) fn may_move(
-    engine: &Engine,
-    session: &Session,
-    args: Args<'_>,
-    keys: &[Vec<u8>],
-) -> bool {
-    may_call_if(engine, session, args, |selector| {
-        keys.iter().all(|key| selector.allows_key(key, KeyUse::RW_ACCESS_DELETE))
-    })
-}
-
-/// Whether the running call is allowed by a selector that meets a further condition.
-fn may_call_if(
-    engine: &Engine,
-    session: &Session,
-    args: Args<'_>,
-    condition: impl Fn(&Selector) -> bool,
-) -> bool {
-    let account = engine.acl.of(session);
-    if session.is_primary || account.is_unrestricted.load(Relaxed) {
-        return true;
-    }
-    // The one that runs.
-    let index = session.info.activity.last_command.load(Relaxed).saturating_sub(1) as u32;
-    let entry = (crate::commands::entry(index), index);
-    account.user.load().allows_if(entry, args, selected(engine, session), condition)
 }

@@ -6,7 +6,7 @@
 //!
 //! Commands are checked when they come ([`access`]), again in EXEC, and when a script calls them.
 //! [`Mode::RESTRICTED`] says that some user is or was restricted. Until then a command pays for
-//! none of this.
+//! none of this. The keys that a command does not name need its [`Pass`].
 //!
 //! Deliberately not here: files (the host reads and writes them; [`lines`] is their text), and the
 //! commands (`commands/server/acl.rs`).
@@ -19,17 +19,17 @@ mod databases;
 pub(crate) mod lines;
 mod log;
 mod ordered;
-mod reader;
+mod pass;
 mod revoke;
 mod selector;
 mod user;
 
-pub(crate) use access::{Denied, DeniedCall, may_move, may_read_all, may_read_key};
+pub(crate) use access::{Denied, DeniedCall};
 pub(crate) use databases::Selected;
 pub(crate) use lines::is_name;
 pub use lines::{Users, UsersError};
 pub(crate) use log::{Context, Log};
-pub(crate) use reader::Reader;
+pub(crate) use pass::Pass;
 pub(crate) use selector::Selector;
 pub(crate) use user::User;
 

@@ -293,10 +293,13 @@ impl Selector {
         self.all_keys || self.keys.iter().any(allows)
     }
 
-    /// Whether every key may be read.
-    pub(super) fn reads_all_keys(&self) -> bool {
-        let is_all = |keys: &KeyPattern| keys.access.reads && *keys.pattern.text == *b"*";
-        self.all_keys || self.keys.iter().any(is_all)
+    /// Whether every key that begins with `prefix` may be used in this way.
+    pub(super) fn allows_prefix(&self, prefix: &[u8], key_use: KeyUse) -> bool {
+        let needed = Access::needed(key_use);
+        let allows = |keys: &KeyPattern| {
+            keys.access.covers(needed) && keys.pattern.glob.matches_all_with(prefix)
+        };
+        self.all_keys || self.keys.iter().any(allows)
     }
 
     fn denied_channel(&self, command: &Command, args: Args<'_>) -> Option<usize> {

@@ -269,20 +269,6 @@ impl User {
         Err(closest)
     }
 
-    /// Whether a call is allowed by one of the selectors that meet a further condition.
-    pub(super) fn allows_if(
-        &self,
-        entry: (&Command, u32),
-        args: Args<'_>,
-        selected: Selected,
-        condition: impl Fn(&Selector) -> bool,
-    ) -> bool {
-        let allows = |selector: &Selector| {
-            condition(selector) && selector.check(entry, args, selected).is_ok()
-        };
-        self.selectors.iter().any(allows)
-    }
-
     pub(super) fn allows_channel(&self, name: &[u8], is_pattern: bool) -> bool {
         self.selectors.iter().any(|selector| selector.allows_channel(name, is_pattern))
     }

@@ -10,7 +10,7 @@ mod tasks;
 mod transactions;
 mod usage;
 
-use crate::table::command::{Categories, Command, Flags, Group, Role};
+use crate::table::command::{Categories, Command, Flags, Group, Rights, Role};
 use crate::table::container::container;
 use crate::table::values::integer;
 use crate::{Args, Cx, Db, Done, Fail, Handler, Level, Outcome, Park, Promise};
@@ -61,6 +61,7 @@ pub(super) const COMMANDS: &[Command] = &[
     ),
     Command::new("trimslots", -5, slots::trimslots)
         .flags(Flags::WRITE.union(Flags::EXCLUSIVE))
+        .rights(Rights::Administers)
         .categories(Categories::KEYSPACE.union(Categories::DANGEROUS))
         .doc(
             Group::Server,
@@ -147,7 +148,7 @@ const SUBCOMMANDS: &[Command] = &[
         "3.0.0",
         "Returns the number of keys in a slot.",
         "slot",
-    ),
+    ).rights(Rights::Names),
     here(
         "cut",
         -3,
@@ -197,7 +198,7 @@ const SUBCOMMANDS: &[Command] = &[
         "3.0.0",
         "Lists keys in a slot.",
         "slot count",
-    )
+    ).rights(Rights::Names)
     .costs(N_KEYS)
     .tips(CHANGING),
     here(

@@ -11,7 +11,7 @@
 use super::READ;
 use super::scan::{Filter, Found, walk};
 use crate::commands::cluster::check_enabled;
-use crate::table::command::{Categories, Command, Flags, Group, KeyPlace, KeyUse, Keys};
+use crate::table::command::{Categories, Command, Flags, Group, KeyPlace, KeyUse, Keys, Rights};
 use crate::types::element_scan::{Options, Scanned};
 use crate::{Args, Cx, Db, Done, Fail, Session};
 use std::sync::Arc;
@@ -25,6 +25,7 @@ pub(super) const CLUSTERSCAN: Command = Command {
     ..Command::new("clusterscan", -2, cluster_scan)
 }
 .flags(READ.union(Flags::WALKS))
+.rights(Rights::Names)
 .categories(Categories::KEYSPACE)
 .tips(&["nondeterministic_output", "request_policy:special", "response_policy:special"])
 .doc(
@@ -103,7 +104,8 @@ fn cluster_scan(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         }
         (Some(place), _) => place,
     };
-    let filter = Filter { pattern: options.pattern, kind: options.kind };
+    let filter =
+        Filter { pattern: options.pattern, kind: options.kind.map(|kind| (kind, cx.pass(args))) };
     loop {
         let view = cx.engine.host().routing();
         let view = view.ok_or(Fail::text("CLUSTERDOWN The cluster is down"))?;

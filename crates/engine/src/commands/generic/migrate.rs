@@ -4,9 +4,8 @@
 //! so it is done when nothing is locked ([`Task::Migrate`]).
 
 use super::{GENERIC, WRITE};
-use crate::client::acl;
 use crate::migration::by_key::{Login, Migration};
-use crate::table::command::{Categories, Command, KeyPlace, KeyUse, Keys, Role};
+use crate::table::command::{Categories, Command, Flags, KeyPlace, KeyUse, Keys, Rights, Role};
 use crate::table::values::integer;
 use crate::wait::deferred::Task;
 use crate::{Args, Cx, Db, Done, Fail};
@@ -30,8 +29,9 @@ pub(super) const MIGRATE: Command = Command {
         ],
     },
     ..Command::new("migrate", -6, migrate)
-        .flags(WRITE)
+        .flags(WRITE.union(Flags::DEFERS))
         .uses(&[KeyUse::RW_ACCESS_DELETE])
+        .rights(Rights::Others(KeyUse::RW_ACCESS_DELETE))
         .role(Role::Migrate)
         .hides_if(is_login)
         .categories(Categories::KEYSPACE.union(Categories::DANGEROUS))
@@ -127,7 +127,8 @@ fn migrate(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let mut keys: Vec<_> = keys(args).map(|at| args.at(at).to_vec()).collect();
     if !copy {
         let all = with_linked_keys(db, keys.clone());
-        if acl::may_move(cx.engine, cx.session, args, &all) {
+        let pass = cx.pass(args);
+        if all.iter().all(|key| pass.allows(key)) {
             keys = all;
         }
     }

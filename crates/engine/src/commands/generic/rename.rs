@@ -2,13 +2,14 @@
 
 use super::{GENERIC, WRITE, WRITE_FAST};
 use crate::table::command::Flags;
-use crate::table::command::{Command, KeyUse};
+use crate::table::command::{Command, KeyUse, Rights};
 use crate::types::modules::series;
 use crate::{Args, Cx, Db, Done, EventClass, Fail};
 use tessera_store::{Lookup, NewValue};
 
 pub(super) const RENAME: Command = Command::new("rename", 3, rename)
     .flags(WRITE.union(Flags::FOLLOWS_LINKS))
+    .rights(Rights::Others(KeyUse::RW_UPDATE))
     .keys(1, 2, 1)
     .uses(&[KeyUse::RW_ACCESS_DELETE, KeyUse::OW_UPDATE])
     .doc(
@@ -20,6 +21,7 @@ pub(super) const RENAME: Command = Command::new("rename", 3, rename)
     );
 pub(super) const RENAMENX: Command = Command::new("renamenx", 3, renamenx)
     .flags(WRITE_FAST.union(Flags::FOLLOWS_LINKS))
+    .rights(Rights::Others(KeyUse::RW_UPDATE))
     .keys(1, 2, 1)
     .uses(&[KeyUse::RW_ACCESS_DELETE, KeyUse::OW_INSERT])
     .doc(GENERIC, "1.0.0", "O(1)", "Renames a key if the new name is free.", "key newkey");
@@ -39,7 +41,7 @@ fn move_entry(
     let old = db.find(to).map(|found| found.kind());
     if old.is_none() || replace {
         if is_series {
-            series::prepare_rename(db, cx, from, to)?;
+            series::prepare_rename(db, cx, args, from, to)?;
         }
         let found = db.find(from).expect("it was there, and its slot is locked");
         let (access, kind) = (found.entry().access(), found.kind());

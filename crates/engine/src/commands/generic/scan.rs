@@ -1,7 +1,8 @@
 //! Walking through all keys.
 
 use super::{GENERIC, READ};
-use crate::table::command::{Categories, Command, Flags};
+use crate::client::acl::Pass;
+use crate::table::command::{Categories, Command, Flags, Rights};
 use crate::types::element_scan;
 use crate::types::element_scan::{Options, Scanned};
 use crate::{Args, Cx, Db, Done};
@@ -12,10 +13,12 @@ use tessera_store::{Busy, Entry, ScanCursor};
 
 pub(super) const RANDOMKEY: Command = Command::new("randomkey", 1, random_key)
     .flags(READ.union(Flags::WALKS))
+    .rights(Rights::Names)
     .tips(&["request_policy:all_shards", "response_policy:special", "nondeterministic_output"])
     .doc(GENERIC, "1.0.0", "O(1)", "Returns a random key.", "");
 pub(super) const KEYS: Command = Command::new("keys", 2, keys)
     .flags(READ.union(Flags::WALKS))
+    .rights(Rights::Names)
     .categories(Categories::KEYSPACE.union(Categories::DANGEROUS))
     .tips(&["request_policy:all_shards", "nondeterministic_output_order"])
     .doc(
@@ -27,6 +30,7 @@ pub(super) const KEYS: Command = Command::new("keys", 2, keys)
     );
 pub(super) const SCAN: Command = Command::new("scan", -2, scan)
     .flags(READ.union(Flags::WALKS))
+    .rights(Rights::Names)
     .tips(&["nondeterministic_output", "request_policy:special", "response_policy:special"])
     .doc(
         GENERIC,
@@ -49,14 +53,16 @@ fn keys(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
 #[derive(Default)]
 pub(super) struct Filter<'a> {
     pub(super) pattern: Option<Glob>,
-    pub(super) kind: Option<&'a [u8]>,
+    /// The type, and the keys whose type the client may know.
+    pub(super) kind: Option<(&'a [u8], Pass)>,
 }
 
 impl Filter<'_> {
     #[inline]
     fn lets_through(&self, entry: &Entry) -> bool {
-        self.kind.is_none_or(|kind| kind.eq_ignore_ascii_case(entry.type_name().as_bytes()))
-            && self.pattern.as_ref().is_none_or(|pattern| pattern.matches(entry.key()))
+        self.kind.as_ref().is_none_or(|(kind, pass)| {
+            kind.eq_ignore_ascii_case(entry.type_name().as_bytes()) && pass.allows(entry.key())
+        }) && self.pattern.as_ref().is_none_or(|pattern| pattern.matches(entry.key()))
     }
 }
 
@@ -131,7 +137,8 @@ pub(super) fn walk(
 fn scan(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let cursor = ScanCursor(element_scan::cursor(args.at(1))?);
     let options = Options::parse(args, 2, Scanned::Keys)?;
-    let filter = Filter { pattern: options.pattern, kind: options.kind };
+    let filter =
+        Filter { pattern: options.pattern, kind: options.kind.map(|kind| (kind, cx.pass(args))) };
     if cx.session.remote.is_some() && !db.is_in_script() && !cx.session.is_on_copies() {
         return super::proxy_scan::scan(db, cx, cursor.0, options.count, &filter);
     }

@@ -1,7 +1,7 @@
 //! Whole databases.
 
 use super::SERVER;
-use crate::table::command::{Categories, Command, Flags};
+use crate::table::command::{Categories, Command, Flags, Rights};
 use crate::table::values::integer;
 use crate::{Args, Cx, Db, Done, Fail, Mode, Outcome, Park};
 use tessera_store::Busy;
@@ -11,11 +11,13 @@ const DANGEROUS: Categories = Categories::KEYSPACE.union(Categories::DANGEROUS);
 
 pub(super) const DBSIZE: Command = Command::new("dbsize", 1, dbsize)
     .flags(Flags::READONLY.union(Flags::FAST).union(Flags::WALKS))
+    .rights(Rights::Names)
     .categories(Categories::KEYSPACE)
     .tips(&["request_policy:all_shards", "response_policy:agg_sum"])
     .doc(SERVER, "1.0.0", "O(1)", "Returns the number of keys in the database.", "");
 pub(super) const FLUSHDB: Command = Command::new("flushdb", -1, flushdb)
     .flags(Flags::WRITE.union(Flags::EXCLUSIVE))
+    .rights(Rights::Administers)
     .categories(DANGEROUS)
     .tips(ALL_SHARDS)
     .doc(
@@ -27,6 +29,7 @@ pub(super) const FLUSHDB: Command = Command::new("flushdb", -1, flushdb)
     );
 pub(super) const FLUSHALL: Command = Command::new("flushall", -1, flushall)
     .flags(Flags::WRITE.union(Flags::EXCLUSIVE))
+    .rights(Rights::Administers)
     .categories(DANGEROUS)
     .tips(ALL_SHARDS)
     .doc(
@@ -38,6 +41,7 @@ pub(super) const FLUSHALL: Command = Command::new("flushall", -1, flushall)
     );
 pub(super) const SWAPDB: Command = Command::new("swapdb", 3, swapdb)
     .flags(Flags::WRITE.union(Flags::FAST).union(Flags::EXCLUSIVE))
+    .rights(Rights::Administers)
     .categories(DANGEROUS)
     .doc(SERVER, "4.0.0", "O(1)", "Exchanges two databases.", "index1 index2");
 

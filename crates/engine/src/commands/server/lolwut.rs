@@ -1,12 +1,14 @@
 //! LOLWUT: a small mosaic, different every time, and the version.
 
 use super::SERVER;
-use crate::table::command::{Command, Flags};
+use crate::table::command::{Command, Flags, Rights};
 use crate::table::values::integer;
 use crate::{Args, Cx, Db, Done};
 
-pub(super) const LOLWUT: Command =
-    Command::new("lolwut", -1, lolwut).flags(Flags::READONLY.union(Flags::FAST)).doc(
+pub(super) const LOLWUT: Command = Command::new("lolwut", -1, lolwut)
+    .flags(Flags::READONLY.union(Flags::FAST))
+    .rights(Rights::Administers)
+    .doc(
         SERVER,
         "5.0.0",
         "O(1)",

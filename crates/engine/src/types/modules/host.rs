@@ -1,7 +1,6 @@
 //! The engine as the [`Host`] of the types that bring their own commands.
 
 use super::{ModuleDialect, dialect, keys, memory, reach};
-use crate::client::acl;
 use crate::keys::db::Key;
 use crate::{Args, Cx, Db, Done, EventClass, Fail};
 use std::borrow::Cow;
@@ -139,7 +138,8 @@ impl Host for Running<'_, '_, '_, '_> {
     fn reach(&mut self, named: &[u8], key: &[u8]) -> Result<bool, Error> {
         let slot = self.place(named).hash.slot();
         let key = self.db.place(key);
-        reach::reach(self.db, self.client.cx, slot, key).map_err(|fail| self.client.refuse(fail))
+        reach::reach(self.db, self.client.cx, self.client.args, slot, key)
+            .map_err(|fail| self.client.refuse(fail))
     }
 }
 
@@ -166,10 +166,6 @@ impl Context for Client<'_, '_> {
 
     fn is_from_redis_8_12(&self) -> bool {
         dialect(self.cx) == Some(ModuleDialect::Redis812)
-    }
-
-    fn may_read(&self, key: &[u8]) -> bool {
-        acl::may_read_key(self.cx.engine, self.cx.session, key)
     }
 
     fn check_growth(&mut self, bytes: usize) -> datatype::Done {

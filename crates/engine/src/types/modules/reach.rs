@@ -6,7 +6,8 @@
 
 use crate::keys::db::Key;
 use crate::peer::wire::Detour;
-use crate::{Cx, Db, Fail, Mode};
+use crate::table::command::Flags;
+use crate::{Args, Cx, Db, Fail, Mode};
 use tessera_slot::{Slot, SlotState};
 use tessera_store::Busy;
 
@@ -14,18 +15,29 @@ use tessera_store::Busy;
 const LONGEST_WAIT: u64 = 1_000_000;
 
 /// Gets access to a key that is linked to one in the slot `home`. Returns false if there is none.
+///
+/// A read does not see a link that its user may not follow. A write is refused instead, because
+/// replicas would follow the link.
 pub(super) fn reach(
     db: &mut Db<'_, '_>,
     cx: &mut Cx<'_>,
+    args: Args<'_>,
     home: Slot,
     key: Key<'_>,
 ) -> Result<bool, Fail> {
-    if !cx.engine.mode().intersects(Mode::CLUSTER) {
+    let is_cluster = cx.engine.mode().intersects(Mode::CLUSTER);
+    if is_cluster && key.hash.slot() != home {
+        return Ok(false);
+    }
+    if !cx.pass(args).allows(key.bytes) {
+        return match cx.entry().0.flags.contains(Flags::WRITE) {
+            true => Err(Fail::text("NOPERM No permissions to access a key that a rule links to")),
+            false => Ok(false),
+        };
+    }
+    if !is_cluster {
         lock(db, cx, key.hash.slot())?;
         return Ok(true);
-    }
-    if key.hash.slot() != home {
-        return Ok(false);
     }
     if cx.session.is_on_copies() {
         return Ok(db.peek(key).is_some());

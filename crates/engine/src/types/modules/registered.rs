@@ -2,6 +2,7 @@
 
 use super::{TYPES, host};
 use crate::table::command::{Command, Family, Flags, Group, Handler, KeyPlace, KeyUse, Keys};
+use crate::table::rights::{Rights, require_rights};
 use crate::table::values::integer;
 use crate::{Args, Cx, Db, Done, EventClass};
 use std::marker::PhantomData;
@@ -37,6 +38,7 @@ impl Registered {
         family: &'static Family,
         commands: &'static [Command],
     ) -> Registered {
+        require_rights(commands);
         let group = Group::Module(family);
         Registered { data_type: Type::of::<T>(), group, oldest_peer: Peer::Valkey, commands }
     }
@@ -101,7 +103,10 @@ const fn entry<T: Listed>(command: &datatype::Command, handler: Handler) -> Comm
         datatype::KeyUse::Delete => (Flags::WRITE, &[KeyUse::RW_DELETE]),
         datatype::KeyUse::ReadUpdate => (Flags::WRITE, &[KeyUse::RW_ACCESS_UPDATE]),
     };
+    let mut rights = Rights::NamedOnly;
     if T::HAS_LINKS {
+        let reads = flags.contains(Flags::READONLY);
+        rights = Rights::Others(if reads { KeyUse::RO_ACCESS } else { KeyUse::RW_UPDATE });
         flags = flags.union(Flags::FOLLOWS_LINKS);
     }
     if command.needs_memory {
@@ -110,7 +115,8 @@ const fn entry<T: Listed>(command: &datatype::Command, handler: Handler) -> Comm
     if command.is_fast {
         flags = flags.union(Flags::FAST);
     }
-    let plain = Command::new(command.name, command.arity, handler).flags(flags).uses(uses);
+    let plain =
+        Command::new(command.name, command.arity, handler).flags(flags).uses(uses).rights(rights);
     let keyed = match command.keys {
         datatype::Keys::First => plain.keys(1, 1, 1),
         datatype::Keys::FirstTwo => plain.keys(1, 2, 1),

@@ -1,6 +1,7 @@
 //! The work on time series that spans keys: label queries, and the links of a renamed series.
 
 use super::{host, reach};
+use crate::client::acl::Pass;
 use crate::keys::db::Key;
 use crate::{Args, Cx, Db, Done, EventClass, Fail};
 use tessera_collections::module::Module;
@@ -8,21 +9,12 @@ use tessera_datatype::value_of;
 use tessera_store::Entry;
 use tessera_timeseries::{Part, Query, Series};
 
-const FORBIDDEN: &str = "NOPERM TSDB: current user doesn't have read permission to one or more \
-                         keys that match the specified filter";
-
 /// The keys that a label query reads.
 pub(crate) trait SeriesSource {
     type Error;
 
     /// Shows the entry of a key, unless it is missing or has expired. No other slot is locked.
     fn show(&mut self, key: &[u8], see: &mut dyn FnMut(&Entry)) -> Result<(), Self::Error>;
-
-    /// Whether the client's user may read a key.
-    fn may_read(&self, key: &[u8]) -> bool;
-
-    /// The error that gives the client this reply.
-    fn refusal(text: &'static str) -> Self::Error;
 }
 
 /// A label query, and its result for the keys so far.
@@ -46,31 +38,32 @@ impl LabelQuery {
         keys
     }
 
-    /// Adds a key to the result if it matches, and returns whether it does.
+    /// Adds a key to the result if it matches, and returns whether it does. A key that the pass
+    /// does not allow is not looked at, since even an error would tell of its labels.
     pub(crate) fn add<S: SeriesSource>(
         &mut self,
         source: &mut S,
+        pass: &Pass,
         key: &[u8],
     ) -> Result<bool, S::Error> {
         let LabelQuery { query, part } = self;
-        let may_read = source.may_read(key);
+        if !pass.allows(key) {
+            return Ok(false);
+        }
         let mut matches = false;
         let mut compaction = None;
         source.show(key, &mut |entry| {
             with_series(entry, |series| {
                 matches = query.matches(series);
-                if !matches || !may_read {
+                if !matches {
                     return;
                 }
-                match query.latest_source(series) {
+                match query.latest_source(series).filter(|source| pass.allows(source)) {
                     Some(source_key) => compaction = Some((series.clone(), source_key.to_vec())),
                     None => query.add(part, key, series, None),
                 }
             });
         })?;
-        if matches && !may_read && query.reads_samples() {
-            return Err(S::refusal(FORBIDDEN));
-        }
         if let Some((series, source_key)) = compaction {
             let mut source_series = None;
             source.show(&source_key, &mut |entry| {
@@ -94,6 +87,7 @@ fn with_series(entry: &Entry, see: impl FnOnce(&Series)) {
 pub(crate) fn prepare_rename(
     db: &mut Db<'_, '_>,
     cx: &mut Cx<'_>,
+    args: Args<'_>,
     from: Key<'_>,
     to: Key<'_>,
 ) -> Done {
@@ -101,9 +95,9 @@ pub(crate) fn prepare_rename(
     db.linked_keys(db.index, from.bytes, &mut |key| linked.push(key.to_vec()));
     for key in &linked {
         let key = db.place(key);
-        if !reach::reach(db, cx, from.hash.slot(), key)? {
+        if !reach::reach(db, cx, args, from.hash.slot(), key)? {
             // A rule that a restore has left across slots may become live.
-            reach::reach(db, cx, to.hash.slot(), key)?;
+            reach::reach(db, cx, args, to.hash.slot(), key)?;
             continue;
         }
         let leaves_slot = cx.config.cluster.enabled && from.hash.slot() != to.hash.slot();

@@ -63,6 +63,7 @@ fn follows_script(session: &Session) -> bool {
 
 impl Engine {
     /// Whether commands that run together must wait for a blocked client. Each has its database.
+    #[cold]
     pub(crate) fn yields_to_waiters<'a>(
         &self,
         session: &Session,

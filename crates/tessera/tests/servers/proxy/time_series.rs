@@ -78,7 +78,10 @@ fn a_user_gets_no_samples_of_keys_that_it_may_not_read() {
             run(&mut wire, "TS.MGET FILTER group=g0"),
             "[[s:{0}0 [] [2 1]] [s:{3}3 [] [2 1]]]"
         );
-        assert_has(&run(&mut wire, "TS.MGET FILTER all=yes"), "NOPERM");
+        assert_eq!(
+            run(&mut wire, "TS.MGET FILTER all=yes"),
+            run(&mut wire, "TS.MGET FILTER group=g0")
+        );
     }
 }
 

@@ -12,7 +12,7 @@ mod source;
 mod weight;
 
 use super::GENERIC;
-use crate::table::command::{Categories, Command, Flags, KeyPlace, KeyUse, Keys};
+use crate::table::command::{Categories, Command, Flags, KeyPlace, KeyUse, Keys, Rights};
 use crate::table::values::integer;
 use crate::types::list;
 use crate::{Args, Cx, Db, Done, EventClass, Fail};
@@ -35,7 +35,7 @@ pub(super) const SORT: Command = Command {
     keys: Keys::Search { find: sort_keys, specs: &[SORTED, NAMED, STORED] },
     ..Command::new("sort", -2, sort)
 }
-        .flags(Flags::WRITE.union(Flags::DENYOOM))
+        .flags(Flags::WRITE.union(Flags::DENYOOM)).rights(Rights::Others(KeyUse::RO_ACCESS))
         .uses(&[KeyUse::RO_ACCESS, KeyUse::OW_UPDATE])
         .alone_if(names_other_keys)
         .categories(CATEGORIES)
@@ -51,6 +51,7 @@ pub(super) const SORT_RO: Command = Command {
     ..Command::new("sort_ro", -2, sort_ro)
 }
 .flags(Flags::READONLY)
+.rights(Rights::Others(KeyUse::RO_ACCESS))
 .alone_if(names_other_keys)
 .categories(CATEGORIES)
 .doc(
@@ -177,7 +178,7 @@ fn check_slot(cx: &Cx<'_>, args: Args<'_>, pattern: &Pattern<'_>, option: &str) 
 
 /// Fails unless the client may read all keys: nobody knows yet which the elements will name.
 fn check_access(cx: &Cx<'_>, args: Args<'_>, option: &str) -> Done {
-    if crate::client::acl::may_read_all(cx.engine, cx.session, args) {
+    if cx.pass(args).covers_all() {
         return Ok(());
     }
     Err(Fail::text(format!(

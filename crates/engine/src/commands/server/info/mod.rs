@@ -5,7 +5,7 @@ mod sections;
 
 use super::{ALWAYS, SERVER};
 use crate::observe::metrics::Source;
-use crate::table::command::{Categories, Command};
+use crate::table::command::{Categories, Command, Rights};
 use crate::wait::deferred::Task;
 use crate::{Args, Cx, Db, Done, Flags, MetricValue, Metrics};
 use sections::SECTIONS;
@@ -17,6 +17,7 @@ const USUAL_BYTES: usize = 8 << 10;
 
 pub(super) const INFO: Command = Command::new("info", -1, info)
     .flags(ALWAYS.union(Flags::WALKS))
+    .rights(Rights::Administers)
     .categories(Categories::DANGEROUS)
     .tips(&["nondeterministic_output", "request_policy:all_shards", "response_policy:special"])
     .doc(SERVER, "1.0.0", "O(1)", "Describes the state of the server.", "[section [section ...]]");

@@ -3,21 +3,20 @@
 mod stats;
 
 use super::{ALWAYS, SERVER};
-use crate::table::command::{Command, Flags, KeyUse};
+use crate::table::command::{Command, Flags, KeyUse, Rights};
 use crate::table::container::{container, help};
 use crate::table::values::integer;
 use crate::{Args, Cx, Db, Done, Fail};
+use tessera_collections::Hash;
 
 pub(super) const MEMORY: Command = Command::new("memory", -2, container)
     .doc(SERVER, "4.0.0", "Depends on subcommand.", "Inspects memory usage.", "")
     .subcommands(&[
-        Command::new("doctor", 2, stats::doctor).flags(Flags::WALKS).tips(REPORT).doc(
-            SERVER,
-            "4.0.0",
-            "O(1)",
-            "Diagnoses memory problems.",
-            "",
-        ),
+        Command::new("doctor", 2, stats::doctor)
+            .flags(Flags::WALKS)
+            .rights(Rights::Administers)
+            .tips(REPORT)
+            .doc(SERVER, "4.0.0", "O(1)", "Diagnoses memory problems.", ""),
         Command::new("help", 2, show_help).flags(ALWAYS).doc(
             SERVER,
             "4.0.0",
@@ -39,15 +38,14 @@ pub(super) const MEMORY: Command = Command::new("memory", -2, container)
             "Releases free memory to the system.",
             "",
         ),
-        Command::new("stats", 2, stats::stats).flags(Flags::WALKS).tips(REPORT).doc(
-            SERVER,
-            "4.0.0",
-            "O(1)",
-            "Returns a breakdown of memory usage.",
-            "",
-        ),
+        Command::new("stats", 2, stats::stats)
+            .flags(Flags::WALKS)
+            .rights(Rights::Administers)
+            .tips(REPORT)
+            .doc(SERVER, "4.0.0", "O(1)", "Returns a breakdown of memory usage.", ""),
         Command::new("usage", -3, usage)
             .flags(Flags::READONLY)
+            .rights(Rights::Others(KeyUse::RO_ACCESS))
             .keys(2, 2, 1)
             .uses(&[KeyUse::RO])
             .doc(
@@ -111,9 +109,18 @@ fn usage(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         }
         samples = usize::try_from(integer(count)?).map_err(|_| Fail::Syntax)?;
     }
-    match db.peek(db.key(args.at(2), 0)) {
-        Some(found) => cx.reply.integer((found.entry().memory(samples) + PER_ENTRY) as i64),
-        None => cx.reply.null(),
-    }
+    let Some(found) = db.peek(db.key(args.at(2), 0)) else {
+        cx.reply.null();
+        return Ok(());
+    };
+    let entry = found.entry();
+    // A small hash shares its field names if many others have the same. Its real size would tell
+    // which names those have.
+    let hash = entry.collection::<Hash>().filter(|_| !cx.pass(args).covers_all());
+    let bytes = match hash.as_ref().and_then(|hash| hash.as_listpack()) {
+        Some(listpack) => entry.key().len() + listpack.as_bytes().len(),
+        None => entry.memory(samples),
+    };
+    cx.reply.integer((bytes + PER_ENTRY) as i64);
     Ok(())
 }

@@ -1,0 +1,67 @@
+//! The rights that a command needs for keys that it does not name.
+//!
+//! The keys among its arguments are checked before it runs. A command that can get at other keys
+//! must say in its definition what it does with them, or the table does not compile. The code that
+//! leads to such keys takes a `Pass`, which is made from that definition and the client's user.
+
+use super::command::{Command, Flags, KeyUse, Keys};
+
+/// A command's use of the keys that it does not name.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Rights {
+    /// Nothing. Its pass allows no key.
+    NamedOnly,
+    /// It uses them in this way, as far as its user may.
+    Others(KeyUse),
+    /// It reads the documents of search indexes as far as its user may, and changes an index only
+    /// if its user may read all keys with that index's prefixes.
+    Indexes,
+    /// It shows the names and the number of all keys, and more only where its user may use the key.
+    Names,
+    /// It administers the server, so the right to run it is enough. Every command with
+    /// [`Flags::ADMIN`] has these rights.
+    Administers,
+}
+
+impl Command {
+    /// Sets what it may do with the keys that it does not name.
+    pub(crate) const fn rights(mut self, rights: Rights) -> Command {
+        self.rights = rights;
+        self
+    }
+
+    /// Whether the engine lets its handler get at keys that it does not name.
+    const fn reaches_other_keys(&self) -> bool {
+        const WIDE: Flags =
+            Flags::WALKS.union(Flags::EXCLUSIVE).union(Flags::FOLLOWS_LINKS).union(Flags::DEFERS);
+        let uses_data = self.flags.intersects(Flags::READONLY.union(Flags::WRITE));
+        self.flags.intersects(WIDE)
+            || self.alone_if.is_some()
+            || uses_data && matches!(self.keys, Keys::None)
+    }
+}
+
+/// Stops the build unless each of these commands has stated the rights that it needs.
+pub(crate) const fn require_rights(commands: &[Command]) {
+    let mut at = 0;
+    while at < commands.len() {
+        let command = &commands[at];
+        let is_stated =
+            command.flags.contains(Flags::ADMIN) || !matches!(command.rights, Rights::NamedOnly);
+        // The message is the name of the command that lacks `Command::rights`.
+        assert!(is_stated || !command.reaches_other_keys(), "{}", command.name);
+        require_rights(command.subcommands);
+        at += 1;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[should_panic(expected = "peek")]
+    fn a_command_that_walks_the_keys_must_state_its_rights() {
+        require_rights(&[Command::new("peek", 1, |_, _, _| Ok(())).flags(Flags::WALKS)]);
+    }
+}
