@@ -72,6 +72,9 @@ pub(crate) async fn run(task: &Task, call: &Call, route: Route) -> Result<Vec<u8
     if call.args().is(0, "slowlog") {
         return slow_log::run(task, call).await;
     }
+    if call.args().is(0, "client") {
+        return access::kill_clients(task, call).await;
+    }
     if call.args().is(0, "pubsub") || matches!(name(call), "exists" | "kill") {
         let replies = ask_all(task, &call.args().to_vec()).await;
         return merge_answers(name(call), &replies)

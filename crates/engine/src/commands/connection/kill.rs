@@ -4,6 +4,7 @@ use super::filter::{self, Purpose};
 use crate::client::registry::{ClientFilter, ClientInfo, Condition};
 use crate::{Args, Cx, Db, Done, Fail, Outcome};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// Ends these clients, and gives their number without those that another thread has just ended.
 fn disconnect(cx: &mut Cx<'_>, clients: &[Arc<ClientInfo>]) -> usize {
@@ -28,7 +29,11 @@ pub(super) fn kill(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done
     } else {
         filter::parse(cx, args, db.keyspace().databases(), Purpose::Kill)?
     };
-    let clients = cx.engine.clients.matching(&filter, cx.now.0);
+    let mut clients = cx.engine.clients.matching(&filter, cx.now.0);
+    // The command comes from a proxy port. Links carry the commands of all users.
+    if cx.session.is_node() {
+        clients.retain(|client| !client.options.is_node.load(Relaxed));
+    }
     match disconnect(cx, &clients) {
         0 if old_form => return Err(Fail::text("ERR No such client")),
         _ if old_form => cx.reply.ok(),

@@ -125,3 +125,31 @@ fn a_change_of_access_reaches_all_nodes_or_says_so() {
     shards.nodes[3].signal(rustix::process::Signal::KILL);
     await_reply(&mut admin, "ACL DELUSER app", &format!("but not on node {}.", ids[3]));
 }
+
+#[test]
+fn killing_the_clients_of_a_user_reaches_every_node() {
+    let mut shards = Shards::start("");
+    shards.add();
+    shards.replicate(0);
+    let mut admin = shards.client(0);
+    assert_eq!(run(&mut admin, "ACL SETUSER u on >pw +@all ~*"), "OK");
+    let ports = (0..4).flat_map(|node| [shards.client(node), shards.nodes[node].wire()]);
+    let mut clients = Vec::from_iter(ports);
+    clients.iter_mut().for_each(|client| assert_eq!(run(client, "AUTH u pw"), "OK"));
+    let id = run(&mut clients[0], "CLIENT ID");
+    assert_eq!(run(&mut admin, &format!("CLIENT KILL USER u ID {id}")), "1");
+    assert_eq!(run(&mut admin, "ACL SETUSER u off; CLIENT KILL USER u"), "7");
+    assert!(clients.iter_mut().all(|client| client.is_closed_by_peer()));
+    assert_has(&run(&mut admin, "CLIENT KILL USER nobody"), "No such user");
+
+    // The caller and the links between nodes belong to this user too.
+    let mut other = shards.client(2);
+    assert_eq!(run(&mut other, "MSET a 1 b 1 c 1"), "OK");
+    run(&mut admin, "CLIENT KILL USER default TYPE normal");
+    assert!(other.is_closed_by_peer());
+    assert_eq!(run(&mut admin, "MGET a b c"), "[1 1 1]");
+
+    let lost = crate::common::primaries::id(&shards.nodes[3]);
+    shards.nodes[3].kill();
+    await_reply(&mut admin, "CLIENT KILL USER u", &format!("but not on node {lost}."));
+}
