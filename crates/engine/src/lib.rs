@@ -60,6 +60,7 @@ pub use exec::pipeline::Pipeline;
 pub use exec::purpose::Purpose;
 pub use exec::route::{Route, changes_access};
 pub use exec::transaction::conditions::ExecCondition;
+pub use exec::transaction::order;
 pub use exec::walk::{Encoding, Extent, Head, Moment, Walk, WalkError, WalkPlan};
 pub use host::{
     AofStatus, BackgroundSave, CertificateStatus, ClusterHost, ConfigChange, CpuTime, DebugRequest,
@@ -113,6 +114,7 @@ pub use table::args::Args;
 pub use table::categories::{Categories, KeyUse};
 pub use table::command::{Command, Flags, Group, Handler, KeyPlace, Keys, Role};
 pub use table::error::{Done, Fail};
+pub use table::rights::Rights;
 pub use tessera_store::taken_by_thread;
 pub use types::list::ListMove;
 pub use types::sorted_set::{SortedSetEnd, SortedSetMove};

@@ -8,10 +8,12 @@ use crate::link::{Lane, Unreachable};
 use crate::search::Search;
 use crate::task::{Failure, Lost, Task, lost_link, name};
 use crate::transaction::{self, Setback};
-use crate::{LinkId, everywhere, foreign, query, reply, route_of};
+use crate::{LinkId, everywhere, foreign, forward, query, reply, route_of};
 use std::collections::BTreeSet;
 use tessera_engine::Route;
-use tessera_engine::wire::{Call, Name, Response, Verb};
+use tessera_engine::order::{self, Order};
+use tessera_engine::search::Catalog;
+use tessera_engine::wire::{Call, Name, Origin, Response, Verb};
 use tessera_slot::NodeId;
 
 pub(crate) async fn watch(task: &Task, call: &Call) -> Result<Vec<u8>, Failure> {
@@ -85,18 +87,98 @@ async fn watch_by(
 }
 
 /// Runs the forwarded calls of a transaction. Searches, and those that concern the nodes
-/// themselves, are no part of it: SCRIPT LOAD runs before, and the others after.
+/// themselves, are no part of it. SCRIPT LOAD runs before it, and [`Order`] places the others.
 pub(crate) async fn exec(
     task: &Task,
     mut calls: Vec<Option<Call>>,
 ) -> Result<Vec<Option<Vec<u8>>>, Vec<u8>> {
     let conditions = calls.pop_if(|last| last.as_ref().is_some_and(|call| name(call) == "exec"));
     let mut replies: Vec<Option<Vec<u8>>> = vec![None; calls.len()];
+    let ran = async {
+        let mut has_changed = false;
+        for at in early_calls(task, &calls, conditions.is_some()).await? {
+            let call = calls[at].take().expect("it was chosen among them");
+            let reply = on_nodes(task, &call).await;
+            has_changed |= order::is_change(&call) && !reply::is_error(&reply);
+            replies[at] = Some(reply);
+        }
+        match run_rest(task, calls, conditions.flatten(), &mut replies).await {
+            Err(Failure::Refused(why)) if has_changed => {
+                Ok(Some(reply::error(&order::partly_run(&why))))
+            }
+            result => result.map(|()| None),
+        }
+    };
+    let ran = ran.await;
+    task.hub().unwatch(task.caller.client);
+    match ran {
+        Ok(None) => Ok(replies),
+        Ok(Some(reply)) => Err(reply),
+        Err(Failure::Refused(why)) if !why.starts_with("EXECABORT") => {
+            Err(reply::error(&format!("EXECABORT Transaction discarded because of: {why}")))
+        }
+        Err(failure) => Err(task.reply_to(&failure)),
+    }
+}
+
+/// The positions of the calls that must run before the transaction's atomic part.
+async fn early_calls(
+    task: &Task,
+    calls: &[Option<Call>],
+    has_conditions: bool,
+) -> Result<Vec<usize>, Failure> {
+    let is_apart = |call: &Call| matches!(route_of(call), Route::Search | Route::Primaries);
+    let Some(first) = calls.iter().flatten().find(|call| is_apart(call)) else {
+        return Ok(Vec::new());
+    };
+    let is_watching = task.with_client(|client| !client.watches.is_empty()) == Some(true);
+    let (engine, is_conditional) = (&*task.shared.engine, has_conditions || is_watching);
+    let order = Order { engine, calls, is_proxied: true, is_conditional };
+    if !order.is_open() {
+        return Ok(Vec::new());
+    }
+    let catalog = match calls.iter().flatten().any(|call| route_of(call) == Route::Search) {
+        true => query::catalog_of_cluster(task, first).await?,
+        false => Catalog::default(),
+    };
+    // The types of keys are asked for only if the transaction would be refused without them.
+    let mut doubtful = BTreeSet::new();
+    let mut assume_document = |name: &Name| {
+        doubtful.insert(name.clone());
+        true
+    };
+    if let Ok(early) = order.early(&catalog, &mut assume_document) {
+        return Ok(early);
+    }
+    let mut others = BTreeSet::new();
+    for name in doubtful {
+        let call = Call::new(name.db, Origin::Client, [&b"TYPE"[..], &name.key]);
+        let reply = forward::one(task, &call).await;
+        let types = ["none", "string", "list", "set", "zset", "stream"];
+        if types.iter().any(|it| reply == format!("+{it}\r\n").as_bytes()) {
+            others.insert(name);
+        }
+    }
+    order.early(&catalog, &mut |name| !others.contains(name)).map_err(Failure::Refused)
+}
+
+/// Runs the atomic part, and then the calls that are no part of it.
+async fn run_rest(
+    task: &Task,
+    calls: Vec<Option<Call>>,
+    conditions: Option<Call>,
+    replies: &mut [Option<Vec<u8>>],
+) -> Result<(), Failure> {
     let (mut positions, mut inner, mut later) = (Vec::new(), Vec::new(), Vec::new());
+    let mut flushes_scripts = false;
     for (at, call) in calls.into_iter().enumerate().filter_map(|(at, call)| Some((at, call?))) {
+        let is_script = |subcommand| call.args().is(0, "script") && name(&call) == subcommand;
+        flushes_scripts |= is_script("flush");
         match route_of(&call) {
-            Route::Nodes if name(&call) == "load" && call.args().is(0, "script") => {
-                replies[at] = Some(on_nodes(task, &call).await)
+            Route::Nodes if is_script("load") => {
+                replies[at] = Some(on_nodes(task, &call).await);
+                // The script must outlast a flush that the client has sent before it.
+                later.extend(flushes_scripts.then_some((at, call)));
             }
             Route::Nodes | Route::Primaries | Route::Search => later.push((at, call)),
             _ => {
@@ -116,20 +198,12 @@ pub(crate) async fn exec(
     let published: Vec<_> =
         published.map(|(at, call)| (*at, count_of(call).cast_signed())).collect();
     let watches = task.with_client(|client| client.watches.clone()).unwrap_or_default();
-    let result = match inner.is_empty() && watches.is_empty() && conditions.is_none() {
-        true => Ok(Vec::new()),
-        false => transaction::multi(task, inner, watches, conditions.flatten()).await,
+    let ran = match inner.is_empty() && watches.is_empty() && conditions.is_none() {
+        true => Vec::new(),
+        false => transaction::multi(task, inner, watches, conditions).await?,
     };
-    task.hub().unwatch(task.caller.client);
-    let ran = result.map_err(|failure| match failure {
-        Failure::Refused(why) if why.starts_with("EXECABORT") => reply::error(&why),
-        Failure::Refused(why) => {
-            reply::error(&format!("EXECABORT Transaction discarded because of: {why}"))
-        }
-        failure => task.reply_to(&failure),
-    })?;
     if ran.len() != positions.len() {
-        return Err(task.reply_to(&Failure::RepliesLost));
+        return Err(Failure::RepliesLost);
     }
     positions.into_iter().zip(ran).for_each(|(at, reply)| replies[at] = Some(reply));
     for (at, count) in published {
@@ -141,7 +215,7 @@ pub(crate) async fn exec(
     for (at, call) in later {
         replies[at] = Some(on_nodes(task, &call).await);
     }
-    Ok(replies)
+    Ok(())
 }
 
 async fn on_nodes(task: &Task, call: &Call) -> Vec<u8> {

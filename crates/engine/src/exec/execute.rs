@@ -184,9 +184,7 @@ impl Engine {
             }
             _ => {}
         }
-        if self.waits.blocking.may_have_promises()
-            && self.is_behind_waiters(session, command, args, iteration.now)
-        {
+        if self.is_behind_waiters(session, command, args, iteration.now) {
             let slot = prepared.first.map_or(Slot::MIN, |key| key.slot());
             return Outcome::Wait(Park::Locked(Busy::slot(slot)));
         }
@@ -210,7 +208,7 @@ impl Engine {
     }
 
     /// Whether blocked clients of a proxy port must be served before a command, or before EXEC.
-    #[cold]
+    #[inline]
     fn is_behind_waiters(
         &self,
         session: &Session,
@@ -218,6 +216,9 @@ impl Engine {
         args: Args<'_>,
         now: Millis,
     ) -> bool {
+        if !self.waits.blocking.may_have_promises() {
+            return false;
+        }
         match &session.transaction {
             Some(transaction) if command.role == Role::Exec => {
                 let uses =
@@ -691,23 +692,19 @@ impl Engine {
         command: &Command,
         refusal: Refusal,
     ) -> Refusal {
-        if session.transaction.is_none()
-            || command.role != Role::Exec
-            || matches!(refusal, Refusal::Wait(_))
-        {
-            return refusal;
-        }
+        let Refusal::Fail(fail) = refusal else { return refusal };
+        let Some(transaction) = session.transaction.take_if(|_| command.role == Role::Exec) else {
+            return Refusal::Fail(fail);
+        };
         session.set_transaction(None);
         session.proxied().into_iter().for_each(|proxied| proxied.is_watching = false);
         self.unwatch_all(
             global.get_or_insert_with(|| self.keyspace.enter(iteration.thread)),
             session,
         );
-        if matches!(&refusal, Refusal::Fail(fail) if fail.to_string().starts_with(crate::exec::to_primary::REDIRECT))
-        {
-            return refusal;
-        }
-        crate::exec::transaction::aborted(refusal)
+        let redirects = fail.to_string().starts_with(crate::exec::to_primary::REDIRECT);
+        let fail = if redirects { fail } else { crate::exec::transaction::discarded(&fail) };
+        Refusal::Fail(transaction.explain(fail))
     }
 
     /// Replies with an error without running the command. A transaction which it should have been

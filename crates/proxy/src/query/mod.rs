@@ -61,23 +61,17 @@ async fn run_with(
     defaults: Vec<(String, String)>,
 ) -> Result<Vec<u8>, Failure> {
     let purpose = Purpose::of(call.args()).ok_or_else(|| Failure::refused("ERR syntax error"))?;
-    let (user, library) = (task.caller.user.clone(), task.caller.library);
-    let is_resp3 = task.caller.is_resp3 && !library.needs_resp2(call.args().at(0));
-    let mut command = Command { call: call.clone(), user, is_resp3, extras: Extras::default() };
+    let mut query = Query::new(task, call);
     if matches!(purpose, Purpose::Query | Purpose::Describe) {
-        command.extras.defaults = defaults;
+        query.command.extras.defaults = defaults;
+    }
+    if purpose == Purpose::Query {
+        let timeout = task.shared.engine.search_timeout(&query.command);
+        query.deadline = timeout.map(|timeout| Millis(task.now().0.saturating_add(timeout)));
     }
     if call.args().is(0, "ft.profile") {
-        command.extras.library = library;
+        query.command.extras.library = task.caller.library;
     }
-    let timeout = (purpose == Purpose::Query).then(|| task.shared.engine.search_timeout(&command));
-    let mut query = Query {
-        task,
-        command,
-        begun: task.now(),
-        deadline: timeout.flatten().map(|timeout| Millis(task.now().0.saturating_add(timeout))),
-        search: Search::default(),
-    };
     match purpose {
         Purpose::Change if call.args().is(0, "ft.synupdate") => {
             // A shard of release 0.4.0 refuses this. It would not apply the synonyms.
@@ -125,7 +119,19 @@ async fn run_with(
     }
 }
 
-impl Query<'_> {
+/// The definitions of the shards that answer soon, on behalf of a client's call.
+pub(crate) async fn catalog_of_cluster(task: &Task, call: &Call) -> Result<Catalog, Failure> {
+    Query::new(task, call).current_catalog(false).await
+}
+
+impl<'t> Query<'t> {
+    fn new(task: &'t Task, call: &Call) -> Query<'t> {
+        let (user, library) = (task.caller.user.clone(), task.caller.library);
+        let is_resp3 = task.caller.is_resp3 && !library.needs_resp2(call.args().at(0));
+        let command = Command { call: call.clone(), user, is_resp3, extras: Extras::default() };
+        Query { task, command, begun: task.now(), deadline: None, search: Search::default() }
+    }
+
     fn own_node(&self) -> Result<NodeId, Failure> {
         let view =
             self.task.view().map_err(|_| Failure::refused("CLUSTERDOWN The cluster is down"));

@@ -83,7 +83,7 @@ fn run_job(server: &Server, thread: usize, mut job: SearchJob) {
     }
 }
 
-/// What is left of a job after its turn.
+/// The rest of a job after its turn.
 enum Rest {
     Same(SearchJob),
     /// The further tasks of a transaction.

@@ -282,9 +282,6 @@ impl IoThread {
         let (mut run, mut at, mut last) = (0, 0, 0);
         while at < self.batch.requests.len() {
             self.advance_row(&stopwatch, last, at);
-            if self.clock.is_stale(self.batch.row.ticks()) {
-                self.clock.read(self.batch.row.ticks());
-            }
             if self.batch.requests[at].keys.is_some()
                 && let count @ 1.. = self.run_pipeline(engine, &mut global, &hooks, at)
             {

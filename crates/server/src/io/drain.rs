@@ -140,7 +140,7 @@ impl IoThread {
             }
             // Each of these is about to change.
             State::Closing | State::Held | State::Resting | State::Throttled => {}
-            State::Waiting(Park::Elsewhere | Park::Proxy { .. }) => {}
+            State::Waiting(Park::Elsewhere | Park::Early | Park::Proxy { .. }) => {}
             // This EXEC has had its effect at the shards.
             State::Waiting(_) if conn.session.is_proxied() && conn.session.is_in_transaction() => {}
             State::Waiting(Park::Blocked { .. }) => {

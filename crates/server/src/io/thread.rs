@@ -91,7 +91,7 @@ pub(super) struct Clock {
     pub(super) steady: Millis,
     /// The rate of the processor's counter, which times commands.
     pub(super) rate: Rate,
-    /// That counter when the clocks were read.
+    /// The value of that counter when the clocks were read.
     read_at: u64,
 }
 
@@ -101,7 +101,7 @@ impl Clock {
         Clock { now, steady, rate: Rate::default(), read_at: crate::system::ticks::now() }
     }
 
-    /// Whether commands have run for too long since the clocks were read. The counter is at `ticks`.
+    /// Whether the clocks were read too long before the counter has reached `ticks`.
     #[inline]
     pub(super) fn is_stale(&self, ticks: u64) -> bool {
         let nanos = ticks.saturating_sub(self.read_at) as f64 * self.rate.nanos_per_tick;
@@ -526,7 +526,11 @@ impl IoThread {
         match conn.state {
             // Only a broken connection is reported while its input is ignored.
             State::Waiting(
-                Park::Elsewhere | Park::Locked(_) | Park::Memory { .. } | Park::Proxy { .. },
+                Park::Elsewhere
+                | Park::Early
+                | Park::Locked(_)
+                | Park::Memory { .. }
+                | Park::Proxy { .. },
             ) if !conn.ignores_input && !conn.job.is_blocked => {
                 conn.ignores_input = true;
                 self.watch(index);

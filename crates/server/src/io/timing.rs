@@ -50,12 +50,15 @@ impl IoThread {
         engine.log_call(&session.info, &self.settings.config, self.clock.now, &call);
     }
 
-    /// Begins another row if the present one ends before the next request.
+    /// Begins another row if the present one ends before the next request. Renews the clock.
     #[inline]
     pub(super) fn advance_row(&mut self, stopwatch: &Stopwatch, last: usize, next: usize) {
         let prepared = &self.batch.requests[next].prepared;
         if self.batch.row.ends_before(prepared) {
             self.next_row(stopwatch, last, *prepared);
+        }
+        if self.clock.is_stale(self.batch.row.ticks()) {
+            self.clock.read(self.batch.row.ticks());
         }
     }
 

@@ -83,6 +83,7 @@ fn deadline(park: Park) -> Option<Millis> {
         | Park::Memory { .. }
         | Park::Locked(_)
         | Park::Elsewhere
+        | Park::Early
         | Park::Proxy { .. } => None,
     }
 }
@@ -118,7 +119,8 @@ impl IoThread {
             | Park::Crowded
             | Park::Memory { .. }
             | Park::Locked(_)
-            | Park::Elsewhere => {
+            | Park::Elsewhere
+            | Park::Early => {
                 self.waiting.parked.push(index);
             }
         }
@@ -138,7 +140,8 @@ impl IoThread {
             | Park::Crowded
             | Park::Memory { .. }
             | Park::Locked(_)
-            | Park::Elsewhere => {
+            | Park::Elsewhere
+            | Park::Early => {
                 if !self.waiting.queued.remove(&index) {
                     self.waiting.parked.retain(|&parked| parked != index);
                 }
@@ -187,7 +190,12 @@ impl IoThread {
     /// Gives a client that waited in a blocking command its reply.
     pub(super) fn send_reply(&mut self, index: ConnId, reply: DelayedReply) {
         let waits_for_commit = !self.is_admin();
+        let is_early =
+            self.conns.get_mut(index).is_some_and(|it| it.state == State::Waiting(Park::Early));
         self.complete(index, |conn| {
+            if is_early {
+                return conn.session.finish_early(reply.bytes);
+            }
             conn.output.reply.buf.extend_from_slice(&reply.bytes);
             conn.session.last_write = reply.offset;
             if waits_for_commit {
@@ -332,6 +340,7 @@ impl IoThread {
                     }
                 },
                 Park::Elsewhere
+                | Park::Early
                 | Park::Blocked { .. }
                 | Park::Acknowledged { .. }
                 | Park::Proxy { .. } => false,

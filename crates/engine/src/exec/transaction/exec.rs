@@ -64,7 +64,7 @@ pub(crate) fn exec<'k>(
     index: u32,
     reply: &mut Reply,
 ) -> Outcome {
-    let Some(transaction) = session.transaction.take() else { return Outcome::Next };
+    let Some(mut transaction) = session.transaction.take() else { return Outcome::Next };
     if session.subscriptions.is_some() {
         // No message can stand among the replies of the transaction.
         engine.catch_up(session, reply);
@@ -81,6 +81,9 @@ pub(crate) fn exec<'k>(
             reply.buf.extend_from_slice(failure);
             Ok(Ran::default())
         }
+        Stage::Queued if transaction.may_have_early(session) => transaction
+            .run_early(engine, global, iteration, session, reply.protocol)
+            .and_then(|()| try_exec(engine, global, iteration, session, &transaction, reply)),
         Stage::Queued | Stage::Done => {
             try_exec(engine, global, iteration, session, &transaction, reply)
         }
@@ -100,7 +103,9 @@ pub(crate) fn exec<'k>(
             let concerns_cluster = transaction.concerns_cluster() && !session.is_primary;
             reply_to_exec(engine, iteration, session, reply, start, ran, concerns_cluster)
         }
-        Err(Refusal::Fail(fail)) => engine.refuse(session, reply, iteration, Some(index), fail),
+        Err(Refusal::Fail(fail)) => {
+            engine.refuse(session, reply, iteration, Some(index), transaction.explain(fail))
+        }
         Err(Refusal::Wait(park)) => {
             session.set_transaction(Some(transaction));
             Outcome::Wait(park)
@@ -629,7 +634,7 @@ fn give_back<'k>(db: Db<'_, 'k>, iteration: &Iteration<'_>) -> Option<SharedGuar
 }
 
 /// The refusal of EXEC by what holds for one of its commands.
-pub(crate) fn aborted(refusal: Refusal) -> Refusal {
+fn aborted(refusal: Refusal) -> Refusal {
     match refusal {
         Refusal::Fail(fail) => Refusal::Fail(super::discarded(&fail)),
         Refusal::Wait(park) => Refusal::Wait(park),

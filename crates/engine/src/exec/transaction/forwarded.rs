@@ -4,8 +4,7 @@ use super::{Queued, Source, Transaction};
 use crate::exec::proxied::call_of;
 use crate::exec::route::Route;
 use crate::peer::wire::Call;
-use crate::table::command::{Command, Flags, Group, Role};
-use crate::table::values::int32;
+use crate::table::command::{Command, Flags, Group};
 use crate::{Engine, Session};
 use std::borrow::Cow;
 
@@ -33,10 +32,7 @@ impl Transaction {
         let mut fieldsets = Cow::Borrowed(&session.fieldsets);
         let forward = |queued: &Queued| {
             let (command, args) = (queued.command, queued.args());
-            if command.role == Role::Select {
-                let chosen = int32(args.at(1)).ok().and_then(|index| usize::try_from(index).ok());
-                db = chosen.filter(|&chosen| chosen < engine.keyspace.databases()).unwrap_or(db);
-            }
+            db = queued.selects(engine).unwrap_or(db);
             // HIMPORT SET needs the fieldsets as the commands before it will have left them.
             if matches!(command.group, Group::Hash)
                 && matches!(command.name, "prepare" | "discard" | "discardall")

@@ -6,7 +6,8 @@
 //! watched keys, at once (the exclusive global lock, where one command needs more than its keys),
 //! runs them one after another under these locks, and appends what they have written as one atomic
 //! batch to the log. Clients that wait for keys are served after the whole transaction. Scripts
-//! among the commands may need further slots ([`scripts`]).
+//! among the commands may need further slots ([`scripts`]). Search commands run before or after
+//! the others ([`order`]).
 //!
 //! Watched keys are marked in the store, which counts their changes; a session remembers the count
 //! that it has seen ([`watch`]). No list of watching clients is kept, and nobody else's session is
@@ -14,20 +15,22 @@
 
 mod broadcasts;
 pub(crate) mod conditions;
+mod early;
 pub(super) mod exec;
 mod forwarded;
+pub mod order;
 pub(crate) mod queue;
 mod scripts;
 mod slot_edits;
 mod watch;
 
-pub(crate) use exec::aborted;
 pub(crate) use watch::Watched;
 
+use crate::client::acl::Selected;
 use crate::exec::execute::Prepared;
 use crate::table::args::OwnedArgs;
-use crate::table::command::{Command, Flags, Group};
-use crate::{Args, Fail};
+use crate::table::command::{Command, Flags, Group, Role};
+use crate::{Args, Engine, Fail};
 use tessera_store::KeyHash;
 
 /// A queue has room for so many commands from the start.
@@ -50,7 +53,7 @@ enum Source {
     Client,
     /// A coordinator, for this database.
     Forwarded(usize, crate::peer::wire::Origin),
-    /// A client of the proxy port, and it has run elsewhere with this reply.
+    /// It has run on other nodes or before the atomic part, with this reply.
     Replied(Box<[u8]>),
 }
 
@@ -61,6 +64,12 @@ impl Queued {
 
     pub(crate) fn args(&self) -> Args<'_> {
         self.args.args()
+    }
+
+    /// The database that it selects, if it is such a SELECT.
+    fn selects(&self, engine: &Engine) -> Option<usize> {
+        let selected = Selected { index: 0, count: engine.keyspace.databases() };
+        (self.command.role == Role::Select).then(|| selected.named(self.args().at(1))).flatten()
     }
 
     /// Bytes that it takes.
@@ -80,6 +89,8 @@ pub(crate) struct Transaction {
     is_broken: bool,
     /// The coordinator's result for the transaction of a proxy port's client.
     forwarded: forwarded::Stage,
+    /// The commands that run before the atomic part.
+    early: early::Early,
     /// The database of the last SELECT among the commands.
     pub(crate) selected: Option<usize>,
     /// Properties that some of the commands have, and those that all have.
@@ -95,6 +106,7 @@ impl Transaction {
             memory: 0,
             is_broken: false,
             forwarded: forwarded::Stage::Queued,
+            early: early::Early::default(),
             selected: None,
             some: Flags::empty(),
             all: Flags::LOADING.union(Flags::STALE),
@@ -163,7 +175,7 @@ impl Transaction {
 }
 
 /// The error of an EXEC that runs nothing because of `cause`.
-fn discarded(cause: &Fail) -> Fail {
+pub(crate) fn discarded(cause: &Fail) -> Fail {
     Fail::text(format!("EXECABORT Transaction discarded because of: {cause}"))
 }
 

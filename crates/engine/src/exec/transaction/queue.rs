@@ -4,6 +4,7 @@ use super::{Queued, Transaction, exec};
 use crate::client::acl::access;
 use crate::exec::execute::{Prepared, Refusal};
 use crate::exec::redirect::Holds;
+use crate::exec::route::Route;
 use crate::observe::monitor::Origin;
 use crate::table::command::{Command, Flags, Role};
 use crate::{Args, Engine, Fail, Iteration, Mode, Outcome, Session};
@@ -115,7 +116,7 @@ pub(crate) fn in_transaction<'k>(
             Refusal::Fail(fail) => engine.refuse(session, reply, iteration, index, fail),
         };
     }
-    let flags = engine.flags_of(command, args);
+    let flags = queued_flags(engine, (command, prepared.index), args);
     let selected =
         (command.role == Role::Select).then(|| access::selected(engine, session).named(args.at(1)));
     if let Some(transaction) = &mut session.transaction {
@@ -125,6 +126,16 @@ pub(crate) fn in_transaction<'k>(
     session.note_queue();
     reply.simple("QUEUED");
     Outcome::Next
+}
+
+/// The properties of a queued command.
+fn queued_flags(engine: &Engine, entry: (&'static Command, u32), args: Args<'_>) -> Flags {
+    let mut flags = engine.flags_of(entry.0, args);
+    // In a cluster a label query needs the coordinator, as a search does.
+    if flags.contains(Flags::WALKS) && Route::of(entry, args) == Route::Search {
+        flags.set(Flags::DEFERS, engine.mode().intersects(Mode::CLUSTER));
+    }
+    flags
 }
 
 /// In cluster mode: fails if the command's keys are not served here just now. EXEC looks again.
