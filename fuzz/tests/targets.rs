@@ -32,6 +32,7 @@ fuzz!(
     count_min_sketches,
     cuckoo_filters,
     label_query_parts,
+    suggestions,
     t_digests,
     time_series,
     top_k_lists,

@@ -276,7 +276,8 @@ export interface Keys {
  * set: `member`. zset: `member`, `score`. hash: `field`, `value`. stream: `id`, `field`, `value`,
  * one row for each field. array: `index`, `value`. vectorset: `element`, `attributes`. ReJSON-RL:
  * `json`, one row. TSDB-TYPE: `time`, `value`. TopK-TYPE: `item`, `count`. The other filters and
- * sketches: `property`, `value`. Unknown types have no columns.
+ * sketches: `property`, `value`. trietype0: `suggestion`, `payload`, for the best 100. Unknown
+ * types have no columns.
  */
 export interface Value extends KeyName {
   type: string;

@@ -22,6 +22,7 @@ const TYPES = [
   "CMSk-TYPE",
   "TopK-TYPE",
   "TDIS-TYPE",
+  "trietype0",
 ];
 /** A rare pattern gives short replies. A page joins them until it has this many keys. */
 const PAGE_KEYS_MIN = 50;

@@ -114,6 +114,17 @@ pub fn t_digests(bytes: &[u8]) {
     subject.fuzz(bytes);
 }
 
+/// Suggestions.
+pub fn suggestions(bytes: &[u8]) {
+    let subject = Subject {
+        data_type: Type::of::<tessera_suggest::Suggestions>(),
+        samples: &["FT.SUGADD k pear 2 PAYLOAD green; FT.SUGADD k pea -1; FT.SUGADD k Pêche 0.5"],
+        uses: "FT.SUGGET k pe FUZZY WITHSCORES WITHPAYLOADS; FT.SUGADD k pear 1 INCR PAYLOAD x; \
+               FT.SUGGET k PÊ MAX 2 TRIM; FT.SUGADD k plum 3; FT.SUGDEL k pea; FT.SUGLEN k",
+    };
+    subject.fuzz(bytes);
+}
+
 /// The part of a label query that a shard sends is refused, or makes a reply.
 pub fn label_query_parts(bytes: &[u8]) {
     const QUERIES: [&str; 5] = [

@@ -41,8 +41,8 @@ pub use commit::commit_messages;
 pub use config::{config_text, environment_variables};
 pub use dashboard::dashboard_inputs;
 pub use data_types::{
-    arrays, count_min_sketches, cuckoo_filters, label_query_parts, t_digests, time_series,
-    top_k_lists, vector_sets,
+    arrays, count_min_sketches, cuckoo_filters, label_query_parts, suggestions, t_digests,
+    time_series, top_k_lists, vector_sets,
 };
 pub use doctor::doctor_replies;
 pub use hll::hyperloglogs;

@@ -63,6 +63,7 @@ pub(crate) fn page(monitor: &Monitor, request: &Request) -> Result<Value, Failur
         "CMSk-TYPE" => reader.properties("CMS.INFO")?,
         "TDIS-TYPE" => reader.properties("TDIGEST.INFO")?,
         "TopK-TYPE" => reader.top_k()?,
+        "trietype0" => reader.suggestions()?,
         "TSDB-TYPE" => reader.series(request.number("cursor")?)?,
         "vectorset" => reader.vector_set(request.text("cursor"))?,
         "array" => reader.array(request.number("cursor")?)?,
@@ -212,6 +213,14 @@ impl Reader<'_> {
         let items = reply.array().unwrap_or_default();
         let length = Some(items.len() as i64 / 2);
         Ok(Table { length, columns: &["item", "count"], rows: rows(items, 2), cursor: None })
+    }
+
+    /// Only the best ones, since no command pages through them.
+    fn suggestions(&mut self) -> Result<Table, Failure> {
+        let length = self.call(&["FT.SUGLEN"], &[])?.integer();
+        let reply = self.call(&["FT.SUGGET"], &["", "WITHPAYLOADS", "MAX", &PAGE.to_string()])?;
+        let rows = rows(reply.array().unwrap_or_default(), 2);
+        Ok(Table { length, columns: &["suggestion", "payload"], rows, cursor: None })
     }
 
     /// The cursor is the time of the page's first sample.

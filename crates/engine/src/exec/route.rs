@@ -109,7 +109,7 @@ static ROUTES: LazyLock<Box<[Route]>> = LazyLock::new(|| {
         let names_it = |names: &str| names.split(' ').any(|name| name == full || name == family);
         match NAMED.iter().find(|(_, names)| names_it(names)) {
             Some((route, _)) => *route,
-            None if command.name.starts_with("ft.") => Route::Search,
+            None if command.name.starts_with("ft.") && !command.has_keys() => Route::Search,
             None if command.role.is_script() => Route::Script,
             None if matches!(command.keys, Keys::None) => Route::Here,
             None if command.flags.contains(Flags::BLOCKING) => Route::Blocking,

@@ -57,7 +57,7 @@ pub(crate) fn not_authenticated() -> Fail {
 
 /// The error for a search command of Redis that is left out.
 fn unsupported_search(args: Args<'_>) -> Option<Fail> {
-    const LEFT_OUT: &str = "sugadd sugdel sugget suglen add del get mget";
+    const LEFT_OUT: &str = "add del get mget";
     let name = shown(args.at(0), 128).to_ascii_lowercase();
     LEFT_OUT.split(' ').find(|it| name.strip_prefix("ft.") == Some(it))?;
     Some(Fail::text(format!("ERR unsupported command '{}'", name.to_ascii_uppercase())))

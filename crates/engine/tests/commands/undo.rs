@@ -16,7 +16,7 @@ use tessera_store::{Entry, Shown, Snapshot, SnapshotSink};
 /// Calls by family. `#` stands for a number, `@` for any key, `PAYLOAD` for a DUMP payload, and
 /// `PART` for the first part of an array. Each call changes the data of [`Shard::fill`] if `#` is 2
 /// and `@` is `list`.
-const FAMILIES: [&str; 13] = [
+const FAMILIES: [&str; 14] = [
     "del @; unlink @ n; rename @ new; rename zset @; renamenx @ new; copy @ set replace; \
      copy @ new db 1; move @ 1; expire @ #; pexpire @ -#; expireat @ 180000000#; \
      pexpireat @ 180000000000#; persist n; restore @ 0 PAYLOAD replace; set @ #; \
@@ -86,6 +86,7 @@ const FAMILIES: [&str; 13] = [
      cms.merge counts 1 counts weights #; topk.reserve new #; topk.add top x#; \
      topk.incrby top x# #0; tdigest.create new; tdigest.add digest # #0; \
      tdigest.merge digest 1 digest; tdigest.reset digest",
+    "ft.sugadd suggestions m# # incr payload x#; ft.sugadd new x 1; ft.sugdel suggestions m#",
 ];
 
 /// The writes that have no inverse, and never run under an undo log.

@@ -14,7 +14,7 @@ const SCRIPT: &str = "local at = 3 while ARGV[at] do \
     if ARGV[2] == '1' then redis.call('keys', '*') end return 1";
 
 /// The keys of [`Shard::fill`].
-pub const KEYS: [&str; 21] = [
+pub const KEYS: [&str; 22] = [
     "text",
     "n",
     "hll",
@@ -33,6 +33,7 @@ pub const KEYS: [&str; 21] = [
     "series",
     "{series}sums",
     "cuckoo",
+    "suggestions",
     "counts",
     "top",
     "digest",
@@ -158,6 +159,7 @@ impl Shard {
             self.must(&format!("VADD vectors VALUES 2 {at} 5 {name}"));
             self.must(&format!("TS.ADD series {at} {at}"));
             self.must(&format!("TDIGEST.ADD digest {at}"));
+            self.must(&format!("FT.SUGADD suggestions m{at} {at} PAYLOAD {name}"));
         }
     }
 }

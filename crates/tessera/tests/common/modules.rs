@@ -24,7 +24,7 @@ pub(crate) struct Sample {
 
 const SMALL: usize = 3;
 
-pub(crate) const SAMPLES: [Sample; 9] = [
+pub(crate) const SAMPLES: [Sample; 10] = [
     Sample {
         key: "filter",
         type_name: "MBbloom--",
@@ -133,6 +133,16 @@ pub(crate) const SAMPLES: [Sample; 9] = [
         change: "TDIGEST.ADD KEY ROUND",
         event: None,
         cell: "Compression",
+    },
+    Sample {
+        key: "suggestions",
+        type_name: "trietype0",
+        category: "search",
+        fill: "for i = 1, n do call('FT.SUGADD', key, 'word' .. i, i, 'PAYLOAD', pad) end",
+        large: 1200,
+        change: "FT.SUGADD KEY wordROUND 1 INCR",
+        event: None,
+        cell: "word3",
     },
 ];
 

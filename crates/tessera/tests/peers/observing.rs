@@ -173,7 +173,7 @@ fn commands_are_in_the_acl_categories_of_valkey() {
     // Valkey leaves this one out of the category of its command.
     shared.remove("pubsub|help");
     let (own, known) = (names(&ours, "ACL CAT"), names(&theirs, "ACL CAT"));
-    let of_redis = |name: &String| name == "search" || SAMPLES.iter().any(|it| it.category == name);
+    let of_redis = |name: &String| SAMPLES.iter().any(|it| it.category == name);
     assert!(own.difference(&known).all(of_redis));
     for category in own.intersection(&known) {
         let members = |server| &names(server, &format!("ACL CAT {category}")) & &shared;

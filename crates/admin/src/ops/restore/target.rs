@@ -25,6 +25,7 @@ const MODULE_COMMANDS: &[(&str, &str)] = &[
     ("TSDB-TYPE", "TS.ADD"),
     ("vectorset", "VADD"),
     ("array", "ARSET"),
+    ("trietype0", "FT.SUGADD"),
 ];
 
 /// Asks every primary, and gives the formats that all of them read.

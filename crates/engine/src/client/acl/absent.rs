@@ -1,4 +1,4 @@
-//! Commands of Redis' modules that this server lacks, such as FT.SUGADD. Rules may name them, so
+//! Commands of Redis' modules that this server lacks, such as FT.MGET. Rules may name them, so
 //! that the users of Redis can be loaded. Such a rule is kept, and has no effect.
 
 /// The parts before the dot in the commands of the modules that come with Redis 8.

@@ -1,11 +1,12 @@
 //! The places in the command table of the types that bring their own commands.
 
-use super::bloom;
 use super::registered::{Listed, Peer};
+use super::{SEARCH, bloom};
 use crate::EventClass;
 use crate::table::command::{Family, Group};
 use tessera_array::Array;
 use tessera_sketch::{CountMin, Cuckoo, TDigest, TopK};
+use tessera_suggest::Suggestions;
 use tessera_timeseries::Series;
 use tessera_vectorset::VectorSet;
 
@@ -55,5 +56,10 @@ impl Listed for TopK {
 
 impl Listed for TDigest {
     const GROUP: Group = Group::Module(&Family { category: "@tdigest", ..*bloom::FAMILY });
+    const OLDEST_PEER: Peer = Peer::RedisStack;
+}
+
+impl Listed for Suggestions {
+    const GROUP: Group = Group::Module(&SEARCH);
     const OLDEST_PEER: Peer = Peer::RedisStack;
 }

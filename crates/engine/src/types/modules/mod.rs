@@ -46,9 +46,10 @@ const TYPES: &[Registered] = &[
     Registered::of::<tessera_timeseries::Series>(),
     Registered::of::<tessera_vectorset::VectorSet>(),
     Registered::of::<tessera_array::Array>(),
+    Registered::of::<tessera_suggest::Suggestions>(),
 ];
 
-/// The module that has the search commands in Redis. It adds no type.
+/// The module that has the search commands in Redis. Its only type is that of suggestions.
 pub(crate) const SEARCH: Family = Family {
     name: "search",
     version: 80800,
@@ -72,7 +73,7 @@ pub(crate) fn families() -> impl Iterator<Item = &'static Family> {
         Group::Module(family) => Some(family),
         _ => None,
     };
-    TYPES.iter().filter_map(family).chain([&SEARCH])
+    TYPES.iter().filter_map(family)
 }
 
 /// One family of each module that is built in.

@@ -208,7 +208,7 @@ impl World {
         }
         let mut checked = BTreeSet::from(ALWAYS_CHECKED.map(|it| format!("{}b:{it}", self.tag)));
         checked.extend(keys.iter().map(|&at| foreign[at].clone()));
-        let is_search = own[0].starts_with("ft.");
+        let is_search = own[0].starts_with("ft.") && !own[0].starts_with("ft.sug");
         let before = (self.holdings(&checked), is_search.then(|| self.definitions()));
         for (number, variant) in variants.iter().enumerate() {
             self.call(std::slice::from_ref(variant), variant, changes_session);
