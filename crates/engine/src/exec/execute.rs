@@ -216,7 +216,7 @@ impl Engine {
         args: Args<'_>,
         now: Millis,
     ) -> bool {
-        if !self.waits.blocking.may_have_promises() {
+        if !self.waits.blocking.may_have_to_yield() {
             return false;
         }
         match &session.transaction {

@@ -240,6 +240,8 @@ pub struct Blocking {
     has_timed: AtomicBool,
     /// The commands that yield to promises. A leaf.
     yielding: Mutex<yielding::Yielding>,
+    /// Whether there are any.
+    has_yielding: AtomicBool,
     /// Keys with waiters that were seen while a transaction held them, by database. A leaf.
     held: Mutex<BTreeSet<(usize, Vec<u8>)>>,
 }
@@ -374,10 +376,11 @@ impl Blocking {
         self.has_timed.store(!timed.is_empty(), Relaxed);
     }
 
-    /// False if no blocked client of a proxy port is about to be served.
+    /// False if no blocked client of a proxy port is about to be served, and no command has yet to
+    /// find that out.
     #[inline]
-    pub(crate) fn may_have_promises(&self) -> bool {
-        self.has_timed.load(Relaxed)
+    pub(crate) fn may_have_to_yield(&self) -> bool {
+        self.has_timed.load(Relaxed) || self.has_yielding.load(Relaxed)
     }
 
     /// As [`Blocking::forget`], but a promise to the waiter still holds.

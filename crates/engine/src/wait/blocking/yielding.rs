@@ -7,8 +7,8 @@
 //!
 //! Commands that only add do not yield, or a producer would need a round trip for each element.
 
-use super::ReadyKey;
 use super::signal::PROMISE;
+use super::{Blocking, ReadyKey};
 use crate::peer::keys_of;
 use crate::peer::wire::Lock;
 use crate::table::command::{Command, Flags, Group};
@@ -21,9 +21,18 @@ use tessera_store::WaiterId;
 /// An XADD that keeps so many entries leaves a new one for longer than a round trip.
 const SAFE_LENGTH: i64 = 1000;
 
-/// By connection, and by client if that is a link: the id of the first waiter that came after the
-/// command, and the time of its last try.
-pub(super) type Yielding = BTreeMap<(u64, Option<u64>), (WaiterId, Millis)>;
+/// The commands that have yielded, by connection, and by client if that is a link.
+pub(super) type Yielding = BTreeMap<(u64, Option<u64>), Try>;
+
+/// The last try of a command that has yielded.
+pub(super) struct Try {
+    /// The id of the first waiter that came after the command.
+    horizon: WaiterId,
+    at: Millis,
+    /// The commands that its client had run, since the next try may take a path that ignores this.
+    /// It is 0 on a link, which has no such path.
+    commands: u64,
+}
 
 /// The keys whose waiters a command must not overtake, each with its database.
 struct AtRisk<'a> {
@@ -59,6 +68,15 @@ fn disturbs(command: &Command, args: Args<'_>, is_waiter: bool) -> bool {
 fn follows_script(session: &Session) -> bool {
     let last = session.info.activity.last_command.load(Relaxed).checked_sub(1);
     last.is_some_and(|last| crate::commands::entry(last as u32).role.is_script())
+}
+
+impl Blocking {
+    fn edit_yielding<T>(&self, edit: impl FnOnce(&mut Yielding) -> T) -> T {
+        let mut yielding = self.yielding.lock();
+        let result = edit(&mut yielding);
+        self.has_yielding.store(!yielding.is_empty(), Relaxed);
+        result
+    }
 }
 
 impl Engine {
@@ -113,26 +131,27 @@ impl Engine {
         now: Millis,
     ) -> bool {
         let blocking = &self.waits.blocking;
-        if !blocking.may_have_promises() || session.follows() {
+        if !blocking.may_have_to_yield() || session.follows() {
             return false;
         }
         let own = session.signalled().map(|waiter| waiter.id);
         let address = session.address();
         let client = (address.connection.0, address.client);
-        let is_recent = |at: Millis| now.0.abs_diff(at.0) <= PROMISE;
-        let earlier_try = blocking.yielding.lock().remove(&client).filter(|it| is_recent(it.1));
+        let commands = address.client.map_or(session.info.activity.commands.load(Relaxed), |_| 0);
+        let is_recent = |it: &Try| now.0.abs_diff(it.at.0) <= PROMISE;
+        let earlier_try = blocking.edit_yielding(|all| all.remove(&client));
+        let earlier_try = earlier_try.filter(|it| is_recent(it) && it.commands == commands);
+        if earlier_try.is_none() {
+            blocking.edit_yielding(|all| all.retain(|_, it| is_recent(it)));
+        }
         let AtRisk { keys, is_wide } = at_risk(earlier_try.is_some(), own.is_some());
         let next = || blocking.next.load(Relaxed) << 1;
-        let horizon = own.or(earlier_try.map(|it| it.0)).unwrap_or_else(next);
+        let horizon = own.or(earlier_try.map(|it| it.horizon)).unwrap_or_else(next);
         let is_used = |key: &ReadyKey| is_wide || keys.contains(&(key.db, &*key.bytes));
         if !is_wide && keys.is_empty() || !self.is_promised(is_used, Some(horizon), now) {
             return false;
         }
-        let mut yielding = blocking.yielding.lock();
-        if earlier_try.is_none() {
-            yielding.retain(|_, (_, at)| is_recent(*at));
-        }
-        yielding.insert(client, (horizon, now));
+        blocking.edit_yielding(|all| all.insert(client, Try { horizon, at: now, commands }));
         true
     }
 }

@@ -141,6 +141,20 @@ fn a_waiter_is_served_before_the_next_command_of_the_writer() {
 }
 
 #[test]
+fn a_writer_that_has_yielded_to_one_waiter_yields_to_the_next() {
+    let shards = Shards::start("");
+    for mut writer in [shards.client(1), shards.nodes[2].wire()] {
+        for next in ["DEL a", "SET a other; DEL a", "MULTI; DEL a; EXEC", "DEL a; GET a; GET a"] {
+            for _ in 0..5 {
+                let mut client = block(&shards, "BLPOP a 0");
+                run(&mut writer, &format!("RPUSH a go; {next}"));
+                assert_eq!(read(&mut client), "[a go]", "{next}");
+            }
+        }
+    }
+}
+
+#[test]
 fn all_earlier_waiters_are_served_before_their_key_is_deleted() {
     let shards = Shards::start("");
     let (mut first, mut second) = (block(&shards, "BLPOP a 0"), shards.client(0));
