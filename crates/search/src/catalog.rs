@@ -20,7 +20,7 @@ use crate::{Error, Filter, Settings};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use std::collections::BTreeMap;
-use tessera_index::Definition;
+use tessera_index::{Definition, KeyType};
 
 const PREFIX: &[u8] = b"search-1 ";
 /// The most indexes, and the most aliases.
@@ -148,25 +148,28 @@ impl Catalog {
         self.resolve(name).map(|(_, words)| prefixes(words)).unwrap_or_default()
     }
 
-    /// The key prefixes of all indexes whose queries these changes affect, before and after them.
-    /// A dictionary belongs to the keys that begin with its name.
+    /// The type of the documents of the index that has this name or alias, if that is known.
+    pub fn key_type_of(&self, name: &[u8]) -> Option<KeyType> {
+        Some(Definition::parse(self.resolve(name)?.1).ok()?.key_type)
+    }
+
+    /// The key prefixes to which these changes give a new index or alias.
+    pub fn prefixes_opened_by(&self, changes: &Catalog) -> Vec<Vec<u8>> {
+        let of_indexes = changes.indexes().flat_map(|(name, _)| changes.prefixes_of(name));
+        of_indexes.chain(changes.aliases().flat_map(|(_, index)| self.prefixes_of(index))).collect()
+    }
+
+    /// The key prefixes of all present indexes whose queries these changes affect. A dictionary
+    /// belongs to the keys that begin with its name.
     pub fn prefixes_affected_by(&self, changes: &Catalog) -> Vec<Vec<u8>> {
-        let mut prefixes = Vec::new();
-        for ((kind, name), entry) in &changes.0 {
-            match kind {
-                Kind::Index => {
-                    prefixes.extend([self, changes].iter().flat_map(|it| it.prefixes_of(name)));
-                }
-                Kind::Alias => {
-                    let names = entry.words.iter().flatten().chain([name]);
-                    prefixes.extend(names.flat_map(|name| self.prefixes_of(name)));
-                }
-                Kind::Synonyms => prefixes.extend(self.prefixes_of(name)),
-                Kind::Dictionary => prefixes.push(name.to_vec()),
-                Kind::Setting => prefixes.push(Vec::new()),
+        let prefixes = |(kind, name): &(Kind, ByteBuf)| match kind {
+            Kind::Index | Kind::Alias | Kind::Synonyms => self.prefixes_of(name),
+            Kind::Dictionary => vec![name.to_vec()],
+            Kind::Setting => {
+                adopted::subject(name).map_or(vec![Vec::new()], |index| self.prefixes_of(index))
             }
-        }
-        prefixes
+        };
+        changes.0.keys().flat_map(prefixes).collect()
     }
 
     /// The entries on which a query of this index or alias depends.

@@ -8,7 +8,7 @@ use crate::indexes::Current;
 use crate::indexes::job::{Driver, Interruption, Job, Progress, Purpose, Source};
 use crate::indexes::wire::{self, CATALOG_SLOT, CURSOR_BITS, Command, Request, Response};
 use crate::peer::wire::{ByteBuf, Call};
-use crate::table::command::Flags;
+use crate::table::command::{Flags, KeyUse};
 use crate::{Engine, Fail, Mode, Route, Session};
 use std::cell::Cell;
 use std::sync::Arc;
@@ -245,7 +245,7 @@ impl Attempt<'_> {
         Err(Setback::Unavailable(why))
     }
 
-    /// Runs a change, if its user may read all keys of every index that it affects.
+    /// Runs a change, if its user may read all keys of a new index, and write those of an old one.
     fn change(&self, command: &Command) -> Result<Option<u64>, Setback> {
         let (call, pass) = (&command.call, self.pass(command)?);
         let (args, now) = (call.args().to_vec(), self.engine.host().now().0);
@@ -255,7 +255,9 @@ impl Attempt<'_> {
         let mut count = None;
         self.engine.change_catalog(self.thread, |catalog| {
             let changes = catalog.changes_of(&args, now)?;
-            check_covers(&pass, &catalog.prefixes_affected_by(&changes))?;
+            check_covers(&pass, &catalog.prefixes_opened_by(&changes))?;
+            let writer = pass.for_use(KeyUse::RW_ACCESS_UPDATE);
+            check_covers(&writer, &catalog.prefixes_affected_by(&changes))?;
             count = catalog.words_changed_by(&changes);
             Ok(changes)
         })?;
@@ -383,9 +385,13 @@ impl Attempt<'_> {
 
 /// Fails unless a pass allows all keys with these prefixes.
 pub(super) fn check_covers(pass: &Pass, prefixes: &[Vec<u8>]) -> Result<(), Error> {
-    let text = "NOPERM User does not have the required permissions for all keys that begin with \
-                the index's prefixes or the dictionary's name";
-    pass.covers(prefixes).then_some(()).ok_or_else(|| Error::Message(text.to_owned()))
+    let lacking = prefixes.iter().find(|&prefix| !pass.covers(std::slice::from_ref(prefix)));
+    lacking.map_or(Ok(()), |prefix| {
+        Err(Error::Message(format!(
+            "NOPERM User does not have the required permissions for all keys that begin with '{}'",
+            prefix[..prefix.len().min(128)].escape_ascii()
+        )))
+    })
 }
 
 /// Fails unless a coordinator has sent a search command with enough arguments.

@@ -13,8 +13,8 @@ pub enum Rights {
     NamedOnly,
     /// It uses them in this way, as far as its user may.
     Others(KeyUse),
-    /// It reads the documents of search indexes as far as its user may, and changes an index only
-    /// if its user may read all keys with that index's prefixes.
+    /// It reads the documents of search indexes as far as its user may, and defines an index only
+    /// if its user may read all keys with that index's prefixes. To change one it must write them.
     Indexes,
     /// It shows the names and the number of all keys, and more only where its user may use the key.
     Names,

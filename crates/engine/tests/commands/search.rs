@@ -149,7 +149,7 @@ fn a_cursor_ends_when_its_user_loses_keys() {
 }
 
 #[test]
-fn an_index_changes_only_for_a_user_who_may_read_all_of_its_prefixes() {
+fn an_index_changes_only_for_a_user_who_has_all_of_its_prefixes() {
     let mut client = client();
     client.expect(&[
         ("HSET doc:1 n 1", ":1"),
@@ -161,8 +161,22 @@ fn an_index_changes_only_for_a_user_who_may_read_all_of_its_prefixes() {
         let reply = client.run(&format!("FT.CREATE i {prefixes}SCHEMA t TAG"));
         assert!(reply.starts_with("-NOPERM"), "{prefixes}: {reply}");
     }
-    assert!(client.run("FT.DROPINDEX docs DD").starts_with("-NOPERM"));
-    client.expect(&[("FT.DROPINDEX docs", "+OK"), ("EXISTS doc:1", ":1")]);
+    client.expect(&[("FT.CREATE own PREFIX 1 app: SCHEMA t TAG", "+OK")]);
+    client.expect(&[("FT.ALIASADD alias docs", "+OK"), ("FT.ALTER own SCHEMA ADD u TAG", "+OK")]);
+    // Other teams may rely on an index whose keys this user can only read.
+    for line in [
+        "FT.DROPINDEX docs DD",
+        "FT.DROPINDEX docs",
+        "FT.ALTER docs SCHEMA ADD u TAG",
+        "FT.ALIASUPDATE alias own",
+        "FT.ALIASDEL alias",
+        "FT.SYNUPDATE docs group a b",
+        "FT.DICTADD doc: word",
+    ] {
+        let reply = client.run(line);
+        assert!(reply.starts_with("-NOPERM") && reply.contains("'doc:'"), "{line}: {reply}");
+    }
+    client.expect(&[("FT.DROPINDEX own DD", "+OK"), ("EXISTS doc:1", ":1")]);
 }
 
 #[test]
