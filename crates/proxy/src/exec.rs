@@ -98,6 +98,10 @@ pub(crate) async fn exec(
         let mut has_changed = false;
         for at in early_calls(task, &calls, conditions.is_some()).await? {
             let call = calls[at].take().expect("it was chosen among them");
+            if order::is_change(&call) {
+                task.check_wanted()?;
+                task.set_must_finish(true);
+            }
             let reply = on_nodes(task, &call).await;
             has_changed |= order::is_change(&call) && !reply::is_error(&reply);
             replies[at] = Some(reply);
@@ -212,6 +216,8 @@ async fn run_rest(
             .filter(|it| !reply::is_error(it))
             .for_each(|it| *it = reply::integer(count));
     }
+    // The atomic part has run, so the rest does even if the client has left.
+    task.set_must_finish(true);
     for (at, call) in later {
         replies[at] = Some(on_nodes(task, &call).await);
     }

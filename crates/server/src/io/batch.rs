@@ -194,7 +194,7 @@ impl Lists {
 /// Whether a client's next request of the batch runs. CLIENT KILL earlier in the batch counts.
 #[inline]
 pub(super) fn may_run(conn: &&mut Conn) -> bool {
-    conn.may_run() && !conn.info().killed.load(Relaxed)
+    conn.may_run() && (!conn.info().killed.load(Relaxed) || conn.session.must_finish_exec())
 }
 
 impl IoThread {

@@ -547,7 +547,8 @@ impl IoThread {
 
     /// Tells the poller what a connection waits for.
     pub(super) fn watch(&mut self, index: ConnId) {
-        let Some(conn) = self.conns.get_mut(index) else { return };
+        let is_open = |conn: &&mut Conn| !conn.info().is_closed.load(Relaxed);
+        let Some(conn) = self.conns.get_mut(index).filter(is_open) else { return };
         let token = index.token();
         if let Err(error) = self.poller.modify(conn.descriptor(), token, conn.wanted_events()) {
             tracing::warn!("A socket cannot be watched: {error}");
@@ -735,8 +736,17 @@ impl IoThread {
         }
     }
 
-    /// Forgets all about a connection, which is to be closed.
+    /// Forgets all about a connection, which is to be closed. If its EXEC has to finish first, it
+    /// only loses its peer, and is closed later as a killed one.
     fn forget(&mut self, index: ConnId) -> Option<Box<Conn>> {
+        if let Some(conn) = self.conns.get_mut(index).filter(|it| it.session.must_finish_exec()) {
+            if !conn.info().is_closed.swap(true, Relaxed) {
+                self.server.engine.clients.kill(conn.info());
+                let _ = self.poller.delete(conn.descriptor());
+                let _ = rustix::net::shutdown(conn.descriptor(), rustix::net::Shutdown::Both);
+            }
+            return None;
+        }
         let mut conn = self.conns.remove(index)?;
         if conn.state == State::Resting {
             // The next iteration's client with this index is another one.

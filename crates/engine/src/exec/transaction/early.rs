@@ -21,6 +21,8 @@ use tessera_store::SharedGuard;
 pub(super) struct Early {
     /// The commands without a reply, the next one last. `None`: they have not been chosen.
     left: Option<Vec<(usize, Call)>>,
+    /// One that makes a change has been started.
+    has_begun: bool,
     /// One of them has had an effect.
     has_changed: bool,
 }
@@ -53,6 +55,7 @@ impl Transaction {
             let index = self.queue[*at].index as usize;
             let counters = &engine.stats.thread(iteration.thread).by_command[index];
             crate::observe::stats::bump(&counters.calls, 1);
+            self.early.has_begun |= order::is_change(call);
             let job = Job::of_client(engine, session, call.clone(), protocol);
             let gaps = vec![Gap { at: 0, index, task: Task::Search(Box::new(job)) }];
             let offset = session.last_write;
@@ -125,6 +128,11 @@ impl Transaction {
 }
 
 impl Session {
+    /// Whether its EXEC may have made a change, and must run to its end even without a client.
+    pub fn must_finish_exec(&self) -> bool {
+        self.transaction.as_ref().is_some_and(|transaction| transaction.early.has_begun)
+    }
+
     /// Takes the reply that a client has waited for with [`Park::Early`].
     pub fn finish_early(&mut self, reply: Vec<u8>) {
         if let Some(transaction) = &mut self.transaction {

@@ -10,10 +10,11 @@
 use crate::indexes::job::Purpose;
 use crate::peer::keys_of;
 use crate::peer::wire::{Call, Name};
-use crate::table::command::{Command, Flags, Group, Role, ScriptBy};
+use crate::table::command::{Command, Flags, Group, Keys, Role, ScriptBy};
 use crate::table::values::integer;
 use crate::{Engine, Route};
 use std::collections::{BTreeMap, BTreeSet};
+use tessera_index::KeyType;
 use tessera_search::Catalog;
 use tessera_slot::Millis;
 
@@ -48,8 +49,8 @@ struct Values {
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum KeySet {
-    /// The hashes and JSON documents with these prefixes.
-    Documents(BTreeSet<Vec<u8>>),
+    /// The documents with these prefixes. The commands of the `other` group cannot change them.
+    Documents { prefixes: BTreeSet<Vec<u8>>, other: Option<&'static str> },
     /// All time series.
     Series,
     /// These keys, whatever they hold.
@@ -179,9 +180,15 @@ impl Step<'_> {
         if !matches!(self.command.group, Group::Module(_)) {
             return Subject::Functions;
         }
-        let documents = |deletes| {
+        let documents = |deletes: bool| {
             let prefixes = catalogs.iter().flat_map(|it| it.prefixes_of(args.at(1))).collect();
-            Subject::Values(Values { db: 0, keys: KeySet::Documents(prefixes), deletes })
+            let types = Vec::from_iter(catalogs.iter().filter_map(|it| it.key_type_of(args.at(1))));
+            let other = match types[..] {
+                [KeyType::Hash] | [KeyType::Hash, KeyType::Hash] if !deletes => Some("json"),
+                [KeyType::Json] | [KeyType::Json, KeyType::Json] if !deletes => Some("hash"),
+                _ => None,
+            };
+            Subject::Values(Values { db: 0, keys: KeySet::Documents { prefixes, other }, deletes })
         };
         let purpose = Purpose::of(args);
         let subject = match purpose {
@@ -235,6 +242,7 @@ impl Subject {
         let mut is_shared = |step: &&Step<'_>| match self {
             Subject::Catalog => step.flushes(0),
             Subject::Functions => step.command.role == Role::Script(ScriptBy::Function),
+            Subject::Values(values) if values.keys.is_safe_from(step.command) => false,
             Subject::Values(values) => {
                 let mut is_shared = values.may_be_reached_by(step);
                 let keys = keys_of(step.command, step.call.args(), step.call.db as usize);
@@ -277,10 +285,17 @@ impl Values {
 impl KeySet {
     fn contains(&self, key: &[u8]) -> bool {
         match self {
-            KeySet::Documents(prefixes) => prefixes.iter().any(|it| key.starts_with(it)),
+            KeySet::Documents { prefixes, .. } => prefixes.iter().any(|it| key.starts_with(it)),
             KeySet::Series => true,
             KeySet::Named(keys) => keys.contains(key),
         }
+    }
+
+    /// Whether a command commutes with them whatever its keys are, since it is for another type.
+    fn is_safe_from(&self, command: &Command) -> bool {
+        let KeySet::Documents { other, .. } = self else { return false };
+        let group = command.group.name();
+        *other == Some(group) || group == "timeseries" && matches!(command.keys, Keys::None)
     }
 
     /// Whether a write can leave such a value in a key that had none.
@@ -289,7 +304,7 @@ impl KeySet {
             || command.name.starts_with("restore");
         brings_any_type
             || match self {
-                KeySet::Documents(_) => matches!(command.group.name(), "hash" | "json"),
+                KeySet::Documents { .. } => matches!(command.group.name(), "hash" | "json"),
                 KeySet::Series => command.group.name() == "timeseries",
                 KeySet::Named(_) => true,
             }

@@ -1,8 +1,9 @@
 //! Transactions with commands that run apart from their atomic part keep the client's order.
 
-use super::{Shards, assert_has, read, run, send};
-use crate::common::server::start;
-use crate::common::wire::Wire;
+use super::{Shards, assert_has, counter, read, run, send};
+use crate::common::eventually;
+use crate::common::server::{Server, start};
+use crate::common::wire::{Wire, command};
 
 const SETUP: &str = "FLUSHALL; FT.CREATE shop PREFIX 1 item: SCHEMA n NUMERIC; \
     FT.CREATE all SCHEMA n NUMERIC; HSET item:old n 1; HSET item:older n 2; SET text x; \
@@ -26,6 +27,7 @@ const IN_ORDER: &[&str] = &[
     "HSET item:new n 3; $; EXPIRE item:new 1000",
     "HSET item:new n 3; $; SELECT 1; HSET item:new n 4; SELECT 0",
     "HSET item:new n 3; FT.SEARCH all *; SET text y; INCR c; DEL none",
+    "HSET item:new n 3; $; JSON.SET item:json . 1",
     "HSET other n 1; FT.SEARCH all *; $; SET item:none x",
     "HSET item:a n 3; FT.CREATE i PREFIX 1 item: SCHEMA n TAG; HSET item:b n 4; FT.TAGVALS i n",
     "FT.CREATE i PREFIX 1 item: SCHEMA n TAG; FT.TAGVALS i n; HSET item:b n 4",
@@ -100,4 +102,41 @@ fn the_proxy_port_keeps_the_order_of_a_transaction() {
         assert_has(&reply, "EXECABORT");
         assert_eq!(run(&mut shards.client(0), "EXISTS b"), "0");
     }
+}
+
+/// A script on `holder` keeps the transaction in its first command, while its client is killed.
+fn check_completion(port: u16, asked: &Server, holder: &Server) {
+    let (mut witness, mut client) = (Wire::connect(port).unwrap(), Wire::connect(port).unwrap());
+    run(&mut witness, "FT.CREATE docs SCHEMA n NUMERIC; HSET a n 1; HSET b n 1");
+    assert_eq!(run(&mut witness, "FT.SEARCH docs * LIMIT 0 0"), "[2]");
+    holder.run_all(&["CONFIG SET busy-reply-threshold 600000"]);
+    let endless = "redis.call('exists',KEYS[1]) redis.log(redis.LOG_WARNING,'holding') \
+                   while true do end";
+    let mut script = holder.wire();
+    script.send(&command(&["EVAL", endless, "1", "a"])).unwrap();
+    holder.await_log("holding");
+    let id = run(&mut client, "CLIENT ID");
+    let calls = "FT.DROPINDEX docs DD; FT.CREATE new SCHEMA n NUMERIC; HSET c n 2";
+    send(&mut client, &format!("MULTI; {calls}; EXEC; SET after 1"));
+    eventually("the deletion has begun", || {
+        match (counter(&mut holder.wire(), "search_active_queries"), run(&mut witness, "EXISTS b"))
+        {
+            (1.., exists) if exists == "0" || port == holder.port => Ok(()),
+            state => Err(format!("{state:?}")),
+        }
+    });
+    assert_eq!(asked.say(&format!("CLIENT KILL ID {id}")).integer(), 1);
+    holder.run_all(&["SCRIPT KILL"]);
+    eventually("all has run", || match replies(&mut witness, "FT._LIST; KEYS *") {
+        state if state == "[[new] [c]]" => Ok(()),
+        state => Err(state),
+    });
+}
+
+#[test]
+fn a_transaction_that_has_made_a_change_ends_without_its_client() {
+    let (_temp, server) = start(&[]);
+    check_completion(server.port, &server, &server);
+    let shards = Shards::start("--proxy-timeout 600000");
+    check_completion(shards.proxy_ports[0], &shards.nodes[0], &shards.nodes[2]);
 }
