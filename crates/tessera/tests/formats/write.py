@@ -168,9 +168,11 @@ VALUES = [
 # The commands that define and fill indexes, and those that query them. `%` stands for a prefix.
 SEARCH_WRITES = [
     "FT.CONFIG SET MINPREFIX 3",
-    "FT.CREATE %hashes PREFIX 1 %doc: FILTER @n!=13 LANGUAGE german SCORE_FIELD rank "
-    "STOPWORDS 1 alte SCHEMA t TEXT WEIGHT 2 g AS tags TAG SEPARATOR ; CASESENSITIVE INDEXMISSING "
-    "n NUMERIC SORTABLE v VECTOR HNSW 8 TYPE UINT8 DIM 2 DISTANCE_METRIC L2 M 4",
+    (
+        "FT.CREATE %hashes PREFIX 1 %doc: FILTER @n!=13 LANGUAGE german SCORE_FIELD rank "
+        "STOPWORDS 1 alte SCHEMA t TEXT WEIGHT 2 g AS tags TAG SEPARATOR ; CASESENSITIVE "
+        "INDEXMISSING n NUMERIC SORTABLE v VECTOR HNSW 8 TYPE UINT8 DIM 2 DISTANCE_METRIC L2 M 4"
+    ),
     *[f"HSET %doc:{n} n {n} v {chr(97 + n)}{chr(65 + n * 7 % 20)}" for n in range(20)],
     "HSET %doc:1 t 'alte Katzen' g Red;green place 2.35,48.85 rank 0.5",
     "HSET %doc:2 t Katze g red",
