@@ -11,7 +11,7 @@ use crate::transaction::{self, Setback};
 use crate::{LinkId, everywhere, foreign, forward, query, reply, route_of};
 use std::collections::BTreeSet;
 use tessera_engine::Route;
-use tessera_engine::order::{self, Order};
+use tessera_engine::order::{self, Holding, Order};
 use tessera_engine::search::Catalog;
 use tessera_engine::wire::{Call, Name, Origin, Response, Verb};
 use tessera_slot::NodeId;
@@ -149,7 +149,7 @@ async fn early_calls(
     let mut doubtful = BTreeSet::new();
     let mut assume_document = |name: &Name| {
         doubtful.insert(name.clone());
-        true
+        Holding::Document
     };
     if let Ok(early) = order.early(&catalog, &mut assume_document) {
         return Ok(early);
@@ -163,7 +163,9 @@ async fn early_calls(
             others.insert(name);
         }
     }
-    order.early(&catalog, &mut |name| !others.contains(name)).map_err(Failure::Refused)
+    let mut look =
+        |name: &Name| if others.contains(name) { Holding::Other } else { Holding::Document };
+    order.early(&catalog, &mut look).map_err(Failure::Refused)
 }
 
 /// Runs the atomic part, and then the calls that are no part of it.

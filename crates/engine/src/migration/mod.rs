@@ -1,5 +1,6 @@
 //! Keys that move to another node: one by one (MIGRATE), or with their slots as a whole.
 
+pub(crate) mod arguments;
 pub(crate) mod atomic;
 pub(crate) mod by_key;
 pub(crate) mod handover;

@@ -187,6 +187,13 @@ fn a_transaction_is_refused_if_migrate_would_take_a_later_value() {
     }
     assert!(client.run("EXEC").contains("'migrate' cannot keep its place"));
     client.expect(&[("GET k", "$3|old")]);
+    // One that has nothing to send, or is malformed, replies in its place.
+    for (migrate, reply) in [("new 0 5", "+NOKEY"), ("k x 5", "-ERR value is not an integer")] {
+        for line in ["MULTI", &format!("MIGRATE host 1 {migrate}"), "MSET k 1 new 1", "DEL new"] {
+            client.run(line);
+        }
+        assert!(client.run("EXEC").contains(reply), "{migrate}");
+    }
 }
 
 #[test]

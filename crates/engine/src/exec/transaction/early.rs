@@ -3,7 +3,7 @@
 //! EXEC leaves one of them to a search thread, and runs again with its reply, until none is left.
 //! `order.rs` chooses them.
 
-use super::order::{self, Order};
+use super::order::{self, Holding, Order};
 use super::{Source, Transaction};
 use crate::exec::execute::Refusal;
 use crate::exec::route::{NEEDS_ALL_SHARDS, Route};
@@ -95,16 +95,20 @@ impl Transaction {
             return Ok(Vec::new());
         }
         let mut obstacle = None;
-        let mut may_be_document = |name: &Name| {
+        let mut look = |name: &Name| {
             let hash = engine.keyspace.locate(&name.key);
             let guard = global.lock_within(hash.slot(), iteration.wait_budget);
-            guard.map_err(|busy| obstacle = Some(busy)).is_ok_and(|guard| {
-                let entry = guard.entry(name.db as usize, &name.key, hash);
-                let kind = entry.and_then(|entry| Some(entry.any_collection()?.kind()));
-                matches!(kind, Some(Kind::Hash | Kind::Module))
-            })
+            let Ok(guard) = guard.map_err(|busy| obstacle = Some(busy)) else {
+                return Holding::Nothing;
+            };
+            let entry = guard.entry(name.db as usize, &name.key, hash);
+            match entry.map(|entry| entry.any_collection().map(|it| it.kind())) {
+                None => Holding::Nothing,
+                Some(Some(Kind::Hash | Kind::Module)) => Holding::Document,
+                Some(_) => Holding::Other,
+            }
         };
-        let early = order.early(&engine.search.catalog(), &mut may_be_document);
+        let early = order.early(&engine.search.catalog(), &mut look);
         obstacle.map_or(Ok(()), Err)?;
         let take = |at: usize| Some((at, calls[at].take()?));
         Ok(early.map_err(Fail::text)?.into_iter().rev().filter_map(take).collect())

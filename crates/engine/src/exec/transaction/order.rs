@@ -8,6 +8,7 @@
 //! Deliberately not here: running the commands (`early.rs`, and `tessera-proxy`).
 
 use crate::indexes::job::Purpose;
+use crate::migration::arguments::Options;
 use crate::peer::keys_of;
 use crate::peer::wire::{Call, Name};
 use crate::table::command::{Command, Flags, Group, Keys, Role, ScriptBy};
@@ -28,6 +29,17 @@ pub struct Order<'a> {
     pub is_proxied: bool,
     /// WATCH or a condition of EXEC may still cancel them.
     pub is_conditional: bool,
+}
+
+/// The value of a key before the transaction.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Holding {
+    /// There is none.
+    Nothing,
+    /// It may be a hash, or a value of a module's type.
+    Document,
+    /// It is neither.
+    Other,
 }
 
 /// The data that a command which runs apart may share with the atomic part.
@@ -74,14 +86,14 @@ impl Order<'_> {
     }
 
     /// The positions of the commands that run before the atomic part, in ascending order.
-    /// `may_be_document` says whether a key may now hold a hash or a value of a module's type.
+    /// `look` says what a key may hold now.
     ///
     /// # Errors
     /// The reply to EXEC, if the order cannot be kept.
     pub fn early(
         &self,
         catalog: &Catalog,
-        may_be_document: &mut dyn FnMut(&Name) -> bool,
+        look: &mut dyn FnMut(&Name) -> Holding,
     ) -> Result<Vec<usize>, String> {
         let atomic: Vec<Step<'_>> = self.steps().filter(|step| self.is_atomic(step)).collect();
         let now = self.engine.host().now();
@@ -91,10 +103,13 @@ impl Order<'_> {
         let mut apart = Vec::new();
         for step in self.steps().filter(|step| self.is_apart(step)) {
             let span = *spans.entry(step.subject(&mut catalogs)).or_insert_with_key(|subject| {
-                let shared = subject.shared_with(&atomic, now, may_be_document);
+                let shared = subject.shared_with(&atomic, now, look);
                 shared.first().copied().zip(shared.last().copied())
             });
-            apart.push((step, span));
+            let is_first = span.is_none_or(|(first, _)| step.at < first);
+            if step.command.role != Role::Migrate || step.may_send(is_first, look) {
+                apart.push((step, span));
+            }
         }
         let (mut early, mut has_early_change) = (Vec::new(), false);
         for (step, span) in apart.iter().rev() {
@@ -174,7 +189,7 @@ impl Step<'_> {
         let (args, db) = (self.call.args(), self.call.db as usize);
         if self.command.role == Role::Migrate {
             let keys = self.call.keys().into_iter().map(|name| name.key.into_vec()).collect();
-            let deletes = !(6..args.len()).any(|at| args.is(at, "copy"));
+            let deletes = Options::parse(args).is_ok_and(|options| !options.copy);
             return Subject::Values(Values { db, keys: KeySet::Named(keys), deletes });
         }
         if !matches!(self.command.group, Group::Module(_)) {
@@ -207,6 +222,13 @@ impl Step<'_> {
         subject
     }
 
+    /// Whether a MIGRATE may find something to send. Otherwise it replies in its place. `is_first`:
+    /// no earlier command uses its keys.
+    fn may_send(&self, is_first: bool, look: &mut dyn FnMut(&Name) -> Holding) -> bool {
+        Options::parse(self.call.args()).is_ok()
+            && (!is_first || self.call.keys().iter().any(|it| look(it) != Holding::Nothing))
+    }
+
     fn flushes(&self, db: usize) -> bool {
         self.command.name == "flushall"
             || self.command.name == "flushdb" && self.call.db as usize == db
@@ -235,7 +257,7 @@ impl Subject {
         &self,
         atomic: &[Step<'_>],
         now: Millis,
-        may_be_document: &mut dyn FnMut(&Name) -> bool,
+        look: &mut dyn FnMut(&Name) -> Holding,
     ) -> Vec<usize> {
         // The keys to which the transaction has given a value of the subject so far.
         let mut made = BTreeSet::new();
@@ -259,7 +281,7 @@ impl Subject {
                     } else if changes || values.deletes {
                         is_shared |= matches!(values.keys, KeySet::Named(_))
                             || made.contains(&name)
-                            || may_be_document(&name);
+                            || look(&name) == Holding::Document;
                     }
                 }
                 is_shared
