@@ -153,6 +153,7 @@ fn another_value(directive: &Directive) -> Option<String> {
             "normal 1 2 3",
             "800",
             "avg:1M:7d",
+            "2",
         ]
         .map(str::to_owned),
     );

@@ -137,6 +137,8 @@ impl World {
             let keys = show(&admin.say(&format!("KEYS {b}*")));
             run(&mut admin, &format!("DEL {}", keys.trim_matches(['[', ']'])));
         }
+        // FT.INFO would show the progress of their builds.
+        run(&mut admin, &format!("FT.SEARCH both *; FT.SEARCH {b}index *"));
         let teams = ["a", "b"].map(|user| log_in(port, user));
         World { port, tag, has_values, admin, teams, replies: Vec::new() }
     }
