@@ -50,6 +50,15 @@ fn lead(replica: &Server, snapshot: &[u8]) -> TcpStream {
     socket
 }
 
+/// Kills it once its file has all writes. Replies do not wait for a base that is being installed.
+fn promote_and_restart(replica: &mut Server) {
+    let mut wire = replica.wire();
+    assert_eq!([wire.say("REPLICAOF NO ONE").text(), wire.say("SET end 2").text()], ["OK", "OK"]);
+    assert_eq!(wire.say("WAITAOF 1 0 0").array()[0].integer(), 1);
+    replica.kill();
+    replica.restart();
+}
+
 #[track_caller]
 fn await_reply(server: &Server, line: &str, wanted: &str) {
     eventually(line, || {
@@ -186,8 +195,7 @@ fn a_replica_takes_over_the_indexes_of_a_stream_and_keeps_them_in_its_file() {
     await_reply(&replica, "EXISTS k", "1");
     replica.await_log("The search index 'shapes' is not taken over whole");
     replica.run_all(&["REPLICAOF NO ONE", "FT.DROPINDEX valkey"]);
-    replica.kill();
-    replica.restart();
+    promote_and_restart(&mut replica);
     assert_eq!(replica.say("FT._LIST").array().len(), 1);
     assert_eq!(replica.say("FT.SYNDUMP a").array()[2].text(), "two");
     assert_eq!(replica.say("FT.DICTDUMP words").array()[0].text(), "two");
@@ -255,9 +263,7 @@ fn a_counter_overflows_as_it_did_on_the_primary_also_after_a_restart() {
         primary.write_all(&stream(&["CMS.INITBYDIM c 9 2", &increments, "SET end 1"])).unwrap();
         await_reply(&replica, "EXISTS end", "1");
         assert_eq!(replica.say("CMS.QUERY c x").array()[0].integer(), i64::from(wanted));
-        replica.run_all(&["REPLICAOF NO ONE", "SET end 2"]);
-        replica.kill();
-        replica.restart();
+        promote_and_restart(&mut replica);
         assert_eq!(replica.say("CMS.QUERY c x").array()[0].integer(), i64::from(wanted));
     }
 }
