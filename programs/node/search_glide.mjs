@@ -89,7 +89,9 @@ async function checkAggregate() {
 }
 
 async function checkProfiles() {
-  const [[total], work] = await GlideFt.profileSearch(client, "glide", "shoes", { limited: true });
+  // A vector is no text, which GLIDE expects by default.
+  const brief = { limited: true, returnFields: [{ fieldIdentifier: "color" }] };
+  const [[total], work] = await GlideFt.profileSearch(client, "glide", "shoes", brief);
   assert.deepEqual([total, work["Documents loaded"]], [3, 3]);
   const options = { loadFields: ["@color"] };
   const [rows, figures] = await GlideFt.profileAggregate(client, "glide", "@n:[0 0]", options);
