@@ -6,6 +6,7 @@
 //! same, and `b` must keep what it has.
 
 use super::{Shards, run, show, words};
+use crate::common::eventually;
 use crate::common::server::start;
 use crate::common::wire::{Reply, Wire, command};
 use std::collections::BTreeSet;
@@ -137,8 +138,12 @@ impl World {
             let keys = show(&admin.say(&format!("KEYS {b}*")));
             run(&mut admin, &format!("DEL {}", keys.trim_matches(['[', ']'])));
         }
-        // FT.INFO would show the progress of their builds.
-        run(&mut admin, &format!("FT.SEARCH both *; FT.SEARCH {b}index *"));
+        for index in ["both".to_owned(), format!("{b}index")] {
+            eventually("the index is built", || match show(&admin.ask(&["FT.INFO", &index])) {
+                info if info.contains("percent_indexed 1 ") => Ok(()),
+                info => Err(info),
+            });
+        }
         let teams = ["a", "b"].map(|user| log_in(port, user));
         World { port, tag, has_values, admin, teams, replies: Vec::new() }
     }
@@ -183,7 +188,9 @@ impl World {
     fn call(&mut self, calls: &[Vec<String>], call: &[String], changes_session: bool) {
         let mut fresh = changes_session.then(|| log_in(self.port, "a"));
         let reply = pipeline(fresh.as_mut().unwrap_or(&mut self.teams[0]), calls).pop().unwrap();
-        let is_own_index = call[0] == "ft.info" && call[1].ends_with("a:index");
+        // The sizes of an index that team `a` has just created depend on the order of its build.
+        let is_own_index =
+            call[0] == "ft.info" && call[1] != "both" && !call[1].ends_with("b:index");
         let is_compared = reply.is_error("")
             || !(is_among(VARYING, call) || is_among(NAMES, call) || is_own_index);
         let reply = if is_compared { without_times(&show(&reply)) } else { String::new() };
