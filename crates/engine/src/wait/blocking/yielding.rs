@@ -64,12 +64,6 @@ fn disturbs(command: &Command, args: Args<'_>, is_waiter: bool) -> bool {
     }
 }
 
-/// Job queues add with scripts, so a script that follows another one counts as adding.
-fn follows_script(session: &Session) -> bool {
-    let last = session.info.activity.last_command.load(Relaxed).checked_sub(1);
-    last.is_some_and(|last| crate::commands::entry(last as u32).role.is_script())
-}
-
 impl Blocking {
     fn edit_yielding<T>(&self, edit: impl FnOnce(&mut Yielding) -> T) -> T {
         let mut yielding = self.yielding.lock();
@@ -88,14 +82,10 @@ impl Engine {
         calls: impl Iterator<Item = (&'a Command, Args<'a>, usize)>,
         now: Millis,
     ) -> bool {
-        let at_risk = |is_retry: bool, is_waiter: bool| {
+        let at_risk = |is_waiter: bool| {
             let (mut keys, mut is_wide) = (BTreeSet::new(), false);
             for (command, args, db) in calls {
-                let yields = match command.role.is_script() {
-                    true => is_retry || !follows_script(session),
-                    false => disturbs(command, args, is_waiter),
-                };
-                if yields {
+                if command.role.is_script() || disturbs(command, args, is_waiter) {
                     is_wide |= command.flags.contains(Flags::WRITE) && command.uses_all_keys(args);
                     keys.extend(keys_of(command, args, db).into_iter().map(|it| (it.0, it.1)));
                 }
@@ -112,7 +102,7 @@ impl Engine {
         lock: &Lock,
         now: Millis,
     ) -> bool {
-        let at_risk = |_, is_waiter: bool| {
+        let at_risk = |is_waiter: bool| {
             // Waiters that yielded to each other on different shards could wait in a circle.
             let keys = lock.keys.iter().filter(|_| !is_waiter);
             AtRisk {
@@ -123,11 +113,11 @@ impl Engine {
         lock.is_exclusive && !lock.extends && self.yields(session, at_risk, now)
     }
 
-    /// `at_risk` is told whether the command has yielded before, and whether its client is blocked.
+    /// `at_risk` is told whether the command's client is blocked.
     fn yields<'a>(
         &self,
         session: &Session,
-        at_risk: impl FnOnce(bool, bool) -> AtRisk<'a>,
+        at_risk: impl FnOnce(bool) -> AtRisk<'a>,
         now: Millis,
     ) -> bool {
         let blocking = &self.waits.blocking;
@@ -144,7 +134,7 @@ impl Engine {
         if earlier_try.is_none() {
             blocking.edit_yielding(|all| all.retain(|_, it| is_recent(it)));
         }
-        let AtRisk { keys, is_wide } = at_risk(earlier_try.is_some(), own.is_some());
+        let AtRisk { keys, is_wide } = at_risk(own.is_some());
         let next = || blocking.next.load(Relaxed) << 1;
         let horizon = own.or(earlier_try.map(|it| it.horizon)).unwrap_or_else(next);
         let is_used = |key: &ReadyKey| is_wide || keys.contains(&(key.db, &*key.bytes));

@@ -123,6 +123,7 @@ fn a_waiter_is_served_before_the_next_command_of_the_writer() {
             "RENAME a {a}other",
             "MULTI; UNLINK a; EXEC",
             "EVAL redis.call('del',KEYS[1]) 1 a",
+            "EVAL return(1) 0; EVAL redis.call('del',KEYS[1]) 1 a",
             "FLUSHALL",
         ];
         let on_normal_port = anywhere.map(|next| (shards.nodes[2].wire(), next));
