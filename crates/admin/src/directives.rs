@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::Query;
 use crate::settings::pairs;
 
-const JUDGED: [&str; 11] = [
+const JUDGED: [&str; 12] = [
     "cluster-link-sendbuf-limit",
     "cluster-manual-failover-timeout",
     "cluster-node-timeout",
@@ -13,6 +13,7 @@ const JUDGED: [&str; 11] = [
     "min-replicas-to-write",
     "min-sync-replicas",
     "proxy-timeout",
+    "repl-backlog-size",
     "repl-ping-replica-period",
     "repl-timeout",
     "save",

@@ -8,6 +8,7 @@
 //!
 //! Deliberately not here: terminals, colours, argument parsing and printing.
 
+pub mod accounts;
 pub mod autopilot;
 pub mod checkup;
 mod concurrent;

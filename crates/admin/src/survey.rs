@@ -7,6 +7,7 @@ use tessera_client::{Reply, info_field};
 use tessera_config::cgroup::MemoryLimit;
 use tessera_slot::{Slot, SlotSet};
 
+use crate::accounts::{WorkingMemory, data_memory};
 use crate::autopilot::Autopilot;
 use crate::checkup::Checkup;
 use crate::durability::{Durability, SyncSettings};
@@ -38,8 +39,10 @@ pub struct NodeStatus {
     pub incoming: SlotSet,
     /// The number of keys in database 0.
     pub keys: i64,
-    /// Its `used_memory`, in bytes.
+    /// The bytes of its data, which count toward `maxmemory`.
     pub memory: i64,
+    /// The rest of its `used_memory`.
+    pub working: WorkingMemory,
     /// Its `maxmemory`, in bytes; 0: no limit.
     pub memory_limit: i64,
     /// The eviction policy that applies at that limit.
@@ -100,6 +103,7 @@ impl NodeStatus {
     pub fn refresh(&mut self, info: &str) {
         let new = read(info, 0);
         (self.keys, self.memory, self.rate) = (new.keys, new.memory, new.rate);
+        self.working = new.working;
         (self.offset, self.is_linked, self.durability) =
             (new.offset, new.is_linked, new.durability);
     }
@@ -325,7 +329,9 @@ fn json(survey: &Survey, node: &NodeStatus) -> serde_json::Value {
         "follows": node.replica_of,
         "slots": ranges,
         "keys": node.keys,
-        "memory": node.memory,
+        "memory": node.memory.saturating_add(node.working.bytes),
+        "data_memory": node.memory,
+        "working_memory": node.working.json(),
         "memory_limit": node.memory_limit,
         "commands_per_second": node.rate,
         "lag": lag(survey, node),
@@ -359,7 +365,8 @@ fn read(info: &str, now: i64) -> NodeStatus {
     let cgroup_limit = number("cgroup_memory_limit");
     NodeStatus {
         keys: keys.unwrap_or(0),
-        memory: number("used_memory"),
+        memory: data_memory(info),
+        working: WorkingMemory::read(info),
         memory_limit: number("maxmemory"),
         policy: text("maxmemory_policy"),
         cgroup_limit: (cgroup_limit > 0).then_some(MemoryLimit(cgroup_limit as u64)),
@@ -389,7 +396,8 @@ mod tests {
     #[test]
     fn info_becomes_a_status() {
         let info = "redis_version:7.2.4\r\nvalkey_version:9.1.0\r\nserver_time_usec:5000000\r\n\
-                    used_memory:100\r\nmaxmemory:200\r\nmaxmemory_policy:noeviction\r\n\
+                    used_memory:350\r\nmem_not_counted_for_evict:250\r\n\
+                    maxmemory:200\r\nmaxmemory_policy:noeviction\r\n\
                     role:slave\r\nmaster_link_status:up\r\nslave_repl_offset:7\r\n\
                     db0:keys=3,expires=0,avg_ttl=0\r\n";
         let status = read(info, 4000);

@@ -13,6 +13,7 @@ use crate::module::{CopyCount, Module};
 use crate::{CopyLimit, Idempotence, NodeRef, StreamHistory, StreamId};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use tessera_memory::Adjustment;
 
 /// A part of a value, in the order in which RDB files have them: first the number of nodes, members
 /// or fields, then these. A stream has the number of nodes, the nodes, the history, then each group
@@ -126,19 +127,20 @@ impl Part<'_> {
     }
 }
 
-/// The memory of the old parts that one capture keeps. It is included in a total, until the parts
-/// are shown or this is dropped.
+/// The memory of the old parts that one capture keeps. It is included in a total, and is working
+/// memory, until the parts are shown or this is dropped.
 #[derive(Debug, Default)]
 pub struct OldParts {
     total: Arc<AtomicU64>,
     own: u64,
+    departing: Adjustment,
     limit: Option<Arc<CopyLimit>>,
 }
 
 impl OldParts {
     /// A count of zero, to be included in this total of bytes.
     pub fn within(total: &Arc<AtomicU64>) -> OldParts {
-        OldParts { total: Arc::clone(total), own: 0, limit: None }
+        OldParts { total: Arc::clone(total), own: 0, departing: Adjustment::default(), limit: None }
     }
 
     /// Has the parts reported to this limit.
@@ -162,6 +164,7 @@ impl OldParts {
     pub fn add(&mut self, bytes: usize) {
         let bytes = Self::with_overhead(bytes);
         self.own += bytes;
+        self.departing.set_departing(self.own as usize);
         self.total.fetch_add(bytes, Relaxed);
         if let Some(limit) = &self.limit {
             limit.note(bytes as usize);
@@ -172,6 +175,7 @@ impl OldParts {
     pub fn remove(&mut self, bytes: usize) {
         let bytes = Self::with_overhead(bytes).min(self.own);
         self.own -= bytes;
+        self.departing.set_departing(self.own as usize);
         self.total.fetch_sub(bytes, Relaxed);
     }
 

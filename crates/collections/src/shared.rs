@@ -6,6 +6,7 @@
 use crate::defrag::Defrag;
 use std::ops::{Deref, Range};
 use std::ptr::NonNull;
+use tessera_memory::Adjustment;
 use triomphe::Arc;
 
 /// Bytes with a count of their owners. A clone copies nothing.
@@ -17,11 +18,14 @@ struct Buffer {
     /// The bytes of the buffer before the string, and behind it.
     before: u32,
     behind: u32,
+    /// Makes the buffer count as data exactly while a key has it.
+    adjustment: Adjustment,
 }
 
 impl From<Vec<u8>> for SharedBytes {
     fn from(bytes: Vec<u8>) -> SharedBytes {
-        SharedBytes(Arc::new(Buffer { bytes, before: 0, behind: 0 }))
+        let adjustment = Adjustment::default();
+        SharedBytes(Arc::new(Buffer { bytes, before: 0, behind: 0, adjustment }))
     }
 }
 
@@ -49,7 +53,7 @@ impl SharedBytes {
         assert!(range.start <= range.end && range.end <= bytes.len());
         let [before, behind] = [range.start, bytes.len() - range.end]
             .map(|len| u32::try_from(len).expect("a request is shorter than 4 GiB"));
-        SharedBytes(Arc::new(Buffer { bytes, before, behind }))
+        SharedBytes(Arc::new(Buffer { bytes, before, behind, adjustment: Adjustment::default() }))
     }
 
     /// The whole buffer.
@@ -67,6 +71,18 @@ impl SharedBytes {
     /// The bytes that were asked from the allocator.
     pub fn memory(&self) -> usize {
         size_of::<usize>() + size_of::<Buffer>() + self.0.bytes.capacity()
+    }
+
+    /// The adjustment of its account. Only a key that has it may change this.
+    #[inline]
+    pub fn adjustment(&self) -> &Adjustment {
+        &self.0.adjustment
+    }
+
+    /// Whether it is only a part of its buffer.
+    #[inline]
+    pub fn is_part(&self) -> bool {
+        self.0.before != 0 || self.0.behind != 0
     }
 
     /// Whether it has another owner just now.
@@ -87,7 +103,8 @@ impl SharedBytes {
         defrag.vec(&mut buffer.bytes);
         if defrag.wants(std::ptr::from_ref(buffer).cast(), size_of::<Buffer>()) {
             let bytes = std::mem::take(&mut buffer.bytes);
-            self.0 = Arc::new(Buffer { bytes, ..*buffer });
+            let adjustment = std::mem::take(&mut buffer.adjustment);
+            self.0 = Arc::new(Buffer { bytes, adjustment, ..*buffer });
         }
     }
 

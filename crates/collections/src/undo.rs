@@ -10,6 +10,7 @@
 use crate::{AnyCollection, Hash, List, Set, SortedSet};
 use std::any::Any;
 use std::cell::{Cell, RefCell};
+use tessera_memory::Scope;
 
 /// Takes one change back. Its argument is the collection as that change left it.
 pub type Inverse = Box<dyn FnOnce(&mut dyn Any) + Send>;
@@ -95,6 +96,7 @@ fn erase<T: Any>(inverse: impl FnOnce(&mut T) + Send + 'static) -> Inverse {
 
 fn push(bytes: usize, inverse: Inverse) {
     debug_assert!(is_on(), "the caller has asked");
+    let _scope = Scope::working();
     RECORDING.with_borrow_mut(|recording| {
         recording.inverses.push(inverse);
         recording.bytes += bytes;

@@ -20,18 +20,25 @@ impl MemoryLimit {
     /// Finds the lowest limit of the process's group and its ancestors. `read` returns the text of
     /// the file at an absolute path. Files that are missing or malformed set no limit.
     pub fn find(read: impl Fn(&Path) -> Option<String>) -> Option<MemoryLimit> {
-        let groups = read(Path::new("/proc/self/cgroup"))?;
-        let (version, group) = memory_group(&groups)?;
-        let mounts = read(Path::new("/proc/self/mountinfo"))?;
-        let mounts = mounts.lines().filter_map(|line| Mount::parse(line, version));
-        let limits = mounts.filter_map(|mount| {
-            let group = mount.locate(group)?;
-            match version {
-                Version::V1 => limit_v1(&mount.point.join(group), &read),
-                Version::V2 => limit_v2(&mount.point, group, &read),
-            }
-        });
-        limits.min().map(MemoryLimit)
+        limited_groups(&read).into_iter().map(|group| MemoryLimit(group.limit)).min()
+    }
+
+    /// The bytes that the process can still take before it meets a limit. Cached files count as
+    /// free. If a group does not tell its usage, that is taken to be `resident`.
+    pub fn free(read: impl Fn(&Path) -> Option<String>, resident: u64) -> Option<u64> {
+        let free = |it: Group| it.limit.saturating_sub(it.usage(&read).unwrap_or(resident));
+        limited_groups(&read).into_iter().map(free).min()
+    }
+
+    /// The largest replication backlog that fits beside this `maxmemory`, in bytes. A node that
+    /// just follows the sizing rule has room for the default and a twentieth of `maxmemory`.
+    pub fn largest_backlog(self, maxmemory: u64) -> u64 {
+        if maxmemory == 0 {
+            return u64::MAX;
+        }
+        let spare =
+            self.0.saturating_sub(RESERVE).saturating_sub((maxmemory / 4).saturating_mul(5));
+        spare.saturating_add(maxmemory / 20 + 10 * MIB)
     }
 
     /// Whether this `maxmemory` keeps resident memory within the limit. Zero means unlimited.
@@ -54,6 +61,57 @@ impl MemoryLimit {
     pub fn highest_maxmemory(self) -> u64 {
         self.0.saturating_sub(RESERVE) / 5 * 4
     }
+}
+
+/// The bytes that the host can give without swapping, from the text of `/proc/meminfo`.
+pub fn available_on_host(meminfo: &str) -> Option<u64> {
+    let line = meminfo.lines().find_map(|line| line.strip_prefix("MemAvailable:"))?;
+    line.trim().strip_suffix(" kB")?.parse::<u64>().ok()?.checked_mul(1024)
+}
+
+/// A group whose limit applies to the process.
+struct Group {
+    version: Version,
+    dir: PathBuf,
+    limit: u64,
+}
+
+impl Group {
+    /// The bytes of all its processes, without cached files.
+    fn usage(&self, read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
+        let (file, cached) = match self.version {
+            Version::V1 => ("memory.usage_in_bytes", ["total_active_file", "total_inactive_file"]),
+            Version::V2 => ("memory.current", ["active_file", "inactive_file"]),
+        };
+        let usage: u64 = read(&self.dir.join(file))?.trim().parse().ok()?;
+        let stat = read(&self.dir.join("memory.stat"))?;
+        let fields = stat.lines().filter_map(|line| line.split_once(' '));
+        let cached = fields.filter(|(name, _)| cached.contains(name));
+        cached
+            .map(|(_, bytes)| bytes.parse().ok())
+            .try_fold(usage, |usage, bytes: Option<u64>| Some(usage.saturating_sub(bytes?)))
+    }
+}
+
+fn limited_groups(read: impl Fn(&Path) -> Option<String>) -> Vec<Group> {
+    let [groups, mounts] = ["/proc/self/cgroup", "/proc/self/mountinfo"]
+        .map(|path| read(Path::new(path)).unwrap_or_default());
+    let Some((version, group)) = memory_group(&groups) else { return Vec::new() };
+    let mut limited = Vec::new();
+    for mount in mounts.lines().filter_map(|line| Mount::parse(line, version)) {
+        for group in mount.locate(group).into_iter().flat_map(Path::ancestors) {
+            let dir = mount.point.join(group);
+            let limit = match version {
+                Version::V1 => limit_v1(&dir, &read),
+                Version::V2 => read(&dir.join("memory.max")).and_then(|text| parse_limit(&text)),
+            };
+            limited.extend(limit.map(|limit| Group { version, dir, limit }));
+            if let Version::V1 = version {
+                break;
+            }
+        }
+    }
+    limited
 }
 
 #[derive(Clone, Copy)]
@@ -128,11 +186,6 @@ fn limit_v1(dir: &Path, read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
         Some(lowest) => parse_limit(lowest),
         None => parse_limit(&read(&dir.join("memory.limit_in_bytes"))?),
     }
-}
-
-fn limit_v2(point: &Path, group: &Path, read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
-    let files = group.ancestors().map(|group| point.join(group).join("memory.max"));
-    files.filter_map(|file| parse_limit(&read(&file)?)).min()
 }
 
 fn parse_limit(text: &str) -> Option<u64> {

@@ -158,7 +158,13 @@ export interface ClusterNode {
   hostname: string;
   /** In all databases. */
   keys: number;
+  /** The bytes of data, which count toward the limit. */
   memory: number;
+  /** All other bytes. Only Tessera has a budget and knows consumers, the largest first. */
+  working_memory: {
+    bytes: number; budget: number | null; waiters: number;
+    largest: { name: string; bytes: number }[];
+  };
   /** 0: none. */
   memory_limit: number;
   commands_per_second: number;
@@ -183,7 +189,9 @@ export interface History {
   latency: (number | null)[];
   /** The slowest round trip from the dashboard to a node, in microseconds. */
   round_trip: (number | null)[];
+  /** The bytes of data and of working memory, on all nodes. */
   memory: (number | null)[];
+  working_memory: (number | null)[];
   /** Bytes per second. */
   network_in: (number | null)[];
   network_out: (number | null)[];

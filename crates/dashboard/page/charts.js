@@ -150,7 +150,10 @@ class Chart {
 const CHARTS = [
   new Chart("Commands", 0, format.compact, [["commands", "a second"]]),
   new Chart("Latency", 3, format.micros, [["latency", "mean, with the commit"]]),
-  new Chart("Memory", 2, format.bytes, [["memory", "on all nodes"]]),
+  new Chart("Memory", 2, format.bytes, [
+    ["memory", "data"],
+    ["working_memory", "working"],
+  ]),
   new Chart("Network", 1, format.bytes, [
     ["network_in", "in/s"],
     ["network_out", "out/s"],

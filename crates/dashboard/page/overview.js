@@ -52,6 +52,17 @@ function memory({ memory, memory_limit }) {
 }
 
 /** @param {ClusterNode} node */
+function working({ working_memory: { bytes, budget, waiters, largest } }) {
+  const lines = largest.map((consumer) => `${consumer.name}: ${format.bytes(consumer.bytes)}`);
+  if (budget !== null) lines.unshift(`budget: ${format.bytes(budget)}`);
+  if (waiters > 0) lines.push(`${format.plural(waiters, "request")} waiting`);
+  const isShort = waiters > 0 || (budget !== null && bytes > budget);
+  const used = format.bytes(bytes);
+  const cause = largest[0] ? `${used}, ${largest[0].name}` : used;
+  return h("td.number", { title: lines.join("\n") }, isShort ? status("warn", cause) : used);
+}
+
+/** @param {ClusterNode} node */
 function promotion(node) {
   const offered = isOn("failover") && node.role === "replica" && node.state === "up";
   const promote = () => propose({ kind: "failover", node: node.id });
@@ -95,6 +106,7 @@ function shardRows(shard, voters) {
       h("td.number", {}, node.lag !== null && format.bytes(node.lag)),
       h("td.number", {}, format.compact(node.keys)),
       memory(node),
+      working(node),
       h("td.number", {}, format.compact(Math.round(node.commands_per_second))),
       h("td.act", {}, promotion(node)),
     ),
@@ -113,7 +125,9 @@ function shards({ shards: all, gaps: missing, voting, standalone }) {
     .sort((a, b) => rank(b) - rank(a) || numberOf(a) - numberOf(b));
   const heads = [
     ...["Shard", "Node", "Role", "State"].map((title) => h("th", { scope: "col" }, title)),
-    ...["Lag", "Keys", "Memory", "Cmd/s"].map((title) => h("th.number", { scope: "col" }, title)),
+    ...["Lag", "Keys", "Data", "Working", "Cmd/s"].map((title) =>
+      h("th.number", { scope: "col" }, title),
+    ),
     h("th.act", { scope: "col" }, h("span.unseen", {}, "Action")),
   ];
   const up = allNodes().filter((node) => node.state === "up").length;

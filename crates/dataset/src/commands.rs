@@ -88,10 +88,10 @@ pub fn translate(
                 divided.take().map_or(Ok(()), |value| out.end_pieces(value))?;
                 keys += 1;
             }
-            Item::Aux { name, value } if name == pieces::PAYLOAD => out.payload(&value, observer),
+            Item::Aux { name, value } if name == pieces::PAYLOAD => out.payload(&value),
             Item::Aux { name, value } => out.aux(&name, &value, &mut divided)?,
             Item::Entry(last) if let Some(payload) = out.module.take() => {
-                out.end_module(&last, payload, observer)?;
+                out.end_module(&last, payload)?;
                 keys += 1;
             }
             Item::Entry(piece) if let Some(value) = &mut divided => {
@@ -307,36 +307,21 @@ impl<W: FnMut(&[u8]) -> IoResult<()>> Commands<'_, W> {
     }
 
     /// Collects the next piece of a module value's payload.
-    fn payload(&mut self, piece: &[u8], observer: &mut impl Observer) {
-        let payload = self.module.get_or_insert_default();
-        if payload.capacity() - payload.len() < piece.len() {
-            let room = 2 * payload.len() + piece.len();
-            observer.note_buffers(payload.capacity() + room);
-            payload.reserve_exact(room - payload.len());
-            observer.note_buffers(room);
-        }
-        payload.extend_from_slice(piece);
+    fn payload(&mut self, piece: &[u8]) {
+        self.module.get_or_insert_default().extend_from_slice(piece);
     }
 
     /// Completes a module value that has come in pieces.
-    fn end_module(
-        &mut self,
-        last: &Entry,
-        payload: Vec<u8>,
-        observer: &mut impl Observer,
-    ) -> IoResult<()> {
+    fn end_module(&mut self, last: &Entry, payload: Vec<u8>) -> IoResult<()> {
         let eviction = if self.purpose == Purpose::Migration { last.eviction } else { None };
         if !payload.is_empty() {
             self.end_command()?;
             let command = last.key.len() + payload.len() + CHUNK;
-            observer.note_buffers(payload.capacity() + command);
             self.bytes.reserve_exact(command);
             self.restore(&last.key, &payload, eviction)?;
             // Writing the command may copy it once more.
             drop(payload);
-            observer.note_buffers(command);
             self.flush()?;
-            observer.note_buffers(0);
         }
         self.expiry(&last.key, last.expires_at)
     }

@@ -129,12 +129,6 @@ pub trait Observer {
         let _ = progress;
         ControlFlow::Continue(())
     }
-
-    /// [`crate::translate`] holds so many bytes for a value that it cannot write in parts. It
-    /// calls this before it allocates them, and after it has freed them.
-    fn note_buffers(&mut self, bytes: usize) {
-        let _ = bytes;
-    }
 }
 
 /// Nobody wants to know.

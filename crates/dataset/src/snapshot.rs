@@ -241,15 +241,6 @@ impl SnapshotEncoder {
         self.whole.is_some() || self.text.as_ref().is_some_and(|text| !text.block.is_empty())
     }
 
-    /// The memory that [`SnapshotEncoder::write_deferred`] takes, in bytes.
-    pub fn buffers(&self) -> u64 {
-        match (&self.whole, &self.text) {
-            (Some(_), _) => ModuleWriter::BUFFERS as u64,
-            (None, Some(text)) => (text.packer.memory() + 3 * text.block.capacity()) as u64,
-            (None, None) => 0,
-        }
-    }
-
     /// Appends what the walk shows.
     pub fn take(&mut self, batch: &mut EncodedBatch, shown: Shown<'_>) {
         let format = self.format;

@@ -25,6 +25,9 @@ pub struct SharedRows<T> {
     first: Page<T>,
     directories: Vec<Directory<T>>,
     len: usize,
+    /// The address of the page that stands for all unwritten ones; 0: there is none. After that
+    /// page is freed, a single other one may have its address.
+    blank: usize,
     width: u32,
     page_rows: u32,
 }
@@ -42,6 +45,7 @@ impl<T: Clone + Default> SharedRows<T> {
             first: None,
             directories: Vec::new(),
             len: 0,
+            blank: 0,
             width: width.try_into().expect("the caller limits the width"),
             page_rows: ((page_bytes - HEADER) / row_bytes).max(1) as u32,
         }
@@ -50,10 +54,13 @@ impl<T: Clone + Default> SharedRows<T> {
     /// An array of `len` default rows. Its pages share one allocation until they are written, so
     /// even a huge array is made at once.
     pub fn with_len(width: usize, len: usize) -> SharedRows<T> {
-        let mut rows = SharedRows::new(width);
+        let mut rows = Self::new(width);
         rows.len = len;
         rows.first = Some(rows.new_page(len.min(rows.page_rows())));
         let further = rows.pages().saturating_sub(1);
+        if further > 0 {
+            rows.blank = rows.page(0).as_ptr().addr();
+        }
         let directory = |pages: usize| {
             Arc::new(std::array::from_fn(|at| if at < pages { rows.first.clone() } else { None }))
         };
@@ -149,17 +156,36 @@ impl<T: Clone + Default> SharedRows<T> {
 
     /// The bytes of its pages and directories, shared or not, without what the values own.
     pub fn memory(&self) -> usize {
+        self.bytes_of(self.pages(), self.directories.len())
+    }
+
+    /// As [`SharedRows::memory`], but all unwritten pages count as one. This reads the directories.
+    pub fn allocated(&self) -> usize {
+        // Only directories without a written page occur twice.
+        let directories = self.directories.chunk_by(Arc::ptr_eq).map(|equal| &equal[0]);
+        let pages = self.first.iter().chain(directories.clone().flat_map(|it| it.iter().flatten()));
+        let written = pages.filter(|page| !self.is_blank(page)).count();
+        self.bytes_of(self.pages().min(written + 1), directories.count())
+    }
+
+    fn bytes_of(&self, pages: usize, directories: usize) -> usize {
         let page_bytes = self.first.as_ref().map_or(0, |page| HEADER + size_of_val(&**page));
         let directory_bytes = HEADER + size_of::<[Page<T>; DIRECTORY_PAGES]>();
-        self.pages() * page_bytes
-            + self.directories.len() * directory_bytes
+        pages * page_bytes
+            + directories * directory_bytes
             + self.directories.capacity() * size_of::<Directory<T>>()
     }
 
-    /// Copies every page that it shares.
+    fn is_blank(&self, page: &[T]) -> bool {
+        page.as_ptr().addr() == self.blank
+    }
+
+    /// Copies every written page that it shares.
     pub fn unshare(&mut self) {
         for page in 0..self.pages() {
-            unique(self.place_mut(page));
+            if !self.is_blank(self.page(page)) {
+                unique(self.place_mut(page));
+            }
         }
     }
 
@@ -328,6 +354,24 @@ mod tests {
                 prop_assert_eq!(first_values(&rows), model);
             }
         }
+    }
+
+    #[test]
+    fn only_written_pages_are_allocated_also_in_a_copy() {
+        let mut rows = SharedRows::<u64>::with_len(1, 5_000_000);
+        assert!(rows.allocated() < 16_000, "{}", rows.allocated());
+        (0..10).for_each(|at| rows.row_mut(at * 500_000)[0] = 1);
+        let mut copy = rows.clone();
+        copy.unshare();
+        assert_ne!(copy.row(500_000).as_ptr(), rows.row(500_000).as_ptr());
+        for bytes in [rows.allocated(), copy.allocated()] {
+            assert!((11 * PAGE_BYTES_MIN..140_000).contains(&bytes), "{bytes}");
+        }
+        (0..rows.len())
+            .step_by(1000)
+            .chain([rows.len() - 1])
+            .for_each(|at| rows.row_mut(at)[0] = 1);
+        assert_eq!(rows.allocated(), rows.memory());
     }
 
     #[test]

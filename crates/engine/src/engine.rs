@@ -20,6 +20,7 @@ use std::sync::{Arc, OnceLock};
 use tessera_config::Config;
 use tessera_dataset::{ModuleDialect, Versions};
 use tessera_log::{Log, ReplId, Spill};
+use tessera_memory::Budget;
 use tessera_slot::Millis;
 use tessera_store::{Keyspace, KeyspaceOptions, Placement};
 
@@ -62,12 +63,10 @@ pub struct Engine {
     pub is_of_redis: AtomicBool,
     /// How the commands of the primary, or of the append-only file, are meant. A leaf.
     pub module_dialect: Mutex<ModuleDialect>,
-    /// The most bytes that the snapshot needs for the large value that it is writing.
-    pub snapshot_buffers: AtomicU64,
+    /// The accounts of memory, and the budget of working memory.
+    pub budget: Arc<Budget>,
     /// The bytes of the old values that writers have copied for the snapshot, until it writes them.
     pub old_values: Arc<AtomicU64>,
-    /// The bytes of the buffers in which slot migrations and rewrites hold data as commands.
-    pub command_buffers: AtomicU64,
     /// The connected replicas that may lack a module type, by the index of that type.
     pub replicas_lacking: Box<[AtomicUsize]>,
     /// The clients that wait, and the work that is deferred.
@@ -155,6 +154,11 @@ impl Engine {
         let backlog = options.config.replication.repl_backlog_size.0;
         let log = Log::new(options.replication_id, backlog);
         let mode = mode_of(&options.config);
+        let budget = Arc::<Budget>::default();
+        budget.set_maxmemory(options.config.memory.maxmemory.0);
+        let forwarding = crate::Forwarding::new(&budget);
+        let epoch = xxhash_rust::xxh3::xxh3_64(options.replication_id.as_bytes());
+        let transactions = Transactions::new(epoch, Some(forwarding.claim()));
         Engine {
             keyspace: Arc::new(keyspace),
             spill: Arc::new(Spill::new(log.clone())),
@@ -162,7 +166,7 @@ impl Engine {
             log: Arc::new(log),
             stats: Stats::new(options.threads),
             clients: Clients::default(),
-            forwarding: crate::Forwarding::new(options.threads),
+            forwarding,
             started: options.now,
             run_id: options.replication_id,
             debug: DebugSwitches {
@@ -172,17 +176,13 @@ impl Engine {
             },
             is_of_redis: AtomicBool::new(false),
             module_dialect: Mutex::default(),
-            snapshot_buffers: AtomicU64::new(0),
             old_values: Arc::default(),
-            command_buffers: AtomicU64::new(0),
             replicas_lacking: loaders().iter().map(|_| AtomicUsize::new(0)).collect(),
             waits: Waits::new(),
             push: Push::new(options.threads, options.replication_id),
             nobody: Arc::new(crate::ClientInfo::new(0, String::new(), String::new(), -1, 0, 0)),
             migration: Migrations::default(),
-            transactions: Transactions::new(xxhash_rust::xxh3::xxh3_64(
-                options.replication_id.as_bytes(),
-            )),
+            transactions,
             workspaces: Default::default(),
             tentative: Mutex::default(),
             keys: KeyRemoval::new(options.threads),
@@ -197,10 +197,8 @@ impl Engine {
             mode: AtomicU32::new(mode.bits()),
             host: OnceLock::new(),
             random: AtomicU64::new(options.seed | 1),
-            memory: MemoryMarks {
-                peak: AtomicU64::new(0),
-                startup: tessera_store::used_memory() as u64,
-            },
+            memory: MemoryMarks::of_startup(&budget),
+            budget,
         }
     }
 
@@ -255,6 +253,7 @@ impl Engine {
     pub(crate) fn set_directives(&self, config: Config) {
         self.keyspace.set_lfu(crate::keys::evict::lfu(&config));
         self.set_mode(Mode::IMPORTS, config.general.import_mode);
+        self.budget.set_maxmemory(config.memory.maxmemory.0);
         self.config.store(Arc::new(config));
         self.spill.wake();
         self.config_version.fetch_add(1, Relaxed);
@@ -287,9 +286,14 @@ impl Engine {
 
     /// Bytes in use, and the most there have been.
     pub fn memory(&self) -> (u64, u64) {
-        let used = tessera_store::used_memory() as u64;
-        let peak = self.memory.peak.fetch_max(used, Relaxed).max(used);
-        (used, peak)
+        let (usage, peak) = self.accounts();
+        (usage.total(), peak)
+    }
+
+    /// The same, with the bytes in use by account.
+    pub(crate) fn accounts(&self) -> (tessera_memory::Usage, u64) {
+        let usage = self.budget.usage();
+        (usage, self.memory.peak.fetch_max(usage.total(), Relaxed).max(usage.total()))
     }
 }
 

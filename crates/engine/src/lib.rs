@@ -32,7 +32,6 @@ mod wait;
 pub use client::acl::certificate::log_in_by_certificate;
 pub use client::acl::lines::config_users;
 pub use client::acl::{Acl, Users, UsersError};
-pub use client::forwarding::{Forwarding, ForwardingWork};
 pub use client::memory::{EvictedClients, client_memory_limit};
 pub use client::output_limit::Excess;
 pub use client::registry::{
@@ -72,7 +71,7 @@ pub use host::{
 pub use indexes::Search;
 pub use keys::KeyRemoval;
 pub use keys::db::{Db, Key, deletion};
-pub use keys::evict::{Room, admits_writers, make_room, make_room_in_background};
+pub use keys::evict::{Room, make_room, make_room_in_background};
 pub use keys::expire::{ExpireCursor, Expired, expire_cycle};
 pub use keys::replica_keys::ReplicaKeys;
 pub use keys::typed::FoundAs;
@@ -98,6 +97,7 @@ pub use observe::slot_use::{Metered, SlotCall, SlotUse};
 pub use observe::spanning::ScriptRun;
 pub use observe::stats::{CommandStats, Runs, Stats, ThreadStats};
 pub use observe::{FinishedCall, Limits, Observed, WaitingCall};
+pub use peer::forwarding::{ForwardedBytes, Forwarding};
 pub use peer::transactions::{Transactions, UnreadableRecord};
 pub use peer::wire;
 pub use push::Push;

@@ -31,8 +31,12 @@ impl Full {
         client.run(&format!("config set maxmemory-policy {policy}"));
         (0..keys).for_each(|i| drop(client.run(&format!("set k{i} {}", "x".repeat(VALUE)))));
         let mut full = Full { client, _alone: alone };
-        full.limit_to(used_memory());
+        full.limit_to(full.data());
         full
+    }
+
+    fn data(&self) -> usize {
+        self.client.engine.budget.usage().data as usize
     }
 
     fn limit_to(&mut self, bytes: usize) {
@@ -114,10 +118,10 @@ fn every_policy_keeps_the_limit_and_its_word() {
         let mut full = Full::new(policy, 1000);
         (500..1000).for_each(|i| drop(full.client.run(&format!("expire k{i} 1000"))));
         // The expiry takes room too.
-        full.limit_to(used_memory());
+        full.limit_to(full.data());
         assert_eq!(full.add(300), None, "{policy}");
         let limit = full.info("maxmemory");
-        assert!(used_memory() as u64 <= limit + 64 * 1024, "{policy} keeps the limit");
+        assert!(full.data() as u64 <= limit + 64 * 1024, "{policy} keeps the limit");
         assert!((250..=350).contains(&full.evicted()), "{policy} evicts about as much as came");
         let lasting = full.left(0, 500);
         if policy.starts_with("volatile") {
@@ -186,7 +190,7 @@ fn the_least_often_used_keys_go_first() {
 fn the_keys_that_expire_next_go_first() {
     let mut full = Full::new("volatile-ttl", 1000);
     (0..1000).for_each(|i| drop(full.client.run(&format!("expire k{i} {}", 1000 + i))));
-    full.limit_to(used_memory());
+    full.limit_to(full.data());
     assert_eq!(full.add(200), None);
     assert!(full.left(500, 1000) >= 495);
     assert!(full.left(0, 500) < 350);
@@ -351,7 +355,7 @@ fn messages_about_evicted_keys_evict_no_more() {
         (0..300).for_each(|i| assert_eq!(reader.run(&format!("get {}", name(i))), "$1|v"));
     }
     // Nobody takes the messages meanwhile: each evicted key makes ten.
-    full.limit_to(used_memory() - 40_000);
+    full.limit_to(full.data() - 40_000);
     (0..10).for_each(|_| assert_eq!(full.client.run("set k v"), "+OK"));
     assert!((20..=80).contains(&full.evicted()), "{}", full.evicted());
 }

@@ -10,8 +10,8 @@ use tessera_resp::Protocol;
 #[global_allocator]
 static ALLOCATOR: tessera_store::CountingAlloc = tessera_store::CountingAlloc;
 
-/// The fields that clients of Valkey 8.1 know, but those of databases.
-const FIELDS: [&str; 31] = [
+/// The fields that clients of Valkey 8.1 know, but those of databases, and the two accounts.
+const FIELDS: [&str; 47] = [
     "peak.allocated",
     "total.allocated",
     "startup.allocated",
@@ -43,6 +43,22 @@ const FIELDS: [&str; 31] = [
     "rss-overhead.bytes",
     "fragmentation",
     "fragmentation.bytes",
+    "data.bytes",
+    "working.bytes",
+    "working.budget",
+    "working.waiters",
+    "working.requests",
+    "working.replies",
+    "working.forwarding",
+    "working.queries",
+    "working.cursors",
+    "working.scripts",
+    "working.commands",
+    "working.replication-log",
+    "working.snapshot-values",
+    "working.transfer-queues",
+    "working.pending-frees",
+    "working.pubsub-queues",
 ];
 
 /// The reply to MEMORY STATS in RESP2: names and numbers, those of databases under `db.N/` and
@@ -108,7 +124,9 @@ fn stats_has_the_fields_of_valkey_and_true_numbers() {
     assert_eq!(full["db.0/overhead.hashtable.expires"], 0.0);
     let overheads = ["db.0/overhead.hashtable.main", "db.9/overhead.hashtable.main"];
     let overhead = overheads.iter().map(|field| full[*field]).sum::<f64>() + 8.0;
-    assert_eq!(grown("overhead.total") - grown("clients.normal"), overhead);
+    assert_eq!(grown("overhead.total") - grown("working.bytes"), overhead);
+    assert_eq!(full["data.bytes"] + full["working.bytes"], full["total.allocated"]);
+    assert_eq!(full["data.bytes"], full["dataset.bytes"] + full["startup.allocated"] + overhead);
     assert!(full["peak.allocated"] >= full["total.allocated"], "{full:?}");
     assert!(full["dataset.percentage"] <= 100.0 && full["peak.percentage"] <= 100.0, "{full:?}");
 
@@ -118,7 +136,7 @@ fn stats_has_the_fields_of_valkey_and_true_numbers() {
 
     // Maps and doubles in RESP3.
     client.protocol = Protocol::Resp3;
-    assert!(client.run("memory stats").starts_with("%31|$14|peak.allocated|:"));
+    assert!(client.run("memory stats").starts_with("%47|$14|peak.allocated|:"));
     assert!(client.run("memory doctor").starts_with('='));
 }
 

@@ -91,7 +91,6 @@ pub fn prepare<'c, R, E: From<Error>>(
     work.reserve(matches.iter().map(|it| it.memory() + each).sum())?;
     let size = document.node().memory();
     work.reserve(size.min(matches.len() * UNSHARED_BYTES))?;
-    let room = limits.growth.min(work.bytes);
     let is_limited = limits.growth != usize::MAX;
     let mut needs_forecast = is_limited;
 
@@ -113,7 +112,10 @@ pub fn prepare<'c, R, E: From<Error>>(
             let added = later.filter_map(|node| Some(plan(node).ok()?.0?.growth(node)));
             growth = growth.saturating_add_signed(added.sum());
         }
-        if growth > room {
+        if growth > limits.growth {
+            return Err(Error::Growth.into());
+        }
+        if growth > work.bytes {
             return Err(Error::Memory.into());
         }
         if is_limited && is_changed {

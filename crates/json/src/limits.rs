@@ -45,9 +45,12 @@ pub enum Error {
     /// A reply would be too long.
     #[error("reply would exceed the maximum size of 1 GB")]
     Reply,
-    /// A command needs more memory than it may take.
+    /// A command needs more than [`Limits::scratch`].
     #[error("not enough memory")]
     Memory,
+    /// A document would grow by more than [`Limits::growth`].
+    #[error("not enough memory for the document")]
+    Growth,
     /// An integer result is out of range.
     #[error("numeric overflow")]
     Overflow,

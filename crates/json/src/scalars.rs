@@ -114,7 +114,7 @@ where
             work.reserve(copied + growth + result)?;
             let total = whole.node().memory().saturating_sub(self.document.node().memory());
             if total > self.limits.growth {
-                return Err(Error::Memory);
+                return Err(Error::Growth);
             }
         }
         self.results.push(new.first_bytes());

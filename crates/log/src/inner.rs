@@ -48,8 +48,6 @@ pub(crate) struct Inner {
     pub(crate) is_replicated: bool,
     /// Bytes allocated for chunks.
     pub(crate) allocated: u64,
-    /// Bytes of shared strings that were added since the last [`Inner::recount`].
-    pub(crate) newly_shared: u64,
     /// Oldest first, each ending where the next one starts.
     chunks: VecDeque<Arc<Chunk>>,
     /// The last chunk, if appends are copied to it.
@@ -77,7 +75,6 @@ impl Inner {
             limit,
             is_replicated: false,
             allocated: 0,
-            newly_shared: 0,
             chunks: VecDeque::new(),
             tail: None,
             blocks: VecDeque::new(),
@@ -142,7 +139,6 @@ impl Inner {
         self.trim();
         self.push(Arc::new(Chunk::shared(self.end, owner, range)));
         self.end += len;
-        self.newly_shared += len;
     }
 
     /// Nothing more is copied to the last chunk.
@@ -169,7 +165,6 @@ impl Inner {
 
     /// Leaves the strings that keys still have out of the log's memory.
     pub(crate) fn recount(&mut self) {
-        self.newly_shared = 0;
         self.allocated = self.chunks.iter().map(|chunk| chunk.recount() as u64).sum();
     }
 

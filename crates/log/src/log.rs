@@ -409,13 +409,6 @@ impl Log {
         self.shared.lock().is_replicated = is_replicated;
     }
 
-    /// Bytes of memory that the log takes beyond the backlog. Without replication that is all.
-    pub fn bytes_beyond_backlog(&self) -> u64 {
-        let inner = self.shared.lock();
-        let backlog = if inner.is_replicated { inner.limit } else { 0 };
-        (inner.memory() + self.shared.dropped.load(Ordering::Relaxed)).saturating_sub(backlog)
-    }
-
     /// Changes how many bytes are kept; surplus ones are freed at once.
     pub fn set_backlog_limit(&self, bytes: u64) {
         self.shared.change(|inner| {
@@ -432,14 +425,6 @@ impl Log {
             inner.trim();
             inner.recount();
         });
-    }
-
-    /// Ensures that the log counts at most `tolerance` bytes of the keys' strings as its own.
-    pub fn recount(&self, tolerance: u64) {
-        let mut inner = self.shared.lock();
-        if inner.newly_shared > tolerance {
-            inner.recount();
-        }
     }
 
     /// Bytes of memory that the log takes, with those that are dropped but not freed yet.

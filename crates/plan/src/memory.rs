@@ -1,7 +1,7 @@
 //! Whether data fits into a node.
 
-/// The percentage of the limit that new keys may fill. Their size is an estimate, and tables and
-/// buffers grow with them.
+/// The percentage of the limit that new keys may fill. Their size is an estimate, and tables grow
+/// with them.
 const SAFE_PERCENT: u64 = 85;
 /// A cache counts as full from this part of its limit on.
 const FULL: f64 = 0.9;
@@ -9,7 +9,7 @@ const FULL: f64 = 0.9;
 /// The memory of a node, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Memory {
-    /// All that counts against the limit.
+    /// All that counts against the limit: the data, and on Redis and up to 0.4.0 some buffers too.
     pub used: u64,
     /// The part of it that a copy of the data would need.
     pub data: u64,

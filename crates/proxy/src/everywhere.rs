@@ -4,6 +4,7 @@
 //! that has no slots is left out if it does not reply soon.
 
 use crate::link::{Arrived, Lane, Unreachable};
+use crate::room::Room;
 use crate::search::Search;
 use crate::task::{Failure, Lost, Task, Ticket, lost_link, name, owners, primaries, shards};
 use crate::transaction::{self, Merge};
@@ -247,7 +248,12 @@ pub(crate) async fn keyspace(task: &Task, call: &Call) -> Result<Vec<u8>, Failur
     let (nodes, deadline): (Vec<NodeId>, _) = (owning(task), task.now().plus(SOON));
     let links = links_to(task, &nodes, Lane::Commands, deadline).await;
     if links.iter().all(|(_, link)| *link != Err(Unreachable::Foreign)) {
-        return transaction::one(task, call, Search::default(), false).await;
+        let mut room = Room::default();
+        let reply = transaction::one(task, call, Search::default(), false, &mut room).await?;
+        // The reply is kept in any case. Its room lasts until the driver has it.
+        room.take(task, reply.len());
+        room.release(task);
+        return Ok(reply);
     }
     let (links, words) = (connect(task, call.db, owning).await?, call.args().to_vec());
     let links = check_rights(task, call, links).await?;

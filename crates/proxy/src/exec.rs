@@ -5,11 +5,13 @@
 
 use crate::hub::Watch;
 use crate::link::{Lane, Unreachable};
+use crate::room::Room;
 use crate::search::Search;
 use crate::task::{Failure, Lost, Task, lost_link, name};
 use crate::transaction::{self, Setback};
 use crate::{LinkId, everywhere, foreign, forward, query, reply, route_of};
 use std::collections::BTreeSet;
+use tessera_engine::Flags;
 use tessera_engine::Route;
 use tessera_engine::order::{self, Holding, Order};
 use tessera_engine::search::Catalog;
@@ -86,11 +88,43 @@ async fn watch_by(
     }
 }
 
+/// As [`exec`]. A transaction that only reads, and watches nothing, waits for room for its replies.
+pub(crate) async fn exec_in_room(
+    task: &Task,
+    calls: &[Option<Call>],
+) -> Result<Vec<Option<Vec<u8>>>, Vec<u8>> {
+    let reads = |call: &Call| call.entry().is_some_and(|it| it.0.flags.contains(Flags::READONLY));
+    let may_repeat = task.with_client(|client| client.watches.is_empty()) == Some(true);
+    let mut room = Room::default();
+    loop {
+        let replies = exec(task, calls.to_vec(), &mut room).await?;
+        let bytes = replies.iter().flatten().map(Vec::len).sum();
+        let is_kept = room.take(task, bytes) || !may_repeat || !calls.iter().flatten().all(reads);
+        room.release(task);
+        if is_kept {
+            return Ok(replies);
+        }
+        drop(replies);
+        room.wait(task, bytes).await.map_err(|failure| aborted(task, failure))?;
+    }
+}
+
+/// The reply to a transaction that has failed.
+fn aborted(task: &Task, failure: Failure) -> Vec<u8> {
+    match failure {
+        Failure::Refused(why) if !why.starts_with("EXECABORT") => {
+            reply::error(&format!("EXECABORT Transaction discarded because of: {why}"))
+        }
+        failure => task.reply_to(&failure),
+    }
+}
+
 /// Runs the forwarded calls of a transaction. Searches, and those that concern the nodes
 /// themselves, are no part of it. SCRIPT LOAD runs before it, and [`Order`] places the others.
-pub(crate) async fn exec(
+async fn exec(
     task: &Task,
     mut calls: Vec<Option<Call>>,
+    room: &mut Room,
 ) -> Result<Vec<Option<Vec<u8>>>, Vec<u8>> {
     let conditions = calls.pop_if(|last| last.as_ref().is_some_and(|call| name(call) == "exec"));
     let mut replies: Vec<Option<Vec<u8>>> = vec![None; calls.len()];
@@ -106,7 +140,7 @@ pub(crate) async fn exec(
             has_changed |= order::is_change(&call) && !reply::is_error(&reply);
             replies[at] = Some(reply);
         }
-        match run_rest(task, calls, conditions.flatten(), &mut replies).await {
+        match run_rest(task, calls, conditions.flatten(), &mut replies, room).await {
             Err(Failure::Refused(why)) if has_changed => {
                 Ok(Some(reply::error(&order::partly_run(&why))))
             }
@@ -118,10 +152,7 @@ pub(crate) async fn exec(
     match ran {
         Ok(None) => Ok(replies),
         Ok(Some(reply)) => Err(reply),
-        Err(Failure::Refused(why)) if !why.starts_with("EXECABORT") => {
-            Err(reply::error(&format!("EXECABORT Transaction discarded because of: {why}")))
-        }
-        Err(failure) => Err(task.reply_to(&failure)),
+        Err(failure) => Err(aborted(task, failure)),
     }
 }
 
@@ -174,6 +205,7 @@ async fn run_rest(
     calls: Vec<Option<Call>>,
     conditions: Option<Call>,
     replies: &mut [Option<Vec<u8>>],
+    room: &mut Room,
 ) -> Result<(), Failure> {
     let (mut positions, mut inner, mut later) = (Vec::new(), Vec::new(), Vec::new());
     let mut flushes_scripts = false;
@@ -206,7 +238,7 @@ async fn run_rest(
     let watches = task.with_client(|client| client.watches.clone()).unwrap_or_default();
     let ran = match inner.is_empty() && watches.is_empty() && conditions.is_none() {
         true => Vec::new(),
-        false => transaction::multi(task, inner, watches, conditions).await?,
+        false => transaction::multi(task, inner, watches, conditions, room).await?,
     };
     if ran.len() != positions.len() {
         return Err(Failure::RepliesLost);

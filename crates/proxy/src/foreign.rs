@@ -6,7 +6,7 @@
 use crate::hub::Watch;
 use crate::link::{Arrived, Unreachable};
 use crate::search::{Place, Search};
-use crate::task::{Failure, Lost, Task, Ticket, is_script, lost_link, writes};
+use crate::task::{Failure, Lost, Task, Ticket, is_script, lost_link};
 use crate::transaction::Setback;
 use crate::{LinkId, reply};
 use std::collections::BTreeMap;
@@ -88,7 +88,7 @@ fn judge(
     keys: &[Name],
     reply: Result<Vec<u8>, Lost>,
 ) -> Result<Vec<u8>, Setback> {
-    let may_write = calls.iter().any(writes);
+    let may_write = calls.iter().any(Call::writes);
     let reply = reply.map_err(|Lost| match may_write {
         true => Setback::Fatal(Failure::Unknown),
         false => lost_link().into(),
@@ -122,7 +122,7 @@ pub(crate) async fn run(
     check(task, node, calls, &keys)?;
     let link = link(task, node, call.db, false).await?;
     let ticket = send(task, link, &call.args().to_vec(), asks);
-    let reply = task.reply_while_wanted(link, ticket, writes(call)).await;
+    let reply = task.reply_while_wanted(link, ticket, call.writes()).await;
     let reply = judge(task, node, calls, &keys, reply)?;
     task.count(|stats| &stats.forwarded, 1);
     Ok(reply)
@@ -158,7 +158,7 @@ pub(crate) async fn multi(
     let mut queued = vec![send(task, link, &[b"MULTI"], asks)];
     queued.extend(calls.iter().map(|call| task.command(link, &call.args().to_vec())));
     let exec = task.command(link, &[b"EXEC"]);
-    let mut reply = task.reply_while_wanted(link, exec, calls.iter().any(writes)).await;
+    let mut reply = task.reply_while_wanted(link, exec, calls.iter().any(Call::writes)).await;
     for ticket in queued {
         // EXEC does not say why a command was not queued.
         if let Some(Arrived::Reply(refusal)) = task.arrival(ticket, Some(task.now())).await

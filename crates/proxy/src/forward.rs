@@ -6,13 +6,15 @@
 //! that change the node often go in batches (`transaction/batch.rs`).
 
 use crate::link::Unreachable;
+use crate::room::Room;
 use crate::search::{Place, Search};
-use crate::task::{Failure, LATE, Lost, Task, Ticket, is_script, lost_link, writes};
+use crate::task::{Failure, LATE, Lost, Task, Ticket, is_script, lost_link};
 use crate::transaction::batch;
 use crate::{everywhere, foreign, transaction};
 use std::borrow::Cow;
 use tessera_config::table::proxy::ProxyOrder;
 use tessera_engine::wire::{Call, Detour, Response, Verb};
+use tessera_memory::Shortage;
 use tessera_slot::{NodeId, Slot};
 
 /// Replies of this many bytes go to the client before further commands run.
@@ -40,6 +42,7 @@ struct Pipeline<'c> {
     output: Vec<u8>,
     /// The replies of later calls; empty if the order is strict.
     early: Vec<Option<Vec<u8>>>,
+    room: Room,
 }
 
 /// Runs a client's commands. Gives the replies that it has not been sent yet.
@@ -65,6 +68,7 @@ pub(crate) async fn run(task: &Task, calls: &[Call]) -> Vec<u8> {
         }
         let rest = &calls[begun..];
         match &mut pace {
+            _ if pipeline.room.is_reserved() => pipeline.round().await,
             Some(pace) if pace.pause > 0 => {
                 pipeline.round().await;
                 task.hub().credit.note_round();
@@ -97,6 +101,7 @@ impl<'c> Pipeline<'c> {
             next: 0,
             output: Vec::new(),
             early: Vec::new(),
+            room: Room::default(),
         }
     }
 
@@ -106,6 +111,7 @@ impl<'c> Pipeline<'c> {
         }
         self.output.extend_from_slice(reply);
         self.next += 1;
+        self.room.deadline = None;
         while let Some(reply) = self.early.get_mut(self.next).and_then(Option::take) {
             self.output.extend_from_slice(&reply);
             self.next += 1;
@@ -125,6 +131,7 @@ impl<'c> Pipeline<'c> {
 
     async fn round(&mut self) {
         if let Err(failure) = self.task.check_wanted() {
+            self.room.release(self.task);
             return self.fail(self.next, &failure);
         }
         let mut groups = match self.groups() {
@@ -139,7 +146,9 @@ impl<'c> Pipeline<'c> {
                 Ok(link) => {
                     let asking = self.search.asking(group.node);
                     let verb = Verb::Run(self.calls_of(group));
-                    let conditions = self.search.conditions();
+                    let mut conditions = self.search.conditions();
+                    conditions.lacks_memory =
+                        !self.room.is_reserved() && !self.task.hub().risks_large_reply(link);
                     group.ticket = Some(self.task.ask_under(link, &asking, verb, &conditions));
                 }
                 Err(Unreachable::Foreign) => {
@@ -158,6 +167,7 @@ impl<'c> Pipeline<'c> {
             let response = self.task.response(ticket).await;
             detours.extend(self.take_response(&group, response));
         }
+        self.room.release(self.task);
         for (at, node, detour) in detours {
             self.follow(at, Some(node), detour).await;
         }
@@ -199,7 +209,15 @@ impl<'c> Pipeline<'c> {
         response: Result<Response, Lost>,
     ) -> Option<(usize, NodeId, Detour)> {
         let (ran, detour) = match response {
-            Ok(Response::Ran { replies, ends, detour }) => {
+            Ok(Response::Ran { replies, mut ends, mut detour }) => {
+                // A large reply ends a round, so only the last one can be large.
+                let last_start = ends.iter().rev().nth(1).map_or(0, |&end| end);
+                let bytes = ends.last().map_or(0, |end| end.saturating_sub(last_start));
+                let last = ends.len().checked_sub(1).and_then(|last| group.calls.get(last));
+                if last.is_some_and(|&at| !self.keeps(at, bytes)) {
+                    ends.pop();
+                    detour = Some(Detour::NeedsRoom(bytes as u64));
+                }
                 let mut start = 0;
                 for (&at, &end) in group.calls.iter().zip(&ends) {
                     self.reply(at, replies.get(start..end).unwrap_or(b"-ERR no reply\r\n"));
@@ -210,7 +228,7 @@ impl<'c> Pipeline<'c> {
             Ok(Response::Detour(detour)) => (0, Some(detour)),
             // A read can run again, unless it would then follow a later write.
             Ok(_) | Err(Lost) => {
-                match group.calls.iter().rposition(|&at| writes(&self.calls[at])) {
+                match group.calls.iter().rposition(|&at| self.calls[at].writes()) {
                     Some(last) => {
                         group.calls[..=last]
                             .iter()
@@ -225,10 +243,15 @@ impl<'c> Pipeline<'c> {
             self.search.note_progress();
             self.task.count(|stats| &stats.forwarded, ran as u64);
         }
-        if group.calls[..ran].iter().any(|&at| writes(&self.calls[at])) {
+        if group.calls[..ran].iter().any(|&at| self.calls[at].writes()) {
             self.task.note_write(group.node, group.slot);
         }
         Some((*group.calls.get(ran)?, group.node, detour?))
+    }
+
+    /// Whether a call's reply of so many bytes is kept. If not, the call is a read and runs again.
+    fn keeps(&mut self, at: usize, bytes: usize) -> bool {
+        self.room.take(self.task, bytes) || self.calls[at].writes()
     }
 
     /// Runs the first call of a group at a node without links.
@@ -245,12 +268,20 @@ impl<'c> Pipeline<'c> {
 
     /// Acts on the detour of a call at a node.
     async fn follow(&mut self, at: usize, node: Option<NodeId>, detour: Detour) {
+        self.room.release(self.task);
         match detour {
-            Detour::Down(_) => self.flush().await,
+            Detour::Down(_) | Detour::NeedsRoom(_) => self.flush().await,
             Detour::Queued if self.calls.len() > 1 => self.task.hub().credit.note_wait(),
             _ => {}
         }
         let followed = match (&detour, node) {
+            (Detour::NeedsRoom(bytes), _) => self.room.wait(self.task, *bytes as usize).await,
+            (Detour::Down(_), _) if detour == Detour::lack_of_memory() => {
+                match self.room.check_time(self.task) {
+                    Ok(()) => self.search.follow(self.task, detour).await,
+                    late => late,
+                }
+            }
             (Detour::NeedsCopies, _) => return self.span(at, true).await,
             (Detour::NeedsSubscribers(_), _) if self.search.has_counted_often() => {
                 return self.span(at, true).await;
@@ -269,10 +300,30 @@ impl<'c> Pipeline<'c> {
 
     /// Runs a call that needs several nodes.
     async fn span(&mut self, at: usize, has_reached: bool) {
-        let search = std::mem::take(&mut self.search);
-        match Box::pin(transaction::one(self.task, &self.calls[at], search, has_reached)).await {
+        let (task, call) = (self.task, &self.calls[at]);
+        let done = loop {
+            let search = std::mem::take(&mut self.search);
+            let ran = Box::pin(transaction::one(task, call, search, has_reached, &mut self.room));
+            let bytes = match ran.await {
+                Ok(reply) if !self.keeps(at, reply.len()) => reply.len(),
+                done => break done,
+            };
+            self.room.release(task);
+            self.flush().await;
+            if let Err(failure) = self.room.wait(task, bytes).await {
+                break Err(failure);
+            }
+        };
+        self.room.release(task);
+        match done {
             Ok(reply) => self.reply(at, &reply),
-            Err(failure) => self.fail(at, &failure),
+            Err(failure) => {
+                self.fail(at, &failure);
+                // The next command may wait as long.
+                if failure == Shortage::Busy.into() && self.next < self.calls.len() {
+                    self.flush().await;
+                }
+            }
         }
     }
 }

@@ -14,6 +14,7 @@ use tessera_cluster::RoutingView;
 use tessera_config::Config;
 use tessera_engine::Engine;
 use tessera_engine::wire::{Name, Note, TransactionId, Unsettled, Verb};
+use tessera_memory::Reservation;
 use tessera_slot::{Millis, NodeId, Slot};
 
 /// The least time for which a command waits for a shard by default, in milliseconds.
@@ -122,6 +123,10 @@ pub(crate) struct Hub {
     /// New tasks, each with the bytes that it owns.
     pub(crate) spawned: VecDeque<(Future, usize)>,
     pub(crate) spawned_memory: usize,
+    /// See [`crate::Proxy::limit_unreserved_requests`].
+    pub(crate) unreserved_requests: usize,
+    /// The room of the replies that the driver gets in this iteration.
+    pub(crate) handed_over: Vec<Reservation>,
     /// The task that is being polled.
     pub(crate) current: TaskId,
     /// A task may stand here for no reason, or after its end.
@@ -157,6 +162,8 @@ impl Hub {
             last_transaction: TransactionId { coordinator: seed, number: 0 },
             spawned: VecDeque::new(),
             spawned_memory: 0,
+            unreserved_requests: 1,
+            handed_over: Vec::new(),
             current: 0,
             ready: VecDeque::new(),
             timers: BTreeSet::new(),
@@ -168,6 +175,7 @@ impl Hub {
 
     pub(crate) fn advance(&mut self, engine: &Engine, now: Millis, unix: Millis) {
         (self.now, self.unix) = (now, unix);
+        self.handed_over.clear();
         if self.config_version != engine.config_version() {
             (self.config_version, self.config) = (engine.config_version(), engine.config());
         }
@@ -249,8 +257,10 @@ impl Hub {
     }
 
     pub(crate) fn next_due(&self) -> Option<Millis> {
-        let has_work =
-            !self.ready.is_empty() || !self.spawned.is_empty() || !self.effects.is_empty();
+        let has_work = !self.handed_over.is_empty()
+            || !self.ready.is_empty()
+            || !self.spawned.is_empty()
+            || !self.effects.is_empty();
         let timer = self.timers.first().map(|&(at, _)| at);
         [has_work.then_some(self.now), timer, self.links.next_look()].into_iter().flatten().min()
     }
@@ -270,6 +280,11 @@ impl Hub {
 
     pub(crate) fn has_arrived(&self, ticket: u64) -> bool {
         self.inboxes[self.current].arrived.iter().any(|(own, _)| *own == ticket)
+    }
+
+    /// The bytes of the plain replies that the current task has yet to take.
+    pub(crate) fn arrived_bytes(&self) -> usize {
+        self.inboxes[self.current].arrived.iter().map(|(_, it)| it.reply_bytes()).sum()
     }
 
     /// The current task's reply with this ticket, if it has come.

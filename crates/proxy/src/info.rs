@@ -79,7 +79,8 @@ fn total(name: &str, sums: &BTreeMap<&str, i64>) -> Option<String> {
         "used_memory_peak_perc" => percent(sum("used_memory")?, sum("used_memory_peak")?),
         "used_memory_dataset_perc" => {
             let since_startup = sum("used_memory")?.saturating_sub(sum("used_memory_startup")?);
-            percent(sum("used_memory_dataset")?, since_startup)
+            let dataset = sum("used_memory_dataset")?;
+            percent(dataset, since_startup.max(dataset))
         }
         _ => sum(name)?.to_string(),
     })

@@ -14,6 +14,7 @@
 //! | `search.rs` | finding the owners of keys, and waiting for them |
 //! | `cancellation.rs` | the commands of clients that have hung up |
 //! | `forward.rs` | commands of one shard |
+//! | `room.rs` | memory for the large replies of reads |
 //! | `transaction/` | commands of several shards |
 //! | `blocking.rs`, `pop_queue.rs` | blocking commands |
 //! | `exec.rs` | WATCH and EXEC |
@@ -43,6 +44,7 @@ mod pop_queue;
 mod query;
 mod recovery;
 mod reply;
+mod room;
 mod round_trip;
 mod scan;
 mod search;
@@ -206,6 +208,11 @@ impl Proxy {
         self.shared.hub().memory()
     }
 
+    /// Lets a link carry so many requests whose replies may be large before they have room.
+    pub fn limit_unreserved_requests(&mut self, count: usize) {
+        self.shared.hub().unreserved_requests = count;
+    }
+
     /// A client has room for further replies.
     pub fn resume(&mut self, client: u64) {
         self.shared.hub().change_client(client, |client| client.lacks_room = false);
@@ -294,7 +301,7 @@ async fn run(task: &Task, work: &Work) -> JobResult {
         // These are boxed, so that the task of a plain command stays small.
         Work::Calls(calls) => Box::pin(run_one(task, &calls[0])).await,
         Work::Exec(calls) => {
-            return JobResult::Exec(Box::pin(exec::exec(task, calls.clone())).await);
+            return JobResult::Exec(Box::pin(exec::exec_in_room(task, calls)).await);
         }
         Work::Info(reply) => Box::pin(info::with_sums(task, reply.clone())).await,
         Work::Listen(changes, reply) => {

@@ -115,6 +115,11 @@ struct Link {
 }
 
 impl Link {
+    /// The task that waits for its next reply.
+    fn next_task(&self) -> Option<TaskId> {
+        self.pending.front()?.map(|(task, _)| task)
+    }
+
     fn is_slow(&self) -> bool {
         self.lane == Lane::Commands && self.round_trip.millis() > 0
     }
@@ -202,6 +207,17 @@ impl Links {
 }
 
 impl Hub {
+    /// Whether the reply to a link's next request may be large without having room.
+    pub(crate) fn risks_large_reply(&self, id: LinkId) -> bool {
+        self.links.by_id.get(&id).is_some_and(|link| link.pending.len() < self.unreserved_requests)
+    }
+
+    /// The announced length of the reply that a search link is receiving for the current task.
+    pub(crate) fn incoming_bytes(&self, id: LinkId) -> usize {
+        let link = self.links.by_id.get(&id).filter(|link| link.next_task() == Some(self.current));
+        link.and_then(|link| usize::try_from(reply::number(&link.input)?).ok()).unwrap_or(0)
+    }
+
     /// A lane for a script that is not behind a slow one, if there is such a lane.
     pub(crate) fn script_lane(&self, node: NodeId) -> Lane {
         let is_free = |lane: &Lane| {
@@ -414,6 +430,11 @@ impl Hub {
         if let Some(link) = self.links.by_id.get_mut(&id) {
             self.links.memory += input.capacity();
             link.input = input;
+            // A query decides at the start of a large part whether it has room for it.
+            let has_begun = !is_continued && left > 0 && matches!(link.lane, Lane::Search(_));
+            if let Some(task) = link.next_task().filter(|_| has_begun) {
+                self.wake(task);
+            }
         }
     }
 
@@ -614,5 +635,32 @@ pub(crate) fn encode_renamed(config: &Config, out: &mut Vec<u8>, words: &[&[u8]]
     match name == words[0] {
         true => encode_command(out, words),
         false => encode_command(out, &[&[name], &words[1..]].concat()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tessera_engine::EngineOptions;
+    use tessera_log::ReplId;
+
+    #[test]
+    fn a_query_learns_the_length_of_a_part_from_its_first_bytes() {
+        let (config, replication_id) = (Config::default(), ReplId::from_random([1; 20]));
+        let options = EngineOptions { config, threads: 1, seed: 0, replication_id, now: Millis(0) };
+        let engine = Engine::new(options);
+        let mut hub = Hub::new(&engine, 0);
+        let link = hub.open(NodeId::default(), Lane::Search(0));
+        hub.received(&engine, link, b"+OK\r\n");
+        hub.send_command(link, &[b"PEER"], Some((7, 0)));
+        assert_eq!(hub.next_ready(), None);
+
+        hub.received(&engine, link, b"$2000000\r\nab");
+        assert_eq!(hub.incoming_bytes(link), 0, "it is another task's");
+        assert_eq!((hub.next_ready(), hub.incoming_bytes(link)), (Some(7), 2_000_000));
+        hub.received(&engine, link, b"cd");
+        assert_eq!((hub.next_ready(), hub.incoming_bytes(link)), (None, 2_000_000));
+        hub.abandon(link);
+        assert_eq!((hub.incoming_bytes(link), hub.links.memory), (0, 0));
     }
 }

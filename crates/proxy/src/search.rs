@@ -163,6 +163,7 @@ impl Search {
                 return Ok(());
             }
             Detour::Down(why) => why,
+            Detour::NeedsRoom(_) => format!("ERR {}", tessera_memory::Shortage::Busy),
             Detour::Moved { .. } | Detour::Ask { .. } | Detour::Moving => {
                 "CLUSTERDOWN The keys have not found their owner within proxy-timeout".to_owned()
             }

@@ -363,6 +363,10 @@ impl Task {
 }
 
 impl Arrived {
+    pub(crate) fn reply_bytes(&self) -> usize {
+        if let Arrived::Reply(reply) = self { reply.len() } else { 0 }
+    }
+
     pub(crate) fn into_reply(self) -> Result<Vec<u8>, Lost> {
         match self {
             Arrived::Reply(reply) => Ok(reply),
@@ -436,15 +440,6 @@ pub(crate) fn home(view: &RoutingView) -> NodeId {
     let own = view.my_primary().unwrap_or(view.myself().id);
     let is_well = view.node(own).is_some_and(|it| it.role == ViewRole::Primary && !it.failed);
     if is_well && view.has_slots(own) { own } else { shards(view).next().unwrap_or(own) }
-}
-
-/// Whether a call may write, or send a message.
-pub(crate) fn writes(call: &Call) -> bool {
-    use tessera_engine::Flags;
-    call.entry().is_none_or(|(command, _)| match command.role.is_script() {
-        true => !command.flags.contains(Flags::READONLY),
-        false => command.flags.intersects(Flags::WRITE | Flags::MAY_REPLICATE),
-    })
 }
 
 /// Whether a full server refuses a call.

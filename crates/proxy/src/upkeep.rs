@@ -18,12 +18,14 @@ use tessera_slot::NodeId;
 const PERIOD: u64 = 100;
 /// How often a primary that joins is tried.
 const TRIES: usize = 50;
+/// How often unused memory is freed, in milliseconds.
+const TIDY: u64 = 1000;
 const EVENTS: &[u8] = b"notify-keyspace-events";
 
 pub(crate) async fn run(task: Task) {
     let (mut welcomed, mut seen) = (BTreeSet::new(), None);
     let mut recovery = Recovery::default();
-    let mut next_wake = task.now();
+    let (mut next_wake, mut next_tidy) = (task.now(), task.now());
     let mut compares_catalogs = false;
     loop {
         if !compares_catalogs && task.shared.engine.search.is_used() {
@@ -33,6 +35,12 @@ pub(crate) async fn run(task: Task) {
         if task.now() >= next_wake {
             next_wake = task.now().plus(RENEW);
             task.shared.engine.wake_displaced(task.shared.thread);
+        }
+        if task.now() >= next_tidy {
+            next_tidy = task.now().plus(TIDY);
+            let timeout = task.hub().timeout();
+            task.shared.engine.forget_ended_parts(task.now(), timeout);
+            task.shared.engine.free_workspaces();
         }
         if task.shared.engine.mode().intersects(Mode::INTENTS) {
             recovery.step(&task);

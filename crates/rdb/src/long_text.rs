@@ -18,7 +18,7 @@ use tessera_collections::module::{Item, LongText, PIECE};
 /// The longest text that is read into one buffer, which is faster to parse.
 const WHOLE_MAX: u64 = 1 << 20;
 /// The compressed bytes that are kept from measuring, so that most texts are compressed only once.
-pub(crate) const KEPT_MAX: usize = 1 << 20;
+const KEPT_MAX: usize = 1 << 20;
 
 /// Reads a string item.
 pub(crate) fn read<R: Read>(input: &mut Input<R>) -> Result<Item<'static>, Error> {
@@ -148,11 +148,6 @@ impl StringPacker {
     /// For a string of `len` bytes.
     pub fn new(len: usize) -> StringPacker {
         StringPacker { len, taken: 0, packed_len: 0, kept: VecDeque::new() }
-    }
-
-    /// The most bytes that it has allocated.
-    pub fn memory(&self) -> usize {
-        self.packed_len.min(Self::KEPT_MAX)
     }
 
     /// Takes the next piece. Returns false if that has completed the string.

@@ -187,9 +187,6 @@ pub struct ModuleWriter {
 }
 
 impl ModuleWriter {
-    /// The approximate peak size of its buffers in bytes.
-    pub const BUFFERS: usize = 2 * long_text::KEPT_MAX;
-
     /// Writes nothing yet.
     pub fn new(module: &Module) -> ModuleWriter {
         let mut items = VecDeque::new();

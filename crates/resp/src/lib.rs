@@ -8,9 +8,11 @@
 
 mod reply;
 mod request;
+mod room;
 mod split;
 mod value;
 
 pub use reply::{Protocol, Reply, encode_parts, without_arguments};
 pub use request::{ArgRange, Limits, ProtocolError, RequestParser, Span, Step};
+pub use room::{Refusal, Room};
 pub use value::Value;

@@ -1,6 +1,9 @@
 //! Writing replies.
 
-use crate::Value;
+use crate::{Room, Value};
+
+/// The most bytes of a header, with those that end its value.
+const FRAME: usize = 32;
 
 /// The protocol version of a connection; `HELLO 3` changes it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -20,12 +23,14 @@ pub struct Reply {
     pub buf: Vec<u8>,
     /// The version in which the methods write.
     pub protocol: Protocol,
+    /// The limit of the buffer.
+    pub room: Room,
 }
 
 impl Reply {
     /// An empty buffer for this protocol version.
     pub fn new(protocol: Protocol) -> Reply {
-        Reply { buf: Vec::new(), protocol }
+        Reply { protocol, ..Reply::default() }
     }
 
     fn is_resp3(&self) -> bool {
@@ -66,15 +71,16 @@ impl Reply {
     /// A bulk string.
     #[inline]
     pub fn bulk(&mut self, bytes: &[u8]) {
-        self.buf.reserve(bytes.len() + 16);
-        self.header(b'$', bytes.len() as i64);
-        self.buf.extend_from_slice(bytes);
-        self.buf.extend_from_slice(b"\r\n");
+        if self.has_room_for(bytes.len() + FRAME) {
+            header(&mut self.buf, b'$', bytes.len() as i64);
+            self.buf.extend_from_slice(bytes);
+            self.buf.extend_from_slice(b"\r\n");
+        }
     }
 
     /// A bulk string without its `len` bytes. Gives the position at which the sender adds them.
     pub fn bulk_with_gap(&mut self, len: usize) -> usize {
-        self.header(b'$', len as i64);
+        header(&mut self.buf, b'$', len as i64);
         self.buf.extend_from_slice(b"\r\n");
         self.buf.len() - 2
     }
@@ -200,7 +206,9 @@ impl Reply {
 
     #[inline]
     fn header(&mut self, kind: u8, number: i64) {
-        header(&mut self.buf, kind, number);
+        if self.has_room_for(FRAME) {
+            header(&mut self.buf, kind, number);
+        }
     }
 
     fn line(&mut self, text: &[u8]) {
@@ -233,7 +241,6 @@ fn header(buf: &mut Vec<u8>, kind: u8, number: i64) {
 /// Writes the parts of a push message once for all its receivers: [`Reply::encoded_push`] adds what
 /// depends on the protocol of each.
 pub fn encode_parts(buf: &mut Vec<u8>, parts: &[&[u8]]) {
-    const FRAME: usize = 16;
     buf.reserve(FRAME + parts.iter().map(|part| part.len() + FRAME).sum::<usize>());
     buf.extend_from_slice(itoa::Buffer::new().format(parts.len()).as_bytes());
     buf.extend_from_slice(b"\r\n");

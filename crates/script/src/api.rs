@@ -47,8 +47,11 @@ impl Scratch {
                 },
             }
             // The limit also keeps the spans within 32 bits.
-            if self.bytes.len() > Scratch::KEPT && self.bytes.len() > frame.memory_limit() {
-                return Err(Raise::NO_MEMORY);
+            if self.bytes.len() > Scratch::KEPT {
+                if self.bytes.len() > frame.memory_limit() {
+                    return Err(Raise::NO_MEMORY);
+                }
+                frame.reserve_memory(self.bytes.len())?;
             }
             let len = self.bytes.len() - start;
             self.spans.push(Span { start: start as u32, len: len as u32 });
@@ -106,6 +109,8 @@ fn command(frame: &mut Frame<'_>, scratch: &mut Scratch) -> Result<bool, Raise> 
             Ok(false)
         }
         Some(Ok(())) => {
+            // The reply stays while its copy in Lua is made.
+            frame.reserve_memory(bytes.len() + 2 * reply.buf.len())?;
             push_reply(frame, &reply.buf)?;
             Ok(reply.buf.first() != Some(&b'-'))
         }

@@ -176,9 +176,8 @@ fn push_pairs(frame: &mut Frame<'_>, reader: &mut Reader<'_>, map: bool) -> Resu
 struct Rules {
     /// The protocol that the script has chosen.
     script: Protocol,
-    /// No value begins beyond this length of the buffer. A table can hold one value many times, so
-    /// the interpreter's limit does not bound the reply.
-    end: usize,
+    /// The length of the buffer before the reply.
+    start: usize,
 }
 
 /// Writes a value that a script has returned. `script` is the protocol that the script has chosen:
@@ -190,7 +189,7 @@ pub(crate) fn write_reply(
 ) -> Result<bool, Raise> {
     let at = frame.top();
     let start = reply.buf.len();
-    let rules = Rules { script, end: start + frame.memory_limit() };
+    let rules = Rules { script, start };
     write_value(frame, at, reply, rules, 0)?;
     let is_counted = reply.buf.get(start) == Some(&b'-') && {
         let kind = frame.push_field(at, COUNTED)?;
@@ -207,11 +206,18 @@ fn write_value(
     rules: Rules,
     depth: u32,
 ) -> Result<(), Raise> {
-    if reply.buf.len() > rules.end {
+    // A table can hold one value many times, so the interpreter's size does not bound the reply.
+    let written = reply.buf.len() - rules.start;
+    if written > frame.memory_limit() {
         return Err(Raise::NO_MEMORY);
     }
+    frame.reserve_memory(written)?;
     match frame.kind(at) {
-        Kind::String => reply.bulk(frame.bytes(at).unwrap_or_default()),
+        Kind::String => {
+            let bytes = frame.bytes(at).unwrap_or_default();
+            frame.reserve_memory(written + bytes.len())?;
+            reply.bulk(bytes);
+        }
         Kind::Number => reply.integer(frame.number(at).unwrap_or_default() as i64),
         Kind::Boolean => match (rules.script, frame.truth(at)) {
             (Protocol::Resp3, value) => reply.boolean(value),

@@ -73,6 +73,11 @@ impl FunctionInterpreter {
         self.state.memory()
     }
 
+    /// Collects all garbage.
+    pub fn collect(&mut self) {
+        self.state.collect();
+    }
+
     /// Chooses what globals show.
     fn show(&mut self, loading: bool) {
         self.state.push_kept(&self.metatable);
@@ -102,7 +107,7 @@ impl FunctionInterpreter {
             return Err(LoadError::Compiling(text));
         }
         self.state.begin_registering();
-        let loaded = self.state.run(caller, 0);
+        let loaded = self.state.serve(caller, |state| state.run(0));
         let registered = self.state.end_registering();
         let result = match loaded {
             Ok(()) => Ok(registered),

@@ -7,7 +7,7 @@ use crate::random::Generator;
 use crate::sandbox;
 use tessera_resp::{Protocol, Reply};
 
-/// Bytes that the scripts of one thread may take. Its libraries may take as many.
+/// The most bytes of an interpreter, however many its caller would grant.
 pub(crate) const MEMORY: usize = if cfg!(test) { 64 << 20 } else { 1 << 30 };
 
 /// The interpreter of one thread.
@@ -56,6 +56,12 @@ impl Interpreter {
     /// Bytes that it takes.
     pub fn memory(&self) -> usize {
         self.state.memory()
+    }
+
+    /// Collects all garbage, and the last script's arguments.
+    pub fn collect(&mut self) {
+        self.drop_arguments();
+        self.state.collect();
     }
 
     /// Compiles a script.
@@ -134,7 +140,19 @@ pub(crate) fn finish(
     args: i32,
     reply: &mut Reply,
 ) -> Result<bool, ScriptError> {
-    let called = state.run(caller, args);
+    state.serve(caller, |state| {
+        let called = state.run(args);
+        answer(state, name, called, reply)
+    })
+}
+
+/// Writes the result of a call, which is the last value.
+fn answer(
+    state: &mut State,
+    name: &[u8],
+    called: Result<(), Failed>,
+    reply: &mut Reply,
+) -> Result<bool, ScriptError> {
     let mut frame = state.frame();
     let mut scratch = frame.take_scratch();
     let protocol = std::mem::replace(&mut scratch.reply.protocol, Protocol::Resp2);

@@ -44,6 +44,12 @@ pub trait Caller {
     /// Called from time to time while a script runs: others may run.
     fn interrupt(&mut self) -> Control;
 
+    /// Asks for so many bytes in all, beyond those that the interpreter had when the script began.
+    /// A script that needs little does not ask. Lua's allocator calls this, so it must not panic.
+    fn reserve(&mut self, _bytes: usize, _has_garbage: bool) -> Grant {
+        Grant::Granted
+    }
+
     /// `redis.log`, with a level from 0 (debug) to 3 (warning).
     fn log(&mut self, level: u8, text: &str);
 
@@ -72,6 +78,17 @@ pub enum Refusal {
     /// The script gets this error: `-CODE text`, or a text that gets the code `ERR`.
     Error(Cow<'static, str>),
     /// The script ends with this error, and cannot catch it.
+    End(&'static str),
+}
+
+/// The answer to a script that asks for memory.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Grant {
+    /// The script may take it.
+    Granted,
+    /// It collects its garbage, and asks again if that is not enough.
+    CollectFirst,
+    /// It ends with this error, and cannot catch it.
     End(&'static str),
 }
 

@@ -138,6 +138,7 @@ fn pack(frame: &mut Frame<'_>) -> Outcome {
         if packed.len() > LONGEST {
             return Err(Raise::NO_MEMORY);
         }
+        frame.reserve_memory(packed.len())?;
         arg += i32::from(option != b'x');
     }
     frame.push_bytes(packed)?;

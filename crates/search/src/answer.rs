@@ -59,6 +59,26 @@ impl Answer {
         matches!(&self.0, Content::Rows(table) if table.layout.cursor().is_some())
     }
 
+    /// Whether rows are left for a cursor after its first batch.
+    pub fn keeps_cursor(&self) -> bool {
+        let Content::Rows(table) = &self.0 else { return false };
+        table.layout.cursor().is_some_and(|options| table.rows.len() > options.count)
+    }
+
+    /// About the most bytes that its rows take in the reply, or in the first batch of a cursor. The
+    /// frames there are smaller than the fixed parts of rows and values.
+    pub fn reply_bytes(&self) -> usize {
+        let table = match &self.0 {
+            Content::Rows(table) => table,
+            Content::Profile(profile) => &profile.table,
+            Content::Tags(rows) => return rows.iter().map(Row::memory).sum(),
+            Content::Info(_) | Content::Corrections(_) => return 0,
+        };
+        let count = table.layout.cursor().map_or(usize::MAX, |options| options.count);
+        let names = table.layout.output.name_bytes();
+        table.rows.iter().take(count).map(|row| row.memory() + names).sum()
+    }
+
     /// Gives it the form that a client library can read.
     pub fn adapt_to(&mut self, library: Library) {
         if let Content::Profile(profile) = &mut self.0 {

@@ -35,7 +35,7 @@ mod value;
 
 pub use answer::Answer;
 pub use catalog::{Catalog, SynonymTable, no_such_index};
-pub use cursor::{Caller, Cursors};
+pub use cursor::{Caller, CursorRoom, Cursors};
 pub use error::Error;
 pub use filter::Filter;
 pub use library::Library;

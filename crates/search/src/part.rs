@@ -50,9 +50,15 @@ impl Part {
         Ok(joined.unwrap_or_default())
     }
 
+    /// An upper bound of the length of [`Part::encode`], but for a few bytes.
+    pub fn encoded_bound(&self) -> usize {
+        self.rows.iter().map(Row::memory).sum()
+    }
+
     /// Its bytes, for another node.
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = vec![VERSION];
+        let mut out = Vec::with_capacity(self.encoded_bound());
+        out.push(VERSION);
         put(&mut out, &(self.total, self.skipped, self.rows.len()));
         for row in &self.rows {
             put(&mut out, &Bytes::new(&row.key));
@@ -63,11 +69,19 @@ impl Part {
 
     /// Reads what [`Part::encode`] has written. The bytes are not trusted.
     pub fn decode(bytes: &[u8]) -> Result<Part, Error> {
+        Part::decode_until(bytes, &|| false)
+    }
+
+    /// As [`Part::decode`], but it fails with a timeout once `stop` returns true.
+    pub fn decode_until(bytes: &[u8], stop: &dyn Fn() -> bool) -> Result<Part, Error> {
+        let meter = Meter::new(stop, usize::MAX);
         let mut reader = Reader::new(bytes)?;
         let (total, skipped, count): (u64, usize, usize) = reader.take()?;
         let mut rows = Vec::new();
         for _ in 0..count {
-            rows.push(Row { key: reader.text()?, values: reader.values(0)? });
+            let row = Row { key: reader.text()?, values: reader.values(0)? };
+            meter.pass(row.memory())?;
+            rows.push(row);
         }
         reader.end(Part { total, skipped, rows })
     }

@@ -375,7 +375,7 @@ impl Server {
 
     /// Frees the replication log of a primary which has had no replica for `ttl` milliseconds; 0:
     /// never.
-    /// If the append-only file still reads it, its backlog only stops counting for `maxmemory`.
+    /// If the append-only file still reads it, only its backlog shrinks.
     fn expire_log(&self, ttl: u64, now: Millis) {
         let log = &self.engine.log;
         let is_alone = || {
@@ -489,7 +489,7 @@ impl Replicas {
         self.0.lock().len()
     }
 
-    /// Whether any wants the stream. The backlog counts toward `maxmemory` only for those.
+    /// Whether any wants the stream.
     fn any_follows(&self) -> bool {
         self.0.lock().values().any(|entry| !entry.status.is_snapshot_only)
     }

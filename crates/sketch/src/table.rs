@@ -167,6 +167,11 @@ impl Table {
         self.0.memory()
     }
 
+    /// The bytes of the pages that were written.
+    pub(crate) fn allocated(&self) -> usize {
+        self.0.allocated()
+    }
+
     pub(crate) fn unshare(&mut self) {
         self.0.unshare();
     }

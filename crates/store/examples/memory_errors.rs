@@ -70,7 +70,8 @@ fn moved_by_defragmentation() -> *const u8 {
         let Some(StringRef::Bytes(bytes)) = found.string() else { unreachable!("it is a string") };
         bytes.as_ptr()
     };
-    // The gaps have the size class of the entries.
+    // The gaps have the size class and the account of the entries.
+    let _scope = tessera_memory::Scope::data();
     let (before, gaps): (Vec<_>, Vec<_>) =
         (0..200).map(|number| (value_address(number), vec![1u8; 2014])).unzip();
     drop(black_box(gaps));

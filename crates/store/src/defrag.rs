@@ -11,6 +11,7 @@ use crate::alloc::{compact, flush_thread_cache};
 use crate::keyspace::Keyspace;
 use crate::slot::SlotGuard;
 use tessera_collections::defrag::{Cursor, Defrag};
+use tessera_memory::Scope;
 use tessera_slot::{SLOT_COUNT, Slot};
 
 /// The spans that one step chooses among, and the spans that it trims.
@@ -127,6 +128,7 @@ impl Walk {
             *self = Walk { slot: self.slot + 1, ..Walk::default() };
             return;
         }
+        let _scope = Scope::data();
         let mut defrag = Defrag::new(compact::is_draining);
         defrag.set_budget(budget.clamp(1, MOST_ALLOCATIONS));
         if let Some((key, mut cursor)) = self.unfinished.pop() {

@@ -3,7 +3,7 @@
 //! Every entry that is dropped in `lookup.rs` passes here. A value of more than [`MANY`]
 //! allocations goes into a queue, and so do a string of 8 MiB and flushed tables. A thread of the
 //! server frees the queued values ([`Discards::work`]); as long as there is none, they are freed at
-//! once.
+//! once. A queued value is working memory.
 
 use crate::alloc::flush_thread_cache;
 use crate::entry::Entry;
@@ -15,6 +15,7 @@ use std::sync::atomic::{
     AtomicU64,
     Ordering::{Acquire, Relaxed, Release},
 };
+use tessera_memory::{Adjustment, Scope};
 
 /// A value of more allocations is left to the background; Redis' number.
 const MANY: usize = 64;
@@ -22,16 +23,23 @@ const MANY: usize = 64;
 pub(crate) const SAMPLES: usize = 5;
 
 enum Parcel {
-    /// An entry, with an estimate of its bytes.
-    Entry(Entry, u64),
+    Entry(Entry),
     Tables(Flushed),
     /// Large buffers of a connection.
     Buffers(Vec<Vec<u8>>),
 }
 
+/// A parcel in the queue.
+struct Queued {
+    parcel: Parcel,
+    /// An estimate of the bytes that were data.
+    bytes: usize,
+    departing: Adjustment,
+}
+
 #[derive(Default)]
 struct Queue {
-    parcels: VecDeque<Parcel>,
+    parcels: VecDeque<Queued>,
     /// Threads that free.
     workers: usize,
     closed: bool,
@@ -44,7 +52,6 @@ pub struct Discards {
     wake: Condvar,
     pending: AtomicU64,
     pending_bytes: AtomicU64,
-    buffer_bytes: AtomicU64,
     freed: AtomicU64,
 }
 
@@ -59,37 +66,35 @@ impl Discards {
 
     #[cold]
     fn later(&self, entry: Entry) {
-        let bytes = entry.allocated(SAMPLES) as u64;
-        self.put(Parcel::Entry(entry, bytes), 1, bytes);
+        let bytes = entry.allocated(SAMPLES);
+        self.put(Parcel::Entry(entry), 1, bytes);
     }
 
     /// Frees flushed tables, now or later.
     pub fn flushed(&self, flushed: Flushed) {
         let keys = flushed.entries() as u64;
         if keys > 0 {
-            self.put(Parcel::Tables(flushed), keys, 0);
+            let bytes = flushed.memory();
+            self.put(Parcel::Tables(flushed), keys, bytes);
         }
     }
 
     /// Frees large buffers, now or later: memory that was written to takes the system long to take
     /// back.
     pub fn buffers(&self, buffers: Vec<Vec<u8>>) {
-        self.buffer_bytes.fetch_add(capacity_of(&buffers), Relaxed);
         self.put(Parcel::Buffers(buffers), 0, 0);
     }
 
-    fn put(&self, parcel: Parcel, objects: u64, bytes: u64) {
+    fn put(&self, parcel: Parcel, objects: u64, bytes: usize) {
         let mut queue = self.queue.lock();
         if queue.workers == 0 || queue.closed {
             drop(queue);
-            return match parcel {
-                Parcel::Buffers(buffers) => self.free_buffers(buffers),
-                other => drop(other),
-            };
+            return drop(parcel);
         }
         self.pending.fetch_add(objects, Relaxed);
-        self.pending_bytes.fetch_add(bytes, Relaxed);
-        queue.parcels.push_back(parcel);
+        self.pending_bytes.fetch_add(bytes as u64, Relaxed);
+        let _scope = Scope::working();
+        queue.parcels.push_back(Queued { parcel, bytes, departing: Adjustment::departing(bytes) });
         self.wake.notify_one();
     }
 
@@ -112,32 +117,34 @@ impl Discards {
         queue.workers -= 1;
     }
 
-    fn free(&self, parcel: Parcel, rest: &mut impl FnMut()) {
-        let done = |objects: usize| {
+    fn free(&self, queued: Queued, rest: &mut impl FnMut()) {
+        let Queued { parcel, mut bytes, departing } = queued;
+        let mut done = |objects: usize, left: usize| {
+            let freed = (bytes as u128 * objects as u128 / left.max(1) as u128) as usize;
+            bytes -= freed;
+            departing.set_departing(bytes);
+            self.pending_bytes.fetch_sub(freed as u64, Relaxed);
             self.freed.fetch_add(objects as u64, Relaxed);
             // A thread that sees no pending objects also sees the memory as freed.
             self.pending.fetch_sub(objects as u64, Release);
         };
         match parcel {
-            Parcel::Entry(entry, bytes) => {
+            Parcel::Entry(entry) => {
                 drop(entry);
-                self.pending_bytes.fetch_sub(bytes, Relaxed);
-                done(1);
+                done(1, 1);
             }
-            Parcel::Buffers(buffers) => self.free_buffers(buffers),
-            Parcel::Tables(flushed) => flushed.into_tables().for_each(|table| {
-                let keys = table.len();
-                drop(table);
-                done(keys);
-                rest();
-            }),
+            Parcel::Buffers(buffers) => drop(buffers),
+            Parcel::Tables(flushed) => {
+                let mut left = flushed.entries();
+                for table in flushed.into_tables() {
+                    let keys = table.len();
+                    drop(table);
+                    done(keys, left);
+                    left -= keys;
+                    rest();
+                }
+            }
         }
-    }
-
-    fn free_buffers(&self, buffers: Vec<Vec<u8>>) {
-        let bytes = capacity_of(&buffers);
-        drop(buffers);
-        self.buffer_bytes.fetch_sub(bytes, Release);
     }
 
     /// Ends [`Discards::work`]; values that are still queued are freed with the keyspace, later
@@ -152,14 +159,9 @@ impl Discards {
         self.pending.load(Acquire)
     }
 
-    /// About how many bytes of single values wait to be freed.
+    /// About how many bytes of values wait to be freed.
     pub fn pending_bytes(&self) -> u64 {
         self.pending_bytes.load(Relaxed)
-    }
-
-    /// How many bytes of connections' buffers wait to be freed.
-    pub fn buffer_bytes(&self) -> u64 {
-        self.buffer_bytes.load(Acquire)
     }
 
     /// How many objects have been freed in the background.
@@ -171,16 +173,6 @@ impl Discards {
     pub fn reset_freed(&self) {
         self.freed.store(0, Relaxed);
     }
-}
-
-fn capacity_of(buffers: &[Vec<u8>]) -> u64 {
-    buffers.iter().map(|buffer| buffer.capacity() as u64).sum()
-}
-
-/// About how many bytes the removal of an entry gives back, where that happens in the background;
-/// `None`: it is freed at once.
-pub(crate) fn bytes_later(entry: &Entry) -> Option<usize> {
-    (entry.free_effort() > MANY).then(|| entry.allocated(SAMPLES))
 }
 
 #[cfg(test)]

@@ -22,6 +22,7 @@ use tessera_collections::growth::take_grown;
 use tessera_collections::hasher::HashCode;
 use tessera_collections::table::{Item, Ref, RefMut, prefetch, prefetch_start};
 use tessera_collections::{AGING, AnyCollection, Collection, Kind, SharedBytes, canonical_integer};
+use tessera_memory::Scope;
 use tessera_slot::Millis;
 
 /// A borrowed string value.
@@ -149,6 +150,7 @@ pub struct CollectionMut<'a, T: Collection> {
     db: usize,
     /// The journal for which inverses are being recorded.
     journal: Option<&'a mut Journal>,
+    _scope: Scope,
 }
 
 impl<T: Collection> Deref for CollectionMut<'_, T> {
@@ -179,8 +181,9 @@ impl<'a, T: Collection> CollectionMut<'a, T> {
         // SAFETY: the borrow that `collection` gives is this one's second owner; the drop below
         // makes it the only one.
         let collection = unsafe { entry.alias::<T>()? };
+        let _scope = Scope::data();
         journal.take_if(|journal| !journal.before_elements(db, hash, &entry));
-        Some(CollectionMut { collection, entry, rest, hash, db, journal })
+        Some(CollectionMut { collection, entry, rest, hash, db, journal, _scope })
     }
 }
 
@@ -202,7 +205,7 @@ impl<T: Collection> Drop for CollectionMut<'_, T> {
 }
 
 impl Entry {
-    /// A new entry.
+    /// A new entry. The caller is in [`Scope::data`], and so was whoever has built the value.
     ///
     /// # Panics
     /// If key or value are 4 GiB or longer; the protocol's limit on arguments is below that.
@@ -228,6 +231,7 @@ impl Entry {
             NewValue::Owned(Value::Collection(collection)) => {
                 let kind = collection.kind();
                 let (form, pointer) = collection.into_parts();
+                debug_assert!(memory::may_be_stored(pointer.as_ptr()), "it was built as data");
                 Entry::with_pointer(key, Form::of(kind, form), pointer, expiry, access)
             }
         }
@@ -246,6 +250,7 @@ impl Entry {
     }
 
     fn with_boxed(key: &[u8], bytes: SharedBytes, expiry: Option<Millis>, access: u32) -> Entry {
+        memory::adopt(&bytes);
         Entry::with_pointer(key, Form::BOXED, bytes.into_raw(), expiry, access)
     }
 
@@ -482,6 +487,7 @@ impl Entry {
     /// As [`Collection::fit`]; a string that is edited in place gives up the room that it had to
     /// grow.
     pub(crate) fn fit(&mut self) {
+        let _scope = Scope::data();
         match self.editable() {
             Some(bytes) => growth::fit(bytes),
             None => drop(self.edit_collection(AnyCollection::fit)),
@@ -524,6 +530,7 @@ impl Entry {
         if form.kind() == Kind::String {
             return None;
         }
+        let _scope = Scope::data();
         // SAFETY: the collection is taken out of the entry, and goes back with the same form.
         let (result, (_, pointer)) = unsafe {
             let mut any = AnyCollection::from_parts(form.kind(), form.within(), self.pointer());
@@ -746,7 +753,7 @@ impl Drop for Entry {
         let shape = self.shape();
         match shape.form {
             Form::INTEGER | Form::EMBEDDED => {}
-            Form::BOXED => drop(ManuallyDrop::into_inner(self.boxed())),
+            Form::BOXED => memory::release(ManuallyDrop::into_inner(self.boxed())),
             // SAFETY: the pointer is that of a collection which the entry owns.
             form => drop(unsafe {
                 AnyCollection::from_parts(form.kind(), form.within(), self.pointer())

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 use tessera_collections::Kind;
+use tessera_memory::Scope;
 use tessera_slot::{Slot, SlotSet};
 
 /// The feed has so many parts, so that writers rarely meet.
@@ -125,7 +126,7 @@ impl Feed {
         let part = &self.parts[Feed::part_of(slot)];
         let mut notes = part.notes.lock();
         if notes.is_wanted(key) && !notes.keys.contains_key(key) {
-            let number = part.last.load(Relaxed) + 1;
+            let (_scope, number) = (Scope::working(), part.last.load(Relaxed) + 1);
             notes.keys.insert(key.into(), number);
             part.len.store(notes.keys.len(), Relaxed);
             part.last.store(number, Release);

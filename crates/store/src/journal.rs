@@ -24,6 +24,7 @@ use std::ops::Range;
 use tessera_collections::module::Module;
 use tessera_collections::undo::{self, Inverse};
 use tessera_collections::{Collection, Hash, Kind, List, Set, SortedSet, Stream};
+use tessera_memory::{Adjustment, Scope};
 use tessera_slot::{Millis, Slot};
 
 /// The number of keys that are searched without an index.
@@ -80,6 +81,9 @@ pub struct Journal {
     /// The key whose value was taken out, and goes to the next key that is created.
     moving: Option<usize>,
     bytes: usize,
+    /// The bytes of the old values and inverses, which are working memory unless they return.
+    departed: usize,
+    departing: Adjustment,
 }
 
 impl Journal {
@@ -103,6 +107,8 @@ impl Journal {
                 });
             }
         }
+        self.departed = 0;
+        self.departing.set_departing(0);
         if self.bytes + size_of_val(&self.inverses[..]) > REUSED {
             *self = Journal::default();
         }
@@ -117,7 +123,7 @@ impl Journal {
 
     /// Takes all changes back.
     pub fn roll_back<'k>(self, slots: &mut dyn LockedSlots<'k>) {
-        let Journal { names, keys, steps, mut inverses, .. } = self;
+        let Journal { names, keys, steps, mut inverses, departing: _departing, .. } = self;
         for (key, step) in steps.into_iter().rev() {
             let key = &keys[key];
             match (step, key.lookup(&names, slots)) {
@@ -162,7 +168,7 @@ impl Journal {
         if let Some(number) = self.keys.iter().take(UNINDEXED).position(is_it) {
             return number;
         }
-        let number = self.keys.len();
+        let (_scope, number) = (Scope::working(), self.keys.len());
         if number >= UNINDEXED {
             let known = self.index.entry((hash.code.0, db)).or_insert(number);
             if self.keys.get(*known).is_some_and(is_it) {
@@ -208,6 +214,7 @@ impl Journal {
 
     #[inline]
     fn push(&mut self, key: usize, step: Step, bytes: usize) {
+        let _scope = Scope::working();
         self.steps.push((key, step));
         self.count(key, size_of::<(usize, Step)>() + bytes);
     }
@@ -216,6 +223,13 @@ impl Journal {
     fn count(&mut self, key: usize, bytes: usize) {
         self.keys[key].recorded += bytes;
         self.bytes += bytes;
+    }
+
+    /// Notes further bytes of data that are kept only for a rollback.
+    #[inline]
+    pub(crate) fn note_departure(&mut self, bytes: usize) {
+        self.departed += bytes;
+        self.departing.set_departing(self.departed);
     }
 
     /// Takes over the former entry of a key.
@@ -227,6 +241,8 @@ impl Journal {
 
     fn save_copy(&mut self, key: usize, entry: &Entry) {
         self.bytes += entry.memory(SAMPLES);
+        let _scope = Scope::data();
+        self.note_departure(entry.allocated(SAMPLES));
         self.save_value(key, entry, entry.clone_value());
     }
 
@@ -276,6 +292,7 @@ impl Journal {
         if len <= SHORT || ranges.iter().any(|range| range.start == 0 && range.end >= len) {
             return self.save_copy(key, entry);
         }
+        let _scope = Scope::working();
         let within = ranges.iter().filter(|range| range.start < len);
         let old: Vec<_> = within
             .map(|range| (range.start, text[range.start..range.end.min(len)].to_vec()))
@@ -304,6 +321,7 @@ impl Journal {
         let recording = undo::end();
         self.inverses = recording.inverses;
         self.count(key, recording.bytes);
+        self.note_departure(recording.bytes);
         if let Some(whole) = recording.whole {
             self.save_value(key, entry, Value::Collection(whole));
         }

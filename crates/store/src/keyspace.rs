@@ -400,16 +400,11 @@ impl Keyspace {
         &self.discards
     }
 
-    /// An entry has left the keyspace: it is freed, now or later. If a snapshot still needs it, it
-    /// gives about how many bytes are kept.
+    /// An entry has left the keyspace. It is freed now, in the background, or after a snapshot.
     #[inline]
-    pub(crate) fn let_go(&self, entry: Entry) -> u64 {
-        match self.snapshots.large().keep(entry) {
-            Ok(bytes) => bytes,
-            Err(entry) => {
-                self.discards.entry(entry);
-                0
-            }
+    pub(crate) fn let_go(&self, entry: Entry) {
+        if let Err(entry) = self.snapshots.large().keep(entry) {
+            self.discards.entry(entry);
         }
     }
 
@@ -658,6 +653,16 @@ impl Flushed {
     /// The number of entries in its tables.
     pub(crate) fn entries(&self) -> usize {
         self.tables.iter().map(Table::len).sum()
+    }
+
+    /// An estimate of the bytes of its tables and entries.
+    pub(crate) fn memory(&self) -> usize {
+        const SAMPLED_TABLES: usize = 64;
+        let sampled = self.tables.iter().step_by(self.tables.len() / SAMPLED_TABLES + 1);
+        let (bytes, entries) = sampled.fold((0, 0), |(bytes, entries), table| {
+            (bytes + crate::snapshot::memory_of(table), entries + table.len())
+        });
+        bytes / entries.max(1) * self.entries()
     }
 
     pub(crate) fn into_tables(self) -> impl Iterator<Item = Table<Entry>> {

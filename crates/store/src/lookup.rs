@@ -1,8 +1,7 @@
 //! The result of a lookup, and what can be done with it. All changes of entries go through here, so
 //! that a running snapshot always gets to see the old one first, and a journal misses nothing.
 
-use crate::alloc::taken_by_thread;
-use crate::discard::bytes_later;
+use crate::discard::SAMPLES;
 use crate::entry::{CollectionMut, CollectionRef, Entry, NewValue, StringRef, Value};
 use crate::feed::may_be_indexed;
 use crate::growth;
@@ -15,6 +14,7 @@ use std::ops::Range;
 use tessera_collections::growth::take_grown;
 use tessera_collections::table::{Place, Ref, RefMut, Table, prefetch_start};
 use tessera_collections::{Collection, Kind};
+use tessera_memory::{Scope, data_taken_by_thread};
 use tessera_slot::Millis;
 
 /// A key's place in its table.
@@ -129,18 +129,17 @@ impl Found<'_, '_> {
         Some(see(journal, self.db, self.hash, &entry))
     }
 
-    /// Frees the key's former entry, unless the journal needs it. Returns about how many bytes of
-    /// it a snapshot keeps.
+    /// Frees the key's former entry, unless the journal needs it.
     #[inline]
-    fn let_go(&mut self, old: Entry) -> u64 {
+    fn let_go(&mut self, old: Entry) {
         let keyspace = self.guard.keyspace;
         if let Some(journal) = &mut self.journal
             && let Some(key) = journal.unsaved(self.db, self.hash, old.key())
         {
-            journal.save(key, Some(keyspace.snapshots().large().put_aside(old)));
-            return 0;
+            journal.note_departure(old.allocated(SAMPLES));
+            return journal.save(key, Some(keyspace.snapshots().large().put_aside(old)));
         }
-        keyspace.let_go(old)
+        keyspace.let_go(old);
     }
 
     /// The type of the value.
@@ -261,6 +260,7 @@ impl Found<'_, '_> {
             entry.set_access(access);
             return;
         }
+        let _scope = Scope::data();
         let mut new = Entry::new(entry.key(), value, expiry, access);
         new.set_epoch(entry.epoch());
         fit_if_grown(&mut new);
@@ -307,6 +307,7 @@ impl Found<'_, '_> {
         edit: impl FnOnce(&mut Vec<u8>) -> R,
     ) -> R {
         self.preserve();
+        let _scope = Scope::data();
         let large = self.guard.keyspace.snapshots().large();
         if self.entry_mut().editable().is_none() {
             self.copy_string();
@@ -348,6 +349,7 @@ impl Found<'_, '_> {
 
     /// Puts a new entry with this expiry in place of this one.
     fn rebuild(&mut self, expiry: Option<Millis>) {
+        let _scope = Scope::data();
         let mut entry = self.entry_mut();
         // A stand-in keeps the place while the old entry is taken apart.
         let stand_in = Entry::new(b"", NewValue::Integer(0), None, 0);
@@ -371,29 +373,19 @@ impl Found<'_, '_> {
     }
 
     /// Removes the entry and frees it.
-    pub fn delete(self) {
-        self.remove_to_free();
-    }
-
-    /// Removes the entry and frees it; gives about how many bytes of it a snapshot keeps for the
-    /// time being.
-    fn remove_to_free(mut self) -> u64 {
+    pub fn delete(mut self) {
         self.preserve();
         let entry = self.take();
-        self.let_go(entry)
+        self.let_go(entry);
     }
 
-    /// Removes the entry and frees it. About how many bytes that has given back, or will where it
-    /// is freed in the background, or when a snapshot has shown it; what its table gives back is
-    /// counted only if that happens at once.
+    /// Removes the entry and frees it. Returns the bytes by which the data has shrunk.
     pub fn evict(self) -> usize {
         // A new entry is about to be written to its block.
         prefetch_start(std::ptr::without_provenance(self.entry().address() + 64));
-        let later = bytes_later(&self.entry());
-        let before = taken_by_thread();
-        let kept = self.remove_to_free() as usize;
-        let now = usize::try_from(before - taken_by_thread()).unwrap_or(0);
-        now + later.unwrap_or(0).max(kept)
+        let before = data_taken_by_thread();
+        self.delete();
+        usize::try_from(before - data_taken_by_thread()).unwrap_or(0)
     }
 
     /// Takes the entry out; `self` must not be used for it any more.
@@ -401,6 +393,8 @@ impl Found<'_, '_> {
         self.on_new_value();
         let walking = self.guard.keyspace.snapshots().pending(self.guard.data.walked).is_some();
         let (place, hash, hasher) = (self.place, self.hash, self.guard.hasher());
+        // A table that shrinks may allocate.
+        let _scope = Scope::data();
         // SAFETY: as in `entry`; `self` is not used for it any more.
         let entry = unsafe { self.table().remove(place, hash.code, !walking, hasher) };
         let table = self.table();
@@ -443,6 +437,7 @@ impl<'g, 'k> Vacant<'g, 'k, '_> {
         if db > 0 {
             keyspace.mark_other_databases();
         }
+        let _scope = Scope::data();
         let mut entry = Entry::new(key, value, expiry, access);
         entry.set_epoch(keyspace.snapshots().epoch());
         fit_if_grown(&mut entry);

@@ -18,6 +18,7 @@ use crate::slot::SlotGuard;
 use crate::tracked::ChangedKey;
 use std::collections::{BTreeMap, VecDeque};
 use tessera_collections::table::Table;
+use tessera_memory::Scope;
 use tessera_slot::Millis;
 
 /// A waiting client's number. What it waits for is the caller's business.
@@ -247,6 +248,7 @@ impl SlotGuard<'_> {
         if self.data.is_muted() {
             return;
         }
+        let _scope = Scope::working();
         if let Some(marks) = self.data.marks_mut() {
             marks.note(db, key, change);
         }

@@ -18,6 +18,7 @@ use crate::keyspace::Keyspace;
 use crate::slot::SlotGuard;
 use parking_lot::Mutex;
 use tessera_collections::hasher::HashCode;
+use tessera_memory::Scope;
 use tessera_slot::Slot;
 
 /// Notes that are kept, at most: 6 MB. Values that grow beyond that keep their room.
@@ -60,7 +61,7 @@ impl Rest {
         let mut notes = self.0.lock();
         let has_room = notes.list.len() + notes.looked_at < MOST;
         if has_room {
-            let (code, slot) = (hash.code, hash.slot);
+            let (_scope, code, slot) = (Scope::working(), hash.code, hash.slot);
             notes.list.push(Note { slot, db, changes: 0, wait: 0, extent: extent as u32, code });
         }
         has_room

@@ -35,6 +35,7 @@ fn change<T: Collection + Default>(
     let hash = keyspace.locate(key.as_bytes());
     let mut global = keyspace.enter(thread);
     let mut guard = global.lock(hash.slot());
+    let _scope = tessera_memory::Scope::data();
     let mut found = match guard.lookup(1, key.as_bytes(), hash) {
         Lookup::Found(found) => found,
         Lookup::Vacant(vacant) => vacant.fill(NewValue::from(T::default()), None, 0),

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use tessera_collections::hasher::hasher;
+use tessera_memory::Scope;
 
 const SHARDS: usize = 64;
 
@@ -32,7 +33,7 @@ impl Label {
     }
 
     pub(crate) fn register(self, key: &Name) {
-        let mut shard = self.shard();
+        let (_scope, mut shard) = (Scope::data(), self.shard());
         for name in [None, Some(key.clone())] {
             *shard.entry((self, name)).or_default() += 1;
         }

@@ -42,11 +42,14 @@ pub(crate) fn reply_row(reply: &mut Reply, time: u64, values: &[f64]) {
     values.iter().for_each(|&value| reply_value(reply, value));
 }
 
+/// The bytes that nearly all values take at most in a reply.
+const USUAL_REPLY_BYTES: usize = 32;
+
 #[inline]
 pub(crate) fn reply_value(reply: &mut Reply, value: f64) {
     if reply.protocol == Protocol::Resp3 {
         reply.double_text(DoubleText::default().format(value));
-    } else {
+    } else if reply.has_room_for(USUAL_REPLY_BYTES) {
         reply.buf.push(b'+');
         write_value(&mut reply.buf, value);
         reply.buf.extend_from_slice(b"\r\n");

@@ -17,10 +17,15 @@ struct Check {
     examine: fn(&Survey, &mut Find<'_>),
 }
 
-const CHECKS: [Check; 8] = [
+const CHECKS: [Check; 9] = [
     Check { directives: &["maxmemory"], is_urgent: true, examine: overfull },
     Check { directives: &["maxmemory"], is_urgent: false, examine: memory::limits },
     Check { directives: &["maxmemory"], is_urgent: false, examine: sizes::host_memory },
+    Check {
+        directives: &["maxmemory", "repl-backlog-size"],
+        is_urgent: false,
+        examine: sizes::backlogs,
+    },
     Check {
         directives: &["maxmemory", "appendonly", "save"],
         is_urgent: false,
@@ -98,7 +103,9 @@ fn set(node: &mut NodeStatus, name: &str, value: &str) {
 }
 
 fn overfull(survey: &Survey, find: &mut Find<'_>) {
-    let is_overfull = |node: &NodeStatus| (1..node.memory).contains(&node.memory_limit);
+    // An empty node has no data, but a limit below a mebibyte has probably lost its unit.
+    let is_overfull =
+        |node: &NodeStatus| (1..node.memory.max(1 << 20)).contains(&node.memory_limit);
     let Some(nodes) = places_where(survey, is_overfull) else { return };
     let advice = match survey.nodes.iter().all(|node| node.policy == "noeviction") {
         true => "Writes are refused until keys are deleted. A number without a unit means bytes.",

@@ -1,13 +1,16 @@
-//! Nodes whose `maxmemory` is unset, too high for their cgroup, or nearly reached.
+//! Nodes whose `maxmemory` is unset, too high for their cgroup, or nearly reached, and nodes that
+//! are short of working memory.
 
 use std::collections::BTreeMap;
 
 use super::{Find, places};
+use crate::size::human;
 use crate::survey::{NodeStatus, Survey};
 
 pub(super) fn examine(survey: &Survey, find: &mut Find<'_>) {
     limits(survey, find);
     nearly_full(survey, find);
+    working_memory(survey, find);
 }
 
 pub(super) fn limits(survey: &Survey, find: &mut Find<'_>) {
@@ -60,12 +63,49 @@ fn nearly_full(survey: &Survey, find: &mut Find<'_>) {
     }
 }
 
+fn working_memory(survey: &Survey, find: &mut Find<'_>) {
+    for NodeStatus { place, memory, working, .. } in &survey.nodes {
+        let trouble = match working.waiters {
+            0 if working.is_over_budget() => "Working memory is over its budget".to_owned(),
+            0 => continue,
+            count => format!("{count} request(s) wait for working memory"),
+        };
+        let (data, working) = (human(*memory), working.describe());
+        find(
+            false,
+            format!("{trouble} on {place}. Data takes {data}, and working memory {working}"),
+            "This costs no key, but large requests wait or fail. Look for the largest consumer in \
+             CLIENT LIST or INFO, or give the node more memory and raise maxmemory.",
+        );
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use tessera_config::cgroup::MemoryLimit;
 
+    use crate::accounts::WorkingMemory;
     use crate::doctor::examine;
     use crate::doctor::tests::healthy;
+
+    #[test]
+    fn a_shortage_of_working_memory_names_its_consumer_and_is_no_full_node() {
+        let mut survey = healthy();
+        let cases = [(2 << 30, 0), (1 << 20, 4), (100 << 20, 0)];
+        for (node, (bytes, waiters)) in survey.nodes.iter_mut().zip(cases) {
+            let largest = vec![("cursors", bytes)];
+            node.working = WorkingMemory { bytes, budget: Some(100 << 20), waiters, largest };
+            (node.memory, node.policy) = (5 << 20, "noeviction".to_owned());
+        }
+        let found: Vec<String> = examine(&survey).into_iter().map(|it| it.what).collect();
+        let expected = [
+            "Working memory is over its budget on 10.0.0.0:7000. Data takes 5.0 MiB, and working \
+             memory 2.0 GiB with a budget of 100.0 MiB (cursors 2.0 GiB)",
+            "4 request(s) wait for working memory on 10.0.0.1:7000. Data takes 5.0 MiB, and \
+             working memory 1.0 MiB with a budget of 100.0 MiB (cursors 1.0 MiB)",
+        ];
+        assert_eq!(found, expected);
+    }
 
     #[test]
     fn findings_name_the_value_that_the_cgroup_allows() {

@@ -80,6 +80,7 @@ pub fn examine(survey: &Survey) -> Vec<Finding> {
     checkup::examine(survey, &mut find);
     memory::examine(survey, &mut find);
     sizes::host_memory(survey, &mut find);
+    sizes::backlogs(survey, &mut find);
     sizes::disks(survey, &mut find);
     values::examine(survey, &mut find);
     scripts::examine(survey, &mut find);

@@ -54,6 +54,36 @@ fn share_of(memory: i64, nodes: usize) -> MemoryLimit {
     MemoryLimit(memory as u64 / nodes as u64)
 }
 
+/// A backlog is working memory, so it must fit between `maxmemory` and the memory of the cgroup, or
+/// the node's share of its host. It may take half of that, since clients need the rest.
+pub(super) fn backlogs(survey: &Survey, find: &mut Find<'_>) {
+    let mut too_large: BTreeMap<(i64, i64), Vec<&NodeStatus>> = BTreeMap::new();
+    for ((_, memory), nodes) in groups(survey, |node| node.machine_memory) {
+        let of_host = (memory > 0).then(|| share_of(memory, nodes.len()));
+        // On a node without a budget, the backlog counts toward `maxmemory`.
+        for node in nodes.into_iter().filter(|node| node.working.budget.is_some()) {
+            let Some(limit) = of_host.into_iter().chain(node.cgroup_limit).min() else { continue };
+            let headroom = limit.0 as i64 - node.memory_limit;
+            let backlog = node.checkup.directives.number("repl-backlog-size").unwrap_or(0);
+            // Another finding reports a `maxmemory` that is too high by itself.
+            if limit.allows(node.memory_limit as u64) && backlog > headroom / 2 {
+                too_large.entry((backlog, headroom)).or_default().push(node);
+            }
+        }
+    }
+    for ((backlog, headroom), nodes) in too_large {
+        let what = format!(
+            "repl-backlog-size is large on {}. It is {}, and only {} are left above maxmemory",
+            places(nodes.into_iter()),
+            human(backlog),
+            human(headroom),
+        );
+        let advice = "The backlog does not count toward maxmemory. Lower either of them, or give \
+                      the node more memory.";
+        find(false, what, advice);
+    }
+}
+
 pub(super) fn disks(survey: &Survey, find: &mut Find<'_>) {
     let mut too_small: BTreeMap<(i64, i64), Vec<&NodeStatus>> = BTreeMap::new();
     for ((_, (_, size)), nodes) in groups(survey, |node| (&node.disk_device, node.disk_size)) {
@@ -109,6 +139,24 @@ mod tests {
         let expected = "maxmemory is too high for the host on 10.0.0.0:7000, 10.0.0.1:7000. A host \
                         with 2.0 GiB and 2 node(s) allows at most maxmemory 793mb";
         assert_eq!(found(|node| node.machine_memory = 2 << 30), [expected]);
+    }
+
+    #[test]
+    fn a_backlog_must_fit_above_maxmemory() {
+        let with = |backlog: i64, cgroup: Option<u64>, budget: Option<i64>| {
+            found(|node| {
+                node.machine_memory = 3 << 30;
+                node.cgroup_limit = cgroup.map(|mib| super::MemoryLimit(mib << 20));
+                node.working.budget = budget;
+                node.checkup.directives.set("repl-backlog-size", &(backlog << 20).to_string());
+            })
+        };
+        assert_eq!(with(256, None, Some(1)), [""; 0]);
+        assert_eq!(with(257, None, None), [""; 0]);
+        let expected = "repl-backlog-size is large on 10.0.0.0:7000, 10.0.0.1:7000. It is 257.0 \
+                        MiB, and only 512.0 MiB are left above maxmemory";
+        assert_eq!(with(257, None, Some(1)), [expected]);
+        assert!(with(256, Some(1424), Some(1))[0].contains("only 400.0 MiB"));
     }
 
     #[test]

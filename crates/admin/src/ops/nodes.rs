@@ -223,6 +223,12 @@ impl Node {
         Ok(info_field(&info, field).and_then(|value| value.parse().ok()).unwrap_or(0))
     }
 
+    /// The bytes that count toward its `maxmemory`.
+    pub(super) fn data_memory(&mut self) -> Result<u64, Error> {
+        let info = self.try_ask(&["INFO", "memory"])?.text().unwrap_or_default();
+        Ok(crate::accounts::data_memory(&info).unsigned_abs())
+    }
+
     /// Sends many commands; gives their replies in this order. An error as the reply is a failure.
     pub(super) fn ask_all<A: AsRef<[u8]>>(
         &mut self,

@@ -148,7 +148,10 @@ fn reply_unsigned(reply: &mut Reply, number: u64) {
     match i64::try_from(number) {
         Ok(number) => reply.integer(number),
         Err(_) if reply.protocol == Protocol::Resp3 => {
-            reply.buf.extend_from_slice(format!("({number}\r\n").as_bytes());
+            let text = format!("({number}\r\n");
+            if reply.has_room_for(text.len()) {
+                reply.buf.extend_from_slice(text.as_bytes());
+            }
         }
         Err(_) => reply.bulk(number.to_string().as_bytes()),
     }

@@ -27,6 +27,9 @@ pub enum FrameError {
     Stranger(u32),
 }
 
+/// The bytes of the longest packet whose room in the buffer is kept for later ones.
+const KEPT: usize = 256 << 10;
+
 /// Collects bytes and gives whole packets back. It holds at most the bytes that were received,
 /// never what a length field promises.
 #[derive(Debug, Default)]
@@ -73,6 +76,13 @@ impl Framer {
             return Err(FrameError::Stranger(length));
         }
         let Some(packet) = rest.get(..end) else { return Ok(None) };
+        if end > KEPT {
+            // The packet takes the large buffer with it.
+            let behind = self.buffer.split_off(self.start + end);
+            let mut packet = std::mem::replace(&mut self.buffer, behind);
+            packet.drain(..std::mem::take(&mut self.start));
+            return Ok(Some(packet));
+        }
         let packet = packet.to_vec();
         self.start += end;
         Ok(Some(packet))
@@ -124,6 +134,17 @@ mod tests {
             }
             assert_eq!(lengths, [16, 40, 17], "step {step}");
         }
+    }
+
+    #[test]
+    fn a_large_packet_leaves_no_large_buffer() {
+        let (mut framer, packets) = (Framer::new(), [packet(16), packet(1 << 20), packet(17)]);
+        framer.node_is_known();
+        framer.push(&packets.concat());
+        for packet in packets {
+            assert!(framer.next_packet().unwrap() == Some(packet));
+        }
+        assert!(framer.buffer.capacity() <= KEPT);
     }
 
     #[test]

@@ -8,6 +8,7 @@ use crate::hasher::hasher;
 use crate::listpack::{Digits, Element};
 use std::cell::Cell;
 use std::sync::OnceLock;
+use tessera_memory::Scope;
 
 /// The places of the table, and how many of them a list may take, from its hash on.
 const PLACES: usize = 4096;
@@ -70,6 +71,8 @@ impl Names {
         if !vote(hash) {
             return None;
         }
+        // They outlive the keys, so no eviction would free them.
+        let _scope = Scope::working();
         let names: Box<[Box<[u8]>]> = names.map(|name| name.to_vec().into()).collect();
         let are_different = (1..names.len()).all(|at| !names[..at].contains(&names[at]));
         are_different.then(|| Box::new(Names { id, hash, names }))

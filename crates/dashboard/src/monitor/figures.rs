@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use tessera_admin::accounts::data_memory;
 use tessera_client::info_field;
 
 /// The commands with which nodes and tools watch a node. They would hide the clients' own.
@@ -15,7 +16,9 @@ pub(super) struct Figures {
     /// Whether the user may read INFO.
     pub(super) are_known: bool,
     pub(super) keys: u64,
+    /// The bytes of data, and of working memory.
     pub(super) memory: u64,
+    pub(super) working_memory: u64,
     pub(super) clients: u64,
     /// Bytes per second, in and out.
     pub(super) network: [f64; 2],
@@ -39,7 +42,8 @@ impl Figures {
             |name| info_field(info, name).and_then(|text| text.parse().ok()).unwrap_or(0.0);
         self.are_known = !info.is_empty();
         self.keys = keys_by_database(info).map(|(_, keys)| keys).sum();
-        self.memory = number("used_memory") as u64;
+        self.memory = data_memory(info).unsigned_abs();
+        self.working_memory = number("mem_not_counted_for_evict") as u64;
         self.clients = number("connected_clients") as u64;
         self.network = ["instantaneous_input_kbps", "instantaneous_output_kbps"]
             .map(|name| number(name) * 1024.0);

@@ -9,8 +9,17 @@ use super::figures::Figures;
 /// An hour of samples.
 const SAMPLES_MAX: usize = 1800;
 
-const SERIES: [&str; 8] =
-    ["commands", "latency", "round_trip", "memory", "network_in", "network_out", "keys", "clients"];
+const SERIES: [&str; 9] = [
+    "commands",
+    "latency",
+    "round_trip",
+    "memory",
+    "working_memory",
+    "network_in",
+    "network_out",
+    "keys",
+    "clients",
+];
 
 /// Times with a value for each of [`SERIES`], oldest first.
 #[derive(Default)]
@@ -34,6 +43,7 @@ impl History {
             latency.map(|(busy, commands)| busy / commands + commit_wait),
             nodes.iter().map(|(node, _)| node.round_trip).max().map(|time| time as f64),
             sum(|node, _| node.memory as f64),
+            sum(|node, _| node.working_memory as f64),
             sum(|node, _| node.network[0]),
             sum(|node, _| node.network[1]),
             sum(|node, is_primary| if is_primary { node.keys as f64 } else { 0.0 }),
@@ -80,11 +90,15 @@ mod tests {
     #[test]
     fn it_keeps_an_hour_and_shows_a_lost_cluster_as_a_gap() {
         let (mut history, mut node) = (History::default(), Figures::default());
-        node.read_info("used_memory:10\r\ndb0:keys=3,expires=0\r\ndb5:keys=4,expires=0\r\n");
+        node.read_info(
+            "used_memory:14\r\nmem_not_counted_for_evict:4\r\n\
+             db0:keys=3,expires=0\r\ndb5:keys=4,expires=0\r\n",
+        );
         (1..2000).for_each(|time| history.add(time, &[(node, true), (node, false)]));
         history.add(2000, &[]);
         assert_eq!(history.json(0)["time"][0], 201);
         let last = history.json(1998);
         assert_eq!([&last["keys"], &last["memory"]], [&json!([7.0, null]), &json!([20.0, null])]);
+        assert_eq!(last["working_memory"], json!([8.0, null]));
     }
 }

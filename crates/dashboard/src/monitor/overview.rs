@@ -197,6 +197,7 @@ impl Picture<'_> {
             "hostname": node.hostname,
             "keys": figures.map_or(node.keys, |figures| figures.keys as i64),
             "memory": node.memory,
+            "working_memory": node.working.json(),
             "memory_limit": node.memory_limit,
             "commands_per_second": figures.map_or(0, |figures| figures.commands.round() as u64),
             "clients": figures.map_or(0, |figures| figures.clients),

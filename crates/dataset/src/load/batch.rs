@@ -5,6 +5,7 @@ use crate::Refused;
 use crate::value::take_in_packed;
 use std::io::Read;
 use tessera_collections::AnyCollection;
+use tessera_memory::Scope;
 use tessera_rdb::{Item, Limits, Packed, PackedEntry, Reader, SourceVersion};
 use tessera_slot::Millis;
 use tessera_store::Value;
@@ -111,7 +112,11 @@ impl<R: Read> BatchReader<R> {
         let end = self.offset() + BATCH_BYTES as u64;
         while !self.is_complete && !batch.is_full() && self.offset() < end {
             let before = batch.texts.len();
-            match self.reader.next_packed(&mut batch.texts)? {
+            let packed = {
+                let _scope = Scope::data();
+                self.reader.next_packed(&mut batch.texts)?
+            };
+            match packed {
                 Packed::Entry(entry) if self.evicts && self.reader.protected_keys() > 0 => {
                     return Err(LoadError::Protected(batch.texts[entry.key].to_vec()));
                 }
@@ -239,9 +244,11 @@ fn make_ready<'t>(
     let keyspace = target.keyspace();
     let hash = keyspace.locate(key);
     keyspace.prefetch_slot(hash);
+    let scope = Scope::data();
     let mut value = match take_in_packed(value, texts, &options.thresholds) {
         Ok(value) => value,
         Err(Refused::Empty) => {
+            drop(scope);
             observer.notice(Notice::EmptyKey(key));
             return Ok(None);
         }

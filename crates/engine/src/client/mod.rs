@@ -2,10 +2,10 @@
 
 pub(crate) mod acl;
 pub(crate) mod fieldsets;
-pub(crate) mod forwarding;
 pub(crate) mod memory;
 pub(crate) mod output_limit;
 pub(crate) mod registry;
 pub(crate) mod remote;
+pub(crate) mod script_wait;
 pub(crate) mod session;
 pub(crate) mod shared;

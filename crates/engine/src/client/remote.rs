@@ -13,7 +13,7 @@ use crate::peer::wire::{
 use crate::table::command::{Command, Flags};
 use crate::{Args, Fail};
 use std::collections::{BTreeMap, BTreeSet};
-use tessera_slot::Slot;
+use tessera_slot::{Millis, Slot};
 use tessera_store::Busy;
 
 /// The part of a connection that is no ordinary client.
@@ -91,6 +91,8 @@ pub(crate) struct Link {
 pub(crate) struct Remote {
     /// Where the client is woken; its `client` changes with each request of a shared session.
     pub(crate) client: u64,
+    /// The id of the connection here for which the present request reserves memory.
+    pub(crate) owner: u64,
     /// The importing slots that the present request may use.
     pub(crate) asking: Vec<Slot>,
     /// The conditions of the present request; `None`: the coordinator is of an older release.
@@ -99,6 +101,8 @@ pub(crate) struct Remote {
     pub(crate) uncounted: BTreeSet<ByteBuf>,
     /// Why the last command has not run.
     pub(crate) detour: Option<Detour>,
+    /// The last read whose large reply was dropped.
+    pub(crate) dropped: Option<Box<DroppedReply>>,
     /// The commands run under their transaction's intent, and were admitted before.
     pub(crate) has_intent: bool,
     /// The end of the part that is running.
@@ -111,6 +115,14 @@ pub(crate) struct Remote {
     pub(crate) workspace: Option<Workspace>,
     /// The subscriptions that are relayed.
     pub(crate) relayed: BTreeSet<(Space, ByteBuf)>,
+}
+
+/// A read for whose reply the coordinator had no room.
+#[derive(Debug)]
+pub(crate) struct DroppedReply {
+    pub(crate) call: Call,
+    pub(crate) bytes: u64,
+    pub(crate) at: Millis,
 }
 
 /// The keys that a step of a transaction uses.
@@ -126,6 +138,11 @@ impl Remote {
     pub(crate) fn leave(&mut self, detour: Detour) -> Fail {
         self.detour = Some(detour);
         Busy::slot(Slot::MIN).into()
+    }
+
+    /// Whether the coordinator takes [`Detour::NeedsRoom`] instead of a large reply.
+    pub(crate) fn lacks_room(&self) -> bool {
+        self.workspace.is_none() && self.conditions.as_ref().is_some_and(|it| it.lacks_memory)
     }
 }
 
@@ -237,6 +254,12 @@ impl Session {
         }
     }
 
+    /// The id under which its commands reserve working memory.
+    #[inline]
+    pub(crate) fn memory_owner(&self) -> u64 {
+        self.remote.as_ref().map_or(self.info.id, |remote| remote.owner)
+    }
+
     /// Whether its commands run on copies of their keys.
     #[inline]
     pub(crate) fn is_on_copies(&self) -> bool {
@@ -268,5 +291,13 @@ impl Session {
         if let Some(proxied) = self.proxied() {
             proxied.changes.push(interest());
         }
+    }
+}
+
+impl crate::ClientInfo {
+    /// The bytes of the commands that it has queued after MULTI.
+    #[inline]
+    pub fn queued_bytes(&self) -> usize {
+        self.transaction.queued_bytes.load(std::sync::atomic::Ordering::Relaxed)
     }
 }

@@ -71,6 +71,8 @@ pub struct Session {
     pub(crate) failed_in_exec: Vec<(usize, crate::NotApplied)>,
     /// The command was rolled back, and needs the write token to run again.
     pub(crate) was_rolled_back: bool,
+    /// Its script has given way for lack of working memory.
+    pub(crate) script_wait: Option<super::script_wait::ScriptWait>,
     /// Its command waits behind an intent. [`crate::Host::end_wait`] announces its turn.
     pub is_queued: bool,
     /// Keys of WATCH.
@@ -153,6 +155,7 @@ impl Session {
             transaction: None,
             failed_in_exec: Vec::new(),
             was_rolled_back: false,
+            script_wait: None,
             is_queued: false,
             watched: BTreeMap::new(),
             subscriptions: None,

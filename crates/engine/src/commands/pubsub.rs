@@ -257,6 +257,13 @@ fn publish(cx: &mut Cx<'_>, args: Args<'_>, sharded: bool) -> Done {
         return super::sentinel::defer(cx, "publish", args);
     }
     let (channel, message) = (args.at(1), args.at(2));
+    // Messages cannot be refused once they are on their way.
+    if cx.may_block
+        && cx.engine.budget.is_overrun()
+        && cx.engine.push.pubsub.receivers(channel, sharded) > 0
+    {
+        return Err(Fail::AwaitsMemory);
+    }
     let receivers = if cx.may_block {
         match cx.engine.try_publish(channel, message, sharded) {
             Ok(receivers) => receivers,

@@ -8,6 +8,7 @@ use crate::table::command::{Categories, Command, Flags, Group, Rights};
 use crate::types::modules;
 use crate::wait::deferred::Task;
 use crate::{Args, Cx, Db, Done, Fail, Outcome, Park};
+use tessera_memory::Owner;
 
 const SEARCH: Group = Group::Module(&modules::SEARCH);
 const READ: Flags = Flags::READONLY.union(Flags::NOSCRIPT);
@@ -233,5 +234,6 @@ pub(super) fn coordinate(cx: &mut Cx<'_>, args: Args<'_>) -> Done {
 /// Leaves a job for a search thread.
 pub(super) fn defer(cx: &mut Cx<'_>, source: Source) -> Done {
     let begun = cx.engine.host().clock_us();
-    cx.defer(Task::Search(Box::new(Job { source, begun, progress: None })))
+    let owner = Owner(cx.session.info.id);
+    cx.defer(Task::Search(Box::new(Job { source, owner, begun, progress: None })))
 }

@@ -1,10 +1,12 @@
 //! The label queries of time series. A standalone server runs them here, one slot at a time, and a
 //! cluster through the coordinator of search (`search/series.rs`).
 
+use crate::exec::scratch::Scratch;
 use crate::table::command::{Command, Flags, KeyUse, Rights};
 use crate::types::modules::series::{LabelQuery, SeriesSource};
 use crate::types::modules::{TIME_SERIES, fail_of};
 use crate::{Args, Cx, Db, Done, Fail};
+use tessera_memory::Consumer;
 use tessera_store::Entry;
 
 const READ: Flags = Flags::READONLY.union(Flags::WALKS);
@@ -64,14 +66,20 @@ fn refresh_cluster(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
     Ok(())
 }
 
+/// A query reserves its memory in steps of so many bytes.
+const SCRATCH_STEP: usize = 1 << 20;
+
 fn run(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let mut query = LabelQuery::parse(args)?;
     if cx.config.cluster.enabled {
         return super::search::coordinate(cx, args);
     }
     let pass = cx.pass(args);
+    let mut scratch = Scratch::new(Consumer::Queries);
     for key in query.candidates() {
         query.add(db, &pass, &key)?;
+        // The merge may copy all samples once more.
+        scratch.reserve(cx, (2 * query.part.bytes()).next_multiple_of(SCRATCH_STEP))?;
     }
     query.query.finish(vec![query.part], cx.reply).map_err(|error| fail_of(error, ""))
 }

@@ -4,7 +4,7 @@ use crate::client::acl::Pass;
 use crate::exec::iteration::CallContext;
 use crate::keys::db::Key;
 use crate::push::events::{EventClass, Notifier};
-use crate::table::command::Command;
+use crate::table::command::{Command, Flags};
 use crate::wait::blocking::{After, Blocked, ReadyKey, Request};
 use crate::{Args, Db, Done, Engine, Hooks, Promise, Served, Session, ThreadStats};
 use std::sync::Arc;
@@ -12,6 +12,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use tessera_collections::Kind;
 use tessera_config::Config;
 use tessera_log::WriteBatch;
+use tessera_memory::Scope;
 use tessera_resp::Reply;
 use tessera_slot::Millis;
 use tessera_store::Busy;
@@ -40,7 +41,8 @@ pub enum Park {
     /// The threads whose clients are to get its message have too much to do: it runs again when
     /// they have less.
     Crowded,
-    /// Eviction or indexing has fallen behind. The command runs again in a later millisecond.
+    /// Eviction or indexing has fallen behind, or the budget of working memory has no room. The
+    /// command runs again in a later millisecond.
     Memory {
         /// When it last tried, Unix ms.
         since: Millis,
@@ -116,6 +118,8 @@ pub struct Cx<'a> {
     /// stream. A script may wait in a transaction that can be rolled back.
     pub may_block: bool,
     pub(crate) dirty: u64,
+    /// The bytes that have been reserved for the handler's temporary values.
+    pub(crate) scratch: usize,
     /// Replicas are to run the command though it has changed nothing.
     pub(crate) must_propagate: bool,
     pub(crate) propagate: Propagate,
@@ -185,6 +189,13 @@ impl PlainSet {
 }
 
 impl Cx<'_> {
+    /// Lets the reply be written while a value is edited. A buffer stays in the account of its
+    /// first allocation.
+    #[inline(always)]
+    pub(crate) fn allocate_reply(&mut self) {
+        self.reply.buf.reserve(1);
+    }
+
     /// The pass of the running call.
     #[inline]
     pub(crate) fn pass(&self, args: Args<'_>) -> Pass {
@@ -205,9 +216,10 @@ impl Cx<'_> {
     }
 
     /// Serves the thread's other clients, in the middle of a command with
-    /// [`Flags::YIELDS`](crate::Flags::YIELDS). What this command has locked stays locked.
+    /// [`Flags::YIELDS`]. What this command has locked stays locked.
     pub(crate) fn let_others_run(&self) {
         if let Some(others) = self.hooks.others {
+            let _scope = Scope::working();
             // Their messages must not wait for this command's transaction.
             self.engine.host().release_broadcasts();
             crate::push::outbox::bypass(others);
@@ -300,6 +312,7 @@ impl Cx<'_> {
     #[inline]
     pub fn ready(&mut self, key: Key<'_>) {
         if self.engine.waits.blocking.has_clients() {
+            let _scope = Scope::working();
             let ready = ReadyKey::of(self.session.db, key);
             self.after.get_or_insert_default().ready.push(ready);
         }
@@ -309,6 +322,7 @@ impl Cx<'_> {
     /// chance must not be run again by replicas. `command` is made only if somebody reads the log.
     pub fn propagate_instead(&mut self, command: impl FnOnce() -> Vec<Vec<u8>>) {
         if self.is_recorded() {
+            let _scope = Scope::working();
             self.propagate = Propagate::Instead(command());
         }
     }
@@ -330,6 +344,7 @@ impl Cx<'_> {
     /// As [`Cx::propagate_instead`] with several commands, which replicas apply as one.
     pub(crate) fn propagate_many(&mut self, commands: impl FnOnce() -> Vec<Vec<Vec<u8>>>) {
         if self.is_recorded() {
+            let _scope = Scope::working();
             self.propagate = Propagate::Many(commands());
         }
     }
@@ -382,5 +397,13 @@ impl Cx<'_> {
         }
         self.block(keys, deadline, operation);
         Ok(())
+    }
+}
+
+impl Session {
+    /// Whether its latest command was a write.
+    pub fn has_just_written(&self) -> bool {
+        let index = self.info.activity.last_command.load(Relaxed).checked_sub(1);
+        index.is_some_and(|it| crate::commands::entry(it as u32).flags.contains(Flags::WRITE))
     }
 }

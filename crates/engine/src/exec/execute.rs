@@ -1,6 +1,6 @@
 //! From a request to its reply: what is common to all commands.
 
-use super::{admission, forwarded, proxied, unknown};
+use super::{admission, forwarded, handler, proxied, unknown};
 use crate::commands::index;
 use crate::exec::context::{Cx, Outcome, Park, Propagate};
 use crate::exec::iteration::{CallContext, Iteration};
@@ -449,18 +449,15 @@ impl Engine {
             outcome: Outcome::Next,
             may_block,
             dirty: 0,
+            scratch: 0,
             must_propagate: false,
             propagate: Propagate::AsIs,
             after: None,
         };
-        let done = (command.handler)(db, &mut cx, args);
-        if let Err(Fail::Locked(busy)) = done
-            && may_block
-        {
-            debug_assert!(cx.dirty == 0, "{} has changed something", command.name);
-            reply.buf.truncate(start);
-            return Called::waits(Park::Locked(busy));
-        }
+        let done = match handler::run(command, db, &mut cx, args, start) {
+            Ok(done) => done,
+            Err(park) => return Called::waits(park),
+        };
         let has_changed = cx.dirty > 0;
         if has_changed || cx.must_propagate {
             self.record_call(&mut cx, db, args);
@@ -597,14 +594,6 @@ impl Engine {
         iteration.slots.clear();
         iteration.slots.extend(iteration.hashes.iter().map(|hash| hash.slot()));
         Ok(Locks::Many(global.lock_many_within(iteration.slots, iteration.wait_budget)?))
-    }
-
-    /// Whether a request that begins with these arguments waits if eviction is behind.
-    pub fn may_take_memory(&self, args: Args<'_>) -> bool {
-        args.get(0).and_then(|_| self.find(args)).is_some_and(|(command, _)| {
-            (command.flags.contains(Flags::DENYOOM) || command.role.is_script())
-                && self.waits_for_memory(command, args)
-        })
     }
 
     /// Whether a command waits for eviction. A script that is known only to read does not.

@@ -269,7 +269,7 @@ impl<'w> Pipeline<'w, '_> {
         }
         debug_assert!(matches!(
             called.outcome,
-            Outcome::Next | Outcome::Wait(crate::Park::Locked(_))
+            Outcome::Next | Outcome::Wait(crate::Park::Locked(_) | crate::Park::Memory { .. })
         ));
         matches!(called.outcome, Outcome::Next)
     }

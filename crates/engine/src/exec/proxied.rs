@@ -9,7 +9,7 @@ use super::execute::Prepared;
 use super::route::{Route, changes_access};
 use super::transaction::queue;
 use crate::client::fieldsets::Fieldsets;
-use crate::client::remote::{Job, Proxied, Side, Work};
+use crate::client::remote::{Job, Side, Work};
 use crate::commands::index;
 use crate::keys::evict;
 use crate::peer::wire::{Call, Caller, OUT_OF_MEMORY, Origin};
@@ -47,12 +47,11 @@ pub(super) fn dispatch<'k>(
         let fail = Fail::text(OUT_OF_MEMORY);
         return engine.refuse(session, reply, iteration, Some(prepared.index), fail);
     }
-    let work = engine.forwarding.begin_work(iteration.thread);
     if route.is_forwarded() && !is_queued {
         session.info.activity.last_command.store(prepared.index as usize + 1, Relaxed);
         engine.observe_forwarded(session, command, args, iteration.now);
         let call = call_of(engine, session.db, &session.fieldsets, command, args);
-        return leave(engine, session, Work::Calls(vec![call]), false);
+        return leave(session, Work::Calls(vec![call]), false);
     }
     if command.role == Role::Exec
         && let Some(mut calls) =
@@ -61,9 +60,8 @@ pub(super) fn dispatch<'k>(
         if args.len() > 1 {
             calls.push(Some(call_of(engine, session.db, &session.fieldsets, command, args)));
         }
-        return leave(engine, session, Work::Exec(calls), true);
+        return leave(session, Work::Exec(calls), true);
     }
-    drop(work);
     let start = reply.buf.len();
     let ends_watching = match is_queued {
         true => matches!(command.role, Role::Exec | Role::Discard),
@@ -86,7 +84,7 @@ pub(super) fn dispatch<'k>(
         _ => return outcome,
     };
     session.keep_whole_reply();
-    leave(engine, session, work, false)
+    leave(session, work, false)
 }
 
 /// Why a command may not leave this node, or run on it.
@@ -118,11 +116,10 @@ fn refusal(
     }
 }
 
-fn leave(engine: &Engine, session: &mut Session, work: Work, runs_again: bool) -> Outcome {
+fn leave(session: &mut Session, work: Work, runs_again: bool) -> Outcome {
     if let Some(proxied) = session.proxied() {
         proxied.work = Some(work);
     }
-    engine.report_job(session);
     Outcome::Wait(Park::Proxy { runs_again })
 }
 
@@ -175,14 +172,6 @@ impl Engine {
         joins
     }
 
-    /// Reports the memory of a job that the coordinator has not taken yet.
-    pub fn report_job(&self, session: &Session) {
-        if let Some(Side::Proxied(Proxied { work: Some(work), .. })) = session.side.as_deref() {
-            session.info.buffers.job_bytes.store(work.memory(), Relaxed);
-            self.forwarding.account_growth(&session.info);
-        }
-    }
-
     /// The slot of a request that has not arrived completely, if it has one key and that is known.
     /// A transaction has the slot of its first command, if its last one has the same.
     pub fn slot_of_unfinished(&self, session: &Session, args: Args<'_>) -> Option<Slot> {
@@ -222,7 +211,6 @@ impl Engine {
             is_kept: session.has_tracking(),
             library: session.library,
         };
-        session.info.buffers.job_bytes.store(0, Relaxed);
         if let Some(work) = search {
             return Some(Job { caller, is_restricted, is_watching: false, is_single: true, work });
         }

@@ -70,7 +70,7 @@ impl Engine {
         MemoryUse {
             limit,
             budget,
-            used: tessera_store::used_memory() as u64,
+            used: self.budget.usage().total(),
             in_transit: unspilled + self.old_values.load(Relaxed),
             deleted: self.keyspace.kept_for_snapshot(),
         }

@@ -15,6 +15,8 @@ pub(crate) struct Indexer {
     pub(crate) rounds: AtomicUsize,
     /// The position of the index whose turn for maintenance it is.
     pub(crate) turn: AtomicUsize,
+    /// The number of the period in which former entries were last freed.
+    pub(crate) outlived_period: AtomicU64,
     /// Too many vectors were unlinked when they were last counted.
     pub(crate) lacks_links: AtomicBool,
     /// The unlinked vectors that are not blamed on writers.

@@ -9,13 +9,14 @@ use serde_bytes::ByteBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use tessera_index::{Definition, Index, Record};
+use tessera_memory::{Adjustment, Scope, Unsettled};
 use tessera_search::{Error, Filter};
 use tessera_slot::{Slot, SlotSet};
 
 /// The chunks of an index's vector graphs, as a snapshot has them.
 pub(crate) type Graphs = Arc<Vec<Vec<u8>>>;
 
-/// An index that follows the keyspace.
+/// An index that follows the keyspace. It is data, so all changes of `index` are made here.
 pub(crate) struct Instance {
     pub(crate) index: Index,
     /// Its definition in the catalog.
@@ -32,6 +33,8 @@ pub(crate) struct Instance {
     gaps: Mutex<Gaps>,
     /// The sweep under way. Its thread keeps this locked during a step.
     pub(crate) sweep: Mutex<Option<Sweep>>,
+    /// Its bytes once it is retired. This is the last field, so it is dropped after them.
+    departing: Adjustment,
 }
 
 struct Gaps {
@@ -57,6 +60,7 @@ impl Instance {
         scan: Arc<Scan>,
         seed: u64,
     ) -> Result<Instance, Error> {
+        let _scope = Scope::data();
         let definition = Arc::new(Definition::parse(words)?);
         let filter = Filter::of(&definition)?;
         let mut fields = definition.hash_fields();
@@ -78,6 +82,7 @@ impl Instance {
             scan,
             gaps: Mutex::new(Gaps { graphs, emptied: SlotSet::EMPTY, sweeping: SlotSet::EMPTY }),
             sweep: Mutex::default(),
+            departing: Adjustment::default(),
         })
     }
 
@@ -88,15 +93,25 @@ impl Instance {
     /// Takes the present value of a key.
     pub(crate) fn update(&self, key: &[u8], slot: Slot, record: Option<Record>) {
         let is_admitted = |it: &Record| self.filter.as_ref().is_none_or(|by| by.admits(key, it));
-        match record.filter(is_admitted) {
-            Some(record) => self.index.put(key, slot, &record),
+        let record = record.filter(is_admitted);
+        let _editing = (Scope::data(), Unsettled::begin());
+        match &record {
+            Some(record) => self.index.put(key, slot, record),
             None => self.index.remove(key),
         }
     }
 
-    /// It no longer follows the keyspace.
+    /// Takes a step of the work on its vector graphs. False: there is none.
+    pub(crate) fn link_vectors(&self) -> bool {
+        let _editing = (Scope::data(), Unsettled::begin());
+        self.index.work()
+    }
+
+    /// It no longer follows the keyspace, and costs no key while queries still hold it. This is
+    /// called once.
     pub(crate) fn retire(&self) {
         self.is_retired.store(true, SeqCst);
+        self.departing.set_departing(self.index.memory());
     }
 
     pub(crate) fn is_retired(&self) -> bool {
@@ -126,6 +141,7 @@ impl Instance {
     /// Its scan has ended.
     pub(crate) fn note_scanned(&self) {
         if self.is_of_load {
+            let _editing = (Scope::data(), Unsettled::begin());
             self.index.finish_restoring();
             self.gaps.lock().graphs = None;
         }

@@ -4,6 +4,7 @@ use super::backlog::Position;
 use super::wire::Command;
 use crate::Args;
 use crate::peer::wire::TransactionId;
+use tessera_memory::Owner;
 
 /// The thread that runs a job.
 pub trait Driver {
@@ -22,6 +23,14 @@ pub trait Driver {
         false
     }
 
+    /// Whether other threads go on while the job waits to start again.
+    fn has_other_threads(&self) -> bool {
+        true
+    }
+
+    /// Returns the memory that this thread has freed to the system.
+    fn give_back_freed(&self) {}
+
     /// The job times out at this time, by the monotonic clock in microseconds.
     fn note_deadline(&self, _deadline: u64) {}
 
@@ -31,7 +40,11 @@ pub trait Driver {
 }
 
 /// A thread that never waits.
-impl Driver for () {}
+impl Driver for () {
+    fn has_other_threads(&self) -> bool {
+        false
+    }
+}
 
 /// Why a job must stop.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -101,6 +114,8 @@ pub(crate) enum Source {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Job {
     pub(crate) source: Source,
+    /// The connection that has sent it.
+    pub(crate) owner: Owner,
     /// When it arrived, by the monotonic clock in microseconds.
     pub(crate) begun: u64,
     pub(crate) progress: Option<Box<Progress>>,

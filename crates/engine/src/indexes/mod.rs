@@ -6,6 +6,7 @@ pub(crate) mod backlog;
 mod definitions;
 mod instance;
 pub(crate) mod job;
+pub(crate) mod memory;
 mod prefixes;
 mod scan;
 pub mod wire;
@@ -16,11 +17,13 @@ pub(crate) use scan::Scan;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use backlog::Indexer;
+use memory::Handover;
 use parking_lot::Mutex;
 use prefixes::Prefixes;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Weak};
+use tessera_memory::Adjustment;
 use tessera_search::{Catalog, Cursors};
 use tessera_slot::Slot;
 use tessera_store::SlotStates;
@@ -42,6 +45,22 @@ pub struct Search {
     pub(crate) states: ArcSwapOption<SlotStates>,
     /// A leaf.
     pub(crate) cursors: Mutex<Cursors>,
+    /// The bytes that the indexes are about to free, for keys that are gone. If these counted as
+    /// data, eviction would go on until the background threads had caught up. A leaf.
+    departing: Mutex<Adjustment>,
+    /// The parts that this node's coordinators offer to its search threads, by number. A leaf.
+    pub(crate) handovers: Mutex<BTreeMap<u64, Weak<Handover>>>,
+    /// A [`GatherTurn`] exists.
+    is_gathering: AtomicBool,
+}
+
+/// The right of one coordinator at a time to hold parts for which the budget has no room.
+pub struct GatherTurn<'a>(&'a AtomicBool);
+
+impl Drop for GatherTurn<'_> {
+    fn drop(&mut self) {
+        self.0.store(false, Relaxed);
+    }
 }
 
 /// The indexes of one state of the catalog.
@@ -100,25 +119,38 @@ impl Search {
         rebuilt.filter_map(|instance| instance.progress()).map(|it| (it * 100.0) as u32).min()
     }
 
+    /// The turn, unless another coordinator has it.
+    pub fn take_turn_to_gather(&self) -> Option<GatherTurn<'_>> {
+        (!self.is_gathering.swap(true, Relaxed)).then(|| GatherTurn(&self.is_gathering))
+    }
+
     /// The sum of a figure over all indexes.
     pub(crate) fn sum(&self, figure: impl Fn(&Instance) -> usize) -> u64 {
         self.current.load().instances.values().map(|instance| figure(instance) as u64).sum()
     }
 
-    /// The bytes that the indexes are about to free, for keys that are gone. If these counted
-    /// toward `maxmemory`, eviction would go on until the background threads had caught up.
-    pub(crate) fn departing_memory(&self) -> u64 {
+    fn update_departing(&self) {
         let Indexer { evicted, bytes_per_key, surplus_bytes, .. } = &self.indexer;
-        (evicted.load(Relaxed) * bytes_per_key.load(Relaxed) + surplus_bytes.load(Relaxed)) as u64
+        let departing = self.departing.lock();
+        let of_evicted = evicted.load(Relaxed) * bytes_per_key.load(Relaxed);
+        departing.set_departing(of_evicted + surplus_bytes.load(Relaxed));
     }
 
     /// An indexed key is about to be evicted. Returns the bytes that the indexes have for it.
     pub(crate) fn note_eviction(&self) -> u64 {
         self.indexer.evicted.fetch_add(1, Relaxed);
+        self.update_departing();
         self.indexer.bytes_per_key.load(Relaxed) as u64
     }
 
-    /// Renews the figures of [`Search::departing_memory`].
+    /// The indexes cannot have more evicted keys than the `backlog` of keys that wait for them.
+    pub(crate) fn note_backlog(&self, backlog: usize) {
+        if self.indexer.evicted.fetch_min(backlog, Relaxed) > backlog {
+            self.update_departing();
+        }
+    }
+
+    /// Renews the estimate of the bytes that the indexes are about to free.
     pub(crate) fn estimate_memory(&self, current: &Current) {
         // Indexes with the same prefixes have the same keys.
         let mut keys = BTreeMap::<_, usize>::new();
@@ -132,6 +164,7 @@ impl Search {
         let per_key = memory.saturating_sub(surplus).checked_div(keys.values().sum());
         self.indexer.bytes_per_key.store(per_key.unwrap_or(0), Relaxed);
         self.indexer.surplus_bytes.store(surplus, Relaxed);
+        self.update_departing();
     }
 
     /// The bytes that the indexes take for the keys of each slot, from `first` on.

@@ -49,6 +49,11 @@ pub struct Extras {
     pub library: Library,
     /// The options of FT.CONFIG that the directives of the client's node set, with their values.
     pub defaults: Vec<(String, String)>,
+    /// The client's id, if the request is for its own node. Its reservations there have one owner.
+    pub client: Option<u64>,
+    /// The number of the [`Handover`](crate::search::Handover) that has the parts and gets the
+    /// reply, in such a request.
+    pub handover: Option<u64>,
 }
 
 /// The refusal of a request that a node cannot decode.

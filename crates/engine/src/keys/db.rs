@@ -5,6 +5,7 @@ use crate::observe::stats::ThreadStats;
 use crate::push::events::{EventClass, Notifier};
 use tessera_collections::Kind;
 use tessera_log::{Log, WriteBatch};
+use tessera_memory::Scope;
 use tessera_slot::{Millis, Slot};
 use tessera_store::{
     AllSlots, Busy, ExclusiveGuard, Found, KeyHash, Keyspace, Lookup, ManySlots, SharedGuard,
@@ -210,6 +211,7 @@ impl Observers<'_> {
     /// Notifies of a key whose time has come. The caller removes it under the same lock.
     #[cold]
     pub(crate) fn expired(self, batch: Option<&mut WriteBatch>, db: usize, key: &[u8]) {
+        let _scope = Scope::working();
         self.stats.bump(|stats| &stats.expired, 1);
         self.note_change(key);
         let command = [deletion(self.lazy_expire), key];

@@ -12,6 +12,7 @@ use crate::keys::expire::ExpireCursor;
 use crate::push::events::EventClass;
 use tessera_collections::{Collection, Hash};
 use tessera_log::WriteBatch;
+use tessera_memory::Scope;
 use tessera_slot::{Millis, Slot};
 use tessera_store::{Found, Lookup, SharedGuard, SlotGuard};
 
@@ -62,6 +63,7 @@ impl Observers<'_> {
         fields: &[F],
         deleted: bool,
     ) {
+        let _scope = Scope::working();
         self.stats.bump(|stats| &stats.expired_fields, fields.len() as u64);
         self.note_change(key);
         if self.log.is_active() || batch.is_some() {

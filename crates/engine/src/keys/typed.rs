@@ -120,6 +120,7 @@ impl<'w, 'k> Db<'w, 'k> {
                 FoundAs::of(found)
             }
             Lookup::Vacant(vacant) => {
+                let _scope = tessera_memory::Scope::data();
                 let found = vacant.fill(NewValue::from(make()), None, access);
                 Ok(FoundAs { found, kind: PhantomData })
             }

@@ -2,14 +2,12 @@
 
 use super::atomic::{Operation, Phase, SlotMigration};
 use super::transfers::Transfer;
-use crate::keys::evict::uncounted_memory;
 use crate::{Engine, Mode};
 use std::sync::Arc;
 use tessera_cluster::{
     DataRequest, DataStatus, Export, Memory, OPERATOR_PAUSE, SlotUsage, SlowTransfer,
 };
 use tessera_slot::{NodeId, Slot, SlotSet, TransferKind, TransferState};
-use tessera_store::used_memory;
 
 /// One migration takes slots until it has about this many bytes, so a failure loses little work.
 const PART_BYTES: u64 = 64 << 20;
@@ -92,12 +90,11 @@ impl PlannedMoves {
     }
 }
 
-/// This node's memory, as the planner sees it.
+/// This node's memory, as the planner sees it. Working memory has no part in this.
 pub(crate) fn memory(engine: &Engine) -> Memory {
     let config = &engine.config().memory;
-    let used = (used_memory() as u64).saturating_sub(uncounted_memory(engine));
-    let buffers = engine.log.bytes() + engine.clients.memory() as u64;
-    let data = (used_memory() as u64).saturating_sub(engine.memory.startup + buffers).min(used);
+    let used = engine.budget.usage().data;
+    let data = used.saturating_sub(engine.budget.base());
     let limit = config.maxmemory.0;
     let evicts = limit > 0 && config.maxmemory_policy.evicts_any_key();
     Memory { used, data, limit, evicts }

@@ -29,6 +29,7 @@ pub(crate) mod slot_use;
 pub(crate) mod spanning;
 pub(crate) mod stats;
 pub(crate) mod ttl;
+pub(crate) mod working;
 
 use crate::exec::iteration::CallContext;
 use crate::exec::transaction::Queued;

@@ -34,3 +34,11 @@ pub(crate) struct MemoryMarks {
     /// Bytes in use when the engine was made, before there were clients and data.
     pub(crate) startup: u64,
 }
+
+impl MemoryMarks {
+    /// The marks of an engine that has just been made. Its memory is the base of the data account.
+    pub(crate) fn of_startup(budget: &tessera_memory::Budget) -> MemoryMarks {
+        budget.set_base(tessera_store::used_memory() as u64);
+        MemoryMarks { peak: AtomicU64::new(0), startup: budget.base() }
+    }
+}

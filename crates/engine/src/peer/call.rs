@@ -80,6 +80,14 @@ impl Call {
         self.entry().is_some_and(|(command, _)| command.uses_all_keys(self.args()))
     }
 
+    /// Whether it may write, or send a message.
+    pub fn writes(&self) -> bool {
+        self.entry().is_none_or(|(command, _)| match command.role.is_script() {
+            true => !command.flags.contains(Flags::READONLY),
+            false => command.flags.intersects(Flags::WRITE | Flags::MAY_REPLICATE),
+        })
+    }
+
     /// Its keys, each with the database in which it is used.
     pub fn keys(&self) -> Vec<Name> {
         let Some((command, _)) = self.entry() else { return Vec::new() };

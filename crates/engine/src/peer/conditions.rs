@@ -15,6 +15,9 @@ pub struct Conditions {
     /// A full node refuses the request. It never refuses a step or an effect by its flags.
     pub needs_memory: bool,
     /// A participant is full, so scripts on copies follow the rules for a full server.
+    ///
+    /// With any other request: the coordinator has no room for a large reply, and takes
+    /// `Detour::NeedsRoom` instead. Release 0.4.0 neither sets that nor heeds it.
     pub lacks_memory: bool,
     /// The numbers of subscribers on all nodes, by channel, for PUBLISH in scripts.
     pub subscribers: Vec<(ByteBuf, u64)>,

@@ -11,6 +11,7 @@
 pub(crate) mod batch;
 mod call;
 mod conditions;
+pub(crate) mod forwarding;
 pub(crate) mod intents;
 mod line;
 mod step_messages;

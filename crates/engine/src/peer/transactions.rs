@@ -9,6 +9,7 @@
 //! other parts are prepared. They name the *epoch* that the node had before, which it raises when
 //! it denies a decision, and when its slots change.
 
+use super::forwarding::ForwardedBytes;
 use super::intents::{Address, COMMAND_TICKET, Counts, Intent, Owner, Queue, Scope, Stage};
 use super::wire::{self, Anchor, ByteBuf, Ended, Part, Relay, TransactionId, Unsettled};
 use parking_lot::{Mutex, MutexGuard};
@@ -16,7 +17,6 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use tessera_slot::{Millis, Slot};
 
 /// The beginning of a PING's argument that has records.
@@ -28,6 +28,9 @@ pub(crate) const KEPT_REPLIES: usize = 16 << 10;
 /// How many ends are remembered, and how many bytes of their replies.
 const MOST_ENDS: usize = 16_384;
 const MOST_END_BYTES: usize = 4 << 20;
+/// The same for ends that are older than a coordinator's timeout.
+const MOST_OLD_ENDS: usize = 256;
+const MOST_OLD_END_BYTES: usize = 128 << 10;
 /// The most relay requests that wait for the coordinator.
 const MOST_RELAYS: usize = 1024;
 /// An anchor that no part has. Parts are numbered from 0, and each is at another node.
@@ -121,31 +124,21 @@ pub(crate) struct Terms {
 pub struct Transactions {
     table: Mutex<Table>,
     counts: Arc<Counts>,
-    prepared_bytes: Arc<AtomicUsize>,
 }
 
 impl Transactions {
     /// The transactions that a node has after it has read this note and no other.
     pub fn of_note(note: &[u8]) -> Transactions {
-        let transactions = Transactions::new(0);
+        let transactions = Transactions::new(0, None);
         let records = Record::of_note(note).unwrap_or_default();
         records.into_iter().for_each(|record| transactions.lock().apply(record, None));
         transactions
     }
 
-    /// `epoch` is a random number.
-    pub(crate) fn new(epoch: u64) -> Transactions {
-        let table = Table { epoch, ..Table::default() };
-        Transactions {
-            counts: Arc::clone(&table.queue.counts),
-            prepared_bytes: Arc::clone(&table.prepared_bytes),
-            table: Mutex::new(table),
-        }
-    }
-
-    /// The memory that the calls of prepared parts take, in bytes.
-    pub(crate) fn prepared_bytes(&self) -> usize {
-        self.prepared_bytes.load(Relaxed)
+    /// `epoch` is a random number. The claim is for the prepared parts.
+    pub(crate) fn new(epoch: u64, claim: Option<ForwardedBytes>) -> Transactions {
+        let table = Table { epoch, claim, ..Table::default() };
+        Transactions { counts: Arc::clone(&table.queue.counts), table: Mutex::new(table) }
     }
 
     /// Whether a locked slot may have intents.
@@ -277,13 +270,16 @@ pub(crate) struct Table {
     pub(crate) epoch: u64,
     /// Each with the time since which its coordinator is waited for; `None`: that one is gone.
     prepared: BTreeMap<TransactionId, (Arc<Prepared>, Option<Millis>)>,
-    prepared_bytes: Arc<AtomicUsize>,
+    /// The memory of their calls.
+    prepared_bytes: usize,
+    claim: Option<ForwardedBytes>,
     decisions: BTreeMap<TransactionId, (Decision, Option<Millis>)>,
     /// The parts that are running or being logged just now.
     running: Vec<TransactionId>,
     /// The latest ends, for coordinators that have missed a response.
     ends: BTreeMap<(TransactionId, Anchor), Ended>,
-    end_order: VecDeque<(TransactionId, Anchor)>,
+    /// Each with the time at which [`Table::forget_ends`] first saw it.
+    end_order: VecDeque<((TransactionId, Anchor), Option<Millis>)>,
     end_bytes: usize,
     /// Slots that get no new intents, since somebody has waited for them then; `None`: all.
     draining: Vec<(Option<Slot>, Millis)>,
@@ -488,7 +484,7 @@ impl Table {
                 if self.queue.hold(owner, stage).is_none() {
                     self.queue.add(Intent::new(owner, scope.clone(), stage, since, None));
                 }
-                self.prepared_bytes.fetch_add(prepared.memory(), Relaxed);
+                self.prepared_bytes += prepared.memory();
                 self.remove_prepared(id);
                 self.prepared.insert(id, (prepared, now));
             }
@@ -504,34 +500,45 @@ impl Table {
 
     fn remove_prepared(&mut self, id: TransactionId) {
         if let Some((prepared, _)) = self.prepared.remove(&id) {
-            self.prepared_bytes.fetch_sub(prepared.memory(), Relaxed);
+            self.prepared_bytes -= prepared.memory();
         }
+        self.claim.iter_mut().for_each(|claim| claim.set(self.prepared_bytes));
     }
 
     fn remember(&mut self, part: (TransactionId, Anchor), ended: Ended) {
-        let bytes = |ended: &Ended| match ended {
-            Ended::Committed(replies) => replies.as_ref().map_or(0, |replies| replies.len()),
-            Ended::Aborted => 0,
-        };
-        self.end_bytes += bytes(&ended);
+        self.end_bytes += bytes_of(&ended);
         match self.ends.insert(part, ended) {
-            Some(before) => self.end_bytes -= bytes(&before),
-            None => self.end_order.push_back(part),
+            Some(before) => self.end_bytes -= bytes_of(&before),
+            None => self.end_order.push_back((part, None)),
         }
-        while (self.ends.len() > MOST_ENDS || self.end_bytes > MOST_END_BYTES)
-            && let Some(oldest) = self.end_order.pop_front()
+        while self.ends.len() > MOST_ENDS || self.end_bytes > MOST_END_BYTES {
+            self.forget_oldest_end();
+        }
+    }
+
+    fn forget_oldest_end(&mut self) {
+        let (oldest, _) = self.end_order.pop_front().expect("there are too many ends");
+        self.end_bytes -= self.ends.remove(&oldest).as_ref().map_or(0, bytes_of);
+    }
+
+    /// Forgets all but a few of the ends that are older than `timeout` milliseconds.
+    pub(crate) fn forget_ends(&mut self, now: Millis, timeout: u64) {
+        let new = self.end_order.iter_mut().rev().take_while(|(_, seen)| seen.is_none());
+        new.for_each(|(_, seen)| *seen = Some(now));
+        while (self.ends.len() > MOST_OLD_ENDS || self.end_bytes > MOST_OLD_END_BYTES)
+            && self.end_order[0].1.is_some_and(|seen| now.0.abs_diff(seen.0) > timeout)
         {
-            self.end_bytes -= self.ends.remove(&oldest).map_or(0, |ended| bytes(&ended));
+            self.forget_oldest_end();
         }
+        self.end_order.shrink_to(4 * self.end_order.len().max(MOST_OLD_ENDS));
     }
 
     /// The data was replaced.
     pub(crate) fn clear(&mut self) {
         self.queue.remove_if(|_| true);
         let (queue, epoch) = (std::mem::take(&mut self.queue), self.epoch.wrapping_add(1));
-        let prepared_bytes = Arc::clone(&self.prepared_bytes);
-        prepared_bytes.store(0, Relaxed);
-        *self = Table { queue, epoch, prepared_bytes, ..Table::default() };
+        self.claim.iter_mut().for_each(|claim| claim.set(0));
+        *self = Table { queue, epoch, claim: self.claim.take(), ..Table::default() };
     }
 
     /// Slots come or go. Another node may have served them since their intents were granted.
@@ -595,6 +602,14 @@ impl Table {
     }
 }
 
+/// The bytes of an end's replies.
+fn bytes_of(ended: &Ended) -> usize {
+    match ended {
+        Ended::Committed(replies) => replies.as_ref().map_or(0, |replies| replies.len()),
+        Ended::Aborted => 0,
+    }
+}
+
 impl Scope {
     /// The scope of these keys.
     pub(crate) fn of<'k>(keys: impl Iterator<Item = &'k [u8]>, is_exclusive: bool) -> Scope {
@@ -648,7 +663,7 @@ mod tests {
 
     #[test]
     fn a_successor_holds_what_was_prepared_and_takes_it_for_overdue() {
-        let successor = Transactions::new(0);
+        let successor = Transactions::new(0, None);
         records().into_iter().for_each(|record| successor.lock().apply(record, None));
         assert!(successor.holds(Slot::of_key(b"k"), b"k") && successor.pin(|it| it == Slot::MIN));
         assert_eq!(successor.note(), Some(Record::note(&records())));
@@ -671,6 +686,18 @@ mod tests {
     #[should_panic(expected = "must keep its keys")]
     fn freeing_the_keys_of_a_prepared_part_violates_an_invariant() {
         Transactions::of_note(&Record::note(&records())).lock().finish(ID);
+    }
+
+    #[test]
+    fn only_the_latest_ends_outlast_the_timeout() {
+        let mut table = Table::default();
+        let id = |number| TransactionId { number, ..ID };
+        (0..1000).for_each(|it| table.apply(Record::End(id(it), OWN, Ended::Aborted), None));
+        for (now, kept) in [(5000, 1000), (5100, 1000), (5101, MOST_OLD_ENDS)] {
+            table.forget_ends(Millis(now), 100);
+            assert_eq!(table.ends.len(), kept);
+        }
+        assert_eq!(table.end_of(id(999), OWN), Some(Ended::Aborted));
     }
 
     #[test]

@@ -582,7 +582,21 @@ pub enum Detour {
     Queued,
     /// A script needs the numbers of subscribers of these channels ([`Conditions::subscribers`]).
     NeedsSubscribers(Vec<ByteBuf>),
+    /// A reply has so many bytes, and was dropped or undone ([`Conditions::lacks_memory`]).
+    NeedsRoom(u64),
 }
+
+impl Detour {
+    /// Other clients have the working memory. Coordinators of all releases try again for a while.
+    pub fn lack_of_memory() -> Detour {
+        Detour::Down(format!("ERR {}", tessera_memory::Shortage::Busy))
+    }
+}
+
+/// A coordinator reserves room for a read's reply of more bytes.
+pub const LARGE_REPLY: usize = 256 << 10;
+/// CLIENT LIST shows this as the address of a link from the node itself.
+pub const OWN_ADDRESS: &str = "proxy-port:0";
 
 /// The error of a command that would take memory on a full node.
 pub const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";

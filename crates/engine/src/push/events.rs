@@ -11,6 +11,7 @@ use crate::push::outbox;
 use crate::push::outbox::Held;
 use std::sync::{Arc, OnceLock};
 use tessera_config::special::KeyspaceEvents;
+use tessera_memory::Scope;
 use tessera_slot::Slot;
 
 /// The class of an event, by which it is chosen.
@@ -214,6 +215,7 @@ impl<'a> Notifier<'a> {
         key: &[u8],
         fields: &[Vec<u8>],
     ) {
+        let _scope = Scope::working();
         let (by_key, by_event) = (
             self.asked.contains(KeyspaceEvents::BY_KEY),
             self.asked.contains(KeyspaceEvents::BY_EVENT),

@@ -48,6 +48,10 @@ impl Script {
         &self.body[self.shebang..]
     }
 
+    fn memory(&self) -> usize {
+        self.body.len() + size_of::<Script>()
+    }
+
     #[inline]
     pub(super) fn is_gone(&self) -> bool {
         self.is_gone.load(Relaxed)
@@ -63,6 +67,8 @@ struct Known {
     by_digest: HashMap<Digest, Arc<Script>>,
     /// The scripts that came by EVAL. Their number has a limit, unlike that of the others.
     evaluated: Vec<Arc<Script>>,
+    /// The memory of all scripts.
+    bytes: usize,
 }
 
 /// The scripts of a server.
@@ -161,18 +167,20 @@ impl Scripts {
             script.used.store(self.uses.fetch_add(1, Relaxed) + 1, Relaxed);
             known.evaluated.push(Arc::clone(&script));
         }
+        known.bytes += script.memory();
         known.by_digest.insert(script.digest, Arc::clone(&script));
         script
     }
 
     /// Forgets the script of EVAL that was not used for longest, if there are too many.
-    fn make_room(&self, Known { by_digest, evaluated }: &mut Known) {
+    fn make_room(&self, Known { by_digest, evaluated, bytes }: &mut Known) {
         // SCRIPT LOAD has made some of them stay.
         evaluated.retain(|script| script.used.load(Relaxed) > 0);
         let oldest = (0..evaluated.len()).min_by_key(|&at| evaluated[at].used.load(Relaxed));
         let Some(oldest) = oldest.filter(|_| evaluated.len() >= EVALUATED) else { return };
         let oldest = evaluated.swap_remove(oldest);
         oldest.is_gone.store(true, Relaxed);
+        *bytes -= oldest.memory();
         by_digest.remove(&oldest.digest);
         self.evicted.fetch_add(1, Relaxed);
     }
@@ -196,8 +204,7 @@ impl Scripts {
 
     /// How many scripts there are, and the bytes of their texts.
     pub(crate) fn size(&self) -> (usize, usize) {
-        let known = &self.known.lock().by_digest;
-        let bytes = known.values().map(|script| script.body.len() + size_of::<Script>()).sum();
-        (known.len(), bytes)
+        let known = self.known.lock();
+        (known.by_digest.len(), known.bytes)
     }
 }

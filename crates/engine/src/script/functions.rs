@@ -2,8 +2,9 @@
 //!
 //! The libraries are one value that is replaced as a whole, so a call takes no lock. A thread loads
 //! a library when it first calls one of its functions: what the library keeps in variables of its
-//! own belongs to that thread.
+//! own belongs to that thread. The libraries are data, and their interpreters are working memory.
 
+use super::memory::ScriptMemory;
 use super::reach::Reach;
 use crate::{Engine, Fail};
 use arc_swap::ArcSwap;
@@ -11,8 +12,9 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU8;
+use tessera_memory::Scope;
 use tessera_script::{
-    BadCommand, Caller, Control, FunctionInterpreter, Refusal, ScriptFlags, Shebang, is_name,
+    BadCommand, Caller, Control, FunctionInterpreter, Grant, Refusal, ScriptFlags, Shebang, is_name,
 };
 
 /// A function.
@@ -87,6 +89,7 @@ impl Libraries {
 
     /// Adds a library, in the place of one with its name if that may be.
     fn add(&mut self, library: Arc<Library>, may_replace: bool) -> Result<(), Fail> {
+        let _data = Scope::data();
         let name = String::from_utf8_lossy(&library.name).into_owned();
         if self.by_name.contains_key(&library.name) && !may_replace {
             return Err(Fail::text(format!("ERR Library '{name}' already exists")));
@@ -135,6 +138,7 @@ struct Loader<'e> {
     engine: &'e Engine,
     /// The end of its time, in microseconds of the host's clock.
     deadline: u64,
+    memory: ScriptMemory,
 }
 
 impl Caller for Loader<'_> {
@@ -152,6 +156,12 @@ impl Caller for Loader<'_> {
             true => Control::Kill("FUNCTION LOAD timeout"),
             false => Control::Continue,
         }
+    }
+
+    /// A replica must be able to load every library that its primary has.
+    fn reserve(&mut self, bytes: usize, _: bool) -> Grant {
+        self.memory.force(self.engine, bytes);
+        Grant::Granted
     }
 
     fn log(&mut self, level: u8, text: &str) {
@@ -172,7 +182,8 @@ pub(super) fn load_into(
     source: &[u8],
     limit: u64,
 ) -> Result<Vec<tessera_script::Registered>, Fail> {
-    let mut loader = Loader { engine, deadline: engine.host().clock_us().saturating_add(limit) };
+    let deadline = engine.host().clock_us().saturating_add(limit);
+    let mut loader = Loader { engine, deadline, memory: ScriptMemory::new(0) };
     interpreter.load(source, &mut loader).map_err(|error| Fail::text(format!("ERR {error}")))
 }
 
@@ -219,13 +230,15 @@ fn read_library(engine: &Engine, code: &[u8], limit: u64) -> Result<Arc<Library>
     if registered.is_empty() {
         return Err(Fail::text("ERR No functions registered"));
     }
-    let functions = registered.into_iter().map(|function| Function {
+    let _data = Scope::data();
+    let functions = registered.iter().map(|function| Function {
         reach: AtomicU8::new(Reach::of_flags(Some(function.flags)) as u8),
-        name: function.name,
-        description: function.description,
+        name: function.name.clone(),
+        description: function.description.clone(),
         flags: function.flags,
     });
-    Ok(Arc::new(Library { name, code: code.to_vec(), functions: functions.collect(), shebang }))
+    let (name, code) = (name.as_slice().into(), code.to_vec());
+    Ok(Arc::new(Library { name, code, functions: functions.collect(), shebang }))
 }
 
 /// FUNCTION LOAD and DEBUG RELOAD. Gives the library's name.
@@ -305,6 +318,7 @@ impl Functions {
         change: impl Fn(&mut Libraries) -> Result<(), Fail>,
     ) -> Result<(), Fail> {
         let mut spare = self.spare.lock();
+        let _data = Scope::data();
         if let Err(fail) = change(Arc::make_mut(&mut spare)) {
             *spare = self.all.load_full();
             return Err(fail);

@@ -14,6 +14,7 @@
 mod cache;
 mod declared;
 pub(crate) mod functions;
+mod memory;
 pub(crate) mod reach;
 mod run;
 pub(crate) mod slow;

@@ -4,13 +4,16 @@
 //! slow one. They are found by the thread alone, so nothing is locked for them.
 
 use super::functions::{LOAD_TIME, Libraries, Library, load_into};
+use super::memory::machine_has;
 use super::run::Spare;
+use super::run::suspended::free_stacks;
 use super::{Digest, Script, Scripts, digest_of};
 use crate::{Engine, Fail, ThreadStats};
 use std::cell::RefCell;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use tessera_memory::Shortage;
 use tessera_script::{Compiled, FunctionInterpreter, Interpreter, Registered};
 
 thread_local! {
@@ -21,6 +24,22 @@ thread_local! {
 
 /// Compiled scripts that may be gone by now are looked through when there are more than this.
 const MANY: usize = 1000;
+
+/// Interpreters of more bytes are not collected each second while they are busy, but only by size.
+const QUICKLY_COLLECTED: usize = 4 << 20;
+/// EVAL's scripts of up to so many bytes are always cached, since their number is limited.
+const SHORT_SCRIPT: usize = 64 << 10;
+/// A cache of up to so many bytes refuses no script.
+const SMALL_CACHE: usize = 1 << 20;
+
+/// The use of a worker since it was last tidied.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Activity {
+    Busy,
+    /// It has run nothing, but may have garbage from before.
+    Resting,
+    Collected,
+}
 
 /// An interpreter and what it has compiled.
 pub(super) struct Worker {
@@ -34,6 +53,9 @@ pub(super) struct Worker {
     spare: Spare,
     /// The server that it belongs to, and the generation of its scripts.
     origin: (usize, u64),
+    activity: Activity,
+    /// The number of evicted scripts when it last forgot them.
+    evicted: u64,
 }
 
 /// An interpreter for functions, and the libraries that it has loaded.
@@ -47,24 +69,47 @@ fn origin(engine: &Engine) -> (usize, u64) {
     (engine.scripting.scripts.number, engine.scripting.scripts.generation.load(Relaxed))
 }
 
-/// Frees the calling thread's idle interpreters whose scripts or libraries are all gone.
-/// `thread` is its number.
+/// Frees what the calling thread's idle interpreters no longer need: garbage, scripts and libraries
+/// that are gone, and surplus interpreters. Call it each second. `thread` is its number.
 pub fn free_outdated_interpreters(engine: &Engine, thread: usize) {
-    let (stats, libraries) = (engine.stats.thread(thread), engine.scripting.functions.libraries());
-    let is_outdated = |functions: &mut FunctionWorker| {
-        !functions.loaded.values().any(|(library, _)| libraries.has(library))
-    };
+    free_stacks();
     IDLE.with_borrow_mut(|idle| {
         idle.retain(|worker| worker.origin == origin(engine));
+        let next = idle.pop();
+        idle.retain(|worker| worker.activity == Activity::Busy);
+        idle.extend(next);
         for worker in idle {
-            if worker.functions.take_if(is_outdated).is_some() {
-                worker.note_memory(stats);
-            }
+            worker.tidy(engine);
+            worker.note_memory(engine.stats.thread(thread));
         }
     });
 }
 
 impl Worker {
+    /// Forgets the scripts and libraries that are gone, and collects garbage.
+    fn tidy(&mut self, engine: &Engine) {
+        let evicted = engine.scripting.scripts.evicted.load(Relaxed);
+        let mut has_forgotten = std::mem::replace(&mut self.evicted, evicted) != evicted;
+        if has_forgotten {
+            self.forget_gone();
+        }
+        if let Some(functions) = &mut self.functions {
+            has_forgotten |= functions.forget_gone(&engine.scripting.functions.libraries());
+        }
+        self.functions.take_if(|functions| functions.loaded.is_empty());
+        let in_functions = self.functions.as_ref().map_or(0, |it| it.interpreter.memory());
+        let is_large = self.interpreter.memory() + in_functions > QUICKLY_COLLECTED;
+        match self.activity {
+            Activity::Busy if is_large => self.activity = Activity::Resting,
+            Activity::Collected if !has_forgotten => {}
+            _ => {
+                self.interpreter.collect();
+                self.functions.iter_mut().for_each(|functions| functions.interpreter.collect());
+                self.activity = Activity::Collected;
+            }
+        }
+    }
+
     /// Notes the bytes that the interpreters take.
     #[inline]
     pub(super) fn note_memory(&self, stats: &ThreadStats) {
@@ -118,12 +163,15 @@ impl Worker {
                 functions: None,
                 spare: Spare::default(),
                 origin,
+                activity: Activity::Busy,
+                evicted: 0,
             })
         })
     }
 
     /// Gives it back to its thread.
-    pub(super) fn give_back(self: Box<Worker>) {
+    pub(super) fn give_back(mut self: Box<Worker>) {
+        self.activity = Activity::Busy;
         IDLE.with_borrow_mut(|idle| idle.push(self));
     }
 
@@ -134,17 +182,17 @@ impl Worker {
     #[inline]
     pub(super) fn prepare(
         &mut self,
-        scripts: &Scripts,
+        engine: &Engine,
         script: &[u8],
         by_digest: bool,
     ) -> Result<Digest, Fail> {
         if !by_digest {
-            return self.find_text(script).map_or_else(|| self.load(scripts, script, false), Ok);
+            return self.find_text(script).map_or_else(|| self.load(engine, script, false), Ok);
         }
         let missing = || Fail::text("NOSCRIPT No matching script. Please use EVAL.");
         let digest = digest_of(script).ok_or_else(missing)?;
         if self.find(&digest).is_none() {
-            self.compile(scripts.get(&digest).ok_or_else(missing)?)?;
+            self.compile(engine.scripting.scripts.get(&digest).ok_or_else(missing)?)?;
         }
         Ok(digest)
     }
@@ -198,18 +246,18 @@ impl Worker {
 
     fn keep(&mut self, script: Arc<Script>, compiled: Compiled) {
         if self.compiled.len() >= self.look_at {
-            let gone: Vec<Digest> = self
-                .compiled
-                .iter()
-                .filter(|(_, (script, _))| script.is_gone())
-                .map(|(digest, _)| *digest)
-                .collect();
-            gone.iter().for_each(|digest| self.forget(digest));
+            self.forget_gone();
             self.look_at = self.compiled.len() + MANY.max(self.compiled.len() / 4);
         }
         let digest = script.digest;
         self.forget(&digest);
         self.compiled.insert(digest, (script, compiled));
+    }
+
+    fn forget_gone(&mut self) {
+        for (_, (_, compiled)) in self.compiled.extract_if(|_, (script, _)| script.is_gone()) {
+            self.interpreter.forget(compiled);
+        }
     }
 
     fn forget(&mut self, digest: &Digest) {
@@ -221,13 +269,17 @@ impl Worker {
     /// Makes a text known to all, and compiles it here.
     ///
     /// # Errors
-    /// If the code is invalid.
+    /// If the code is invalid, or the machine has no memory for it.
     pub(super) fn load(
         &mut self,
-        scripts: &Scripts,
+        engine: &Engine,
         body: &[u8],
         is_loaded: bool,
     ) -> Result<Digest, Fail> {
+        let scripts = &engine.scripting.scripts;
+        if (is_loaded || body.len() > SHORT_SCRIPT) && !has_room_for(engine, body) {
+            return Err(Shortage::Machine.into());
+        }
         let script =
             Scripts::new_script(body).map_err(|error| Fail::text(format!("ERR {error}")))?;
         let compiled = self.try_compile(&script)?;
@@ -238,7 +290,27 @@ impl Worker {
     }
 }
 
+/// Whether the cache can take a script. It has no reservation, which would never return, and makes
+/// the budget smaller instead. It leaves a sixteenth of the machine to other work.
+fn has_room_for(engine: &Engine, body: &[u8]) -> bool {
+    let scripts = &engine.scripting.scripts;
+    // The text, its compiled form, and the compiler's buffer.
+    let bytes = 3 * body.len() as u64;
+    scripts.size().1 + body.len() <= SMALL_CACHE
+        || machine_has(engine, bytes + engine.budget.ceiling() / 16)
+        || scripts.get(&tessera_script::hex_digest(body)).is_some()
+}
+
 impl FunctionWorker {
+    /// Forgets the libraries that were deleted or replaced. False: there are none.
+    fn forget_gone(&mut self, all: &Libraries) -> bool {
+        let before = self.loaded.len();
+        for (_, (_, registered)) in self.loaded.extract_if(|_, (loaded, _)| !all.has(loaded)) {
+            registered.into_iter().for_each(|function| self.interpreter.forget(function));
+        }
+        self.loaded.len() < before
+    }
+
     #[cold]
     fn load(
         &mut self,
@@ -248,13 +320,12 @@ impl FunctionWorker {
     ) -> Result<(), Fail> {
         /// With more libraries, the search for deleted ones waits until their number has doubled.
         const FEW: usize = 64;
-        let interpreter = &mut self.interpreter;
-        let mut gone = Vec::from_iter(self.loaded.remove(&library.name));
+        let replaced = self.loaded.remove(&library.name);
         if self.loaded.len() < FEW || self.loaded.len().is_power_of_two() {
-            let deleted = self.loaded.extract_if(|_, (loaded, _)| !all.has(loaded));
-            gone.extend(deleted.map(|(_, entry)| entry));
+            self.forget_gone(all);
         }
-        for function in gone.into_iter().flat_map(|(_, registered)| registered) {
+        let interpreter = &mut self.interpreter;
+        for function in replaced.into_iter().flat_map(|(_, registered)| registered) {
             interpreter.forget(function);
         }
         let registered = load_into(engine, interpreter, library.source(), LOAD_TIME)?;

@@ -6,16 +6,18 @@ use super::{deletion, part, series};
 use crate::client::acl::Pass;
 use crate::indexes::Current;
 use crate::indexes::job::{Driver, Interruption, Job, Progress, Purpose, Source};
+use crate::indexes::memory::QueryMemory;
 use crate::indexes::wire::{self, CATALOG_SLOT, CURSOR_BITS, Command, Request, Response};
 use crate::peer::wire::{ByteBuf, Call};
 use crate::table::command::{Flags, KeyUse};
 use crate::{Engine, Fail, Mode, Route, Session};
 use std::cell::Cell;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tessera_index::Definition;
+use tessera_memory::{Owner, Shortage};
 use tessera_resp::{Protocol, Reply};
-use tessera_search::{Answer, Caller, Catalog, Error, Part, no_such_index};
+use tessera_search::{Answer, Caller, Catalog, CursorRoom, Error, Part, no_such_index};
 use tessera_slot::{Offset, SlotState};
 
 /// Why a job has no result.
@@ -41,11 +43,20 @@ impl From<Fail> for Setback {
     }
 }
 
+impl From<Shortage> for Setback {
+    fn from(shortage: Shortage) -> Setback {
+        Fail::from(shortage).into()
+    }
+}
+
 /// One attempt at a job.
 pub(super) struct Attempt<'a> {
     pub(super) engine: &'a Engine,
     pub(super) thread: usize,
     pub(super) driver: &'a dyn Driver,
+    memory: &'a QueryMemory,
+    /// The connection that has sent the job.
+    sender: Owner,
     /// When the client's command began, and when its time is up, as [`Job::begun`].
     begun: Cell<u64>,
     deadline: Cell<u64>,
@@ -64,14 +75,21 @@ impl Job {
         let user = session.account.as_ref().map(|it| it.name.to_vec()).unwrap_or_default().into();
         let library = session.library;
         let is_resp3 = protocol == Protocol::Resp3 && !library.needs_resp2(call.args().at(0));
-        let extras = wire::Extras { library, defaults: engine.config().search.options() };
+        let defaults = engine.config().search.options();
+        let extras = wire::Extras { library, defaults, ..wire::Extras::default() };
         let source = Source::Client(Command { call, user, is_resp3, extras });
-        Job { source, begun: engine.host().clock_us(), progress: None }
+        Job {
+            source,
+            owner: Owner(session.info.id),
+            begun: engine.host().clock_us(),
+            progress: None,
+        }
     }
 
     /// Runs the job on the calling thread, however long it has to wait.
     pub(crate) fn run_to_end(mut self, engine: &Engine, thread: usize, reply: &mut Reply) {
-        while self.run(engine, (thread, &()), reply).is_none() {}
+        let memory = QueryMemory::default();
+        while self.run(engine, (thread, &()), &memory, reply).is_none() {}
     }
 
     /// Appends the reply, and returns the offset that it depends on. `None`: the job has to wait.
@@ -79,11 +97,33 @@ impl Job {
         &mut self,
         engine: &Engine,
         (thread, driver): (usize, &dyn Driver),
+        memory: &QueryMemory,
         reply: &mut Reply,
     ) -> Option<Option<Offset>> {
+        // An attempt that still lacks memory after this ends at its first look at the clock.
+        let is_patient = || memory.may_wait(engine.host().clock_us(), u64::MAX);
+        let is_for_coordinator = matches!(self.source, Source::Coordinator(_));
+        if !memory.is_ready(is_for_coordinator) && is_patient() && !driver.is_abandoned() {
+            return None;
+        }
         let (begun, deadline) = (Cell::new(self.begun), Cell::new(u64::MAX));
+        let (sender, interruption) = (self.owner, Cell::new(None));
         let attempt =
-            Attempt { engine, thread, driver, begun, deadline, interruption: Cell::new(None) };
+            Attempt { engine, thread, driver, memory, sender, begun, deadline, interruption };
+        let depends = self.attempt(&attempt, reply);
+        // The next query may run on another thread, which could not use this one's free blocks.
+        if memory.is_burden() {
+            driver.give_back_freed();
+        }
+        match depends {
+            Some(_) => memory.finish(&engine.budget, sender, reply.buf.capacity()),
+            None => memory.suspend(),
+        }
+        depends
+    }
+
+    fn attempt(&mut self, attempt: &Attempt<'_>, reply: &mut Reply) -> Option<Option<Offset>> {
+        let engine = attempt.engine;
         let payload = match &self.source {
             Source::Coordinator(payload) => payload,
             Source::Client(command) => {
@@ -108,27 +148,51 @@ impl Job {
         };
         let shows_data =
             matches!(response, Response::Part(_) | Response::Holdings(_) | Response::Counted(..));
-        reply.bulk(&wire::to_bytes(&response));
+        let bytes = wire::to_bytes(&response);
+        drop(response);
+        reply.bulk(&bytes);
         Some(engine.whole_dependence().filter(|_| shows_data))
     }
 }
 
 impl Attempt<'_> {
-    /// Whether the work must end: the time is up, or the driver interrupts it.
+    /// Whether the work must end: the time is up, memory is short, or the driver interrupts it.
     pub(super) fn must_stop(&self) -> bool {
-        if self.engine.host().clock_us() >= self.deadline.get() {
+        if self.engine.host().clock_us() >= self.deadline.get() || self.reserve(0).is_err() {
             return true;
         }
         self.interruption.set(self.interruption.get().or_else(|| self.driver.interruption()));
         self.interruption.get().is_some()
     }
 
-    /// Work that has stopped reports a timeout. This puts an interruption in its place.
+    /// The thread's further working memory is the command's, which must find room for it.
+    pub(super) fn meter(&self, command: &Command) {
+        self.memory.begin(self.owner(command));
+    }
+
+    fn owner(&self, command: &Command) -> Owner {
+        command.extras.client.map_or(self.sender, Owner)
+    }
+
+    /// Reserves the memory that the query has, and so many bytes that it is about to take.
+    pub(super) fn reserve(&self, more: usize) -> Result<(), Setback> {
+        self.memory.has_room_for(&self.engine.budget, more).then_some(()).ok_or(Setback::Later)
+    }
+
+    fn may_wait_for_memory(&self) -> bool {
+        self.driver.has_other_threads()
+            && !self.driver.is_abandoned()
+            && self.memory.may_wait(self.engine.host().clock_us(), self.deadline.get())
+    }
+
+    /// Work that has stopped reports a timeout. This puts the real reason in its place.
     fn explain<T>(&self, result: Result<T, Setback>) -> Result<T, Setback> {
-        result.map_err(|setback| match self.interruption.get() {
-            Some(Interruption::Abandoned) => Setback::Refused(super::ABANDONED.to_owned()),
-            Some(Interruption::Preempted) => Setback::Later,
-            None => setback,
+        result.map_err(|setback| match (self.interruption.get(), self.memory.shortage()) {
+            (Some(Interruption::Abandoned), _) => Setback::Refused(super::ABANDONED.to_owned()),
+            (_, Some(Shortage::Busy)) if self.may_wait_for_memory() => Setback::Later,
+            (_, Some(shortage)) => shortage.into(),
+            (Some(Interruption::Preempted), None) => Setback::Later,
+            (None, None) => setback,
         })
     }
 
@@ -199,8 +263,15 @@ impl Attempt<'_> {
                 check_command(&command)?;
                 self.backdate(elapsed);
                 let mut reply = Reply::new(command.protocol());
-                self.finish(&command, &catalog, &parts, &mut reply)?;
-                Ok(Response::Reply(reply.buf.into()))
+                let Some(number) = command.extras.handover else {
+                    self.finish(&command, &catalog, &parts, &mut reply)?;
+                    return Ok(Response::Reply(reply.buf.into()));
+                };
+                let handover = engine.search.handovers.lock().get(&number).and_then(Weak::upgrade);
+                let handover = handover.ok_or_else(|| Setback::Refused(super::ABANDONED.into()))?;
+                self.finish(&command, &catalog, &handover.parts, &mut reply)?;
+                *handover.reply.lock() = reply.buf;
+                Ok(Response::Reply(ByteBuf::new()))
             }
         }
     }
@@ -300,7 +371,8 @@ impl Attempt<'_> {
     ) -> Result<(), Setback> {
         let (args, words) = (command.call.args(), command.call.args().to_vec());
         if Purpose::of(args) == Some(Purpose::Series) {
-            return series::finish(args, parts, reply);
+            self.meter(command);
+            return series::finish(self, args, parts, reply);
         }
         if args.is(0, "ft.dictdump") {
             check_covers(&self.pass(command)?, &[args.at(1).to_vec()])?;
@@ -325,7 +397,9 @@ impl Attempt<'_> {
         }
         let request = tessera_search::Request::parse(&words, &definition, &settings, catalog)?;
         self.limit_to(request.timeout());
-        let parts = parts.iter().map(|part| Part::decode(part)).collect::<Result<_, _>>()?;
+        self.meter(command);
+        let decode = |part: &ByteBuf| Part::decode_until(part, &|| self.must_stop());
+        let parts = parts.iter().map(decode).collect::<Result<_, _>>()?;
         let answer = self.merge_parts(command, &request, parts, catalog)?;
         self.write_answer(command, name, answer, reply)
     }
@@ -366,6 +440,13 @@ impl Attempt<'_> {
             engine.search.cursors.lock().count_into(&mut answer, caller);
         }
         answer.adapt_to(command.extras.library);
+        let (allocated, reply_bytes) = (self.memory.taken(), answer.reply_bytes());
+        self.reserve(reply_bytes)?;
+        // Even a small cursor needs room, since the number of threads does not limit their sum.
+        if answer.keeps_cursor() && !self.memory.reserve_all(&engine.budget, reply_bytes) {
+            return Err(Setback::Later);
+        }
+        reply.buf.reserve(reply_bytes);
         if !answer.wants_cursor() {
             let elapsed = engine.host().clock_us().saturating_sub(self.begun.get());
             answer.write(reply, Duration::from_micros(elapsed));
@@ -373,13 +454,16 @@ impl Attempt<'_> {
         }
         let tag = engine.host().routing().map_or(0, |view| wire::cursor_tag(view.myself().id));
         let caller = self.caller(command, index)?;
+        let owner = self.owner(command);
+        let reservation = self.memory.for_cursor(&engine.budget, owner);
+        let room = CursorRoom { reservation, owner, allocated };
         let mut cursors = engine.search.cursors.lock();
         let mut ids =
             std::iter::repeat_with(|| tag << CURSOR_BITS | engine.random() >> CURSOR_BITS);
         let id = ids.find(|&id| id != 0 && !cursors.contains(id)).expect("the ids do not end");
         // Background threads end the cursors that are not read.
         engine.search.is_used.store(true, std::sync::atomic::Ordering::Relaxed);
-        Ok(cursors.open(answer, id, caller, reply)?)
+        Ok(cursors.open(answer, id, room, caller, reply)?)
     }
 }
 

@@ -27,6 +27,8 @@ const MOST_UNLINKED: usize = 8192;
 const OTHER_WORK_EVERY: usize = 8;
 /// A step looks at so many indexes at most, so that its cost does not grow with their number.
 const STEP_INDEXES: usize = 32;
+/// Former entries are looked at once in so many microseconds, since that visits all of them.
+const OUTLIVED_PERIOD: u64 = 100_000;
 /// The oldest so many scans take turns. Later ones wait, and gather further indexes meanwhile.
 const SCANS_AT_ONCE: usize = 2;
 /// A scan pauses when memory exceeds `maxmemory` by this part of it. Without the margin a full
@@ -66,9 +68,11 @@ pub fn work(engine: &Engine, thread: usize) -> bool {
         has_worked |= worker.scan_any(&current, round);
         has_worked |= worker.maintain_any(&current, round.is_multiple_of(period));
         worker.free_retired();
+        worker.free_outlived(&current);
         if round.is_multiple_of(period) {
             engine.search.estimate_memory(&current);
-            engine.search.cursors.lock().expire(engine.host().now().0);
+            has_worked |=
+                engine.search.cursors.lock().review(&engine.budget, engine.host().now().0);
         }
     }
     if step.is_multiple_of(period) {
@@ -346,7 +350,7 @@ impl Worker<'_> {
     fn maintain(&self, instance: &Instance) -> bool {
         self.expire(instance, self.engine.host().now().0) == Err(Lag::Work)
             || self.sweep(instance)
-            || instance.index.work()
+            || instance.link_vectors()
     }
 
     /// Frees the indexes that nobody uses any more. That takes long, so no other thread does it.
@@ -355,6 +359,14 @@ impl Worker<'_> {
         let unused: Vec<_> = retired.extract_if(.., |it| Arc::strong_count(it) == 1).collect();
         drop(retired);
         drop(unused);
+    }
+
+    /// Frees the former entries that queries have let go of.
+    fn free_outlived(&self, current: &Current) {
+        let period = self.engine.host().clock_us() / OUTLIVED_PERIOD;
+        if self.engine.search.indexer.outlived_period.swap(period, Relaxed) != period {
+            current.listed.iter().for_each(|instance| instance.index.free_outlived());
+        }
     }
 
     /// Notes whether writers have added too many vectors that are not linked yet.
@@ -379,7 +391,7 @@ impl Worker<'_> {
         let (engine, indexer) = (self.engine, &self.engine.search.indexer);
         let taken: usize = indexer.parts.iter().map(|part| part.taken.load(Relaxed)).sum();
         let backlog = self.feed().backlog() + taken;
-        indexer.evicted.fetch_min(backlog, Relaxed);
+        engine.search.note_backlog(backlog);
         let is_behind = backlog > MOST_BACKLOG || indexer.lacks_links.load(Relaxed);
         if is_behind != engine.mode().intersects(Mode::INDEXES_BEHIND) {
             engine.set_mode(Mode::INDEXES_BEHIND, is_behind);

@@ -26,7 +26,8 @@ mod records;
 mod series;
 
 pub use crate::indexes::job::{Driver, Interruption, Purpose};
-pub use crate::indexes::wire;
+pub use crate::indexes::memory::{Handover, UNRESERVED_BYTES};
+pub use crate::indexes::{GatherTurn, wire};
 pub use indexer::work;
 pub use series::RESULT_TOO_LARGE;
 pub use tessera_search::{Catalog, Library, Statistics};
@@ -58,6 +59,15 @@ impl Engine {
         let parse = |(_, it)| Request::parse(&args.to_vec(), &it, &settings, &catalog).ok();
         let timeout = known.and_then(parse).map_or(settings.timeout(), |it| it.timeout());
         timeout.map(|timeout| timeout.as_millis().try_into().unwrap_or(u64::MAX))
+    }
+
+    /// Lets this node's search threads find a handover for as long as it exists, by the returned
+    /// number.
+    pub fn offer_parts(&self, handover: &Arc<Handover>) -> u64 {
+        let (number, mut handovers) = (self.random(), self.search.handovers.lock());
+        handovers.retain(|_, it| it.strong_count() > 0);
+        handovers.insert(number, Arc::downgrade(handover));
+        number
     }
 
     /// Makes the indexes agree with the catalog and with the flushes so far. Only search threads

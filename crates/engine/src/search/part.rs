@@ -238,6 +238,7 @@ pub(super) fn run_alone(
     attempt.check_role()?;
     let (instance, request) = (current.instance(command)?, current.request(command)?);
     attempt.limit_to(request.timeout());
+    attempt.meter(command);
     let slots = &SlotSet::FULL;
     attempt.await_index((instance, slots), command, progress)?;
     let reach = Reach { slots, excluded: HashSet::default(), watched: None, is_alone: true };
@@ -341,6 +342,7 @@ impl SlotPart<'_> {
             Err(error) => return failed(error),
         };
         attempt.limit_to(query.timeout());
+        attempt.meter(command);
         attempt.await_index((instance, slots), command, progress)?;
         self.query(instance, &query)
     }
@@ -380,6 +382,7 @@ impl SlotPart<'_> {
                 (part?, self.unfinished(&|key| instance.covers(key), counted)?);
             let is_watched = |it: &Unfinished| reach.watched.is_some_and(|by| by.contains(it.slot));
             if unfinished.iter().all(is_watched) {
+                attempt.reserve(part.encoded_bound())?;
                 return Ok((Content::Rows(part.encode().into()), unfinished));
             }
             reach.watched = Some(slots);

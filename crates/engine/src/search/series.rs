@@ -19,6 +19,10 @@ use xxhash_rust::xxh3::xxh3_64;
 pub const RESULT_TOO_LARGE: &str = "ERR TSDB: the result is larger than proto-max-bulk-len. Use a \
                                     shorter range, COUNT, or an aggregation";
 
+/// A merge takes about so many times the bytes of its parts: one for their copies, one for the
+/// samples of a group, and two for the text of the reply.
+const MERGE_FACTOR: usize = 4;
+
 /// Runs a query for the slots of a part.
 pub(super) fn run(part: &SlotPart<'_>) -> Result<PartResponse, Setback> {
     let SlotPart { attempt, request, slots, .. } = *part;
@@ -38,6 +42,7 @@ pub(super) fn run(part: &SlotPart<'_>) -> Result<PartResponse, Setback> {
     let excluded: HashSet<u64> = request.excluded.iter().copied().collect();
     let bytes_max = engine.config().network.proto_max_bulk_len.0;
     let mut counted = Counted::new();
+    attempt.meter(command);
     for key in query.candidates() {
         let (slot, digest) = (Slot::of_key(&key), xxh3_64(&key));
         if slots.contains(slot)
@@ -52,6 +57,7 @@ pub(super) fn run(part: &SlotPart<'_>) -> Result<PartResponse, Setback> {
     }
     attempt.check_role()?;
     let unfinished = part.unfinished(&|_| source.db == 0, counted)?;
+    attempt.reserve(query.part.bytes())?;
     let mut rows = Vec::new();
     query.part.encode(&mut rows);
     let basis = Holdings { catalog: Catalog::default(), flushed: None };
@@ -60,8 +66,14 @@ pub(super) fn run(part: &SlotPart<'_>) -> Result<PartResponse, Setback> {
 }
 
 /// Writes the reply of a query from the shards' parts.
-pub(super) fn finish(args: Args<'_>, parts: &[ByteBuf], reply: &mut Reply) -> Result<(), Setback> {
+pub(super) fn finish(
+    attempt: &Attempt<'_>,
+    args: Args<'_>,
+    parts: &[ByteBuf],
+    reply: &mut Reply,
+) -> Result<(), Setback> {
     let query = LabelQuery::parse(args)?.query;
+    attempt.reserve(MERGE_FACTOR * parts.iter().map(|part| part.len()).sum::<usize>())?;
     let parts: Option<Vec<Part>> = parts.iter().map(|part| Part::decode(part)).collect();
     let unreadable = || Setback::Refused("ERR This node cannot read a shard's result".to_owned());
     Ok(query.finish(parts.ok_or_else(unreadable)?, reply).map_err(|error| fail_of(error, ""))?)

@@ -425,6 +425,15 @@ impl Command {
         self
     }
 
+    /// Whether its handler may build values. MIGRATE only sends them. Blocking commands only edit
+    /// them, and keep their arguments for as long as they wait.
+    #[inline(always)]
+    pub(crate) fn builds_values(&self) -> bool {
+        self.flags.intersection(Flags::WRITE.union(Flags::BLOCKING)) == Flags::WRITE
+            && self.role == Role::Usual
+            && !matches!(self.keys, Keys::None)
+    }
+
     /// Whether a call runs with the exclusive global lock.
     #[inline]
     pub(crate) fn runs_alone(&self, args: Args<'_>, is_cluster: bool) -> bool {

@@ -1,6 +1,7 @@
 //! The errors of commands. The texts are Redis' own, since programs match on them.
 
 use std::borrow::Cow;
+use tessera_memory::Shortage;
 use tessera_store::Busy;
 
 /// An error reply.
@@ -38,6 +39,10 @@ pub enum Fail {
     /// if a retry is impossible.
     #[error("BUSY Another command is working on these keys. Try again.")]
     Locked(Busy),
+    /// Other clients have the working memory that the command needs. It has changed nothing, and
+    /// runs again. A client sees this error only if a retry is impossible.
+    #[error("ERR {}", Shortage::Busy)]
+    AwaitsMemory,
     /// Any other error, with its code word.
     #[error("{0}")]
     Text(Cow<'static, str>),
@@ -53,6 +58,12 @@ impl Fail {
 impl From<Busy> for Fail {
     fn from(busy: Busy) -> Fail {
         Fail::Locked(busy)
+    }
+}
+
+impl From<Shortage> for Fail {
+    fn from(shortage: Shortage) -> Fail {
+        Fail::text(format!("ERR {shortage}"))
     }
 }
 

@@ -31,7 +31,7 @@ impl Room {
 
     /// Whether the reply may go on.
     pub(crate) fn is_left(self, reply: &Reply) -> bool {
-        reply.buf.len() - self.start < self.longest
+        reply.buf.len() - self.start < self.longest && !reply.is_refused()
     }
 
     /// The end of a reply that may not go on. A client that is about to be disconnected needs no

@@ -15,6 +15,7 @@ use crate::client::shared::report::Report;
 use crate::commands::UserQuery;
 use crate::commands::{key_sizes, server_config as config};
 use crate::indexes::job::{Driver, Job, Source};
+use crate::indexes::memory::QueryMemory;
 use crate::migration::by_key::Migration;
 use crate::table::args::OwnedArgs;
 use crate::{ClientInfo, Cx, DebugRequest, DelayedReply, Done, Engine, Fail, FailoverRequest};
@@ -93,6 +94,8 @@ pub struct Deferred {
     outcome: Option<Done>,
     /// The log whose writes a search has seen.
     history: Option<ReplId>,
+    /// The reservation of its searches, and then of their replies.
+    memory: QueryMemory,
     /// The client is not to be answered before the cluster is as its transaction wants it.
     pub(crate) concerns_cluster: bool,
 }
@@ -107,6 +110,7 @@ impl Deferred {
             count: None,
             outcome: None,
             history: None,
+            memory: QueryMemory::default(),
             concerns_cluster: false,
         }
     }
@@ -154,14 +158,14 @@ impl Deferred {
     /// Runs the next task, which [is a search](Deferred::is_search), with nothing locked. False: it
     /// has to wait, and is still the next.
     pub fn search(&mut self, engine: &Engine, thread: usize, driver: &dyn Driver) -> bool {
-        let Deferred { delayed, reply, gaps, .. } = self;
+        let Deferred { delayed, reply, gaps, memory, .. } = self;
         let Some(Gap { at, index, task: Task::Search(job) }) = gaps.front_mut() else {
             unreachable!("the next task is a search")
         };
         reply.buf.extend_from_slice(&delayed.bytes[self.copied..*at]);
         self.copied = *at;
         let (start, history) = (reply.buf.len(), engine.log.identity().id);
-        let Some(depends) = job.run(engine, (thread, driver), reply) else { return false };
+        let Some(depends) = job.run(engine, (thread, driver), memory, reply) else { return false };
         delayed.offset = engine.log.offset();
         delayed.depends = delayed.depends.max(depends);
         self.history = depends.and(Some(history));
@@ -171,11 +175,12 @@ impl Deferred {
     }
 
     /// Sends the reply after a search. If other tasks are left, it gives them back instead.
-    pub fn send(self, engine: &Engine, thread: usize, client: &ClientInfo) -> Option<Deferred> {
+    pub fn send(mut self, engine: &Engine, thread: usize, client: &ClientInfo) -> Option<Deferred> {
         if !self.gaps.is_empty() {
             return Some(self);
         }
         let history = self.history.filter(|_| engine.mode().intersects(Mode::IN_SYNC));
+        let _memory = std::mem::take(&mut self.memory);
         let mut reply = self.into_reply();
         // The reply must reach its thread before a change of the role does. Otherwise it would be
         // released by the commits of another primary, which may lack the writes that it shows.

@@ -48,3 +48,4 @@ mod threads;
 mod tracking;
 mod transactions;
 mod undo;
+mod working_memory;

@@ -115,6 +115,10 @@ impl Entry {
         self.0[..bytes.min(self.0.len())].iter().step_by(64).fold(0, |all, byte| all ^ byte)
     }
 
+    pub(crate) fn is_shared(&self) -> bool {
+        Arc::strong_count(&self.0) > 1
+    }
+
     pub(crate) fn memory(&self) -> usize {
         (2 * size_of::<usize>() + self.0.len()).next_multiple_of(16)
     }

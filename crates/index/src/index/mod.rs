@@ -3,6 +3,7 @@
 mod census;
 mod graphs;
 mod listing;
+mod outlived;
 pub(crate) mod partition;
 pub(crate) mod postings;
 mod term;
@@ -13,6 +14,7 @@ pub use listing::Info;
 
 use crate::{Definition, Kind};
 use census::Census;
+use outlived::Outlived;
 use parking_lot::{Mutex, RwLock};
 use partition::Partition;
 use std::sync::Arc;
@@ -57,6 +59,7 @@ pub struct Index {
     /// The bytes of all partitions.
     bytes: AtomicUsize,
     pub(crate) census: Mutex<Census>,
+    outlived: Outlived,
 }
 
 pub(crate) fn vector_id(partition: usize, id: u32) -> u32 {
@@ -87,6 +90,7 @@ impl Index {
             clock: AtomicU64::new(0),
             bytes: AtomicUsize::new(0),
             census: Mutex::default(),
+            outlived: Outlived::default(),
         }
     }
 
@@ -125,6 +129,12 @@ impl Index {
     /// The bytes among them that [`Index::work`] is going to free.
     pub fn surplus_memory(&self) -> usize {
         self.vectors.iter().map(|(_, vectors)| vectors.surplus_memory()).sum()
+    }
+
+    /// Frees the former entries of documents that no query has any more. Until then they count as
+    /// working memory. This takes time in proportion to their number.
+    pub fn free_outlived(&self) {
+        self.outlived.free_unused();
     }
 
     fn vector_memory(&self) -> usize {

@@ -52,7 +52,7 @@ impl Page {
         Some((self.entries.get(at)?.as_ref()?, self.slots[at]))
     }
 
-    fn memory(&self) -> usize {
+    pub(super) fn memory(&self) -> usize {
         64 + self.entries.len().next_power_of_two() * (size_of::<Entry>() + size_of::<Slot>())
     }
 }
@@ -142,9 +142,17 @@ impl Partition {
         self.changed_at = now;
     }
 
-    /// Replaces or removes the entry of an id, which must have been touched.
-    pub(super) fn store(&mut self, id: u32, hash: u32, slot: Slot, entry: Option<&Entry>) {
+    /// Replaces or removes the entry of an id, which must have been touched. Returns its former
+    /// page if a query has that.
+    pub(super) fn store(
+        &mut self,
+        id: u32,
+        hash: u32,
+        slot: Slot,
+        entry: Option<&Entry>,
+    ) -> Option<Arc<Page>> {
         let shelf = &mut self.shelves[(id / PAGE_IDS) as usize];
+        let former = shelf.page.as_ref().filter(|page| Arc::strong_count(page) > 1).cloned();
         let mut bytes = self.tally.document_bytes - shelf.page.as_deref().map_or(0, Page::memory);
         let page = Arc::make_mut(shelf.page.get_or_insert_default());
         let at = (id % PAGE_IDS) as usize;
@@ -174,6 +182,7 @@ impl Partition {
             self.live.remove(id);
         }
         self.tally.document_bytes = bytes;
+        former
     }
 
     /// Adds a posting that is absent, or removes one that is present.

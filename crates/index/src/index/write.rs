@@ -53,6 +53,7 @@ impl Index {
             vectors.remove(vector_id(place.partition, place.id));
         }
         self.partitions[place.partition].write().release(place.id);
+        self.outlived.add_entry(old);
     }
 
     /// A hash of a record's indexed values. If a hit has the same, the record still matches.
@@ -70,12 +71,11 @@ impl Index {
     fn try_put(&self, key: &[u8], slot: Slot, record: &Record) -> Result<()> {
         let contents = Contents::of(&self.definition, &record.value)?;
         let fingerprint = contents.fingerprint(self.seed);
-        let old = self.lookup(key);
-        if let Some((place, old)) = &old
-            && old.fingerprint() == fingerprint
-        {
+        let mut old = self.lookup(key);
+        if let Some((place, old)) = old.take_if(|(_, old)| old.fingerprint() == fingerprint) {
             if old.deadline() != record.deadline {
-                self.edit(*place, &[Edit::Store], Some(&old.with_deadline(record.deadline)));
+                self.edit(place, &[Edit::Store], Some(&old.with_deadline(record.deadline)));
+                self.outlived.add_entry(old);
             }
             return Ok(());
         }
@@ -101,6 +101,7 @@ impl Index {
             }
         }
         self.replace(place, old.as_ref().map(|it| &it.1), Some(&entry));
+        old.into_iter().for_each(|(_, old)| self.outlived.add_entry(old));
         Ok(())
     }
 
@@ -143,7 +144,7 @@ impl Index {
 
     fn edit(&self, place: Place, edits: &[Edit<'_>], entry: Option<&Entry>) {
         let Place { id, .. } = place;
-        let last = (edits.len() - 1) / EDITS_PER_STEP;
+        let (last, mut former_page) = ((edits.len() - 1) / EDITS_PER_STEP, None);
         for (nth, step) in edits.chunks(EDITS_PER_STEP).enumerate() {
             let mut partition = self.partitions[place.partition].write();
             let before = partition.tally;
@@ -151,7 +152,7 @@ impl Index {
             for edit in step {
                 match *edit {
                     Edit::Add(feature) => partition.post(id, feature, true),
-                    Edit::Store => partition.store(id, place.hash, place.slot, entry),
+                    Edit::Store => former_page = partition.store(id, place.hash, place.slot, entry),
                     Edit::Drop(feature) => partition.post(id, feature, false),
                 }
             }
@@ -165,6 +166,7 @@ impl Index {
             let deadline = partition.deadlines.first().map_or(u64::MAX, |it| it.0);
             self.deadlines[place.partition].store(deadline, Ordering::Release);
         }
+        former_page.into_iter().for_each(|page| self.outlived.add_page(page));
     }
 }
 

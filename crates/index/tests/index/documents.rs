@@ -1,6 +1,6 @@
 //! The values of hashes and JSON documents, and their life in an index.
 
-use crate::{EVERYTHING, assert_finds, blob, create, find, hash, json, options, put};
+use crate::{EVERYTHING, assert_finds, blob, create, find, hash, json, keys, options, put};
 use tessera_index::{GraphCursor, Index, Order, Record};
 use tessera_slot::SlotSet;
 
@@ -159,4 +159,26 @@ fn memory_comes_back_after_deletions() {
     keys.iter().for_each(|key| index.remove(key.as_bytes()));
     assert_eq!(index.memory(), empty);
     assert_eq!(index.info(&EVERYTHING).unwrap(), tessera_index::Info::default());
+}
+
+#[test]
+fn entries_that_only_a_query_has_are_not_data() {
+    let departing = || -tessera_memory::data_taken_by_thread();
+    let index = create("SCHEMA t TAG");
+    let tag = |letter: &str| hash(&[("t", letter.repeat(10_000))]);
+    ["a", "b", "c"].into_iter().for_each(|key| put(&index, key, &tag("x")));
+    put(&index, "a", &tag("y"));
+    assert_eq!(departing(), 0);
+
+    let found = find(&index, "*", &options(), Order::Key);
+    put(&index, "a", &tag("z"));
+    put(&index, "a", &tag("w"));
+    index.remove(b"b");
+    index.free_outlived();
+    assert!((20_000..21_000).contains(&departing()), "{}", departing());
+    assert_eq!(keys(&found), "a b c");
+
+    drop(found);
+    index.free_outlived();
+    assert_eq!(departing(), 0);
 }

@@ -26,7 +26,7 @@ use crate::Log;
 use crate::inner::Inner;
 use parking_lot::Mutex;
 use std::ops::Range;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, Weak};
 
 /// Wakes the spiller's thread, if it has one.
@@ -46,8 +46,6 @@ pub struct Spill {
     log: Log,
     /// A leaf in the lock order.
     queues: Mutex<Vec<Weak<SpillQueue>>>,
-    /// Whether `queues` has entries. Eviction asks often, and there are usually none.
-    has_queues: AtomicBool,
     disk_bytes: AtomicU64,
     disk_limit: AtomicU64,
     written_bytes: AtomicU64,
@@ -60,7 +58,6 @@ impl Spill {
         Spill {
             log,
             queues: Mutex::default(),
-            has_queues: AtomicBool::new(false),
             disk_bytes: AtomicU64::new(0),
             disk_limit: AtomicU64::new(0),
             written_bytes: AtomicU64::new(0),
@@ -88,19 +85,13 @@ impl Spill {
         let waker = Arc::clone(&self.log.shared.waker);
         let queue = Arc::new(SpillQueue::new(capacity, waker, Box::new(on_change)));
         queue.log.shared.set_spill_limit(self.log.spill_limit());
-        let mut queues = self.queues.lock();
-        queues.push(Arc::downgrade(&queue));
-        self.has_queues.store(true, Relaxed);
+        self.queues.lock().push(Arc::downgrade(&queue));
         queue
     }
 
     fn queues(&self) -> Vec<Arc<SpillQueue>> {
-        if !self.has_queues.load(Relaxed) {
-            return Vec::new();
-        }
         let mut queues = self.queues.lock();
         queues.retain(|queue| queue.strong_count() > 0);
-        self.has_queues.store(!queues.is_empty(), Relaxed);
         queues.iter().filter_map(Weak::upgrade).collect()
     }
 

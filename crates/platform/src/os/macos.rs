@@ -16,6 +16,8 @@ use std::time::Duration;
 pub const SYSLOG_SOCKET: &str = "/var/run/syslog";
 /// macOS has no score by which it kills processes when memory is short.
 pub const OOM_SCORE_FILE: Option<&str> = None;
+/// No file tells how much memory the host has left.
+pub const MEMORY_INFO_FILE: Option<&str> = None;
 /// The file in which the system keeps the certificate authorities that it trusts.
 pub const AUTHORITIES: &[&str] = &["/etc/ssl/cert.pem"];
 

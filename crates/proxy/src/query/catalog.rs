@@ -44,7 +44,7 @@ async fn survey(task: &Task, view: &RoutingView, deadline: Millis) -> Survey {
         .map(|(node, deadline)| Question { node, request, deadline: Some(deadline) })
         .collect();
     let mut survey = Survey { holdings: BTreeMap::new(), merged: Catalog::default(), miss: None };
-    for (question, response) in questions.iter().zip(ask_all(task, &questions).await) {
+    for (question, response) in questions.iter().zip(ask_all(task, &questions, None).await) {
         match response {
             Ok(Response::Holdings(holdings)) => {
                 survey.merged.merge(holdings.catalog.clone());
@@ -72,7 +72,7 @@ async fn spread(task: &Task, survey: &Survey) {
     let deadline = Some(task.now().plus(SOON));
     let questions =
         requests.iter().map(|(node, request)| Question { node: *node, request, deadline });
-    ask_all(task, &questions.collect::<Vec<_>>()).await;
+    ask_all(task, &questions.collect::<Vec<_>>(), None).await;
 }
 
 impl Query<'_> {
@@ -162,7 +162,7 @@ async fn differs(task: &Task, view: &RoutingView) -> bool {
     let (request, deadline) = (&Request::Digest, Some(task.now().plus(SOON)));
     let partners = keepers(view).filter(|&node| node != me && (decider == me || node == decider));
     let questions: Vec<_> = partners.map(|node| Question { node, request, deadline }).collect();
-    let responses = ask_all(task, &questions).await;
+    let responses = ask_all(task, &questions, None).await;
     let own = search.digest();
     responses.iter().any(|it| matches!(it, Ok(Response::Digest(digest)) if *digest != own))
 }

@@ -1,5 +1,6 @@
 //! Search requests and their responses.
 
+use super::merge::PartsRoom;
 use crate::cancellation::GRACE;
 use crate::hub::Hub;
 use crate::link::{Arrived, SLOW_SEARCH, Unreachable};
@@ -7,6 +8,7 @@ use crate::task::{Failure, Task, Ticket};
 use crate::{LinkId, reply};
 use tessera_engine::search::wire::{self, Request, Response};
 use tessera_engine::search::{ABANDONED, Purpose, timeout_error};
+use tessera_memory::Shortage;
 use tessera_slot::{Millis, NodeId};
 
 /// The milliseconds for which a request waits for a link. A busy node may be slow to accept one,
@@ -42,16 +44,20 @@ pub(super) async fn ask(
     request: &Request,
     deadline: Option<Millis>,
 ) -> Result<Response, Miss> {
-    let responses = ask_all(task, &[Question { node, request, deadline }]).await;
+    let responses = ask_all(task, &[Question { node, request, deadline }], None).await;
     responses.into_iter().next().expect("each question has a result")
 }
 
-/// Asks several nodes at once. The results are in the order of the questions.
+/// Asks several nodes at once. The results are in the order of the questions. The open ones are
+/// given up if `room` does not admit the responses so far.
 pub(super) async fn ask_all(
     task: &Task,
     questions: &[Question<'_>],
+    mut room: Option<&mut PartsRoom<'_>>,
 ) -> Vec<Result<Response, Miss>> {
-    let send = |link: LinkId, question: &Question<'_>| {
+    room.iter_mut().for_each(|room| room.links.clear());
+    let send = |link: LinkId, question: &Question<'_>, room: Option<&mut PartsRoom<'_>>| {
+        room.into_iter().for_each(|room| room.links.push(link));
         let payload = question.request.encode();
         (link, task.command(link, &[b"PEER", b"SEARCH", &payload]))
     };
@@ -60,38 +66,55 @@ pub(super) async fn ask_all(
     let mut begun = Vec::new();
     for question in questions {
         let link = task.hub().search_link(question.node);
-        begun.push(link.map(|link| link.map(|link| send(link, question))));
+        begun.push(link.map(|link| link.map(|link| send(link, question, room.as_deref_mut()))));
     }
     let mut sent = Vec::new();
     for (question, at_once) in questions.iter().zip(begun) {
         sent.push(match at_once {
-            Some(result) => result,
-            None => free_link(task, question).await.map(|link| send(link, question)),
+            Some(result) => result.map_err(|why| unreachable(question.node, why)),
+            None => {
+                let link = free_link(task, question, room.as_deref_mut()).await;
+                link.map(|link| send(link, question, room.as_deref_mut()))
+            }
         });
     }
     let mut results = Vec::new();
     for (question, sent) in questions.iter().zip(sent) {
         results.push(match sent {
-            Ok(sent) => response(task, question, sent, asked_at).await,
-            Err(why) => Err(unreachable(question.node, why)),
+            Ok(sent) => response(task, question, sent, asked_at, room.as_deref_mut()).await,
+            Err(miss) => Err(miss),
         });
     }
     results
 }
 
 /// A link for one request, if there is one soon. A canceled command gets none.
-async fn free_link(task: &Task, question: &Question<'_>) -> Result<LinkId, Unreachable> {
+async fn free_link(
+    task: &Task,
+    question: &Question<'_>,
+    mut room: Option<&mut PartsRoom<'_>>,
+) -> Result<LinkId, Miss> {
+    let down = |why: &str| unreachable(question.node, Unreachable::Down(why.to_owned()));
+    let mut look = |hub: &mut Hub| {
+        lack_of_room(hub, &mut room).map(Err).or_else(|| {
+            Some(hub.search_link(question.node)?.map_err(|why| unreachable(question.node, why)))
+        })
+    };
     let end = task.now().plus(LINK_WAIT).min(question.deadline.unwrap_or(Millis(u64::MAX)));
     loop {
         let next_look = Some(task.now().plus(SLOW_SEARCH + 1));
-        let link = task.until(next_look, |hub| hub.search_link(question.node)).await;
-        task.check_wanted().map_err(|_| Unreachable::Down("the client has hung up".to_owned()))?;
+        let link = task.until(next_look, &mut look).await;
+        task.check_wanted().map_err(|_| down("the client has hung up"))?;
         match link {
             Some(link) => return link,
             None if task.now() < end => {}
-            None => return Err(Unreachable::Down("it does not reply".to_owned())),
+            None => return Err(down("it does not reply")),
         }
     }
+}
+
+fn lack_of_room(hub: &Hub, room: &mut Option<&mut PartsRoom<'_>>) -> Option<Miss> {
+    (!room.as_mut()?.admits(hub)).then(|| Miss::Refused(format!("ERR {}", Shortage::Busy)))
 }
 
 /// If only the reply makes a request worthwhile: the milliseconds that its query took before it.
@@ -112,20 +135,25 @@ async fn arrival(
     &Question { node, request, deadline }: &Question<'_>,
     ticket: Ticket,
     asked_at: Millis,
+    mut room: Option<&mut PartsRoom<'_>>,
 ) -> Result<Arrived, Miss> {
     let age = age_of_query(request);
     let end_of_grace = age.map(|age| asked_at.plus(GRACE.saturating_sub(age)));
-    let look = |hub: &mut Hub| {
+    let mut look = |hub: &mut Hub| {
         let elapsed = age.map(|age| age + hub.now.since(asked_at));
         let has_left = hub.waiting_client(task.caller.client).is_some_and(|client| match elapsed {
             Some(elapsed) => client.cancellation.has_left_query(elapsed),
             None => client.is_gone && client.cancellation.is_cancelled(),
         });
-        let arrived = hub.take_arrived(ticket.0).map(Ok);
-        arrived.or_else(|| has_left.then(|| Err(Miss::Refused(ABANDONED.to_owned()))))
+        if let Some(arrived) = hub.take_arrived(ticket.0) {
+            room.iter_mut().for_each(|room| room.taken += arrived.reply_bytes());
+            return Some(Ok(arrived));
+        }
+        let abandoned = || has_left.then(|| Miss::Refused(ABANDONED.to_owned()));
+        lack_of_room(hub, &mut room).or_else(abandoned).map(Err)
     };
     for limit in [end_of_grace.into_iter().chain(deadline).min(), deadline] {
-        if let Some(arrived) = task.until(limit, look).await {
+        if let Some(arrived) = task.until(limit, &mut look).await {
             return arrived;
         }
     }
@@ -157,10 +185,11 @@ async fn response(
     question: &Question<'_>,
     (link, ticket): (LinkId, Ticket),
     asked_at: Millis,
+    room: Option<&mut PartsRoom<'_>>,
 ) -> Result<Response, Miss> {
     let node = question.node;
     let lost = || format!("CLUSTERDOWN The link to node {node} has ended");
-    let reply = match arrival(task, question, ticket, asked_at).await {
+    let reply = match arrival(task, question, ticket, asked_at, room).await {
         Ok(Arrived::Reply(reply)) => reply,
         Ok(Arrived::Unsent) => return Err(Miss::NotDone(lost())),
         Ok(_) => return Err(Miss::Unknown(lost())),

@@ -9,18 +9,21 @@
 //! | --- | --- |
 //! | `exchange.rs` | requests and their responses |
 //! | `parts.rs` | a part for every slot, exactly once |
+//! | `merge.rs` | room for the parts until they are merged |
 //! | `catalog.rs` | the same definitions on all shards |
 
 pub(crate) mod catalog;
 mod exchange;
+mod merge;
 mod parts;
 
 use crate::cancellation::Wait;
 use crate::search::Search;
 use crate::task::{Failure, Task};
 use exchange::{Miss, ask};
+use merge::PartsRoom;
 use tessera_engine::search::wire::{self, Command, Extras, Request, Response};
-use tessera_engine::search::{Catalog, Purpose, RESULT_TOO_LARGE};
+use tessera_engine::search::{Catalog, Purpose};
 use tessera_engine::wire::{ByteBuf, Call};
 use tessera_slot::{Millis, NodeId};
 
@@ -35,6 +38,8 @@ struct Query<'t> {
     /// The end of its own time limit. Without one it waits for a shard as any command does.
     deadline: Option<Millis>,
     search: Search,
+    /// `None`: its parts have no rows.
+    room: Option<PartsRoom<'t>>,
 }
 
 /// Runs a search command, and returns its reply.
@@ -90,21 +95,7 @@ async fn run_with(
             let catalog = query.current_catalog(false).await?;
             query.finish(query.own_node()?, catalog, Vec::new()).await
         }
-        Purpose::Query => {
-            let (mut catalog, parts) = query.rows().await?;
-            if call.args().is(0, "ft.spellcheck") && call.args().len() > 3 {
-                catalog.apply(query.current_catalog(true).await?.only_dictionaries());
-            }
-            query.finish(query.own_node()?, catalog, parts).await
-        }
-        Purpose::Series => {
-            let (catalog, parts) = query.rows().await?;
-            let bytes: usize = parts.iter().map(|part| part.len()).sum();
-            if bytes as u64 > task.shared.engine.config().network.proto_max_bulk_len.0 {
-                return Err(Failure::refused(RESULT_TOO_LARGE));
-            }
-            query.finish(query.own_node()?, catalog, parts).await
-        }
+        Purpose::Query | Purpose::Series => query.merge().await,
         Purpose::Cursor => {
             let view = task.view().ok();
             let mut nodes = view.iter().flat_map(|view| &view.nodes).map(|node| node.id);
@@ -129,13 +120,23 @@ impl<'t> Query<'t> {
         let (user, library) = (task.caller.user.clone(), task.caller.library);
         let is_resp3 = task.caller.is_resp3 && !library.needs_resp2(call.args().at(0));
         let command = Command { call: call.clone(), user, is_resp3, extras: Extras::default() };
-        Query { task, command, begun: task.now(), deadline: None, search: Search::default() }
+        let search = Search::default();
+        Query { task, command, begun: task.now(), deadline: None, search, room: None }
     }
 
     fn own_node(&self) -> Result<NodeId, Failure> {
         let view =
             self.task.view().map_err(|_| Failure::refused("CLUSTERDOWN The cluster is down"));
         Ok(view?.myself().id)
+    }
+
+    /// The command in a request for a node. This node learns the client, whose parts, merge and
+    /// cursors must not wait for each other's memory.
+    fn command_for(&self, node: NodeId) -> Command {
+        let mut command = self.command.clone();
+        let is_own = self.own_node().is_ok_and(|own| own == node);
+        command.extras.client = is_own.then_some(self.task.caller.client);
+        command
     }
 
     fn elapsed(&self) -> u64 {
@@ -162,7 +163,7 @@ impl<'t> Query<'t> {
         catalog: Catalog,
         parts: Vec<ByteBuf>,
     ) -> Result<Vec<u8>, Failure> {
-        let (command, elapsed) = (self.command.clone(), self.elapsed());
+        let (command, elapsed) = (self.command_for(node), self.elapsed());
         let request = Request::Finish { command, catalog, parts, elapsed };
         loop {
             match ask(self.task, node, &request, self.last_moment()).await {

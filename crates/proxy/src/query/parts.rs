@@ -145,15 +145,15 @@ impl Query<'_> {
 
     /// Asks each node once. Returns the reason if some slot was not answered for.
     async fn ask_for_open_slots(
-        &self,
+        &mut self,
         coverage: &mut Coverage,
         statistics: &Option<ByteBuf>,
     ) -> Result<Option<String>, Failure> {
         self.task.check_wanted()?;
         let shares = self.task.view().map(|view| coverage.shares(&view)).unwrap_or_default();
-        let request = |share: &Share| {
+        let request = |(&node, share): (&NodeId, &Share)| {
             Request::Part(Box::new(PartRequest {
-                command: self.command.clone(),
+                command: self.command_for(node),
                 slots: Slots::of(&share.owned),
                 importing: Slots::of(&share.importing),
                 excluded: coverage.excluded(share),
@@ -161,11 +161,14 @@ impl Query<'_> {
                 elapsed: self.elapsed(),
             }))
         };
-        let requests: Vec<Request> = shares.values().map(request).collect();
+        let requests: Vec<Request> = shares.iter().map(request).collect();
         let deadline = self.last_moment();
         let question = |(&node, request)| Question { node, request, deadline };
         let questions: Vec<_> = shares.keys().zip(&requests).map(question).collect();
-        let responses = ask_all(self.task, &questions).await;
+        if let Some(room) = self.room.as_mut().filter(|_| coverage.contents.is_empty()) {
+            room.taken = 0;
+        }
+        let responses = ask_all(self.task, &questions, self.room.as_mut()).await;
         // If a target does not answer, the slot's owner says again where its keys go.
         coverage.targets.clear();
         let not_served = || "CLUSTERDOWN Hash slot not served".to_owned();

@@ -2,7 +2,7 @@
 
 use super::{Setback, Transaction};
 use crate::link::{Lane, Unreachable};
-use crate::task::{Task, Ticket, home, owners, primaries, writes};
+use crate::task::{Task, Ticket, home, owners, primaries};
 use crate::{LinkId, reply};
 use std::collections::BTreeMap;
 use tessera_cluster::RoutingView;
@@ -41,7 +41,7 @@ impl Participant {
     }
 
     pub(super) fn writes(&self) -> bool {
-        !self.effects.is_empty() || self.calls.iter().any(writes)
+        !self.effects.is_empty() || self.calls.iter().any(Call::writes)
     }
 }
 
@@ -203,7 +203,11 @@ impl<'a, 't> Attempt<'a, 't> {
         let link = self.link(node);
         let elapsed = self.time.map_or(0, |(_, at)| self.task.now().since(at));
         let time = Some(Time { unix, age: elapsed + self.task.hub().links.round_trip(link) });
-        let conditions = Conditions { time, needs_memory, ..Conditions::default() };
+        // A write that is undone under an intent would count as a change of a watched key.
+        let lacks_memory = matches!(verb, Verb::Step(_) | Verb::Decide { .. })
+            && self.transaction.watches.is_empty()
+            && self.transaction.refuses_large_response(link);
+        let conditions = Conditions { time, needs_memory, lacks_memory, ..Conditions::default() };
         self.task.ask_under(link, asking, verb, &conditions)
     }
 

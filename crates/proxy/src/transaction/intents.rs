@@ -15,7 +15,7 @@ use crate::task::{Lost, Task, Ticket, lost_link};
 use std::borrow::Cow;
 use std::pin::pin;
 use std::task::Poll;
-use tessera_engine::wire::{ByteBuf, Call, Detour, KeyCopy, Lock, Response, Verb};
+use tessera_engine::wire::{ByteBuf, Call, Conditions, Detour, KeyCopy, Lock, Response, Verb};
 use tessera_slot::{Millis, NodeId, Slot};
 
 /// The time in which a first attempt must get its intents on all keys, beyond its round trips, in
@@ -50,8 +50,11 @@ impl Attempt<'_, '_> {
 
     pub(super) fn ask_lock(&self, node: NodeId, lock: &Lock) -> Ticket {
         debug_assert_ne!(self.stage, Stage::Deciding, "an intent is requested after the decision");
-        let asking = self.transaction.search.asking(node);
-        self.task.ask(self.link(node), &asking, Verb::Lock(Cow::Borrowed(lock)))
+        let (link, asking) = (self.link(node), self.transaction.search.asking(node));
+        let lacks_memory = self.transaction.refuses_large_response(link)
+            && (self.stage == Stage::Acquiring || self.transaction.watches.is_empty());
+        let conditions = Conditions { lacks_memory, ..Conditions::default() };
+        self.task.ask_under(link, &asking, Verb::Lock(Cow::Borrowed(lock)), &conditions)
     }
 
     /// Takes the intents that `lock_for` describes. A participant whose calls only read runs them

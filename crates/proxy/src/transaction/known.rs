@@ -11,7 +11,7 @@ use super::pieces::Planned;
 use super::steps::Steps;
 use super::stream_budget::budget_of;
 use super::{CopyReason, Reach, Setback, Way};
-use crate::task::{is_script, lost_link, name, writes};
+use crate::task::{is_script, lost_link, name};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tessera_engine::wire::Call;
@@ -70,7 +70,7 @@ impl Attempt<'_, '_> {
             {
                 return at;
             }
-            if writes(call) {
+            if call.writes() {
                 written.extend(keys);
             }
         }

@@ -10,7 +10,8 @@
 //! | scripts | each command runs tentatively at its owner | `script.rs` |
 //! | that can do neither ([`CopyReason`]) | they run on copies of their keys | `copies.rs` |
 //!
-//! The first two share `steps.rs`. The commands of a pipeline commit together in `batch.rs`.
+//! The first two share `steps.rs`. The commands of a pipeline commit together in `batch.rs`. Large
+//! replies wait for memory in `room.rs`.
 
 mod attempt;
 pub(crate) mod batch;
@@ -23,6 +24,7 @@ mod intents;
 mod known;
 pub(crate) mod moves;
 mod pieces;
+mod room;
 mod script;
 mod steps;
 mod stream_budget;
@@ -34,8 +36,9 @@ pub(crate) use script::ScriptQueue;
 use crate::cancellation::Wait;
 use crate::hub::Watch;
 use crate::link::Unreachable;
+use crate::room::Room;
 use crate::search::Search;
-use crate::task::{Failure, Lost, Task, home, is_script, lost_link, primaries, writes};
+use crate::task::{Failure, Lost, Task, home, is_script, lost_link, primaries};
 use crate::{everywhere, foreign, reply};
 use attempt::Attempt;
 use copies::CopyReason;
@@ -119,6 +122,10 @@ struct Transaction<'t> {
     lacks_memory: bool,
     /// How often its intents have run out while it was at work.
     overruns: u32,
+    /// It has no room for large responses yet. Participants may drop them.
+    lacks_room: bool,
+    /// The number of participants of its last attempt.
+    width: usize,
 }
 
 /// Runs one command as a transaction. `has_reached`: its script has used keys of other nodes.
@@ -127,13 +134,14 @@ pub(crate) async fn one(
     call: &Call,
     search: Search,
     has_reached: bool,
+    room: &mut Room,
 ) -> Result<Vec<u8>, Failure> {
     let mut transaction = Transaction::new(task, vec![call.clone()], BTreeMap::new());
     transaction.search = search;
     if has_reached {
         transaction.leave_shard();
     }
-    transaction.run().await?.pop().ok_or(Failure::RepliesLost)
+    transaction.run(room).await?.pop().ok_or(Failure::RepliesLost)
 }
 
 /// Runs the calls of a MULTI, if the watched keys have not changed and the conditions of its EXEC
@@ -143,8 +151,9 @@ pub(crate) async fn multi(
     calls: Vec<Call>,
     watches: BTreeMap<Name, Watch>,
     conditions: Option<Call>,
+    room: &mut Room,
 ) -> Result<Vec<Vec<u8>>, Failure> {
-    Transaction { conditions, ..Transaction::new(task, calls, watches) }.run().await
+    Transaction { conditions, ..Transaction::new(task, calls, watches) }.run(room).await
 }
 
 impl<'t> Transaction<'t> {
@@ -152,7 +161,7 @@ impl<'t> Transaction<'t> {
         let is_wide = calls.iter().any(Call::uses_all_keys);
         Transaction {
             task,
-            writes: calls.iter().any(writes),
+            writes: calls.iter().any(Call::writes),
             calls: Arc::new(calls),
             watches,
             conditions: None,
@@ -163,6 +172,8 @@ impl<'t> Transaction<'t> {
             undeclared: BTreeSet::new(),
             lacks_memory: false,
             overruns: 0,
+            lacks_room: false,
+            width: 1,
         }
     }
 
@@ -174,12 +185,16 @@ impl<'t> Transaction<'t> {
         self.calls.iter().any(is_script)
     }
 
-    async fn run(mut self) -> Result<Vec<Vec<u8>>, Failure> {
+    async fn run(mut self, room: &mut Room) -> Result<Vec<Vec<u8>>, Failure> {
+        self.admit(room).await?;
         let result = loop {
             let followed = match self.attempt_in_turn().await {
                 Ok(replies) => break Ok(replies),
                 Err(Setback::Fatal(failure)) => Err(failure),
-                Err(Setback::Detour(detour)) => self.follow(detour).await,
+                Err(Setback::Detour(Detour::NeedsRoom(bytes))) => {
+                    self.await_room(room, bytes as usize).await
+                }
+                Err(Setback::Detour(detour)) => self.follow(detour, room).await,
             };
             if let Err(failure) = followed {
                 break Err(failure);
@@ -191,7 +206,7 @@ impl<'t> Transaction<'t> {
     }
 
     /// Prepares the next attempt.
-    async fn follow(&mut self, detour: Detour) -> Result<(), Failure> {
+    async fn follow(&mut self, detour: Detour, room: &mut Room) -> Result<(), Failure> {
         match &detour {
             _ if self.has_lost_watch(&detour) => return Err(Failure::Changed),
             Detour::Refused(why)
@@ -199,6 +214,14 @@ impl<'t> Transaction<'t> {
             {
                 self.lacks_memory = true;
                 return Ok(());
+            }
+            // Others may need the room before the shard is back, or has memory.
+            Detour::Down(_) => {
+                room.release(self.task);
+                self.lacks_room = true;
+                if detour == Detour::lack_of_memory() {
+                    room.check_time(self.task)?;
+                }
             }
             Detour::NeedsCopies => self.leave_shard(),
             Detour::NeedsSubscribers(_) if self.search.has_counted_often() => self.leave_shard(),
@@ -307,6 +330,7 @@ impl<'t> Transaction<'t> {
             Way::OnCopies(reason) => Box::pin(attempt.run_on_copies(reason)).await,
         };
         attempt.end(result.as_ref().err());
+        attempt.transaction.width = attempt.participants.len();
         if matches!(result, Err(Setback::Detour(Detour::Lost))) && attempt.was_too_slow() {
             self.overruns += 1;
         }
@@ -328,7 +352,9 @@ impl<'t> Transaction<'t> {
             Ok(link) => {
                 let watched = self.watches.len() as u32;
                 let verb = Verb::Exec { calls: self.calls[..].into(), watched };
-                let ticket = task.ask_under(link, &asking, verb, &self.search.conditions());
+                let mut conditions = self.search.conditions();
+                conditions.lacks_memory = self.refuses_large_response(link);
+                let ticket = task.ask_under(link, &asking, verb, &conditions);
                 match task.response(ticket).await {
                     Ok(Response::Replies(array)) => array.into_vec(),
                     Ok(Response::Detour(detour)) => {

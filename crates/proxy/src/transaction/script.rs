@@ -12,6 +12,7 @@ use crate::{everywhere, reply, route_of, scan, slow_log};
 use std::collections::{BTreeMap, VecDeque};
 use tessera_engine::wire::{Call, Detour, Lock, Name, Response, Step, TOO_MANY_KEYS, Verb};
 use tessera_engine::{Route, ScriptRun, ScriptStep, SuspendedScript};
+use tessera_memory::Shortage;
 use tessera_slot::NodeId;
 
 /// The most scripts that a thread runs at once. Each has an interpreter of its own.
@@ -120,6 +121,11 @@ impl Steps<'_, '_, '_> {
                     self.exchange(Vec::new()).await?;
                 }
                 ScriptStep::Done(reply) => return Ok(reply),
+                // The transaction gives up its keys before it waits.
+                ScriptStep::LacksMemory(Shortage::Busy) => {
+                    return Err(Detour::lack_of_memory().into());
+                }
+                ScriptStep::LacksMemory(shortage) => return Err(Failure::from(shortage).into()),
             }
         }
     }

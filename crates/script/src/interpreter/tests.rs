@@ -3,7 +3,7 @@
 mod limits;
 
 use super::*;
-use crate::{BadCommand, Control, Refusal};
+use crate::{BadCommand, Control, Grant, Refusal};
 use tessera_resp::Span;
 
 /// Replies with `echo text`, `null`, `fail`; and remembers what was called.
@@ -12,6 +12,9 @@ struct Mock {
     called: Vec<Vec<Vec<u8>>>,
     logged: Vec<String>,
     kill_after: Option<u32>,
+    /// The most bytes that it grants, and the requests so far.
+    budget: Option<usize>,
+    asked: Vec<usize>,
 }
 
 impl Caller for Mock {
@@ -40,6 +43,15 @@ impl Caller for Mock {
                 Control::Continue
             }
             None => Control::Continue,
+        }
+    }
+
+    fn reserve(&mut self, bytes: usize, has_garbage: bool) -> Grant {
+        self.asked.push(bytes);
+        match self.budget {
+            Some(budget) if bytes > budget && has_garbage => Grant::CollectFirst,
+            Some(budget) if bytes > budget => Grant::End("no room"),
+            _ => Grant::Granted,
         }
     }
 

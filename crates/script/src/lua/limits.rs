@@ -5,6 +5,7 @@
 
 use super::frame::Frame;
 use super::native::Raise;
+use crate::Grant;
 use mlua_sys as ffi;
 
 /// Steps between two looks at whether others want to run. A step is about one byte's work.
@@ -31,8 +32,38 @@ impl Frame<'_> {
         if memory.has_room(bytes) {
             return Ok(());
         }
+        if memory.used.get().saturating_add(bytes) <= memory.limit {
+            return self.reserve_memory(bytes);
+        }
         memory.was_refused.set(true);
         Err(Raise::NO_MEMORY)
+    }
+
+    /// Fails unless the caller grants so many more bytes. The interpreter's limit does not apply.
+    #[inline]
+    pub(crate) fn reserve_memory(&self, bytes: usize) -> Result<(), Raise> {
+        if self.shared().memory.covers(bytes) { Ok(()) } else { self.ask_for(bytes) }
+    }
+
+    #[cold]
+    fn ask_for(&self, bytes: usize) -> Result<(), Raise> {
+        let shared = self.shared();
+        let total = || shared.memory.used.get().saturating_add(bytes);
+        let mut grant = shared.ask(total(), true);
+        if grant == Grant::CollectFirst {
+            self.collect();
+            if !shared.memory.covers(bytes) {
+                grant = shared.ask(total(), false);
+            }
+        }
+        if matches!(grant, Grant::End(_)) { Err(Raise::NO_MEMORY) } else { Ok(()) }
+    }
+
+    fn collect(&self) {
+        // SAFETY: memory is granted, and there are no finalizers. Borrowed values are on the stack.
+        unsafe { ffi::lua_gc(self.raw(), ffi::LUA_GCCOLLECT, 0) };
+        let memory = &self.shared().memory;
+        memory.collected.set(memory.used.get());
     }
 
     /// Counts a buffer as the interpreter's memory while `act` calls back into the script.
@@ -63,12 +94,13 @@ impl Frame<'_> {
         self.spend(VALUE_STEPS)
     }
 
-    /// Collects all garbage. Fails if the interpreter is still over its limit.
+    /// Makes room for the bytes that a native has taken. Fails if collecting garbage does not help.
     #[cold]
     pub(super) fn reclaim(&mut self) -> Result<(), Raise> {
-        // SAFETY: memory is granted, and there are no finalizers.
-        unsafe { ffi::lua_gc(self.raw(), ffi::LUA_GCCOLLECT, 0) };
-        self.let_others_run()?;
+        if self.memory_used() > self.memory_limit() {
+            self.collect();
+            self.let_others_run()?;
+        }
         self.check_room(0)
     }
 

@@ -1,21 +1,79 @@
 //! The memory of an interpreter: from the process' allocator, which counts it, and limited.
+//!
+//! A running script has a small allowance, and asks its caller for more in steps. Lua cannot
+//! collect garbage inside its allocator. If it should, the script overdraws a little, and the hook
+//! collects before the next instruction.
 
 use super::state::Shared;
+use crate::Grant;
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error, realloc};
 use std::cell::Cell;
 use std::ffi::c_void;
 
 /// The alignment that Lua's values need.
 const ALIGN: usize = 8;
+/// The bytes that a script takes without asking, and the least further step. Asking takes a lock.
+const STEP: usize = 256 << 10;
+/// A script may always overdraw so many bytes until its garbage is collected.
+const OVERDRAFT: usize = 2 << 20;
 
 /// An interpreter's memory use and limit, in bytes.
 pub(super) struct Memory {
     pub(super) used: Cell<usize>,
     pub(super) limit: usize,
+    /// The use when the script began.
+    base: Cell<usize>,
+    /// The use up to which the script need not ask, with its buffers outside Lua.
+    covered: Cell<usize>,
+    /// The lesser of `limit` and `covered`.
+    room: Cell<usize>,
+    /// The use after the script's last full collection, or `base`.
+    pub(super) collected: Cell<usize>,
     /// Rust code is running: it gets what it asks for.
     pub(super) is_granted: Cell<bool>,
     /// Memory was refused since the last full collection between scripts.
     pub(super) was_refused: Cell<bool>,
+}
+
+impl Shared {
+    /// Asks the caller for a use of `total` bytes, and a step more.
+    #[cold]
+    pub(super) fn ask(&self, total: usize, may_collect: bool) -> Grant {
+        if let Some(why) = self.killed.get() {
+            return Grant::End(why);
+        }
+        let memory = &self.memory;
+        let collected = memory.collected.get();
+        let has_garbage = may_collect && memory.used.get() > collected + STEP.max(collected / 4);
+        let needed = total.saturating_sub(memory.base.get());
+        let wanted = needed.saturating_add(STEP.max(needed / 8));
+        let grant = self.with_caller(|caller| caller.reserve(wanted, has_garbage));
+        let grant = grant.unwrap_or(Grant::Granted);
+        match grant {
+            Grant::Granted => memory.cover(memory.base.get().saturating_add(wanted)),
+            Grant::CollectFirst => self.hurry_hook(),
+            Grant::End(why) => {
+                memory.was_refused.set(true);
+                self.killed.set(Some(why));
+                self.hurry_hook();
+            }
+        }
+        grant
+    }
+
+    /// Whether Lua's own code may raise the use to `total` bytes, for which there is no room yet.
+    #[cold]
+    #[inline(never)]
+    fn admits(&self, total: usize) -> bool {
+        let memory = &self.memory;
+        if total > memory.limit {
+            memory.was_refused.set(true);
+            return false;
+        }
+        let covered = memory.covered.get();
+        let may_overdraw = total - covered <= OVERDRAFT.max((covered - memory.base.get()) / 4);
+        !matches!(self.ask(total, may_overdraw), Grant::End(_))
+    }
 }
 
 impl Memory {
@@ -23,15 +81,46 @@ impl Memory {
         Memory {
             used: Cell::new(0),
             limit,
+            base: Cell::new(0),
+            covered: Cell::new(usize::MAX),
+            room: Cell::new(limit),
+            collected: Cell::new(0),
             is_granted: Cell::new(true),
             was_refused: Cell::new(false),
         }
     }
 
-    /// Whether so many more bytes are within the limit.
+    /// Gives a script that begins its allowance.
+    #[inline]
+    pub(super) fn begin_script(&self) {
+        let used = self.used.get();
+        self.base.set(used);
+        self.collected.set(used);
+        self.cover(used + STEP);
+    }
+
+    /// Between scripts only the limit applies.
+    #[inline]
+    pub(super) fn end_script(&self) {
+        self.cover(usize::MAX);
+    }
+
+    #[inline]
+    fn cover(&self, total: usize) {
+        self.covered.set(total);
+        self.room.set(total.min(self.limit));
+    }
+
+    /// Whether so many more bytes are within the limit, and need no asking.
     #[inline]
     pub(super) fn has_room(&self, bytes: usize) -> bool {
-        self.used.get().saturating_add(bytes) <= self.limit
+        self.used.get().saturating_add(bytes) <= self.room.get()
+    }
+
+    /// Whether so many more bytes need no asking.
+    #[inline]
+    pub(super) fn covers(&self, bytes: usize) -> bool {
+        self.used.get().saturating_add(bytes) <= self.covered.get()
     }
 
     /// Lua's allocation function (`lua_Alloc`): allocates, resizes and frees.
@@ -45,11 +134,12 @@ impl Memory {
         new: usize,
     ) -> *mut c_void {
         // SAFETY: by this function's contract.
-        let memory = unsafe { &(*shared.cast::<Shared>()).memory };
+        let shared = unsafe { &*shared.cast::<Shared>() };
+        let memory = &shared.memory;
         let old = if block.is_null() { 0 } else { old };
         let used = memory.used.get() - old + new;
-        if new > old && used > memory.limit && !memory.is_granted.get() {
-            memory.was_refused.set(true);
+        if new > old && used > memory.room.get() && !memory.is_granted.get() && !shared.admits(used)
+        {
             return std::ptr::null_mut();
         }
         let (Ok(before), Ok(after)) =

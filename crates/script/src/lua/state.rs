@@ -20,6 +20,9 @@ const LOOK: c_int = 2_000;
 /// After so many scripts some garbage is collected, so that it is done in small steps.
 const COLLECT_EVERY: c_int = 50;
 
+/// A script may leave so many bytes of garbage, or as many as are live, before all is collected.
+const GARBAGE: usize = 1 << 20;
+
 /// The collector's pause and step multiplier, in percent (`LUAI_GCPAUSE`, `LUAI_GCMUL`).
 const COLLECTOR_DEFAULT: c_int = 200;
 
@@ -69,11 +72,17 @@ impl Shared {
     #[inline]
     pub(super) fn with_caller<R>(&self, act: impl FnOnce(&mut dyn Caller) -> R) -> Option<R> {
         let mut caller = self.caller.take()?;
-        // SAFETY: it is set only while `State::run` borrows it, and nobody else uses it while the
+        // SAFETY: it is set only while `State::serve` borrows it, and nobody else uses it while the
         // cell is empty.
         let result = act(unsafe { caller.as_mut() });
         self.caller.set(Some(caller));
         Some(result)
+    }
+
+    /// Has the hook run before the next instruction of the main coroutine.
+    pub(super) fn hurry_hook(&self) {
+        // SAFETY: the main coroutine is alive, and this may be called at any moment.
+        unsafe { ffi::lua_sethook(self.main.get(), Some(hook), ffi::LUA_MASKCOUNT, 1) };
     }
 
     pub(super) fn note_panic(&self, panic: Box<dyn Any + Send>) {
@@ -229,17 +238,42 @@ impl State {
         unsafe { ffi::lua_replace(self.lua, ffi::LUA_GLOBALSINDEX) };
     }
 
-    /// Calls the function below the last `args` values for `caller`; one result takes their place.
+    /// Runs a script's `work` for `caller`, who gets its commands and grants its memory.
+    #[inline]
+    pub(crate) fn serve<R>(
+        &mut self,
+        caller: &mut dyn Caller,
+        work: impl FnOnce(&mut State) -> R,
+    ) -> R {
+        /// Ends the script, also in a panic.
+        struct Serving<'s>(&'s mut State);
+
+        impl Drop for Serving<'_> {
+            #[inline]
+            fn drop(&mut self) {
+                let shared = &self.0.shared;
+                shared.caller.set(None);
+                shared.killed.set(None);
+                shared.memory.end_script();
+            }
+        }
+
+        // SAFETY: only the lifetime changes. The pointer is forgotten before this function returns.
+        let caller: &mut (dyn Caller + 'static) = unsafe { std::mem::transmute(caller) };
+        self.shared.caller.set(Some(NonNull::from(caller)));
+        self.shared.memory.begin_script();
+        let serving = Serving(self);
+        work(serving.0)
+    }
+
+    /// Calls the function below the last `args` values; one result takes their place.
     ///
     /// # Errors
     /// If the script has raised something, which is the last value.
     #[inline]
-    pub(crate) fn run(&mut self, caller: &mut dyn Caller, args: i32) -> Result<(), Failed> {
+    pub(crate) fn run(&mut self, args: i32) -> Result<(), Failed> {
         let function = self.frame().top() - args;
         assert!(function > 0 && args >= 0, "there are a function and its arguments");
-        // SAFETY: only the lifetime changes. The pointer is forgotten before this function returns.
-        let caller: &mut (dyn Caller + 'static) = unsafe { std::mem::transmute(caller) };
-        self.shared.caller.set(Some(NonNull::from(caller)));
         self.shared.json.set(json::Settings::default());
         // SAFETY: there are a function and its arguments, and whatever happens is caught.
         let status = unsafe {
@@ -251,11 +285,6 @@ impl State {
             ffi::lua_remove(self.lua, function);
             status
         };
-        self.shared.caller.set(None);
-        if self.shared.killed.take().is_some() {
-            // SAFETY: as in `new`.
-            unsafe { ffi::lua_sethook(self.lua, Some(hook), ffi::LUA_MASKCOUNT, LOOK) };
-        }
         if self.shared.is_collector_changed.take() {
             // SAFETY: these calls only set numbers.
             unsafe {
@@ -273,18 +302,24 @@ impl State {
 
     /// Has Lua collect all garbage.
     pub(crate) fn collect(&mut self) {
-        // SAFETY: nothing runs when garbage is collected: there are no finalizers.
-        unsafe { ffi::lua_gc(self.lua, ffi::LUA_GCCOLLECT, 0) };
+        // A collection only halves Lua's table of strings and its buffer for concatenations.
+        let mut before = usize::MAX;
+        while self.memory() < before - before / 8 {
+            before = self.memory();
+            // SAFETY: nothing runs when garbage is collected: there are no finalizers.
+            unsafe { ffi::lua_gc(self.lua, ffi::LUA_GCCOLLECT, 0) };
+        }
         self.shared.memory.was_refused.set(false);
         self.live = self.memory();
     }
 
-    /// Whether memory was refused, or half of the room that the last collection left is gone. Lua
-    /// itself does not collect when it reaches the limit.
+    /// Whether memory was refused, there may be much garbage, or half of the room that the last
+    /// collection left is gone. Lua itself does not collect when it reaches the limit.
     #[inline]
     pub(crate) fn is_short_of_memory(&self) -> bool {
         let memory = &self.shared.memory;
-        memory.was_refused.get() || memory.used.get() > (self.live + memory.limit) / 2
+        let most = (self.live + self.live.max(GARBAGE)).min((self.live + memory.limit) / 2);
+        memory.was_refused.get() || memory.used.get() > most
     }
 
     /// Empties the frame after a script, and keeps its garbage out of the next one's way.
@@ -339,6 +374,8 @@ unsafe fn is_killed(lua: *mut ffi::lua_State) -> bool {
     // SAFETY: Lua has called with this state, and promises free places.
     let (shared, mut frame) = unsafe { (Shared::of(lua), Frame::new(lua)) };
     let before = shared.memory.is_granted.replace(true);
+    // A refusal kills the script.
+    let _ = frame.reserve_memory(0);
     if shared.killed.get().is_none()
         && let Some(Control::Kill(why)) = shared.with_caller(|caller| caller.interrupt())
     {
@@ -348,6 +385,9 @@ unsafe fn is_killed(lua: *mut ffi::lua_State) -> bool {
     if let Some(why) = killed {
         let pushed = frame.kill(why);
         debug_assert!(pushed.is_ok(), "Lua promises free places");
+    } else {
+        // SAFETY: the coroutine is alive. Its hook may have been hurried.
+        unsafe { ffi::lua_sethook(lua, Some(hook), ffi::LUA_MASKCOUNT, LOOK) };
     }
     shared.memory.is_granted.set(before);
     killed.is_some()

@@ -260,6 +260,8 @@ fn rep(frame: &mut Frame<'_>) -> Outcome {
         return Err(Raise::NO_MEMORY);
     }
     frame.check_room(len * count)?;
+    // The text is built outside Lua, and then copied.
+    frame.reserve_memory(2 * len * count)?;
     frame.spend(len * count)?;
     let repeated =
         if len == 0 { Vec::new() } else { frame.bytes(1).unwrap_or_default().repeat(count) };

@@ -23,7 +23,7 @@ pub(super) struct Figures {
 
 /// The result of FT.PROFILE.
 pub(crate) struct Profile {
-    pub(super) table: Table,
+    pub(crate) table: Table,
     pub(super) shards: Vec<Figures>,
     /// The text of FT.EXPLAIN.
     pub(super) query: Vec<u8>,

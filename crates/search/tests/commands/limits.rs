@@ -2,9 +2,11 @@
 
 use crate::cluster::{Cluster, borrowed, words, written};
 use proptest::prelude::*;
+use std::sync::Arc;
 use std::time::Duration;
+use tessera_memory::{Budget, Consumer, Owner, Usage};
 use tessera_resp::{Protocol, Reply};
-use tessera_search::{Caller, Catalog, Cursors, Error, Part};
+use tessera_search::{Caller, Catalog, CursorRoom, Cursors, Error, Part};
 
 fn numbers(count: usize) -> Cluster {
     let mut cluster = Cluster::new(2, "SCHEMA n NUMERIC");
@@ -70,10 +72,25 @@ fn both_halves_fail_when_the_time_is_up() {
 
 const ALICE: Caller<'_> = Caller { user: b"alice", rights: None, index: b"i", now_ms: 0 };
 
-fn open(cluster: &Cluster, cursors: &mut Cursors, id: u64) -> String {
+const MIB: usize = 1 << 20;
+
+/// A budget of 12 MiB.
+fn budget() -> Arc<Budget> {
+    let budget = Arc::<Budget>::default();
+    budget.measure_with(|| Usage { data: 60 << 20, working: 0 });
+    budget.set_maxmemory(60 << 20);
+    budget
+}
+
+fn room(budget: &Arc<Budget>, client: u64, allocated: usize) -> CursorRoom {
+    let owner = Owner(client);
+    CursorRoom { reservation: budget.reservation(Consumer::Queries, owner), owner, allocated }
+}
+
+fn open(cluster: &Cluster, cursors: &mut Cursors, id: u64, budget: &Arc<Budget>) -> String {
     let answer = cluster.answer("FT.AGGREGATE i * LOAD 1 n WITHCURSOR COUNT 2 MAXIDLE 50").unwrap();
     assert!(answer.wants_cursor());
-    written(Protocol::Resp2, |reply| cursors.open(answer, id, ALICE, reply))
+    written(Protocol::Resp2, |reply| cursors.open(answer, id, room(budget, 1, 0), ALICE, reply))
 }
 
 fn command(cursors: &mut Cursors, caller: Caller<'_>, line: &str) -> String {
@@ -82,8 +99,8 @@ fn command(cursors: &mut Cursors, caller: Caller<'_>, line: &str) -> String {
 
 #[test]
 fn a_cursor_returns_each_row_once_and_only_to_its_user() {
-    let mut cursors = Cursors::default();
-    assert_eq!(open(&numbers(6), &mut cursors, 7), "[[:6 [n 0] [n 1]] :7]");
+    let (mut cursors, budget) = (Cursors::default(), budget());
+    assert_eq!(open(&numbers(6), &mut cursors, 7, &budget), "[[:6 [n 0] [n 1]] :7]");
     let cases = [
         (Caller { user: b"bob", ..ALICE }, "READ i 7", "Cursor not found, id: 7"),
         (Caller { index: b"j", ..ALICE }, "DEL j 7", "Cursor does not exist"),
@@ -94,28 +111,58 @@ fn a_cursor_returns_each_row_once_and_only_to_its_user() {
     for (caller, line, expected) in cases {
         assert_eq!(command(&mut cursors, caller, &format!("FT.CURSOR {line}")), expected);
     }
-    assert_eq!(cursors.memory(), 0);
+    assert_eq!(budget.reserved(Consumer::Cursors), 0);
 }
 
 #[test]
 fn cursors_are_limited_and_end_when_deleted_idle_or_dropped() {
     let mut cluster = numbers(6);
     cluster.settings.set(b"INDEX_CURSOR_LIMIT", b"1").unwrap();
-    let mut cursors = Cursors::default();
+    let (mut cursors, budget) = (Cursors::default(), budget());
     let ends: [fn(&mut Cursors); 3] = [
         |cursors| assert_eq!(command(cursors, ALICE, "FT.CURSOR DEL i 1"), "OK"),
         |cursors| cursors.expire(51),
         |cursors| cursors.drop_index(b"i"),
     ];
     for end in ends {
-        assert!(open(&cluster, &mut cursors, 1).ends_with(":1]"));
+        assert!(open(&cluster, &mut cursors, 1, &budget).ends_with(":1]"));
         assert_eq!(
-            open(&cluster, &mut cursors, 2),
+            open(&cluster, &mut cursors, 2, &budget),
             "INDEX_CURSOR_LIMIT of 1 has been reached for an index"
         );
-        assert!(cursors.memory() > 0);
+        assert!(budget.reserved(Consumer::Cursors) > 0);
         end(&mut cursors);
-        assert_eq!(cursors.memory(), 0);
+        assert_eq!(budget.reserved(Consumer::Cursors), 0);
+    }
+}
+
+#[test]
+fn idle_cursors_give_way_only_when_their_memory_is_needed() {
+    // The client and the MiB of each cursor, the MiB that another consumer forces and then asks
+    // for, and the cursors that stay.
+    type Case = (&'static [(u64, usize)], usize, usize, &'static [u64]);
+    let cases: [Case; 4] = [
+        (&[(1, 5), (1, 5), (1, 30)], 0, 0, &[1, 2, 3]),
+        (&[(1, 4), (2, 30)], 0, 20, &[1]),
+        (&[(2, 1), (1, 5), (1, 5), (3, 30)], 0, 20, &[1, 3]),
+        (&[(1, 5), (2, 5), (3, 30)], 10, 0, &[2, 3]),
+    ];
+    for (sizes, forced, wanted, staying) in cases {
+        let (mut cursors, budget, cluster) = (Cursors::default(), budget(), numbers(1000));
+        for (id, &(client, mib)) in (1..).zip(sizes) {
+            let answer = cluster.answer("FT.AGGREGATE i * LOAD 1 n WITHCURSOR COUNT 1").unwrap();
+            let (room, caller) = (room(&budget, client, mib * MIB), Caller { now_ms: id, ..ALICE });
+            cursors.open(answer, id, room, caller, &mut Reply::default()).unwrap();
+        }
+        let mut other = budget.reservation(Consumer::Queries, Owner(9));
+        other.force(forced * MIB);
+        assert!(wanted == 0 || other.resize(wanted * MIB).is_err());
+        assert!(!cursors.review(&budget, 1000), "none is idle yet");
+        while cursors.review(&budget, 5000) {}
+        for id in 1..=sizes.len() as u64 {
+            let reply = command(&mut cursors, ALICE, &format!("FT.CURSOR READ i {id}"));
+            assert_eq!(!reply.contains("It was idle"), staying.contains(&id), "{sizes:?}: {reply}");
+        }
     }
 }
 

@@ -100,7 +100,7 @@ impl DeferredQueue {
                 return Some(Task::Retry);
             }
             if let Some((client, deferred)) = state.waiting.pop_front() {
-                return Some(Task::Deferred(client, deferred));
+                return Some(Task::Deferred(client, Box::new(deferred)));
             }
             match left {
                 Some(left) => _ = self.changed.wait_for(&mut state, Duration::from_millis(left)),
@@ -113,7 +113,7 @@ impl DeferredQueue {
 /// A task for the thread.
 enum Task {
     /// To carry out what a client waits for.
-    Deferred(Arc<ClientInfo>, Deferred),
+    Deferred(Arc<ClientInfo>, Box<Deferred>),
     /// To read certificates again.
     Certificates,
     Settings(SettingsTask),
@@ -128,6 +128,7 @@ pub(crate) fn run(server: &Server, queue: &DeferredQueue, thread: usize) {
     while let Some(task) = queue.next(&server.engine, worker.retry_at()) {
         match task {
             Task::Deferred(client, deferred) => {
+                let deferred = *deferred;
                 worker.advance(Request { client, deferred, refused_at: None });
             }
             Task::Certificates => server.tls.renew(&server.engine.config()),

@@ -58,6 +58,7 @@ impl Defragmenter<'_> {
         if self.purged_at.elapsed() >= PURGE_PERIOD {
             self.purged_at = Instant::now();
             give_back_freed();
+            crate::system::machine::renew_ceiling(&self.server.engine);
             let resident = resident_memory().unwrap_or(u64::MAX).saturating_sub(self.base);
             self.server.purge.note(resident, (used_memory() + fragmented_memory()) as u64);
         }

@@ -40,7 +40,9 @@ pub(crate) fn add_searcher(server: &Arc<Server>, thread: usize) {
 fn run_searches(server: &Arc<Server>, thread: usize) {
     let is_over =
         |job: &SearchJob| server.engine.host().clock_us() >= job.deadline || job.is_abandoned();
+    let mut purged = 0;
     loop {
+        server.purge.take_part(&mut purged);
         match server.searches.begin(IDLE, &is_over) {
             Some(job) => {
                 add_searcher(server, thread);
@@ -173,6 +175,10 @@ impl Driver for Turn<'_> {
     fn wait(&self) -> bool {
         std::thread::sleep(WAIT);
         self.interruption() != Some(Interruption::Preempted)
+    }
+
+    fn give_back_freed(&self) {
+        tessera_store::give_back_freed();
     }
 
     fn note_deadline(&self, deadline: u64) {

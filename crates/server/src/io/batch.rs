@@ -349,7 +349,6 @@ impl IoThread {
         let is_link = |conn: &&mut Conn| conn.session.is_link() && conn.may_run();
         let Some(conn) = self.conns.get_mut(index).filter(is_link) else { return };
         if conn.output.is_much() {
-            conn.report_buffers(&self.server.engine, &mut self.spare);
             self.send_much(index, global);
             self.note_held(index);
         }
@@ -374,7 +373,13 @@ impl IoThread {
                 return;
             }
             self.server.engine.clients.account(conn.info());
+            if conn.output.piles_up() {
+                self.pace_reader(index);
+            }
         }
+        let Some(conn) = self.conns.get_mut(index).filter(|it| it.state != State::Unread) else {
+            return;
+        };
         self.budget.shares = self.budget.shares.saturating_sub(1);
         if is_over || conn.has_had_its_share() || self.budget.shares == 0 {
             conn.hold_up(State::Resting);

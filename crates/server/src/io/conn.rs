@@ -1,6 +1,7 @@
 //! A connection: what its client has asked, what it is answered, and how far it is.
 
 use super::batch::Request;
+use super::buffers::Claim;
 use super::conns::ConnId;
 use super::held::Holding;
 use super::input::{Input, Parsed};
@@ -19,6 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_config::Config;
 use tessera_engine::{Args, ClientInfo, ClientKind, Engine, Kept, Park, Session};
+use tessera_memory::{Budget, Consumer, Owner};
 use tessera_platform::poll::{EventFlags, Pollable};
 use tessera_replication::Held;
 use tessera_resp::{Limits, ProtocolError, Reply, Span};
@@ -39,6 +41,8 @@ pub(crate) enum State {
     /// Too many of its replies wait for their commit, or it forwards too much (`forwarding.rs`). It
     /// is not read from meanwhile.
     Throttled,
+    /// Too many of its replies are unread (`buffers.rs`). It is still read from.
+    Unread,
     /// A command of this connection is about to be carried out outside the batch; what follows
     /// waits for it.
     Held,
@@ -67,6 +71,7 @@ pub(crate) struct Conn {
     pub(crate) state: State,
     input: Input,
     pub(super) output: Output,
+    pub(super) claim: Claim,
     /// How often in this iteration much output was there to be sent.
     shares: u32,
     /// Its commands when the thread last published its load.
@@ -109,17 +114,21 @@ impl Conn {
         socket: ClientSocket,
         place: Place,
         mut session: Session,
+        budget: &Arc<Budget>,
         now: Millis,
     ) -> Conn {
         // Encryption copies anyway, and makes fewer records of one buffer.
         session.shared.is_wanted = !socket.is_encrypted();
+        let (mut output, owner) = (Output::default(), Owner(session.info.id));
+        output.reply.room.set_reservation(budget.reservation(Consumer::Replies, owner));
         Conn {
             socket,
             place,
             session,
             state: State::Open,
             input: Input::default(),
-            output: Output::default(),
+            output,
+            claim: Claim::new(budget, owner),
             shares: 0,
             counted_commands: 0,
             wants_write: false,
@@ -148,7 +157,8 @@ impl Conn {
     /// The events that the poller is to report.
     pub(super) fn wanted_events(&self) -> EventFlags {
         let mut flags = EventFlags::empty();
-        flags.set(EventFlags::IN, !self.ignores_input && self.state != State::Throttled);
+        let waits = self.state == State::Throttled || self.claim.postpones_input();
+        flags.set(EventFlags::IN, !self.ignores_input && !waits);
         flags.set(EventFlags::OUT, self.wants_write);
         let awaits_end = self.session.is_proxied() || self.has_job() && self.ignores_input;
         flags.set(EventFlags::RDHUP, awaits_end && !self.has_hung_up);
@@ -333,6 +343,7 @@ impl Conn {
         }
         self.shares = 0;
         self.input.end_iteration(spare);
+        self.release_input();
         self.note_input();
     }
 
@@ -377,18 +388,15 @@ impl Conn {
         self.input.large_size()
     }
 
+    /// See [`Input::expected`].
+    #[inline]
+    pub(super) fn expected_input(&self) -> usize {
+        self.input.expected()
+    }
+
     /// The arguments of the unfinished request that have arrived.
     pub(super) fn unfinished(&self) -> Args<'_> {
         self.input.unfinished()
-    }
-
-    /// Reports the buffers of a connection that [forwards](Conn::forwards).
-    pub(super) fn report_buffers(&self, engine: &Engine, spare: &mut Spare) {
-        // The buffers that it has given up must not count as keys until they are freed.
-        spare.free_large(engine);
-        self.input.note(self.info());
-        self.output.note(self.info());
-        engine.forwarding.account(self.info());
     }
 
     /// Bytes of input which wait.

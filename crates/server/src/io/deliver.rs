@@ -63,6 +63,7 @@ impl IoThread {
                 self.close_over_limit(index);
             }
         }
+        queue.release(&mut mail);
         self.inbox.published = mail;
     }
 

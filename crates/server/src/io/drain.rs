@@ -149,7 +149,7 @@ impl IoThread {
                     self.withdraw(index);
                 }
             }
-            State::Waiting(_) => self.close_between_commands(index),
+            State::Waiting(_) | State::Unread => self.close_between_commands(index),
             State::Open if self.lists.ready.contains(&index) => {}
             State::Open => self.close_between_commands(index),
         }

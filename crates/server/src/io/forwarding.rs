@@ -1,7 +1,7 @@
-//! The budget for requests and replies on their way through the proxy port.
+//! The pace of requests and replies on their way through the proxy port.
 //!
-//! `maxmemory` does not count them (`tessera_engine::Forwarding`), so their senders are slowed down
-//! instead:
+//! Their memory cannot be refused once they are under way, so their senders are slowed down by the
+//! size of the budget of working memory and the pressure on it:
 //!
 //! - A link's next requests wait while many of its responses are unsent.
 //! - Large requests are read a few at a time for each shard, and count until they have their reply.
@@ -11,23 +11,32 @@
 use super::conn::{Conn, State};
 use super::conns::ConnId;
 use super::drain::DrainStage;
-use super::large_writes::{fits, is_slow};
-use super::spare::Spare;
 use super::thread::IoThread;
-use crate::net::socket::Received;
-use tessera_config::Config;
-use tessera_engine::{Engine, Park};
-use tessera_log::MemoryUse;
+use tessera_engine::Park;
+use tessera_memory::Pressure;
 use tessera_slot::{Millis, NodeId};
 
 /// One link's responses, or the large requests for one shard, may take this part of the budget.
-const PART: usize = 4;
+/// With its copies, a request takes about four times its size.
+const PART: usize = 16;
+/// More bytes under way would only add delay.
+const LARGEST_PART: usize = 64 << 20;
+/// A link carries one more request whose reply may be large for so many bytes of the budget, if the
+/// machine has them free.
+const UNKNOWN_REPLY: usize = 128 << 20;
 /// A link may always have so many bytes unsent.
 const LEAST_WINDOW: usize = 256 << 10;
 /// A transaction counts as a large request from so many bytes.
 const LARGE_TRANSACTION: usize = 64 << 10;
 /// A postponed request counts as waiting for its shard after so many milliseconds.
 const WAITING_AFTER: u64 = 250;
+/// A request that arrives more slowly no longer holds up others, in bytes per millisecond.
+const SLOW_RATE: usize = 20_000;
+/// The time that a request gets beyond that rate, and at most, in milliseconds.
+const LEAST_PATIENCE: u64 = 100;
+const MOST_PATIENCE: u64 = 1000;
+/// A request does not wait for those of so many times its size.
+const MUCH_LARGER: usize = 4;
 
 /// The sizes of a client's buffers, in bytes.
 #[derive(Clone, Copy, Debug)]
@@ -71,6 +80,10 @@ pub(super) struct Throttle {
     pub(super) allowance: Allowance,
     /// The bytes of large requests for one shard.
     share: usize,
+    /// The unsent bytes at which a link's next requests wait.
+    window: usize,
+    /// When these limits were set.
+    reviewed: Option<Millis>,
     admitted: Vec<LargeRequest>,
     /// The requests that stay in their sockets, oldest first.
     postponed: Vec<LargeRequest>,
@@ -81,6 +94,8 @@ impl Default for Throttle {
         Throttle {
             allowance: Allowance::FULL,
             share: LEAST_WINDOW,
+            window: LEAST_WINDOW,
+            reviewed: None,
             admitted: Vec::new(),
             postponed: Vec::new(),
         }
@@ -115,30 +130,20 @@ impl Throttle {
     }
 }
 
-fn budget(config: &Config) -> usize {
-    MemoryUse::budget(config.memory.maxmemory.0) as usize
+/// Whether a request arrives too slowly to keep its place, after so many milliseconds.
+fn is_slow(conn: &Conn, elapsed: u64) -> bool {
+    let arrived = conn.input_bytes() + conn.info().queued_bytes();
+    elapsed >= MOST_PATIENCE.min(LEAST_PATIENCE + (arrived / SLOW_RATE) as u64)
+}
+
+/// Whether a request of so many bytes may join the `others`. None counts as larger than itself, and
+/// much larger ones do not count.
+fn fits(bytes: usize, others: impl Iterator<Item = usize>, share: usize) -> bool {
+    let comparable = others.filter(|other| other / MUCH_LARGER <= bytes);
+    comparable.map(|other| other.min(bytes)).sum::<usize>() < share.max(1)
 }
 
 impl Conn {
-    /// Whether its buffers belong to the budget.
-    #[inline]
-    pub(super) fn forwards(&self) -> bool {
-        self.session.is_proxied() || self.session.is_link()
-    }
-
-    /// Reads into buffers that belong to the budget.
-    pub(super) fn read_forwarded(
-        &mut self,
-        engine: &Engine,
-        thread: usize,
-        spare: &mut Spare,
-    ) -> Received {
-        let _work = engine.forwarding.begin_work(thread);
-        let received = self.read(spare);
-        self.report_buffers(engine, spare);
-        received
-    }
-
     /// The bytes of its unfinished request or transaction, if they are many.
     #[inline]
     pub(super) fn large_request(&self) -> Option<usize> {
@@ -150,27 +155,41 @@ impl Conn {
     }
 
     /// Whether it is a link whose responses must leave before it gets more.
-    pub(super) fn is_backed_up(&self, engine: &Engine, config: &Config) -> bool {
-        let pending = self.output.pending();
-        pending > LEAST_WINDOW
-            && self.session.is_link()
-            && (pending > budget(config) / PART || engine.forwarding.bytes() > budget(config))
+    pub(super) fn is_backed_up(&self, throttle: &Throttle) -> bool {
+        self.output.pending() > throttle.window && self.session.is_link()
     }
 }
 
 impl IoThread {
-    /// Adapts the thread's limits to the bytes that all threads hold.
+    /// Adapts the thread's limits to the budget, once in a millisecond because that takes a lock.
+    #[inline]
     pub(super) fn review_budget(&mut self) {
-        let used = self.server.engine.forwarding.bytes();
-        let budget = budget(&self.settings.config);
-        let share = budget / PART / self.server.io_threads;
-        (self.throttle.allowance, self.throttle.share) = if used > budget {
-            (Allowance::OVER_BUDGET, share / PART)
-        } else if used > budget / 2 {
-            (Allowance::HALF_USED, share)
-        } else {
-            (Allowance::FULL, share)
+        if self.throttle.reviewed.replace(self.clock.steady) != Some(self.clock.steady) {
+            self.follow_pressure();
+        }
+    }
+
+    fn follow_pressure(&mut self) {
+        let engine = &self.server.engine;
+        let (size, forwarded) = (engine.budget.size() as usize, engine.forwarding.bytes());
+        let pressure = engine.budget.pressure().max(match forwarded {
+            _ if forwarded > size => Pressure::Overrun,
+            _ if forwarded > size / 2 => Pressure::Tight,
+            _ => Pressure::Low,
+        });
+        let part = (size / PART).clamp(LEAST_WINDOW, LARGEST_PART);
+        let (share, throttle) = (part / self.server.io_threads, &mut self.throttle);
+        (throttle.allowance, throttle.share, throttle.window) = match pressure {
+            Pressure::Low => (Allowance::FULL, share, part),
+            Pressure::Tight => (Allowance::HALF_USED, share, LEAST_WINDOW),
+            _ => (Allowance::OVER_BUDGET, share / 4, LEAST_WINDOW),
         };
+        if let Some(coordinator) = &mut self.coordinator {
+            let free = engine.budget.ceiling().saturating_sub(engine.budget.usage().total());
+            let most = (1 + size / UNKNOWN_REPLY).min(free as usize / UNKNOWN_REPLY);
+            let count = if pressure == Pressure::Low { most } else { 0 };
+            coordinator.proxy.limit_unreserved_requests(count);
+        }
     }
 
     /// Whether the large request of a proxy port's client stays in its socket for now.

@@ -75,6 +75,7 @@ impl IoThread {
     /// Lists a connection that has holds after a flush, and slows its client down or lets it go on.
     #[cold]
     pub(super) fn note_held(&mut self, index: ConnId) {
+        self.review_budget();
         let Some(conn) = self.conns.get_mut(index) else { return };
         let holding = &mut self.spare.holding;
         if !conn.output.held.is_empty() && !std::mem::replace(&mut conn.is_listed_held, true) {
@@ -82,7 +83,7 @@ impl IoThread {
         }
         let must_wait = conn.output.held.is_full(&holding.look().0)
             || conn.is_postponed
-            || conn.is_backed_up(&self.server.engine, &self.settings.config);
+            || conn.is_backed_up(&self.throttle);
         match (conn.state, must_wait) {
             (State::Open, true) => conn.hold_up(State::Throttled),
             (State::Throttled, false) => {

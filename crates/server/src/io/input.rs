@@ -8,7 +8,7 @@
 //!
 //! Not here: how many bytes of input a client may have (`thread.rs`), what the requests do.
 
-use super::spare::{KEEP_BUFFER, Spare};
+use super::spare::{KEEP_BUFFER, PIECE, Spare};
 use crate::net::socket::{ClientSocket, Received};
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_engine::{Args, ClientInfo};
@@ -191,6 +191,15 @@ impl Input {
         Some(self.bytes().len() - self.done + self.missing).filter(|&bytes| bytes >= LARGE)
     }
 
+    /// Its bytes, with the room that the next read may fill or makes for an announced argument.
+    #[inline]
+    pub(super) fn expected(&self) -> usize {
+        let len = self.bytes().len();
+        let believed = (len * BELIEVED.0).min(BELIEVED.1).max(len + len / 8);
+        let room = if len > KEEP_BUFFER { self.buf.capacity() } else { 0 };
+        room.max(len + self.missing.min(believed)) + self.parser.memory()
+    }
+
     /// The arguments of the unfinished request that have arrived.
     pub(super) fn unfinished(&self) -> Args<'_> {
         Args::new(&self.bytes()[self.parsed..], self.parser.parsed_args())
@@ -290,6 +299,10 @@ impl Input {
             // Only now: a client that runs a few commands per iteration would have all that waits
             // behind them moved each time.
             self.buf.drain(..self.done);
+            let needed = self.buf.len() + self.missing;
+            if self.buf.capacity() >= PIECE && needed < self.buf.capacity() / 4 {
+                self.buf.shrink_to(needed);
+            }
         } else {
             return;
         }

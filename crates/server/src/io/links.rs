@@ -13,14 +13,13 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
+pub(super) use tessera_engine::wire::OWN_ADDRESS;
 use tessera_platform::poll::EventFlags;
 use tessera_proxy::LinkId;
 use tessera_slot::NodeId;
 
 /// The bytes that are read at a time.
 const CHUNK: usize = 256 << 10;
-/// CLIENT LIST shows this as the address of a link from this node itself.
-pub(super) const OWN_ADDRESS: &str = "proxy-port:0";
 
 struct Link {
     socket: ClientSocket,
@@ -163,9 +162,8 @@ impl IoThread {
         input.reserve(CHUNK);
         let why = match link.socket.receive(input) {
             Received::Bytes(_) => {
-                let _work = self.server.engine.forwarding.begin_work(self.index);
                 coordinator.proxy.received(id, input);
-                return coordinator.report(&self.server.engine, self.index);
+                return coordinator.report();
             }
             Received::Nothing => return dirty.push(id),
             Received::Faulty => link.socket.fault().map(ToString::to_string).unwrap_or_default(),

@@ -123,6 +123,7 @@ impl IoThread {
             batch.requests.clear();
         }
         conn.mark_dirty(index, &mut self.lists.dirty);
+        let has_much_output = conn.output.is_much() && conn.may_run() && !conn.session.is_link();
         self.conns.put_back(index, conn);
         self.batch = batch;
         if away.is_over_limit {
@@ -131,6 +132,9 @@ impl IoThread {
         } else if is_killed {
             *global = None;
             self.disconnect_killed();
+        } else if has_much_output {
+            self.batch.row.stop();
+            self.send_much(index, global);
         }
         !was_interrupted
     }

@@ -7,7 +7,7 @@
 
 use super::held::Holding;
 use super::shared::{PARTS, SharedStrings};
-use super::spare::{PIECE, Spare};
+use super::spare::{KEEP_BUFFER, PIECE, Spare};
 use crate::net::socket::ClientSocket;
 use rustix::io::Errno;
 use std::collections::VecDeque;
@@ -24,7 +24,7 @@ use tessera_store::SharedBytes;
 
 /// How much output is sent before the iteration ends, if the peer takes it: a part of the
 /// second-level cache.
-const MUCH_OUTPUT: usize = 256 << 10;
+pub(super) const MUCH_OUTPUT: usize = 256 << 10;
 /// Shared strings take neither cache nor new memory, so a client that keeps up gets them in writes
 /// that are this many times larger.
 const SHARED_DISCOUNT: usize = 4;
@@ -61,6 +61,8 @@ pub(crate) struct Output {
     has_taken: bool,
     /// The socket has taken much output at once, and no output has had to wait since.
     keeps_up: bool,
+    /// The socket was full when something was last sent.
+    is_stuck: bool,
 }
 
 impl Default for Output {
@@ -80,6 +82,7 @@ impl Default for Output {
             much_output: MUCH_OUTPUT,
             has_taken: false,
             keeps_up: false,
+            is_stuck: false,
         }
     }
 }
@@ -155,7 +158,7 @@ impl Output {
     }
 
     /// The position behind all that was written.
-    fn end(&self) -> u64 {
+    pub(super) fn end(&self) -> u64 {
         self.gone + self.pending() as u64
     }
 
@@ -244,7 +247,7 @@ impl Output {
             let may_leave = until.saturating_sub(self.gone) as usize;
             if may_leave == 0 {
                 self.put_by();
-                return Ok(self.stop(Sending::Held, info));
+                return Ok(self.stop(Sending::Held, info, spare));
             }
             let taken = if self.shared.is_empty() {
                 socket.send(&bytes[..may_leave.min(bytes.len())])?
@@ -254,25 +257,56 @@ impl Output {
             };
             let Some(count) = taken else {
                 self.put_by();
-                return Ok(self.stop(Sending::Full, info));
+                return Ok(self.stop(Sending::Full, info, spare));
             };
             self.count(count, info, spare);
         }
-        self.sent = 0;
-        self.much_output = MUCH_OUTPUT;
+        (self.sent, self.is_stuck) = (0, false);
+        self.much_output = spare.much_output;
         if self.reply.buf.capacity() > 0 {
             spare.give_back(std::mem::take(&mut self.reply.buf));
         }
+        self.reply.room.settle(0, 0);
         self.note(info);
         Ok(if self.held.is_empty() { Sending::Done } else { Sending::Held })
     }
 
     /// Why some output stays unsent.
-    fn stop(&mut self, sending: Sending, info: &ClientInfo) -> Sending {
-        self.keeps_up = false;
-        self.much_output = self.weight() + MUCH_OUTPUT;
+    fn stop(&mut self, sending: Sending, info: &ClientInfo, spare: &Spare) -> Sending {
+        (self.keeps_up, self.is_stuck) = (false, sending == Sending::Full);
+        self.much_output = self.weight() + spare.much_output;
+        self.reserve();
         self.note(info);
         sending
+    }
+
+    /// Reserves its own buffers. Shared strings are data, or serve several owners. A small buffer
+    /// that only waits for a commit is not worth the budget's lock.
+    fn reserve(&mut self) {
+        let (buffer, queue) = (self.reply.buf.capacity(), self.queue_room);
+        match self.is_stuck || buffer + queue > KEEP_BUFFER {
+            true => self.reply.room.settle(buffer, queue),
+            false => self.reply.room.settle(0, 0),
+        }
+    }
+
+    /// Gives up the room of its buffer, to which nothing is added for now.
+    pub(super) fn fit(&mut self) {
+        if self.queue.is_empty() {
+            self.reply.buf.drain(..std::mem::take(&mut self.sent));
+        }
+        self.reply.buf.shrink_to_fit();
+        self.reserve();
+    }
+
+    /// Whether output piles up, because the socket is full or much of it waits for a commit.
+    pub(super) fn piles_up(&self) -> bool {
+        self.is_stuck || !self.held.is_empty() && self.pending() > KEEP_BUFFER
+    }
+
+    /// Whether the socket was full when something was last sent.
+    pub(super) fn is_stuck(&self) -> bool {
+        self.is_stuck
     }
 
     /// Records that `bytes` bytes were sent.
@@ -310,7 +344,7 @@ impl Output {
     }
 
     /// Lets others see how much output waits.
-    pub(super) fn note(&self, info: &ClientInfo) {
+    fn note(&self, info: &ClientInfo) {
         info.buffers.reply_bytes.store(self.pending(), Relaxed);
         let room = self.queue_room + self.reply.buf.capacity() + self.shared.kept();
         info.buffers.reply_room.store(room, Relaxed);

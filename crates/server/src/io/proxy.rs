@@ -17,7 +17,7 @@ use super::thread::IoThread;
 use crate::system::logging::limited;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use tessera_engine::{AckWait, Args, Engine, Iteration, Mode, Park, Work};
+use tessera_engine::{AckWait, Args, ForwardedBytes, Iteration, Mode, Park, Work};
 use tessera_proxy::{Effect, JobResult, Proxy};
 use tessera_resp::Span;
 
@@ -30,18 +30,13 @@ pub(super) struct Coordinator {
     pub(super) links: Links,
     effects: Vec<Effect>,
     spans: Vec<Span>,
-    /// A handle that can be used while the thread is borrowed. Cloning one in each iteration would
-    /// make all threads write to its counter.
-    engine: Option<Arc<Engine>>,
-    /// The bytes that it has last reported.
-    reported: usize,
+    claim: ForwardedBytes,
 }
 
 impl Coordinator {
     /// Reports its memory to the node's budget.
-    pub(super) fn report(&mut self, engine: &Engine, thread: usize) {
-        let bytes = self.proxy.memory() + self.links.memory;
-        engine.forwarding.report(thread, std::mem::replace(&mut self.reported, bytes), bytes);
+    pub(super) fn report(&mut self) {
+        self.claim.set(self.proxy.memory() + self.links.memory);
     }
 }
 
@@ -83,8 +78,7 @@ impl IoThread {
                 links: Links::default(),
                 effects: Vec::new(),
                 spans: Vec::new(),
-                engine: None,
-                reported: 0,
+                claim: self.server.engine.forwarding.claim(),
             })
         })
     }
@@ -112,7 +106,6 @@ impl IoThread {
         if !park.runs_again() {
             self.join_pipeline(index, park);
         }
-        let engine = &self.server.engine;
         let Some(conn) = self.conns.get_mut(index) else { return };
         let Some(job) = self.server.engine.take_job(&mut conn.session) else { return };
         if IoThread::refuses_job(self.drain.stage, conn, &job) {
@@ -123,8 +116,7 @@ impl IoThread {
         conn.job = JobState { is_blocked: false, lacks_room, keeps_messages };
         let coordinator = self.coordinator.as_mut().expect("it was made above");
         coordinator.proxy.submit(job, !lacks_room);
-        coordinator.report(engine, self.index);
-        conn.report_buffers(engine, &mut self.spare);
+        coordinator.report();
     }
 
     /// Adds the client's next commands to its job, as far as they can travel with it.
@@ -136,7 +128,6 @@ impl IoThread {
             (&mut batch.hashes, &mut batch.slots, &self.waiting.wait_budget);
         let iteration = Iteration::apart(self.index, self.clock.now, config, budget, hashes, slots);
         let (mut joined, mut bytes) = (0, 0);
-        let work = self.server.engine.forwarding.begin_work(self.index);
         while joined < JOINED
             && bytes < self.throttle.allowance.job
             && conn.has_more_input()
@@ -156,10 +147,6 @@ impl IoThread {
             conn.executed(start + len);
             (joined, bytes) = (joined + 1, bytes + len);
         }
-        if joined > 0 {
-            self.server.engine.report_job(&conn.session);
-        }
-        drop(work);
         conn.hold_up(State::Waiting(park));
         conn.info().activity.commands.fetch_add(joined as u64, Relaxed);
         spans.clear();
@@ -170,10 +157,10 @@ impl IoThread {
     /// Lets the coordinator go on, and with it the clients whose jobs are done.
     #[inline]
     pub(super) fn run_coordinator(&mut self) {
-        let Some(coordinator) = &mut self.coordinator else { return };
-        let engine = coordinator.engine.take().unwrap_or_else(|| Arc::clone(&self.server.engine));
+        if self.coordinator.is_none() {
+            return;
+        }
         loop {
-            let work = engine.forwarding.begin_work(self.index);
             let mut effects = std::mem::take(&mut self.coordinator().effects);
             self.coordinator().proxy.poll(&mut effects);
             let is_idle = effects.is_empty();
@@ -182,15 +169,12 @@ impl IoThread {
             if is_idle {
                 self.flush_links();
             }
-            let thread = self.index;
-            self.coordinator().report(&engine, thread);
-            drop(work);
+            self.coordinator().report();
             if is_idle {
                 break;
             }
             self.run_ready();
         }
-        self.coordinator().engine = Some(engine);
     }
 
     fn carry_out(&mut self, effect: Effect) {
@@ -229,9 +213,6 @@ impl IoThread {
                 });
                 self.write_kept(index);
                 self.throttle.end_job(index);
-                if let Some(conn) = self.conns.get_mut(index) {
-                    conn.report_buffers(&self.server.engine, &mut self.spare);
-                }
             }
             Effect::Recovery(text) => limited!(info, "{text}"),
             Effect::Warn(text) => limited!(warn, "{text}"),
@@ -247,7 +228,6 @@ impl IoThread {
         let Some(index) = self.conns.of_client(client) else { return };
         let Some(conn) = self.conns.get_mut(index) else { return };
         change(&mut self.spare, conn);
-        conn.report_buffers(&self.server.engine, &mut self.spare);
         if std::mem::take(&mut conn.ignores_input) {
             self.watch(index);
         }

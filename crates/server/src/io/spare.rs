@@ -2,6 +2,7 @@
 //! which answers may leave.
 
 use super::held::Holding;
+use super::output::MUCH_OUTPUT;
 use tessera_engine::Engine;
 use tessera_replication::Sent;
 
@@ -24,17 +25,25 @@ pub(crate) struct UncountedTraffic {
 
 /// The state that the connections of a thread share. Small buffers serve the next connection, large
 /// ones wait to be freed elsewhere.
-#[derive(Default)]
 pub(crate) struct Spare {
     small: Vec<Vec<u8>>,
     large: Vec<Vec<u8>>,
     pub(crate) sent: UncountedTraffic,
     pub(super) holding: Holding,
+    /// The bytes of a connection's output that are sent before the iteration ends.
+    pub(super) much_output: usize,
+}
+
+impl Default for Spare {
+    fn default() -> Spare {
+        Spare::new(Holding::default())
+    }
 }
 
 impl Spare {
     pub(super) fn new(holding: Holding) -> Spare {
-        Spare { holding, ..Spare::default() }
+        let (small, large, sent) = Default::default();
+        Spare { small, large, sent, holding, much_output: MUCH_OUTPUT }
     }
 
     /// An empty buffer, if there is one.
@@ -47,16 +56,16 @@ impl Spare {
         const SPARE: usize = 128;
         buffer.clear();
         if buffer.capacity() >= PIECE {
-            self.large.push(buffer);
+            self.free(buffer);
         } else if (1..=KEEP_BUFFER).contains(&buffer.capacity()) && self.small.len() < SPARE {
             // One without room would be taken in place of one that has some.
             self.small.push(buffer);
         }
     }
 
-    /// Frees a buffer, or has another thread do that if it is large.
+    /// Frees a buffer, or has another thread do that if it is large and nobody needs its memory.
     pub(super) fn free(&mut self, buffer: Vec<u8>) {
-        if buffer.capacity() >= PIECE {
+        if buffer.capacity() >= PIECE && !tessera_store::is_thrifty() {
             self.large.push(buffer);
         }
     }

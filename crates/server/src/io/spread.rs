@@ -46,7 +46,7 @@ impl Conn {
         self.state == State::Open
             && self.sender.is_none()
             && !self.place.is_reserved()
-            && !self.is_listed_held
+            && !(self.is_listed_held || self.claim.postpones_input())
             && !(self.dirty || self.wants_write)
             && self.output.pending() == 0
             && self.session.may_change_thread()

@@ -2,12 +2,12 @@
 
 use super::accepting::Accepting;
 use super::batch::Batch;
+use super::buffers::Holders;
 use super::conn::{Conn, Flushed, State};
 use super::conns::{ConnId, Conns};
 use super::drain::{Drain, DrainStage};
 use super::forwarding::Throttle;
 use super::held::Holding;
-use super::large_writes::LargeWrites;
 use super::linger::Lingering;
 use super::long::LongCommands;
 use super::mailbox::{Mailbox, Message};
@@ -15,7 +15,6 @@ use super::proxy::Coordinator;
 use super::spare::{KEEP_BUFFER, Spare, UncountedTraffic};
 use super::waiting::Waiting;
 use crate::net::accept::{Accepted, Listener, Place, PlaceKind, Transport};
-use crate::net::socket::Received;
 use crate::server::Server;
 use crate::system::logging::limited;
 use crate::system::ticks::Rate;
@@ -58,7 +57,7 @@ pub(crate) struct IoThread {
     pub(super) lists: Lists,
     pub(super) waiting: Waiting,
     pub(super) budget: Budget,
-    pub(super) large_writes: LargeWrites,
+    pub(super) holders: Holders,
     pub(super) throttle: Throttle,
     /// The connections that have places beyond `maxclients`.
     pub(super) reserved: Vec<ConnId>,
@@ -182,14 +181,14 @@ pub(super) struct Budget {
     /// then.
     pub(super) passed_over: Vec<ConnId>,
     /// Bytes of large requests that may still be read in this iteration.
-    read: usize,
+    pub(super) read: usize,
     /// Steps of TLS handshakes that may still be made in this iteration.
     pub(super) handshakes: u32,
     /// Loop iterations in which not all could be read.
     iterations: usize,
     /// A connection has got so much input in this iteration that the memory of clients is looked at
     /// before it is run.
-    much_input: bool,
+    pub(super) much_input: bool,
 }
 
 /// The schedule of periodic work.
@@ -237,7 +236,7 @@ impl IoThread {
             drain: Drain::default(),
             spare,
             pace: Pace::default(),
-            large_writes: LargeWrites::default(),
+            holders: Holders::default(),
             throttle: Throttle::default(),
             reserved: Vec::new(),
             coordinator: None,
@@ -290,7 +289,6 @@ impl IoThread {
             events.rotate_left(first);
         }
         self.budget.read = READ_BUDGET;
-        self.review_large_writes();
         self.budget.handshakes = self.settings.config.network.max_new_tls_connections_per_cycle;
         for event in events.iter() {
             self.on_event(event.token, event.flags);
@@ -351,6 +349,7 @@ impl IoThread {
         self.flush_dirty();
         self.server.note_parked(self.index, self.parked_count());
         self.look_at_held();
+        self.review_holders();
         if self.throttle.has_large_requests() {
             self.review_large_requests();
         }
@@ -440,108 +439,10 @@ impl IoThread {
         let is_throttled = self.conns.get_mut(index).is_some_and(|it| it.state == State::Throttled);
         if is_throttled && flags.intersects(EventFlags::HUP | EventFlags::ERR) {
             self.close(index);
-        } else if flags.intersects(EventFlags::IN | EventFlags::HUP | EventFlags::ERR)
-            && !self.postpones_input(index)
+        } else if flags.intersects(EventFlags::HUP | EventFlags::ERR)
+            || flags.contains(EventFlags::IN) && self.admits_input(index)
         {
             self.on_input(index);
-        }
-    }
-
-    fn on_input(&mut self, index: ConnId) {
-        let Some(conn) = self.conns.get_mut(index) else { return };
-        // Without this limit the queue would grow without bound. The poller reports unread bytes
-        // again.
-        let is_large = conn.has_large_request();
-        if matches!(conn.state, State::Resting | State::Throttled)
-            || is_large && self.budget.read == 0
-        {
-            return;
-        }
-        if conn.has_hung_up && conn.ignores_input && matches!(conn.state, State::Waiting(_)) {
-            return;
-        }
-        // A writer that waits for eviction must not fill the memory with its requests instead.
-        let lacks_memory = matches!(conn.state, State::Waiting(Park::Memory { .. }));
-        if conn.has_enough_for_job(&self.throttle.allowance) || lacks_memory && !conn.ignores_input
-        {
-            conn.ignores_input = true;
-            return self.watch(index);
-        }
-        let is_new = conn.is_handshaking();
-        if is_new && !self.budget.admits_handshake(conn, self.clock.steady) {
-            return;
-        }
-        let before = conn.input_bytes();
-        let outcome = match conn.forwards() {
-            true => conn.read_forwarded(&self.server.engine, self.index, &mut self.spare),
-            false => conn.read(&mut self.spare),
-        };
-        if is_new && !conn.is_handshaking() {
-            conn.greet(&self.server, &self.settings.config, self.index, self.clock.now);
-        }
-        if is_large {
-            let read = conn.input_bytes().saturating_sub(before);
-            self.budget.read = self.budget.read.saturating_sub(read);
-        }
-        if let Received::Bytes(bytes) = outcome {
-            let stats = self.server.engine.stats.thread(self.index);
-            stats.bump(|stats| &stats.net_in, bytes as u64);
-            stats.bump(|stats| &stats.reads, 1);
-        }
-        match outcome {
-            // A step of a handshake may have a reply that is still to be sent.
-            Received::Nothing => self.mark_dirty(index),
-            Received::Gone => self.on_end_of_input(index),
-            Received::Faulty => self.refuse(index),
-            Received::Bytes(_)
-                if (conn.input_bytes() + conn.session.queued_bytes()) as u64
-                    > query_limit(conn, &self.settings.config) =>
-            {
-                let client = conn.info().line(self.clock.now.0);
-                let stats = self.server.engine.stats.thread(self.index);
-                stats.bump(|stats| &stats.query_limit_disconnections, 1);
-                limited!(warn, "Closing client that reached max query buffer length: {client}");
-                self.close_in_order(index);
-            }
-            Received::Bytes(_) => {
-                conn.note_active(self.clock.now, self.clock.steady);
-                if conn.has_much_input() {
-                    conn.note_input();
-                    self.server.engine.clients.input_peak.note(conn.input_bytes(), self.clock.now);
-                    self.server.engine.clients.account(conn.info());
-                    self.budget.much_input = true;
-                }
-                self.lists.ready.push(index);
-                self.lists.touched.push(index);
-            }
-        }
-    }
-
-    /// A client may close its side right behind its last command, as `nc -N` does. It is still
-    /// answered if a command waits for another thread or a lock, and its later commands still run.
-    #[cold]
-    fn on_end_of_input(&mut self, index: ConnId) {
-        self.note_hang_up(index);
-        let Some(conn) = self.conns.get_mut(index) else { return };
-        match conn.state {
-            // Only a broken connection is reported while its input is ignored.
-            State::Waiting(
-                Park::Elsewhere
-                | Park::Early
-                | Park::Locked(_)
-                | Park::Memory { .. }
-                | Park::Proxy { .. },
-            ) if !conn.ignores_input && !conn.job.is_blocked => {
-                conn.ignores_input = true;
-                self.watch(index);
-            }
-            // Its reply has come in this iteration. The next iteration finds the end again.
-            State::Open if self.lists.ready.contains(&index) => {}
-            State::Open | State::Closing if !conn.output.held.is_empty() && !conn.ignores_input => {
-                (conn.state, conn.ignores_input) = (State::Closing, true);
-                self.watch(index);
-            }
-            _ => self.close(index),
         }
     }
 
@@ -626,7 +527,8 @@ impl IoThread {
             accepted.socket.discard_when_broken();
         }
         let is_applicant = accepted.place.is_reserved();
-        let conn = Conn::new(accepted.socket, accepted.place, session, self.clock.steady);
+        let budget = &self.server.engine.budget;
+        let conn = Conn::new(accepted.socket, accepted.place, session, budget, self.clock.steady);
         let index = self.conns.add(conn);
         info.place.store(index.place(), Relaxed);
         let conn = self.conns.get_mut(index).expect("just added");
@@ -685,8 +587,7 @@ impl IoThread {
             };
         }
         self.server.engine.clients.account(conn.info());
-        if conn.forwards() {
-            conn.report_buffers(&self.server.engine, &mut self.spare);
+        if conn.session.is_proxied() {
             IoThread::resume_job(&mut self.coordinator, conn, &self.throttle.allowance);
         }
         if conn.place.kind != PlaceKind::Node
@@ -697,12 +598,16 @@ impl IoThread {
         }
         let wants_write = flushed == Flushed::Part;
         let has_holds = !conn.output.held.is_empty() || conn.state == State::Throttled;
+        let is_holder = conn.is_holder();
         if wants_write != conn.wants_write {
             conn.wants_write = wants_write;
             self.watch(index);
         }
         if has_holds {
             self.note_held(index);
+        }
+        if is_holder {
+            self.pace_reader(index);
         }
     }
 
@@ -755,9 +660,8 @@ impl IoThread {
         }
         conn.info().is_closed.store(true, Relaxed);
         self.server.engine.clients.remove(conn.info());
-        match conn.state {
-            State::Waiting(park) => self.unpark(park, index),
-            State::Open | State::Held | State::Resting | State::Throttled | State::Closing => {}
+        if let State::Waiting(park) = conn.state {
+            self.unpark(park, index);
         }
         if let Some(coordinator) = &mut self.coordinator {
             IoThread::end_job(&self.server, &mut conn);
@@ -781,20 +685,6 @@ impl IoThread {
         self.throttle.forget(index);
         conn.take_large_buffers().into_iter().for_each(|buffer| self.spare.free(buffer));
         self.spare.free_large(&self.server.engine);
-        self.server.engine.forwarding.account_as(conn.info(), 0);
         Some(conn)
-    }
-}
-
-/// How many bytes of commands a client may have waiting: `client-query-buffer-limit`, or less
-/// before it has said who it is.
-fn query_limit(conn: &Conn, config: &Config) -> u64 {
-    const UNAUTHENTICATED: u64 = 1 << 20;
-    let limit = config.network.client_query_buffer_limit.0;
-    match conn.session.authenticated {
-        // Its coordinator has applied the limit, and sends copies of keys besides.
-        true if conn.session.is_link() => u32::MAX.into(),
-        true => limit,
-        false => limit.min(UNAUTHENTICATED),
     }
 }

@@ -42,6 +42,7 @@ impl IoThread {
         {
             wait = wait.min(PARKED_WAIT);
         }
+        wait = self.holders.longest_sleep().map_or(wait, |longest| wait.min(longest));
         if self.server.engine.waits.cleanups.is_pending() {
             wait = wait.min(RETRY);
         }
@@ -58,10 +59,12 @@ impl IoThread {
         tessera_engine::free_outdated_interpreters(&self.server.engine, self.index);
         if self.index < self.server.io_threads {
             // Such blocks are resident, and `maxmemory` does not count them.
-            tessera_store::renew_recycled(match self.settings.config.memory.maxmemory.0 as usize {
-                0 => usize::MAX,
-                limit => limit / 16 / self.server.io_threads,
-            });
+            let ceiling = self.server.engine.budget.ceiling();
+            let limit = match self.settings.config.memory.maxmemory.0 {
+                0 => ceiling,
+                limit => limit.min(ceiling),
+            };
+            tessera_store::renew_recycled(limit as usize / 16 / self.server.io_threads);
         }
         tessera_store::flush_thread_cache();
         self.server.purge.take_part(&mut self.pace.purged);
@@ -73,6 +76,7 @@ impl IoThread {
             let is_client = conn.info().kind() == ClientKind::Normal
                 && !conn.info().options.monitors.load(Relaxed)
                 && !conn.is_postponed
+                && !conn.claim.postpones_input()
                 && !matches!(conn.state, State::Waiting(_));
             let handshake = if conn.awaits_hello() { BEFORE_HANDSHAKE } else { HANDSHAKE };
             if timeout > 0 && is_client && idle > timeout {
@@ -92,8 +96,8 @@ impl IoThread {
     }
 
     /// Disconnects those clients that take most memory, where all together take more than
-    /// `maxmemory-clients`: before long commands run, and when the output of the iteration is sent
-    /// and who is over its own limit is gone.
+    /// `maxmemory-clients` or than the machine has: before long commands run, and when the output
+    /// of the iteration is sent and who is over its own limit is gone.
     pub(super) fn look_at_client_memory(&mut self) {
         // A CONFIG SET of this very iteration counts.
         self.load_config();
@@ -103,7 +107,7 @@ impl IoThread {
     /// The same, by the configuration that the thread knows.
     #[inline]
     pub(super) fn limit_client_memory(&mut self) {
-        let limit = self.settings.client_memory_limit;
+        let limit = self.settings.client_memory_limit.min(self.machine_limit_of_clients());
         if limit != usize::MAX
             && self.server.engine.clients.memory() > limit
             && self.clock.steady >= self.pace.next_eviction

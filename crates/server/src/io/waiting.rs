@@ -102,6 +102,9 @@ impl IoThread {
         if park == Park::WritesPaused {
             conn.info().wait.blocked.store(true, Relaxed);
         }
+        if let Park::Memory { .. } = park {
+            conn.begin_memory_wait(self.clock.steady);
+        }
         if let Some(deadline) = deadline(park) {
             self.waiting.deadlines.insert((deadline, index));
         }
@@ -196,7 +199,10 @@ impl IoThread {
             if is_early {
                 return conn.session.finish_early(reply.bytes);
             }
-            conn.output.reply.buf.extend_from_slice(&reply.bytes);
+            match &mut conn.output.reply.buf {
+                buf if buf.is_empty() && buf.capacity() < reply.bytes.len() => *buf = reply.bytes,
+                buf => buf.extend_from_slice(&reply.bytes),
+            }
             conn.session.last_write = reply.offset;
             if waits_for_commit {
                 conn.session.depends = conn.session.depends.max(reply.depends);
@@ -326,7 +332,9 @@ impl IoThread {
                     !engine.mode().intersects(Mode::WRITES_PAUSED.union(Mode::AWAITS_DISK))
                         && engine.pause_end(self.clock.now).is_none()
                 }
-                Park::Memory { since } => since != self.clock.now,
+                Park::Memory { since } => {
+                    since != self.clock.now && conn.ends_memory_wait(self.clock.steady)
+                }
                 Park::Crowded => !engine.push.pubsub.is_crowded(),
                 // A client that waits behind a slow script goes on, to get a BUSY error.
                 Park::Locked(busy) if tessera_engine::is_busy(engine, busy) => true,

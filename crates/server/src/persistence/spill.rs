@@ -203,9 +203,7 @@ impl Spilling<'_> {
 
 /// An estimate of the size of a snapshot, which is rarely larger than the keys in memory.
 fn data_size(server: &Server) -> u64 {
-    let engine = &server.engine;
-    let used = tessera_store::used_memory() as u64;
-    used.saturating_sub(engine.log.bytes() + engine.spill.queue_memory())
+    server.engine.budget.usage().data
 }
 
 fn shard_view(server: &Server) -> ShardView {

@@ -336,12 +336,11 @@ impl Change {
                 crate::system::title::set(config, self.server.paths.config_file.as_deref())
             }
             Effect::OomScore => self.oom_score = None,
-            Effect::Backlog => {
-                engine.log.set_backlog_limit(config.replication.repl_backlog_size.0);
-            }
+            Effect::Backlog => crate::system::machine::limit_backlog(engine, config),
             Effect::MemoryLimit => {
-                warn_of_low_limit(config.memory.maxmemory.0, engine.memory().0);
+                warn_of_low_limit(config.memory.maxmemory.0, engine.budget.usage().data);
                 crate::system::cgroup::check_maxmemory(config);
+                crate::system::machine::limit_backlog(engine, config);
             }
             Effect::ReadOnly => {
                 if engine.mode().intersects(Mode::REPLICA) {
@@ -389,7 +388,7 @@ impl ConfigChange for Change {
     }
 }
 
-/// Warns if a new `maxmemory` is below the bytes in use.
+/// Warns if a new `maxmemory` is below the bytes of the data.
 fn warn_of_low_limit(limit: u64, used: u64) {
     if (1..used).contains(&limit) {
         tracing::warn!(

@@ -294,6 +294,8 @@ fn make_server(config: &Config, core: Option<Cluster>, paths: Paths) -> Result<A
         replication_id: random_id(),
         now: time::unix(),
     }));
+    crate::system::machine::renew_ceiling(&engine);
+    crate::system::machine::limit_backlog(&engine, config);
     let mut mailboxes = Vec::new();
     // One more for the thread that serves administrators, and in a cluster for the import thread.
     for _ in 0..=io_threads + usize::from(core.is_some()) {
@@ -557,7 +559,7 @@ fn spawn_others(
     threads.spawn("free".to_owned(), move || {
         let mut share = Share::new(&freeing, Work::FREE);
         freeing.keyspace.discards().work(|| {
-            // Near the limit, memory that is not freed yet would cause evictions.
+            // Near the limit, writers wait for memory that is not freed yet.
             let limit = freeing.config().memory.maxmemory.0;
             if limit == 0 || (tessera_store::used_memory() as u64) < limit / 4 * 3 {
                 share.rest(&freeing);

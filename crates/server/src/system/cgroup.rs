@@ -36,11 +36,18 @@ fn current_limit() -> Option<MemoryLimit> {
 }
 
 fn read_limit(root: &Path) -> Option<MemoryLimit> {
-    MemoryLimit::find(|path| {
-        let bytes = std::fs::read(root.join(path.strip_prefix("/").ok()?)).ok()?;
-        // Unrelated mounts may have names that are not UTF-8.
-        Some(String::from_utf8_lossy(&bytes).into_owned())
-    })
+    MemoryLimit::find(|path| read_below(root, path))
+}
+
+/// The bytes that the process can still take within its cgroup, if that has a limit.
+pub(super) fn free_memory(resident: u64) -> Option<u64> {
+    MemoryLimit::free(|path| read_below(Path::new("/"), path), resident)
+}
+
+fn read_below(root: &Path, path: &Path) -> Option<String> {
+    let bytes = std::fs::read(root.join(path.strip_prefix("/").ok()?)).ok()?;
+    // Unrelated mounts may have names that are not UTF-8.
+    Some(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 fn warning(config: &Config, limit: MemoryLimit) -> Option<String> {
@@ -66,6 +73,39 @@ mod tests {
                       38 27 0:34 / /cg rw shared:9 - cgroup cgroup rw,blkio,memory\n";
     const V2: &str = "20 1 8:1 / / rw - ext4 /dev/sda1 rw\n\
                       30 20 0:26 / /cg rw shared:4 - cgroup2 cgroup2 rw,nsdelegate\n";
+
+    #[test]
+    fn the_free_memory_is_that_of_the_fullest_group_without_cached_files() {
+        let free = |groups: &str, mounts: &str, files: &[(&str, &str)]| {
+            let of_process = [("/proc/self/cgroup", groups), ("/proc/self/mountinfo", mounts)];
+            let all = || of_process.iter().chain(files);
+            let read = |path: &Path| Some(all().find(|it| Path::new(it.0) == path)?.1.to_owned());
+            MemoryLimit::free(read, 30)
+        };
+        let own = [
+            ("/cg/a/b/memory.max", "1000"),
+            ("/cg/a/b/memory.current", "900"),
+            ("/cg/a/b/memory.stat", "file 700\nactive_file 200\ninactive_file 300\n"),
+            ("/cg/a/memory.max", "5000"),
+            ("/cg/a/memory.current", "4900"),
+            ("/cg/a/memory.stat", "inactive_file 300\n"),
+        ];
+        for (files, expected) in [(0, None), (1, Some(970)), (3, Some(600)), (6, Some(400))] {
+            assert_eq!(free("0::/a/b", V2, &own[..files]), expected);
+        }
+        let stat = "active_file 1\nhierarchical_memory_limit 1000\ntotal_active_file 200\n";
+        let files = [("/cg/a/memory.stat", stat), ("/cg/a/memory.usage_in_bytes", "900\n")];
+        assert_eq!(free("4:memory:/a", V1, &files), Some(300));
+        let meminfo = "MemFree:  1 kB\nMemAvailable:   20 kB\n";
+        assert_eq!(tessera_config::cgroup::available_on_host(meminfo), Some(20 << 10));
+    }
+
+    #[test]
+    fn a_backlog_gets_what_the_sizing_rule_leaves() {
+        let largest = |maxmemory: u64| MemoryLimit(1032 << 20).largest_backlog(maxmemory << 20);
+        assert_eq!([800, 400, 2000].map(|it| largest(it) >> 20), [50, 530, 110]);
+        assert_eq!(largest(0), u64::MAX);
+    }
 
     /// The limit that is found in a directory with these files.
     fn found(groups: &str, mounts: &str, files: &[(&str, &str)]) -> Option<u64> {

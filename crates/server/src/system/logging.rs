@@ -10,8 +10,8 @@ use std::io::Write;
 use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicI32, AtomicU8, AtomicU64, Ordering::Relaxed};
-use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::atomic::{AtomicI32, AtomicU8, AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::mpsc::{Sender, channel};
 use std::sync::{LazyLock, OnceLock};
 use std::time::Duration;
 use tessera_config::table::general::{General, LogFormat, LogLevel, LogTimestampFormat};
@@ -123,16 +123,17 @@ pub(crate) fn last_words(text: &str) {
 /// Has a script's line written by another thread, since the script holds slots. `level` goes from
 /// 0 (debug) to 3 (warning). Lines are left out, and counted, while too many wait.
 pub(crate) fn from_script(level: u8, line: &str) {
-    /// The most lines that wait.
-    const WAITING: usize = 8192;
+    /// The further lines that may wait. A bounded channel would allocate room for all of them.
+    static ROOM: AtomicUsize = AtomicUsize::new(8192);
     /// The longest line, in bytes, as in Redis.
     const LONGEST: usize = 1024;
     static LEFT_OUT: AtomicU64 = AtomicU64::new(0);
-    static QUEUE: LazyLock<SyncSender<(u8, String)>> = LazyLock::new(|| {
-        let (queue, lines) = sync_channel(WAITING);
+    static QUEUE: LazyLock<Sender<(u8, String)>> = LazyLock::new(|| {
+        let (queue, lines) = channel();
         // The thread ends with the process. If it cannot start, scripts go on without a log.
         let _ = std::thread::Builder::new().name("script-log".to_owned()).spawn(move || {
             for (level, line) in lines {
+                ROOM.fetch_add(1, Relaxed);
                 let left_out = LeftOut(LEFT_OUT.swap(0, Relaxed));
                 match level {
                     0 => tracing::trace!("{line}{left_out}"),
@@ -145,7 +146,11 @@ pub(crate) fn from_script(level: u8, line: &str) {
         queue
     });
     let line = &line[..line.floor_char_boundary(LONGEST)];
-    if level >= LEAST.load(Relaxed) && QUEUE.try_send((level, line.to_owned())).is_err() {
+    let is_queued = || {
+        ROOM.try_update(Relaxed, Relaxed, |room| room.checked_sub(1)).is_ok()
+            && QUEUE.send((level, line.to_owned())).is_ok()
+    };
+    if level >= LEAST.load(Relaxed) && !is_queued() {
         LEFT_OUT.fetch_add(1, Relaxed);
     }
 }

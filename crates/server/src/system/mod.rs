@@ -7,6 +7,7 @@ pub(crate) mod crash;
 pub(crate) mod descriptors;
 pub(crate) mod in_place;
 pub(crate) mod logging;
+pub(crate) mod machine;
 pub(crate) mod oom_score;
 pub(crate) mod sleep;
 pub(crate) mod sources;
@@ -15,7 +16,6 @@ pub(crate) mod syslog;
 pub(crate) mod ticks;
 pub(crate) mod time;
 pub(crate) mod title;
-pub(crate) mod uncounted;
 
 /// The version of this program.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -205,6 +205,10 @@ impl DataType for CountMin {
         self.counters.memory()
     }
 
+    fn allocated(&self) -> usize {
+        self.counters.allocated()
+    }
+
     fn unshare(&mut self) {
         self.counters.unshare();
     }

@@ -33,6 +33,11 @@ impl DataType for Cuckoo {
         tables as usize + self.layers.capacity() * size_of::<Table>()
     }
 
+    fn allocated(&self) -> usize {
+        let tables: usize = self.layers.iter().map(Table::allocated).sum();
+        tables + self.layers.capacity() * size_of::<Table>()
+    }
+
     fn unshare(&mut self) {
         self.layers.iter_mut().for_each(Table::unshare);
     }

@@ -235,6 +235,10 @@ impl Heap {
         self.places.memory() + self.chains.memory() + self.members.memory() + self.name_bytes
     }
 
+    pub(super) fn allocated(&self) -> usize {
+        self.places.allocated() + self.chains.allocated() + self.members.memory() + self.name_bytes
+    }
+
     pub(super) fn unshare(&mut self) {
         self.places.unshare();
         self.chains.unshare();

@@ -42,6 +42,10 @@ impl DataType for TopK {
         self.buckets.memory() + self.heap.memory()
     }
 
+    fn allocated(&self) -> usize {
+        self.buckets.allocated() + self.heap.allocated()
+    }
+
     fn unshare(&mut self) {
         self.buckets.unshare();
         self.heap.unshare();

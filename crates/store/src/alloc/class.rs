@@ -6,17 +6,20 @@
 //! | up to 1 KiB | 16 bytes |
 //! | up to 8 KiB | 32 classes for each doubling |
 //! | up to 64 KiB | 8 classes for each doubling |
+//!
+//! Each size has a class for either account, so the span of a block tells its account.
 
 use super::span::{INLINE_BITS, SPAN};
+use tessera_memory::Account;
 
 /// The size of the largest class.
 pub(super) const LARGEST: usize = 64 << 10;
 /// The number of classes.
-pub(super) const CLASSES: usize = Class::of(LARGEST).index() + 1;
+pub(super) const CLASSES: usize = Class::of(LARGEST, Account::Data).index() + 1;
 
-/// A size class.
+/// A size class of one account, which is its lowest bit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Class(pub(super) u8);
+pub(super) struct Class(pub(super) u16);
 
 /// The block size of each class, and the number of blocks in one of its spans.
 static SHAPES: [(u32, u32); CLASSES] = {
@@ -27,7 +30,8 @@ static SHAPES: [(u32, u32); CLASSES] = {
         while blocks > INLINE_BITS && blocks * size + blocks.div_ceil(64) * 8 > SPAN {
             blocks -= 1;
         }
-        shapes[Class::of(size).index()] = (size as u32, blocks as u32);
+        shapes[Class::of(size, Account::Working).index()] = (size as u32, blocks as u32);
+        shapes[Class::of(size, Account::Data).index()] = (size as u32, blocks as u32);
         size += 8;
     }
     shapes
@@ -36,7 +40,7 @@ static SHAPES: [(u32, u32); CLASSES] = {
 impl Class {
     /// The smallest class with room for 1 to [`LARGEST`] bytes.
     #[inline]
-    pub(super) const fn of(bytes: usize) -> Class {
+    pub(super) const fn of(bytes: usize, account: Account) -> Class {
         let last = bytes - 1;
         let index = if last < 256 {
             last / 8
@@ -47,11 +51,16 @@ impl Class {
         } else {
             176 + steps_above(8192, last, 8)
         };
-        Class(index as u8)
+        Class(index as u16 * 2 + account as u16)
     }
 
     pub(super) fn all() -> impl Iterator<Item = Class> {
-        (0..CLASSES as u8).map(Class)
+        (0..CLASSES as u16).map(Class)
+    }
+
+    #[inline]
+    pub(super) fn account(self) -> Account {
+        if self.0 & 1 == Account::Data as u16 { Account::Data } else { Account::Working }
     }
 
     #[inline]
@@ -94,14 +103,14 @@ mod tests {
     #[test]
     fn each_size_gets_the_smallest_class_that_fits() {
         for bytes in 1..=LARGEST {
-            let class = Class::of(bytes);
-            let smaller = class.0.checked_sub(1).map_or(0, |index| Class(index).size());
+            let class = Class::of(bytes, Account::Data);
+            let smaller = class.0.checked_sub(2).map_or(0, |index| Class(index).size());
             assert!(smaller < bytes && bytes <= class.size(), "{bytes}");
             let most_unused = if bytes <= 8192 { (bytes / 32).max(16) } else { bytes / 8 };
             assert!(class.size() - bytes < most_unused, "{bytes}");
             // Blocks lie at multiples of their size, so this is what aligns them.
             assert!(class.size().trailing_zeros() >= bytes.trailing_zeros(), "{bytes}");
-            assert_eq!(Class::of(with_room(bytes)).size(), with_room(bytes));
+            assert_eq!(Class::of(with_room(bytes), Account::Working).size(), with_room(bytes));
         }
     }
 }

@@ -4,6 +4,7 @@ use super::bin::{self, Bin};
 use super::class::Class;
 use super::span::Span;
 use std::ops::Range;
+use tessera_memory::Account;
 
 /// The resident bytes that are free, but lie among blocks in use.
 pub fn fragmented_memory() -> usize {
@@ -21,11 +22,12 @@ pub(crate) fn is_draining(address: *const u8) -> bool {
 }
 
 /// Begins to empty those of some spans that are at most `percent` full, as long as the other spans
-/// of their classes have room. Returns their number.
+/// of their classes have room. Only data can move. Returns their number.
 pub(crate) fn drain(spans: Range<usize>, percent: usize) -> usize {
     let mut count = 0;
     for span in Span::numbered(spans) {
-        if span.header().used.get() * 100 <= span.class().blocks() * percent
+        if span.class().account() == Account::Data
+            && span.header().used.get() * 100 <= span.class().blocks() * percent
             && let Some(mut bin) = Bin::of_partly_used(span)
         {
             count += usize::from(bin.drain(span));

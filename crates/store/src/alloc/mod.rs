@@ -1,4 +1,4 @@
-//! The process' allocator, which counts what is in use.
+//! The process' allocator, which counts what is in use in each account (`tessera_memory`).
 //!
 //! | size of a block | where it comes from |
 //! | --- | --- |
@@ -8,33 +8,37 @@
 //!
 //! Spans belong to no thread and know how full they are. Any thread can therefore empty sparse ones
 //! ([`compact`]). mimalloc also serves small blocks if there are no addresses for spans.
-//! Dense spans get [`huge`] pages. Debug builds describe their blocks to valgrind ([`memcheck`]).
+//! A span has blocks of one account, and [`accounts`] remembers those of the other blocks.
+//! Dense spans get [`huge`] pages. Under pressure nothing that is free is kept ([`thrift`]).
+//! Debug builds describe their blocks to valgrind ([`memcheck`]).
 
+mod accounts;
 mod bin;
 mod cache;
 mod class;
 pub(crate) mod compact;
-mod counters;
 mod heap;
 mod huge;
 mod mapped;
 mod memcheck;
 mod recycled;
 mod span;
+mod thrift;
 
 pub use cache::flush_thread_cache;
 pub use compact::fragmented_memory;
-pub use counters::{taken_by, taken_by_thread, thread_counter, used_memory};
 pub use huge::Collapser;
 pub use recycled::renew_recycled;
+pub use tessera_memory::{taken_by_thread, used_memory};
+pub use thrift::{is_thrifty, set_thrift};
 
 use class::{Class, LARGEST, with_room};
-use counters::count;
 use mapped::is_mapped;
 use span::Span;
 use std::alloc::{GlobalAlloc, Layout};
 use std::ffi::{CStr, c_char, c_void};
 use std::ptr::null_mut;
+use tessera_memory::{Account, count};
 
 /// The allocator. [`used_memory`] and defragmentation need it as the `#[global_allocator]`.
 ///
@@ -45,7 +49,7 @@ pub struct CountingAlloc;
 /// The size of the block that is allocated for so many bytes, as far as size classes go.
 #[inline]
 pub(crate) fn block_size(bytes: usize) -> usize {
-    if bytes <= LARGEST { Class::of(bytes).size() } else { bytes }
+    if bytes <= LARGEST { Class::of(bytes, Account::Data).size() } else { bytes }
 }
 
 /// The size of the block at an address, if that lies in a span. It is only a hint unless the block
@@ -53,6 +57,11 @@ pub(crate) fn block_size(bytes: usize) -> usize {
 #[inline]
 pub(crate) fn size_at(address: *const u8) -> Option<usize> {
     Span::at(address).map(|span| span.class().size())
+}
+
+/// The account of a block that is in use, and was allocated for so many bytes.
+pub(crate) fn account_at(block: *const u8, size: usize) -> Account {
+    Span::at(block).map_or_else(|| accounts::of(block, size), |span| span.class().account())
 }
 
 /// Returns empty spans to the system, and what is free in the calling thread's mimalloc heap.
@@ -88,15 +97,25 @@ pub fn allocator_report() -> String {
 /// A block of a span, counted. The size is a multiple of the alignment, and then so is its class.
 /// The caller may use only the bytes of `layout`.
 #[inline]
-fn take_small(size: usize, layout: Layout) -> Option<*mut u8> {
+fn take_small(size: usize, layout: Layout, account: Account) -> Option<*mut u8> {
     if size > LARGEST {
         return None;
     }
-    let class = Class::of(size);
+    let class = Class::of(size, account);
     let block = cache::take(class)?;
     memcheck::note_allocated(block, layout.size());
-    count(class.size() as i64);
+    count(account, class.size() as i64);
     Some(block)
+}
+
+/// A block of at least `size` bytes, counted; null if there is none.
+///
+/// # Safety
+/// As for [`GlobalAlloc::alloc`].
+#[inline(always)]
+unsafe fn take(size: usize, layout: Layout, account: Account) -> *mut u8 {
+    // SAFETY: the caller's promises.
+    take_small(size, layout, account).unwrap_or_else(|| unsafe { take_large(layout, account) })
 }
 
 /// A block outside the spans, counted; null if there is none.
@@ -104,16 +123,21 @@ fn take_small(size: usize, layout: Layout) -> Option<*mut u8> {
 /// # Safety
 /// As for [`GlobalAlloc::alloc`].
 #[cold]
-unsafe fn take_large(layout: Layout) -> *mut u8 {
-    if is_mapped(layout) {
-        return take_mapped(layout);
+unsafe fn take_large(layout: Layout, account: Account) -> *mut u8 {
+    if !is_mapped(layout)
+        && let Some(block) = recycled::take(layout)
+    {
+        return counted(block, account);
     }
-    if let Some(block) = recycled::take(layout) {
-        return counted(block);
+    if layout.size() > LARGEST && is_thrifty() {
+        bin::purge(0);
+    }
+    if is_mapped(layout) {
+        return take_mapped(layout, account);
     }
     collect_before(layout.size());
     // SAFETY: the caller's promises are mimalloc's.
-    counted(unsafe { heap::take(layout) })
+    counted(unsafe { heap::take(layout) }, account)
 }
 
 /// Takes back the blocks that other threads have freed. mimalloc does so at every hundredth
@@ -127,21 +151,32 @@ fn collect_before(size: usize) {
 
 /// A mapped block, counted; null if there is none. Its bytes are zeros.
 #[cold]
-fn take_mapped(layout: Layout) -> *mut u8 {
+fn take_mapped(layout: Layout, account: Account) -> *mut u8 {
     let ptr = mapped::take(layout.size());
     if !ptr.is_null() {
-        count(mapped::mapped(layout.size()) as i64);
+        count_new(ptr, mapped::mapped(layout.size()), account);
     }
     ptr
 }
 
 /// Counts a block that mimalloc has just returned.
-fn counted(ptr: *mut u8) -> *mut u8 {
+fn counted(ptr: *mut u8, account: Account) -> *mut u8 {
     if !ptr.is_null() {
         // SAFETY: `ptr` was just allocated by mimalloc.
-        count(unsafe { heap::usable_size(ptr) } as i64);
+        count_new(ptr, unsafe { heap::usable_size(ptr) }, account);
     }
     ptr
+}
+
+fn count_new(ptr: *mut u8, size: usize, account: Account) {
+    count(accounts::open(ptr, size, account), size as i64);
+}
+
+/// Stops counting a block outside the spans, before its address can be reused. Returns its account.
+fn count_freed(ptr: *mut u8, size: usize) -> Account {
+    let account = accounts::close(ptr, size);
+    count(account, -(size as i64));
+    account
 }
 
 /// Frees a block outside the spans.
@@ -151,17 +186,23 @@ fn counted(ptr: *mut u8) -> *mut u8 {
 #[cold]
 unsafe fn give_large(ptr: *mut u8, layout: Layout) {
     if is_mapped(layout) {
-        count(-(mapped::mapped(layout.size()) as i64));
+        count_freed(ptr, mapped::mapped(layout.size()));
         // SAFETY: it is a mapped block, which the caller does not use any more.
         return unsafe { mapped::give(ptr, layout.size()) };
     }
     // SAFETY: `ptr` came from this allocator.
     let size = unsafe { heap::usable_size(ptr) };
-    count(-(size as i64));
-    if !recycled::keep(ptr, size) {
-        // SAFETY: the caller's promises are mimalloc's.
-        unsafe { heap::give(ptr) }
+    let is_thrifty = size > LARGEST && is_thrifty();
+    count_freed(ptr, size);
+    if !is_thrifty && recycled::keep(ptr, size) {
+        return;
     }
+    if is_thrifty || size > LARGEST && !thrift::allows(size) {
+        // SAFETY: the caller does not use the block any more.
+        unsafe { thrift::discard(ptr, size) };
+    }
+    // SAFETY: the caller's promises are mimalloc's.
+    unsafe { heap::give(ptr) }
 }
 
 // SAFETY: a block lies in a span, which its address tells, or is mapped, which its layout tells, or
@@ -171,30 +212,31 @@ unsafe impl GlobalAlloc for CountingAlloc {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         // SAFETY: the caller's promises.
-        take_small(layout.pad_to_align().size(), layout)
-            .unwrap_or_else(|| unsafe { take_large(layout) })
+        unsafe { take(layout.pad_to_align().size(), layout, Account::current()) }
     }
 
     #[inline]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        if let Some(block) = take_small(layout.pad_to_align().size(), layout) {
+        let account = Account::current();
+        if let Some(block) = take_small(layout.pad_to_align().size(), layout, account) {
             // SAFETY: the block has these bytes.
             unsafe { block.write_bytes(0, layout.size()) };
             return block;
         }
         if is_mapped(layout) {
-            return take_mapped(layout);
+            return take_mapped(layout, account);
         }
         collect_before(layout.size());
         // SAFETY: the caller's promises are mimalloc's.
-        counted(unsafe { heap::take_zeroed(layout) })
+        counted(unsafe { heap::take_zeroed(layout) }, account)
     }
 
     #[inline]
     unsafe fn dealloc(&self, ptr: *mut u8, layout: Layout) {
         // SAFETY: the caller's promises.
         let Some(span) = Span::at(ptr) else { return unsafe { give_large(ptr, layout) } };
-        count(-(span.class().size() as i64));
+        let class = span.class();
+        count(class.account(), -(class.size() as i64));
         memcheck::note_freed(ptr);
         // SAFETY: the caller's promises.
         unsafe { cache::give(ptr, span) }
@@ -218,9 +260,7 @@ unsafe impl GlobalAlloc for CountingAlloc {
             return ptr;
         }
         // SAFETY: the caller's promises; the target has room for the new layout.
-        unsafe {
-            move_to(take_small(size, new).unwrap_or_else(|| take_large(new)), ptr, layout, new)
-        }
+        unsafe { move_to(take(size, new, span.class().account()), ptr, layout, new) }
     }
 }
 
@@ -231,22 +271,21 @@ unsafe impl GlobalAlloc for CountingAlloc {
 #[cold]
 unsafe fn resize_large(ptr: *mut u8, old: Layout, new: Layout) -> *mut u8 {
     if is_mapped(old) && is_mapped(new) {
+        let account = count_freed(ptr, mapped::mapped(old.size()));
         // SAFETY: it is a mapped block.
         let resized = unsafe { mapped::resize(ptr, old.size(), new.size()) };
-        if !resized.is_null() {
-            count(mapped::mapped(new.size()) as i64 - mapped::mapped(old.size()) as i64);
-        }
+        let (block, layout) = if resized.is_null() { (ptr, old) } else { (resized, new) };
+        count_new(block, mapped::mapped(layout.size()), account);
         return resized;
     }
-    if !is_mapped(old) && !is_mapped(new) {
-        // SAFETY: it is a block of mimalloc.
-        let present = unsafe { heap::usable_size(ptr) };
-        if (present / 2..=present).contains(&new.size()) {
-            return ptr;
-        }
+    // SAFETY: it is a block of mimalloc unless it is mapped.
+    let present = if is_mapped(old) { old.size() } else { unsafe { heap::usable_size(ptr) } };
+    if !is_mapped(old) && !is_mapped(new) && (present / 2..=present).contains(&new.size()) {
+        return ptr;
     }
+    let account = accounts::of(ptr, present);
     // SAFETY: the caller's promises; no layout here is empty.
-    unsafe { move_to(CountingAlloc.alloc(new), ptr, old, new) }
+    unsafe { move_to(take(new.pad_to_align().size(), new, account), ptr, old, new) }
 }
 
 /// Moves an allocation to `target`, and returns that. Nothing changes if it is null.

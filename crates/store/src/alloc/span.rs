@@ -36,8 +36,9 @@ const MANY_FREE: usize = 64 * GROUP;
 const COMMON: usize = CLASSES;
 
 /// The bits of a tag above the class.
-const IN_USE: u16 = 1 << 8;
-const DRAINING: u16 = 1 << 9;
+const IN_USE: u16 = 1 << 9;
+const DRAINING: u16 = 1 << 10;
+const _: () = assert!(CLASSES <= IN_USE as usize);
 
 /// The reserved range. It is set once, and has a cache line to itself.
 #[repr(align(64))]
@@ -232,12 +233,12 @@ impl Span {
     /// The class of its blocks. It cannot change while one of them is in use.
     #[inline]
     pub(super) fn class(self) -> Class {
-        Class(self.tag().load(Relaxed) as u8)
+        Class(self.tag().load(Relaxed) % IN_USE)
     }
 
     /// Whether it has blocks of this class in use. The result holds while that bin is locked.
     pub(super) fn is_used_for(self, class: Class) -> bool {
-        self.tag().load(Relaxed) & !DRAINING == IN_USE | u16::from(class.0)
+        self.tag().load(Relaxed) & !DRAINING == IN_USE | class.0
     }
 
     /// Whether defragmentation is emptying it.
@@ -247,7 +248,7 @@ impl Span {
     }
 
     pub(super) fn mark_used(self, class: Class) {
-        self.tag().store(IN_USE | u16::from(class.0), Relaxed);
+        self.tag().store(IN_USE | class.0, Relaxed);
     }
 
     pub(super) fn mark_draining(self) {

@@ -2,6 +2,7 @@
 
 use super::*;
 use std::sync::Mutex;
+use tessera_memory::Scope;
 
 /// A block that is filled with one byte, and checks that when it is freed.
 struct Marked {
@@ -54,8 +55,49 @@ fn a_growing_block_gets_room_and_a_fitted_one_gives_it_up() {
 }
 
 #[test]
+fn a_block_keeps_its_account_through_all_sizes() {
+    let layout = |size| Layout::from_size_align(size, 8).unwrap();
+    drop(Marked::new(1, 1));
+    let taken = || (tessera_memory::data_taken_by_thread(), taken_by_thread());
+    for (account, other) in [(Account::Data, Account::Working), (Account::Working, Account::Data)] {
+        let before = taken();
+        // SAFETY: allocated, resized and freed with matching layouts.
+        unsafe {
+            let (scope, mut size) = (Scope::of(account), 10);
+            let mut ptr = CountingAlloc.alloc_zeroed(layout(size));
+            drop(scope);
+            let _scope = Scope::of(other);
+            for next in [5000, 70_000, 60_000, 3 << 20, 9 << 20, 90 << 20, 1 << 20, 9 << 20, 8] {
+                ptr = CountingAlloc.realloc(ptr, layout(size), next);
+                size = next;
+                let (data, all) = (taken().0 - before.0, taken().1 - before.1);
+                assert!(all >= size as i64);
+                assert_eq!(data, if account == Account::Data { all } else { 0 }, "{size}");
+            }
+            CountingAlloc.dealloc(ptr, layout(size));
+        }
+        assert_eq!(taken(), before);
+    }
+}
+
+#[test]
+fn neighbors_outside_the_spans_have_their_own_accounts() {
+    // Marks are only bits, so these addresses need no memory.
+    let at = |offset: usize| std::ptr::without_provenance::<u8>((1 << 47) + offset);
+    for size in [8, LARGEST + 8] {
+        let all = [Account::Data, Account::Working, Account::Data];
+        for (number, account) in all.into_iter().enumerate() {
+            assert_eq!(accounts::open(at(number * size), size, account), account);
+        }
+        assert_eq!([0, 1, 2].map(|number| accounts::close(at(number * size), size)), all);
+        assert_eq!(accounts::of(at(0), size), Account::Working);
+    }
+}
+
+#[test]
 fn every_class_fills_its_spans() {
     for class in Class::all() {
+        let _scope = Scope::of(class.account());
         let numbers = 0..3 * class.blocks();
         let blocks: Vec<_> = numbers.map(|n| Marked::new(class.size(), n as u8 | 1)).collect();
         for block in &blocks {

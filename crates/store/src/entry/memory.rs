@@ -1,7 +1,37 @@
-//! The memory that an entry takes.
+//! The memory that an entry takes, and its account.
 
 use super::{Entry, Form};
-use tessera_collections::AnyCollection;
+use crate::alloc::{account_at, size_at};
+use tessera_collections::{AnyCollection, SharedBytes};
+use tessera_memory::Account;
+
+/// Whether a value's block is in the right account, as far as that is easy to tell.
+pub(super) fn may_be_stored(block: *const u8) -> bool {
+    size_at(block).is_none() || account_at(block, 0) == Account::of_values()
+}
+
+fn account_of(string: &SharedBytes) -> Account {
+    account_at(string.buffer().as_ptr(), string.memory())
+}
+
+/// A key gets a string. One that lies within its request is data from now on.
+#[inline]
+pub(super) fn adopt(string: &SharedBytes) {
+    if !string.is_part() {
+        debug_assert!(may_be_stored(string.buffer().as_ptr()), "it was built as data");
+    } else if Account::of_values() == Account::Data && account_of(string) == Account::Working {
+        string.adjustment().set_adopted(string.memory());
+    }
+}
+
+/// A key gives up its string. Replies and the log may keep it, as working memory.
+#[inline]
+pub(super) fn release(string: SharedBytes) {
+    if string.is_shared() {
+        let is_data = account_of(&string) == Account::Data;
+        string.adjustment().set_departing(if is_data { string.memory() } else { 0 });
+    }
+}
 
 impl Entry {
     /// Bytes of memory that the entry takes, as asked from the allocator. `samples`: as for

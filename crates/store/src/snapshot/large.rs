@@ -249,21 +249,20 @@ impl LargeValues {
         self.old_parts.load(Relaxed)
     }
 
-    /// Takes an entry that leaves the keyspace, if its value is captured, and gives about how many
-    /// bytes are kept with it; else gives it back.
+    /// Takes an entry that leaves the keyspace, if its value is captured; else gives it back.
     #[inline]
-    pub(crate) fn keep(&self, entry: Entry) -> Result<u64, Entry> {
+    pub(crate) fn keep(&self, entry: Entry) -> Result<(), Entry> {
         if self.is_empty() { Err(entry) } else { self.keep_captured(entry) }
     }
 
     #[cold]
-    fn keep_captured(&self, entry: Entry) -> Result<u64, Entry> {
+    fn keep_captured(&self, entry: Entry) -> Result<(), Entry> {
         let Some(address) = entry.value_address().filter(|&value| self.has(value)) else {
             return Err(entry);
         };
         let bytes = entry.allocated(SAMPLES);
         self.values.write().put(address, self.kept(entry, bytes));
-        Ok(bytes as u64)
+        Ok(())
     }
 
     /// Prepares an entry that leaves the keyspace for a journal.

@@ -33,6 +33,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use tessera_collections::capture::{OldParts, Part, Remains};
 use tessera_collections::table::Table;
 use tessera_collections::{AnyCollection, CopyLimit};
+use tessera_memory::Scope;
 use tessera_slot::{Slot, SlotSet};
 
 pub(crate) use large::LARGE;
@@ -107,7 +108,7 @@ struct FlushedTable {
 }
 
 /// An estimate of the bytes that a table takes with its entries.
-fn memory_of(table: &Table<Entry>) -> usize {
+pub(crate) fn memory_of(table: &Table<Entry>) -> usize {
     let seen = table.len().min(SAMPLES);
     let of_seen: usize = table.iter().take(seen).map(|entry| entry.allocated(SAMPLES)).sum();
     table.memory() + of_seen / seen.max(1) * table.len()
@@ -161,6 +162,7 @@ impl Snapshots {
         if limit.is_some_and(|limit| limit.is_exceeded()) {
             return;
         }
+        let _scope = Scope::working();
         if is_large(entry) {
             self.large.begin(home, hash, entry, limit);
         } else {
@@ -228,6 +230,7 @@ impl Snapshots {
             let mut counted = self.large.old_parts();
             counted.add(memory_of(&table));
             let home = self.home_of(db);
+            let _scope = Scope::working();
             self.flushed.lock().push(FlushedTable { slot, home, table, _counted: counted });
             return None;
         }

@@ -41,8 +41,8 @@ pub(super) struct Source {
     pub(super) stream: Link,
     /// The first line of the reply to SYNC or PSYNC.
     pub(super) first_line: Vec<u8>,
-    /// The memory that the node uses, as an estimate of the snapshot's size.
-    pub(super) used_memory: u64,
+    /// The bytes of the node's data, as an estimate of the snapshot's size.
+    pub(super) data_memory: u64,
     way: Way,
 }
 
@@ -81,8 +81,8 @@ pub(super) fn prepare(
     for (at, node) in cluster.nodes.iter_mut().enumerate().filter(|(_, node)| node.is_primary()) {
         let way = if is_separate { Way::None } else { way_of(node, delays)? };
         let stream = cx.connector.open(&node.host, node.port)?;
-        let used_memory = node.info_number("memory", "used_memory")?;
-        sources.push(Source { node: at, stream, first_line: Vec::new(), used_memory, way });
+        let data_memory = node.data_memory()?;
+        sources.push(Source { node: at, stream, first_line: Vec::new(), data_memory, way });
     }
     if kind_of(&sources) == Cut::Separate {
         sources.iter_mut().for_each(|source| source.way = Way::None);

@@ -161,7 +161,7 @@ fn receive(
     connection.set_timeout(SILENCE)?;
     let mut snapshot =
         Snapshot::after(source.first_line, connection).map_err(|why| torn(place, &why, stall))?;
-    let mut file = target.create(source.used_memory, has_failed).map_err(unwritten)?;
+    let mut file = target.create(source.data_memory, has_failed).map_err(unwritten)?;
     let mut hasher = Hasher::default();
     while let Some(piece) = snapshot.next(connection).map_err(|why| torn(place, &why, stall))? {
         if has_failed.load(Relaxed) {

@@ -106,7 +106,7 @@ impl Plan {
             let limit = node.info_number("memory", "maxmemory")?;
             // A replica that takes over has the keys already.
             let coming = if before.replica_of.is_none() { sum(&new, sizes).bytes } else { 0 };
-            let used = node.info_number("memory", "used_memory")?;
+            let used = node.data_memory()?;
             let memory = crate::plan::Memory { used, limit, ..Default::default() };
             if coming > memory.room() {
                 let needed = used + coming;

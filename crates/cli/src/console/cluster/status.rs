@@ -43,6 +43,9 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failur
     if survey.nodes.iter().any(|node| !node.transfers.is_empty()) {
         screen::print(format!("{}\n", columns(&transfer_rows(&survey))));
     }
+    if let Some(line) = working_memory(&survey) {
+        screen::print(format!("{line}\n\n"));
+    }
     screen::print(format!("  voters  {}\n\n", voters(&survey)));
     if let Some(lines) = autopilot(&survey) {
         screen::print(format!("{}\n\n", lines.join("\n")));
@@ -69,6 +72,13 @@ pub(super) fn autopilot(survey: &Survey) -> Option<[String; 2]> {
         }
     }
     Some([format!("  autopilot  {}", report.summary()), format!("  wanted     {goal}")])
+}
+
+/// The line about the node with the most working memory; `None`: no node knows a consumer.
+fn working_memory(survey: &Survey) -> Option<String> {
+    let known = survey.nodes.iter().filter(|node| !node.working.largest.is_empty());
+    let node = known.max_by_key(|node| node.working.bytes)?;
+    Some(format!("  most working memory  {}: {}", node.place, node.working.describe()))
 }
 
 /// The rule in force, with the named voters.
@@ -117,8 +127,9 @@ pub(super) fn rows(
     survey: &Survey,
     title: &str,
     last: impl Fn(&NodeStatus) -> String,
-) -> Vec<[String; 9]> {
-    let titles = ["shard", "node", "role", "slots", "keys", "memory", "ops/s", "lag", title];
+) -> Vec<[String; 10]> {
+    let titles =
+        ["shard", "node", "role", "slots", "keys", "data", "working", "ops/s", "lag", title];
     let mut rows = vec![titles.map(str::to_owned)];
     for (number, (primary, replicas)) in survey.shards().into_iter().enumerate() {
         for node in std::iter::once(primary).chain(replicas) {
@@ -136,6 +147,7 @@ pub(super) fn rows(
                 of_primary(node.slots.len().to_string()),
                 node.keys.to_string(),
                 human(node.memory),
+                human(node.working.bytes),
                 node.rate.to_string(),
                 lag,
                 last(node),
@@ -148,9 +160,9 @@ pub(super) fn rows(
             Some(report) if report.drained.contains(&node.id) => "drained",
             _ => "spare",
         };
-        let memory = human(node.memory);
+        let [data, working] = [node.memory, node.working.bytes].map(human);
         let rate = node.rate.to_string();
-        let row = ["", &node.place, role, "", "", &memory, &rate, "", &last(node)];
+        let row = ["", &node.place, role, "", "", &data, &working, &rate, "", &last(node)];
         rows.push(row.map(str::to_owned));
     }
     rows
@@ -245,15 +257,18 @@ mod tests {
         ];
         (nodes[0].offset, nodes[0].memory, nodes[0].keys) = (5000, 3 << 20, 7);
         nodes[1].offset = 1000;
+        (nodes[0].working.bytes, nodes[0].working.largest) = (9, vec![("replies", 5)]);
         let survey = Survey { nodes, missing: Vec::new(), agrees: true };
+        let line = "  most working memory  a:7000: 9 B (replies 5 B)";
+        assert_eq!(working_memory(&survey).as_deref(), Some(line));
         let (ones, twos, dots) = ("1".repeat(32), "2".repeat(16), ".".repeat(16));
         assert_eq!(picture(&survey), format!("  slots  0 [{ones}{twos}{dots}] 16383\n"));
         assert_eq!(
             table(&survey),
-            "  shard  node    role     slots  keys  memory   ops/s  lag      version\n\
-             \x20 1      a:7000  primary  8192   7     3.0 MiB  0               tessera 0.1.0\n\
-             \x20        b:7000  replica         0     0 B      0      3.9 KiB  tessera 0.1.0\n\
-             \x20 2      c:7000  primary  4096   0     0 B      0               tessera 0.1.0\n"
+            "  shard  node    role     slots  keys  data     working  ops/s  lag      version\n\
+             \x20 1      a:7000  primary  8192   7     3.0 MiB  9 B      0               tessera 0.1.0\n\
+             \x20        b:7000  replica         0     0 B      0 B      0      3.9 KiB  tessera 0.1.0\n\
+             \x20 2      c:7000  primary  4096   0     0 B      0 B      0               tessera 0.1.0\n"
         );
     }
 }

@@ -19,6 +19,7 @@ fn in_group(inverse: impl FnOnce(&mut Group)) -> impl FnOnce(&mut Stream) {
 impl Group {
     /// Records the counters. All changes from now on are changes of this group.
     pub(in crate::stream) fn record_counters(&self, name: &[u8]) {
+        let _scope = tessera_memory::Scope::working();
         NAME.set(name.into());
         let Group { last_id, entries_read, .. } = *self;
         let inverse = in_group(move |group| {

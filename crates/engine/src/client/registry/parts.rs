@@ -68,10 +68,6 @@ pub struct ClientBuffers {
     pub stream_bytes: AtomicUsize,
     /// Bytes of the fieldsets of HIMPORT.
     pub(crate) fieldset_bytes: AtomicUsize,
-    /// Bytes of a job that the coordinator has not taken yet.
-    pub(crate) job_bytes: AtomicUsize,
-    /// The bytes that were last reported to [`Forwarding`](crate::Forwarding).
-    pub(crate) forwarded_bytes: AtomicUsize,
 }
 
 /// The options that the client has chosen.

@@ -96,13 +96,17 @@ impl Found {
             return self.send_reply(reply);
         }
         reply.array(self.count);
-        self.keys.buf.splice(0..0, reply.buf.drain(..));
-        reply.buf = self.keys.buf;
+        if reply.has_room_for(self.keys.buf.len()) {
+            self.keys.buf.splice(0..0, reply.buf.drain(..));
+            reply.buf = self.keys.buf;
+        }
     }
 
     pub(super) fn send_reply(self, reply: &mut Reply) {
         reply.array(self.count);
-        reply.buf.extend_from_slice(&self.keys.buf);
+        if reply.has_room_for(self.keys.buf.len()) {
+            reply.buf.extend_from_slice(&self.keys.buf);
+        }
     }
 }
 

@@ -313,6 +313,11 @@ impl Engine {
         }
     }
 
+    /// Forgets the results of parts for which no coordinator waits after `timeout` milliseconds.
+    pub fn forget_ended_parts(&self, now: Millis, timeout: u64) {
+        self.transactions.lock().forget_ends(now, timeout);
+    }
+
     /// Ends the intents that have run out. Gives what this node has to settle by itself.
     /// Only thread 0 calls it.
     pub fn overdue_transactions(&self, now: Millis) -> Vec<Unsettled> {

@@ -17,7 +17,7 @@ use tessera_slot::Millis;
 use tessera_store::{Entry, NewValue, Value};
 
 /// The elements from which the size of a collection is estimated.
-const SAMPLES: usize = 16;
+pub(super) const SAMPLES: usize = 16;
 /// Copying a value of so much memory costs less than a round trip, in bytes.
 const SMALL: u64 = 2 << 10;
 
@@ -152,6 +152,7 @@ pub(super) fn load(db: &mut Db<'_, '_>, config: &Config, copy: &KeyCopy) -> Resu
     if copy.payload.is_empty() {
         return Ok(());
     }
+    let _scope = tessera_memory::Scope::data();
     let value = parse(config, &copy.payload)?;
     let access = db.access();
     let lookup = db.lookup_in(copy.name.db as usize, db.place(&copy.name.key));

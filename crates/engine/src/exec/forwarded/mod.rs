@@ -33,7 +33,8 @@ pub(super) use commit::{end_part, record_end, send_events};
 use crate::client::remote::{Link, Remote, Side};
 use crate::peer::intents::Address;
 use crate::peer::wire::{
-    self, Caller, Conditions, Detour, Frame, Request, Response, TransactionId, Verb,
+    self, Call, Caller, Conditions, Detour, Frame, LARGE_REPLY, Request, Response, TransactionId,
+    Verb,
 };
 use crate::push::tracking;
 use crate::wait::blocking::Yields;
@@ -70,8 +71,7 @@ pub(super) fn serve<'k>(
     reply: &mut Reply,
 ) -> Outcome {
     // The request is copied when it is decoded, and again when its calls run as one.
-    let _copies = engine.forwarding.reserve(iteration.thread, 2 * args.bytes());
-    let _work = engine.forwarding.begin_work(iteration.thread);
+    let _copies = engine.forwarding.claim_for(2 * args.bytes());
     let request = args.get(1).filter(|_| args.len() == 2).and_then(wire::decode_request);
     let is_trusted = engine.acl.of(link).is_unrestricted();
     let Some((Request { caller, asking, verb }, conditions)) = request.filter(|_| is_trusted)
@@ -84,10 +84,18 @@ pub(super) fn serve<'k>(
         caller.is_kept || matches!(verb, Verb::Await(_) | Verb::Enqueue { .. } | Verb::Listen(_));
     let (mut session, was_kept) = take_session(engine, link, caller.client, is_kept);
     let ends = verb == Verb::End;
+    let lacks_room = conditions.as_ref().is_some_and(|it| it.lacks_memory)
+        && match &verb {
+            Verb::Exec { calls, watched } => *watched == 0 && !calls.iter().any(Call::writes),
+            verb => matches!(verb, Verb::Lock(_) | Verb::Step(_)),
+        };
     let protocol = if caller.is_resp3 { Protocol::Resp3 } else { Protocol::Resp2 };
     let session_ref = &mut *session;
     let mut serving =
         Serving { engine, global, iteration, session: session_ref, protocol, depends: None };
+    // A client of this node may be beyond the budget already, and must not wait for itself.
+    let is_own = link.info.socket.addr == wire::OWN_ADDRESS;
+    serving.remote().owner = if is_own { caller.client } else { link.info.id };
     serving.remote().asking = asking.into_owned();
     serving.remote().conditions = conditions;
     serving.remote().uncounted.clear();
@@ -106,11 +114,7 @@ pub(super) fn serve<'k>(
     {
         *detour = Detour::Busy;
     }
-    let mut payload = Vec::new();
-    wire::encode(&Frame::Response(response), &mut payload);
-    reply.bulk(&payload);
-    link.info.buffers.reply_room.fetch_add(payload.len(), Relaxed);
-    engine.forwarding.account_growth(&link.info);
+    reply.bulk(&payload_of(response, lacks_room));
     if let Some(Side::Link(link)) = link.side.as_deref_mut() {
         match is_kept || was_kept {
             true if ends => {}
@@ -119,6 +123,17 @@ pub(super) fn serve<'k>(
         }
     }
     Outcome::Next
+}
+
+/// Encodes a response. If a request without a lasting effect `lacks_room`, it gets the size of a
+/// large one instead. Its coordinator then releases the intent, as after any detour.
+fn payload_of(response: Response, lacks_room: bool) -> Vec<u8> {
+    let mut payload = Vec::new();
+    wire::encode(&Frame::Response(response), &mut payload);
+    if lacks_room && payload.len() > LARGE_REPLY {
+        return payload_of(Response::Detour(Detour::NeedsRoom(payload.len() as u64)), false);
+    }
+    payload
 }
 
 /// The session for a client, and whether the link has kept one for it.

@@ -5,6 +5,7 @@
 //! to be served before the next call. So does a slow call, since the clock stands still in a batch.
 //! Nothing waits here, so all shards can be asked at once.
 
+use super::copies::SAMPLES;
 use super::lock::acquire;
 use super::placement::Used;
 use super::{Served, Serving};
@@ -12,7 +13,7 @@ use crate::Args;
 use crate::exec::admission;
 use crate::keys::db::{Db, Key};
 use crate::peer::batch::Returns;
-use crate::peer::wire::{Call, Lock, Response};
+use crate::peer::wire::{Call, LARGE_REPLY, Lock, Response};
 use crate::table::command::Flags;
 use tessera_collections::{AnyCollection, Hash, List};
 use tessera_slot::SlotState;
@@ -33,6 +34,7 @@ struct Admitted<'c> {
     returns: Returns,
     /// Its time does not depend on the size of its values.
     is_brief: bool,
+    is_read: bool,
     /// The end of its keys among those of all calls.
     end: usize,
 }
@@ -84,12 +86,13 @@ impl Serving<'_, '_, '_> {
         self.check_calls(std::slice::from_ref(call)).ok()?;
         used.add(self.engine, command, args, call.db as usize);
         let is_brief = command.flags.contains(Flags::BRIEF);
-        Some(Admitted { args, returns, is_brief, end: used.keys.len() })
+        let is_read = command.flags.contains(Flags::READONLY);
+        Some(Admitted { args, returns, is_brief, is_read, end: used.keys.len() })
     }
 }
 
 /// The number of calls up to the first whose reply may exhaust `room` bytes, inclusive. They
-/// end before one that would take too long.
+/// end before one that would take too long, and before a read that may need room for its reply.
 fn count_fitting(
     db: &mut Db<'_, '_>,
     used: &Used<'_>,
@@ -103,7 +106,11 @@ fn count_fitting(
         for &(index, key) in &used.keys[start..call.end] {
             db.index = index;
             let added = &mut added[key.hash.slot().index() % COUNTERS];
-            room = room.saturating_sub(reply_bytes(db, key, call, *added));
+            let bytes = reply_bytes(db, key, call, *added);
+            if call.is_read && bytes > LARGE_REPLY && is_large(db, key) {
+                return position;
+            }
+            room = room.saturating_sub(bytes);
             if used.writes {
                 *added += call.args.bytes();
             }
@@ -146,6 +153,10 @@ fn reply_bytes(db: &mut Db<'_, '_>, key: Key<'_>, call: &Admitted<'_>, added: us
         return [0, -1].into_iter().filter_map(|end| list.with(end, |it| it.text_len())).sum();
     }
     value_bytes(&found.entry()).saturating_add(added)
+}
+
+fn is_large(db: &mut Db<'_, '_>, key: Key<'_>) -> bool {
+    db.peek_due(key).is_some_and(|found| found.entry().memory(SAMPLES) > LARGE_REPLY)
 }
 
 /// About the bytes that a command goes through if it looks at a whole value.

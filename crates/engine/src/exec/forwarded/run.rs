@@ -1,20 +1,29 @@
 //! Commands and transactions that need this shard alone.
 
 use super::{Served, Serving};
+use crate::client::remote::DroppedReply;
 use crate::exec::admission;
 use crate::exec::execute::{PROPAGATED, Refusal};
 use crate::exec::route::Route;
 use crate::exec::transaction::{Transaction, exec};
 use crate::keys::evict::{self, Room};
-use crate::peer::wire::{ByteBuf, Call, Caller, Detour, NOT_FREE, OUT_OF_MEMORY, Origin, Response};
+use crate::peer::wire::{
+    ByteBuf, Call, Caller, Detour, LARGE_REPLY, NOT_FREE, OUT_OF_MEMORY, Origin, Response,
+};
 use crate::script::digest_of;
 use crate::table::command::{Command, Flags, Role, ScriptBy};
 use crate::{FinishedCall, Iteration, Mode, Outcome, Park};
+use tessera_memory::{Consumer, Owner, Reservation};
 use tessera_resp::Reply;
 use tessera_slot::Millis;
 
 /// No further call of a request runs once its replies have so many bytes.
 const MUCH_OUTPUT: usize = 256 << 10;
+
+/// Many clients often send the same read. Its reply is taken to be large for so many milliseconds,
+/// if the call has up to so many bytes.
+const STILL_LARGE: u64 = 100;
+const LONGEST_REMEMBERED: usize = 1 << 10;
 
 type Entry = (&'static Command, u32);
 
@@ -31,6 +40,11 @@ impl Serving<'_, '_, '_> {
     /// Runs calls one by one.
     pub(super) fn run(&mut self, calls: &[Call], caller: &Caller) -> Response {
         let (mut reply, mut ends) = (Reply::new(self.protocol), Vec::with_capacity(calls.len()));
+        // The link may be beyond the budget for a large request, which must not wait for itself.
+        if calls.iter().all(|call| call.memory() < MUCH_OUTPUT) {
+            let owner = Owner(self.session.memory_owner());
+            reply.room.set_reservation(self.engine.budget.reservation(Consumer::Forwarding, owner));
+        }
         let mut detour = None;
         // The nanoseconds of the calls since the clock was read.
         let mut spent = 0;
@@ -61,6 +75,14 @@ impl Serving<'_, '_, '_> {
         if command.role.is_script() {
             self.check_script(entry, call)?;
         }
+        let lacks_room = self.remote().lacks_room();
+        let now = self.iteration.now;
+        if let Some(dropped) = self.remote().dropped.as_ref().filter(|_| lacks_room)
+            && now.0.abs_diff(dropped.at.0) <= STILL_LARGE
+            && dropped.call == *call
+        {
+            return Err(Detour::NeedsRoom(dropped.bytes));
+        }
         let (engine, args, start) = (self.engine, call.args(), reply.buf.len());
         let prepared = engine.prepare_found(Some(entry), args);
         self.session.db = call.db as usize;
@@ -72,14 +94,27 @@ impl Serving<'_, '_, '_> {
         if outcome == Outcome::Wait(Park::WritesPaused) && self.remote().detour.is_none() {
             return Err(self.paused());
         }
-        if outcome != Outcome::Next {
-            return Err(self.remote().detour.take().unwrap_or(Detour::Busy));
+        let bytes = reply.buf.len().saturating_sub(start);
+        let detour = if outcome != Outcome::Next {
+            let lacks_memory = reply.room.reservation().is_some_and(Reservation::is_waiting);
+            let detour = self.remote().detour.take().or(lacks_memory.then(Detour::lack_of_memory));
+            Some(detour.unwrap_or(Detour::Busy))
+        } else {
+            let is_dropped =
+                bytes > LARGE_REPLY && lacks_room && command.flags.contains(Flags::READONLY);
+            is_dropped.then_some(Detour::NeedsRoom(bytes as u64))
+        };
+        if let Some(Detour::NeedsRoom(bytes)) = detour {
+            reply.buf.truncate(start);
+            let dropped = || Box::new(DroppedReply { call: call.clone(), bytes, at: now });
+            self.remote().dropped = (call.memory() <= LONGEST_REMEMBERED).then(dropped);
         }
+        detour.map_or(Ok(()), Err)?;
         let context = self.iteration.context(engine);
         context.stats.bump(|stats| &stats.commands, 1);
         let nanos = stopwatch.nanos(begun, (stopwatch.ticks)());
         if stopwatch.is_running() {
-            let (request, reply) = (args.bytes(), reply.buf.len() - start);
+            let (request, reply) = (args.bytes(), bytes);
             let call = FinishedCall { index, args, nanos, request, reply, is_nested: false };
             engine.note_call(&self.session.info, context, &call);
         }

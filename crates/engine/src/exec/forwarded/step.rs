@@ -195,7 +195,8 @@ impl Running<'_> {
     /// Runs the calls with the remote keys in the keyspace, and leaves it as it was.
     fn dry_run(&self, db: &mut Db<'_, '_>, session: &mut Session) -> Result<Stepped, Detour> {
         let remote_keys = self.step.remote_keys.as_deref().unwrap_or_default();
-        let mut displaced = Vec::new();
+        // The copies are gone again at the end, and must cost no key meanwhile.
+        let (_unsettled, mut displaced) = (tessera_memory::Unsettled::begin(), Vec::new());
         // A slot that is being imported or deleted may have a key with the same name.
         for remote_key in remote_keys {
             db.index = remote_key.name.db as usize;

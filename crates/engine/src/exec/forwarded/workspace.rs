@@ -15,6 +15,7 @@ use crate::peer::wire::{
 use crate::push::outbox::{self, Held};
 use crate::table::command::Flags;
 use tessera_log::WriteBatch;
+use tessera_memory::Scope;
 use tessera_resp::Reply;
 use tessera_slot::Millis;
 use tessera_store::{AllSlots, Keyspace, KeyspaceOptions, Lookup, Placement};
@@ -33,16 +34,21 @@ impl Serving<'_, '_, '_> {
         self.remote().workspace =
             Some(Workspace { keys, patterns, is_wide, begun, seed, ..Workspace::default() });
         let keyspace = engine.workspaces.lock().pop().unwrap_or_else(|| new_keyspace(engine));
+        self.remote().detour = None;
         outbox::open();
         let present = self.iteration.now;
         self.iteration.now = now.map_or(present, Millis);
-        let evaluated = self.run_on(&keyspace, &copies, &calls);
+        let evaluated = Scope::copies(|| self.run_on(&keyspace, &copies, &calls));
         self.iteration.now = present;
         let held = outbox::take();
         let workspace = self.remote().workspace.take().expect("it was set above");
-        empty(&keyspace, workspace.keys.iter().chain(&workspace.missing_keys));
+        Scope::copies(|| empty(&keyspace, workspace.keys.iter().chain(&workspace.missing_keys)));
         engine.workspaces.lock().push(keyspace);
         let (replies, writes) = evaluated?;
+        // A script has found no memory.
+        if let Some(detour) = self.remote().detour.take() {
+            return Err(detour);
+        }
         if workspace.lacks_something() {
             let Workspace { missing_keys, missing_patterns, needs_wide, .. } = workspace;
             let (keys, patterns) = (Vec::from_iter(missing_keys), Vec::from_iter(missing_patterns));
@@ -103,6 +109,13 @@ impl Serving<'_, '_, '_> {
             }
         }
         Ok((reply.buf.into(), *db.batch.take().unwrap_or_default()))
+    }
+}
+
+impl Engine {
+    /// Frees the keyspaces that runs on copies have left for the next ones.
+    pub fn free_workspaces(&self) {
+        let _unused = std::mem::take(&mut *self.workspaces.lock());
     }
 }
 

@@ -4,7 +4,7 @@ use super::broadcasts::Broadcasts;
 use super::forwarded::Stage;
 use super::scripts::Savepoint;
 use super::slot_edits::SlotEdits;
-use super::{Queued, Source, Transaction, conditions, scripts};
+use super::{Queued, Source, Transaction, conditions, room, scripts};
 use crate::client::acl::{Context, DeniedCall, access};
 use crate::exec::execute::{Called, Refusal};
 use crate::exec::forwarded::placement::{Used, wait_for};
@@ -197,6 +197,7 @@ fn try_exec<'k>(
         return Err(fail.into());
     }
     scripts::lock_linked(&mut db, session, transaction, mode).map_err(Fail::from)?;
+    room::admit(engine, &mut db, session, transaction, reply)?;
     let may_run = may_run(&mut db, session, transaction, &mut plan);
     if !matches!(may_run, Ok(true)) {
         session.depends = engine.whole_dependence();
@@ -208,6 +209,7 @@ fn try_exec<'k>(
     }
     let _iteration =
         scripts::admit_scripts(engine, &mut db, session, transaction).map_err(Fail::from)?;
+    room::make_tentative(engine, &mut db, session, transaction);
     let (outcome, has_changed, mut after) =
         run_whole(engine, &mut db, iteration, session, plan, reply, mode);
     db.index = session.db;
@@ -223,9 +225,7 @@ fn try_exec<'k>(
         // In a cluster all keys are in one slot.
         session.metered.slot = iteration.hashes.first().map(|hash| hash.slot());
     }
-    if let Some(alone) = db.unlock() {
-        *global = Some(alone.share(iteration.thread));
-    }
+    *global = give_back(db, iteration).or(global.take());
     if let Some(left) = left {
         let global = global.get_or_insert_with(|| engine.keyspace.enter(iteration.thread));
         engine.serve_left(global, iteration, left);
@@ -272,8 +272,12 @@ fn run_whole<'w>(
     if session.remote.is_some() {
         send_events(engine, iteration.config, session);
     }
+    reply.room.set_forced(session.remote.is_none());
     let (outcome, has_changed, mut after) =
         run_plan(engine, db, iteration, session, plan, reply, mode);
+    reply.room.set_forced(false);
+    let bytes = reply.buf.len().saturating_sub(start);
+    let outcome = outcome.and_then(|it| room::check_replies(db, session, bytes).map(|()| it));
     if outcome.is_err() {
         reply.buf.truncate(start);
         scripts::roll_back(engine, db, session, savepoint, &mut after);

@@ -20,6 +20,7 @@ pub(super) mod exec;
 mod forwarded;
 pub mod order;
 pub(crate) mod queue;
+mod room;
 mod scripts;
 mod slot_edits;
 mod watch;

@@ -28,7 +28,7 @@ impl Savepoint {
 
 impl Queued {
     /// Whether an undo log and a [`Savepoint`] cover all effects of the command.
-    fn can_be_undone(&self) -> bool {
+    pub(super) fn can_be_undone(&self) -> bool {
         let command = self.command;
         match command.group {
             Group::PubSub => command.channels == ChannelUse::Publish,

@@ -10,7 +10,6 @@ pub use head::{Head, Moment};
 use crate::indexes::SavedGraphs;
 use crate::{Engine, Mode};
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use tessera_dataset::{EncodedBatch, EntryFormat, GRAPH, PreservedEntries, SnapshotEncoder};
 use tessera_rdb::{Compression, Version, Writer};
 use tessera_slot::{Millis, SlotSet};
@@ -222,7 +221,6 @@ impl Walk {
         if !self.encoder.has_deferred() {
             self.walk_on(thread, most_steps, &mut batch);
         }
-        self.engine.snapshot_buffers.store(self.encoder.buffers(), Relaxed);
         self.encoder.write_deferred(&mut batch);
         self.shown_keys += batch.keys;
         batch.entries.iter().for_each(|(db, entries)| self.write(*db, entries));
@@ -282,12 +280,6 @@ impl Walk {
         }
         let writer = self.writer.take().expect("the head was taken first");
         Ok(writer.finish().expect(IN_MEMORY))
-    }
-}
-
-impl Drop for Walk {
-    fn drop(&mut self) {
-        self.engine.snapshot_buffers.store(0, Relaxed);
     }
 }
 

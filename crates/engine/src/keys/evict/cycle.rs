@@ -50,9 +50,9 @@ impl Cycle<'_> {
                 }
             }
             choices += 1;
-            // Other threads may evict too, and a tracked key frees more than its entry.
+            // Other threads may evict too.
             let looks = choices.is_multiple_of(BETWEEN_LOOKS);
-            if freed >= wanted || looks && usage::of(engine, config).to_evict() == 0 {
+            if freed >= wanted || looks && usage::of(engine, config).to_evict == 0 {
                 break Room::Enough;
             }
             if looks && elapsed() > limit {
@@ -85,7 +85,6 @@ impl Cycle<'_> {
             return None;
         }
         self.notify(victim.at.db(), slot, entry.key());
-        let length = entry.shared().map_or(0, |string| string.len());
         let is_indexed = engine.search.is_used()
             && victim.at.db() == 0
             && may_be_indexed(entry.kind())
@@ -100,11 +99,7 @@ impl Cycle<'_> {
         } else {
             drop(guard);
         }
-        if bytes < length {
-            // The log may still have the string, and must now count it as its own.
-            engine.log.trim();
-        }
-        Some(bytes.max(length) as u64 + in_indexes)
+        Some(bytes as u64 + in_indexes)
     }
 
     /// Counts an evicted key, and tells replicas and subscribers. Its slot is locked.

@@ -14,7 +14,7 @@ mod cycle;
 mod pool;
 mod usage;
 
-pub(crate) use usage::{excess, uncounted_memory};
+pub(crate) use usage::excess;
 
 use crate::table::command::{Command, Role};
 use crate::{Engine, Flags, Iteration, Mode, Session};
@@ -25,8 +25,9 @@ use pool::{Policy, Pool};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 use tessera_config::Config;
 use tessera_config::table::memory::MaxmemoryPolicy;
+use tessera_memory::data_taken_by_thread;
 use tessera_slot::Millis;
-use tessera_store::{Lfu, SharedGuard, taken_by_thread};
+use tessera_store::{Lfu, SharedGuard};
 use usage::Usage;
 
 /// Writers wait while the excess is above this part of the limit.
@@ -71,7 +72,7 @@ pub(crate) enum Relief {
 /// A thread's knowledge about memory.
 #[derive(Default)]
 struct ThreadRoom {
-    /// The thread's own counter of bytes up to which it need not ask again. `i64::MIN`: it must.
+    /// The thread's own counter of data up to which it need not ask again. `i64::MIN`: it must.
     ceiling: AtomicI64,
     /// The loop iteration in which a cycle last ran out of time, as Unix ms.
     out_of_time_at: AtomicU64,
@@ -163,7 +164,7 @@ impl Eviction {
     }
 }
 
-/// Sees to it that no more memory is used than `maxmemory`. To be called before a batch of
+/// Sees to it that there is no more data than `maxmemory`. To be called before a batch of
 /// commands. `thread` is the number of the calling thread; no slot is locked.
 pub fn make_room(
     engine: &Engine,
@@ -202,7 +203,7 @@ pub(crate) fn relief(engine: &Engine, config: &Config) -> Relief {
 }
 
 /// Whether the thread's last attempt to make room has left an allowance for its writers.
-pub fn admits_writers(engine: &Engine, thread: usize) -> bool {
+fn admits_writers(engine: &Engine, thread: usize) -> bool {
     engine.keys.eviction.thread(thread).ceiling.load(Relaxed) != i64::MIN
 }
 
@@ -210,7 +211,8 @@ pub fn admits_writers(engine: &Engine, thread: usize) -> bool {
 #[inline]
 pub(crate) fn has_known_room(engine: &Engine, iteration: &Iteration<'_>) -> bool {
     iteration.config.memory.maxmemory.0 == 0
-        || taken_by_thread() <= engine.keys.eviction.thread(iteration.thread).ceiling.load(Relaxed)
+        || data_taken_by_thread()
+            <= engine.keys.eviction.thread(iteration.thread).ceiling.load(Relaxed)
 }
 
 /// Makes room for a command that may take memory; for EXEC its commands decide. After
@@ -289,7 +291,7 @@ fn enforce_limit(cycle: Cycle<'_>, global: &mut SharedGuard<'_>, has_time: bool)
         reduce_excess(cycle, global, usage, has_time)
     };
     eviction.note(room, now);
-    let ceiling = allowance.map(|bytes| taken_by_thread().saturating_add_unsigned(bytes));
+    let ceiling = allowance.map(|bytes| data_taken_by_thread().saturating_add_unsigned(bytes));
     eviction.thread(thread).ceiling.store(ceiling.unwrap_or(i64::MIN), Relaxed);
     room
 }
@@ -305,14 +307,14 @@ fn reduce_excess(
     let eviction = &engine.keys.eviction;
     let limit = config.memory.maxmemory.0;
     let advance = (limit / ADVANCE_PART).min(MOST_ADVANCE);
-    if usage.to_evict() > 0 {
+    if usage.to_evict > 0 {
         // Only the source of an import may delete keys, but the limit still holds.
         let is_importing = engine.mode().intersects(Mode::IMPORTS);
         let (Some(policy), false) = (Policy::of(&config.memory, lfu(config)), is_importing) else {
             return (Room::None, None);
         };
         if has_time {
-            let (room, freed) = cycle.run(global, policy, usage.to_evict());
+            let (room, freed) = cycle.run(global, policy, usage.to_evict);
             eviction.pay_off(if room == Room::Enough { u64::MAX } else { freed / 2 });
             match room {
                 Room::None => return (room, None),

@@ -54,13 +54,6 @@ impl SlotFilter {
         }
     }
 
-    /// The most bytes that [`SlotFilter::take`] appends for `len` more bytes of the replication
-    /// log. They may complete an earlier command or transaction, and a SELECT may precede that.
-    pub(super) fn most_output(&self, len: usize) -> usize {
-        const FRAMING: usize = 128;
-        len + self.input.len() + self.transaction.as_ref().map_or(0, Vec::len) + FRAMING
-    }
-
     /// Takes the next bytes of the replication log, and appends the commands that are to be passed
     /// on.
     ///

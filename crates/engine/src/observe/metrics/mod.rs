@@ -19,7 +19,6 @@ mod table;
 
 use super::slot_use;
 use crate::client::registry::ClientKind;
-use crate::keys::evict;
 use crate::observe::stats::ThreadStats;
 use crate::{Engine, Health, HostStatus, Replication};
 pub(crate) use autopilot::AUTOPILOT;
@@ -38,6 +37,7 @@ pub(crate) use table::{
 };
 use tessera_cluster::AutopilotStatus;
 use tessera_config::Config;
+use tessera_memory::Usage;
 use tessera_slot::Millis;
 
 /// How a metric moves.
@@ -135,11 +135,10 @@ pub(crate) struct Source<'a> {
     pub(crate) now: Millis,
     /// Bytes in use and their peak, read before the report itself takes any.
     pub(crate) memory: (u64, u64),
-    /// The bytes that `maxmemory` ignored at that moment.
-    uncounted_memory: u64,
+    /// The same bytes in use, by account.
+    usage: Usage,
     clients: OnceCell<ClientSums>,
     replication: OnceCell<Replication>,
-    overhead: OnceCell<u64>,
     autopilot: OnceCell<Option<AutopilotStatus>>,
 }
 
@@ -162,16 +161,16 @@ impl<'a> Source<'a> {
         config: &'a Config,
         now: Millis,
     ) -> Source<'a> {
+        let (usage, peak) = engine.accounts();
         Source {
             engine,
             status,
             config,
             now,
-            memory: engine.memory(),
-            uncounted_memory: evict::uncounted_memory(engine),
+            memory: (usage.total(), peak),
+            usage,
             clients: OnceCell::new(),
             replication: OnceCell::new(),
-            overhead: OnceCell::new(),
             autopilot: OnceCell::new(),
         }
     }
@@ -184,15 +183,8 @@ impl<'a> Source<'a> {
     /// Bytes that are no data of clients: `overhead.total` of MEMORY STATS, with the keys' part
     /// from the last `survey_overhead`.
     pub(crate) fn overhead(&self) -> u64 {
-        *self.overhead.get_or_init(|| {
-            let engine = self.engine;
-            let buffers = (engine.clients.memory() + self.status.cluster_links.1) as u64;
-            let code = engine.scripting.scripts.size().1 as u64
-                + engine.scripting.functions.libraries().bytes();
-            let keys = engine.observed.key_overhead.bytes();
-            let all = engine.memory.startup + engine.log.bytes() + buffers + code + keys;
-            all.min(self.memory.0)
-        })
+        let tables = self.engine.memory.startup + self.engine.observed.key_overhead.bytes();
+        self.usage.working + tables.min(self.usage.data)
     }
 
     /// The state of autopilot; `None`: it is off. This locks the cluster core.

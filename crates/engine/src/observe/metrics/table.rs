@@ -1,9 +1,11 @@
 //! The sections of INFO but `stats`: the metrics of each, in order.
 
 use super::{Metric, MetricValue, Metrics, Source, Unit};
+use crate::observe::working::WorkingUse;
 use crate::{Mode, PersistenceStatus};
 use MetricValue::{Nothing, Part, Signed, Time, Whole};
 use Unit::{Bytes, Seconds};
+use tessera_memory::Consumer;
 use tessera_slot::TransferState;
 
 /// The process.
@@ -99,13 +101,15 @@ pub(crate) const MEMORY: Metrics = &[
     Metric::bytes("used_memory_peak", "Peak bytes in use.", |source| Whole(source.memory.1))
         .exported("memory_used_peak_bytes")
         .for_people(),
-    Metric::bytes("used_memory_overhead", "Bytes of overhead.", |source| Whole(source.overhead()))
-        .exported("memory_used_overhead_bytes"),
+    Metric::bytes("used_memory_overhead", "Working memory and key tables.", |source| {
+        Whole(source.overhead())
+    })
+    .exported("memory_used_overhead_bytes"),
     Metric::bytes("used_memory_startup", "Bytes in use at startup.", |source| {
         Whole(source.engine.memory.startup)
     })
     .exported("memory_used_startup_bytes"),
-    Metric::bytes("used_memory_dataset", "Bytes of user data.", |source| {
+    Metric::bytes("used_memory_dataset", "Bytes of data without key tables.", |source| {
         Whole(used(source).saturating_sub(source.overhead()))
     })
     .exported("memory_used_dataset_bytes"),
@@ -172,12 +176,69 @@ pub(crate) const MEMORY: Metrics = &[
     Metric::bytes("mem_fragmentation_bytes", "Unused resident bytes.", |source| {
         Signed(resident(source) as i64 - used(source) as i64)
     }),
-    Metric::bytes(
-        "mem_not_counted_for_evict",
-        "Bytes in transit that eviction ignores.",
-        |source| Whole(source.uncounted_memory),
-    )
+    Metric::bytes("mem_counted_for_evict", "Bytes of data, which maxmemory limits.", |source| {
+        Whole(source.usage.data)
+    })
+    .exported("mem_counted_for_eviction_bytes"),
+    Metric::bytes("mem_not_counted_for_evict", "Bytes of working memory.", |source| {
+        Whole(source.usage.working)
+    })
     .exported("mem_not_counted_for_eviction_bytes"),
+    Metric::bytes("mem_working_budget", "The budget of working memory, in bytes.", |source| {
+        Whole(source.engine.budget.size())
+    })
+    .exported("mem_working_budget_bytes"),
+    Metric::gauge("mem_working_waiters", "Requests that wait for working memory.", |source| {
+        Whole(source.engine.budget.waiting() as u64)
+    }),
+    Metric::bytes(
+        "mem_reserved_requests",
+        "Bytes reserved for requests that have not run.",
+        |source| Whole(WorkingUse::Reserved(Consumer::Requests).bytes(source.engine)),
+    )
+    .exported("mem_reserved_requests_bytes"),
+    Metric::bytes(
+        "mem_reserved_replies",
+        "Bytes reserved for unsent replies and messages.",
+        |source| Whole(WorkingUse::Reserved(Consumer::Replies).bytes(source.engine)),
+    )
+    .exported("mem_reserved_replies_bytes"),
+    Metric::bytes("mem_reserved_forwarding", "Bytes reserved for the proxy port.", |source| {
+        Whole(WorkingUse::Reserved(Consumer::Forwarding).bytes(source.engine))
+    })
+    .exported("mem_reserved_forwarding_bytes"),
+    Metric::bytes("mem_reserved_queries", "Bytes reserved for queries.", |source| {
+        Whole(WorkingUse::Reserved(Consumer::Queries).bytes(source.engine))
+    })
+    .exported("mem_reserved_queries_bytes"),
+    Metric::bytes("mem_reserved_cursors", "Bytes reserved for open cursors.", |source| {
+        Whole(WorkingUse::Reserved(Consumer::Cursors).bytes(source.engine))
+    })
+    .exported("mem_reserved_cursors_bytes"),
+    Metric::bytes("mem_reserved_scripts", "Bytes reserved for Lua.", |source| {
+        Whole(WorkingUse::Reserved(Consumer::Scripts).bytes(source.engine))
+    })
+    .exported("mem_reserved_scripts_bytes"),
+    Metric::bytes("mem_reserved_commands", "Bytes reserved for other commands.", |source| {
+        Whole(WorkingUse::Reserved(Consumer::Commands).bytes(source.engine))
+    })
+    .exported("mem_reserved_commands_bytes"),
+    Metric::bytes("mem_snapshot_values", "Bytes of old values that a snapshot needs.", |source| {
+        Whole(WorkingUse::SnapshotValues.bytes(source.engine))
+    })
+    .exported("mem_snapshot_values_bytes"),
+    Metric::bytes("mem_transfer_queues", "Bytes of snapshots that wait for receivers.", |source| {
+        Whole(WorkingUse::TransferQueues.bytes(source.engine))
+    })
+    .exported("mem_transfer_queues_bytes"),
+    Metric::bytes("mem_pending_frees", "Bytes of values waiting to be freed.", |source| {
+        Whole(WorkingUse::PendingFrees.bytes(source.engine))
+    })
+    .exported("mem_pending_frees_bytes"),
+    Metric::bytes("mem_pubsub_queues", "Bytes of messages between threads.", |source| {
+        Whole(WorkingUse::PubSubQueues.bytes(source.engine))
+    })
+    .exported("mem_pubsub_queues_bytes"),
     Metric::bytes("mem_replication_backlog", "Bytes of replication backlog.", |source| {
         Whole(source.engine.log.bytes())
     })

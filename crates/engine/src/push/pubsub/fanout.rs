@@ -324,6 +324,15 @@ impl Fanout {
         self.output.store(0, Relaxed);
     }
 
+    /// Frees a large buffer of messages that have been delivered. No further message may come to do
+    /// that.
+    pub fn release(&self, delivered: &mut Mail) {
+        if delivered.bytes.capacity() > KEEP_BUFFER {
+            delivered.clear(delivered.next_number());
+            self.buffers.store(self.mail.lock().room() + delivered.room(), Relaxed);
+        }
+    }
+
     /// Writes what was sent to a client and not delivered yet among its replies now: what follows
     /// there comes after it. To be called by the client's thread. The result is that of
     /// [`Delivery::write`].

@@ -47,7 +47,7 @@ pub(super) fn admit_early<'c>(
 
 impl Run<'_, '_, '_, '_> {
     /// Whether the run can be dropped and begun anew without anybody noticing.
-    fn may_run_again(&self) -> bool {
+    pub(super) fn may_run_again(&self) -> bool {
         self.db.undo.is_some() || !self.has_changed && !self.has_published && self.cx.may_block
     }
 

@@ -2,9 +2,11 @@
 
 mod forwarded;
 mod locking;
+mod memory;
 mod permit;
 pub(crate) mod suspended;
 
+use super::memory::ScriptMemory;
 use super::reach::{Reach, ReachingGuard};
 use super::slow::{Description, Slow};
 use super::worker::Worker;
@@ -13,6 +15,7 @@ use crate::exec::context::Propagate;
 use crate::exec::execute::Called;
 use crate::exec::redirect::Holds;
 use crate::keys::db::{Hashes, Locks};
+use crate::peer::wire::LARGE_REPLY;
 use crate::table::command::{ChannelUse, Command, Flags, Keys, range_end};
 use crate::{Args, Cx, Db, Done, Fail, FinishedCall, Mode as Obstacles};
 use permit::Permit;
@@ -21,8 +24,11 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 use tessera_log::WriteBatch;
+use tessera_memory::Shortage;
 use tessera_resp::{Reply, Span};
-use tessera_script::{Arguments, BadCommand, Caller, Control, Refusal, ScriptError, ScriptFlags};
+use tessera_script::{
+    Arguments, BadCommand, Caller, Control, Grant, Refusal, ScriptError, ScriptFlags,
+};
 use tessera_slot::{Slot, SlotState};
 use tessera_store::KeyHash;
 
@@ -93,6 +99,9 @@ struct Run<'r, 'w, 'k, 'c> {
     reaching: Option<ReachingGuard<'c>>,
     /// Why the run was ended, whatever the script has made of it.
     ended: Option<Fail>,
+    memory: ScriptMemory,
+    /// The lack of working memory that has ended the run.
+    shortage: Option<Shortage>,
     /// When others ran last, by the monotonic clock, microseconds; 0: not yet.
     others_ran: u64,
     /// How many commands the script has run.
@@ -172,7 +181,7 @@ fn eval_with(
     keys: usize,
 ) -> Done {
     let scripts = &cx.engine.scripting.scripts;
-    let digest = worker.prepare(scripts, args.at(1), mode.by_digest)?;
+    let digest = worker.prepare(cx.engine, args.at(1), mode.by_digest)?;
     let (interpreter, script, compiled, spare) = worker.parts(&digest);
     scripts.note_use(script);
     let about = About {
@@ -199,7 +208,12 @@ fn run<'w, 'k>(
 ) -> Done {
     let mut run = Run::begin(db, cx, about, args, (read_only, spare))?;
     let mut reply = std::mem::take(run.cx.reply);
+    let start = reply.buf.len();
     let result = call(&mut run, &mut reply);
+    if reply.buf.len() - start > LARGE_REPLY && !run.keeps_reply(reply.buf.len() - start) {
+        reply.buf.truncate(start);
+        reply.buf.shrink_to_fit();
+    }
     *run.cx.reply = reply;
     if run.has_published {
         run.ask_for_subscribers();
@@ -253,6 +267,7 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
         args: Args<'r>,
         (read_only, spare): (bool, &mut Spare),
     ) -> Result<Self, Fail> {
+        let memory = memory::admit(cx, about.name)?;
         if cx.engine.mode().intersects(Obstacles::MONITORED) {
             cx.engine.monitor_script(cx.session, args, cx.now);
         }
@@ -288,6 +303,8 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
             own_name,
             reaching,
             ended: None,
+            memory,
+            shortage: None,
             commands: 0,
             others_ran: 0,
             slow: None,
@@ -303,8 +320,12 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
         if self.db.undo.is_some() {
             self.end_undo();
         }
-        if self.ended.is_none() {
+        // Only a conflict over locks makes the next run take the write token.
+        if self.ended.is_none() || self.shortage.is_some() {
             self.cx.session.was_rolled_back = false;
+        }
+        if self.shortage != Some(Shortage::Busy) {
+            self.cx.session.script_wait = None;
         }
         // A run that gives way is repeated, and counts then. A slow one may have been killed.
         if self.ended.is_none() || self.slow.is_some() {
@@ -331,7 +352,7 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
             cx.changed(1);
             cx.propagate = Propagate::Done;
         }
-        self.ended.map_or(Ok(()), Err)
+        self.ended.or(self.shortage.map(Fail::from)).map_or(Ok(()), Err)
     }
 
     /// Runs a command, whose reply is appended.
@@ -363,7 +384,9 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
             && (stopwatch.limits.single(command) == 0
                 || context.stats.runs(index).calls.is_multiple_of(TIMED_OF));
         let begun = if is_timed { (stopwatch.ticks)() } else { 0 };
+        memory::limit_reply(engine, reply);
         let called = engine.call(self.db, context, session, (command, index), args, reply, false);
+        self.check_reply(reply)?;
         if is_timed {
             self.note_time(index, args, begun, reply.buf.len() - start);
         }
@@ -722,6 +745,10 @@ impl Caller for Run<'_, '_, '_, '_> {
         if slow.is_killed() { Control::Kill(slow.last_words()) } else { Control::Continue }
     }
 
+    fn reserve(&mut self, bytes: usize, has_garbage: bool) -> Grant {
+        self.reserve_memory(bytes, has_garbage)
+    }
+
     fn log(&mut self, level: u8, text: &str) {
         self.cx.engine.host().log(level, text);
     }
@@ -738,7 +765,7 @@ impl Caller for Run<'_, '_, '_, '_> {
 /// SCRIPT LOAD.
 pub(crate) fn load(cx: &mut Cx<'_>, body: &[u8]) -> Result<Digest, Fail> {
     let mut worker = Worker::take(cx.engine);
-    let digest = worker.load(&cx.engine.scripting.scripts, body, true);
+    let digest = worker.load(cx.engine, body, true);
     worker.give_back();
     digest
 }

@@ -9,6 +9,7 @@ use crate::observe::monitor;
 use crate::observe::stats::bump;
 use crate::peer::wire::{self, Call, Origin};
 use crate::script::digest_of;
+use crate::script::memory::ScriptMemory;
 use crate::script::slow::{Description, Slow};
 use crate::script::worker::Worker;
 use crate::table::command::{Command, Flags, Role, ScriptBy};
@@ -20,8 +21,11 @@ use slab::Slab;
 use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use tessera_memory::Shortage;
 use tessera_resp::{Protocol, Reply, Span};
-use tessera_script::{Arguments, BadCommand, Caller, Control, Refusal, ScriptError, ScriptFlags};
+use tessera_script::{
+    Arguments, BadCommand, Caller, Control, Grant, Refusal, ScriptError, ScriptFlags,
+};
 use tessera_slot::Millis;
 
 /// The address space of a script's stack, in bytes. Only the pages that it uses take memory.
@@ -30,7 +34,7 @@ const STACK: usize = 8 << 20;
 const SLICE: u64 = 2000;
 
 /// It is resumed with a command's reply, or with `None` to end it.
-type Fiber = Coroutine<Option<Vec<u8>>, ScriptStep, Vec<u8>>;
+type Fiber = Coroutine<Option<Vec<u8>>, ScriptStep, ScriptStep>;
 
 thread_local! {
     static FIBERS: RefCell<Slab<Fiber>> = const { RefCell::new(Slab::new()) };
@@ -54,6 +58,8 @@ pub enum ScriptStep {
     Pause,
     /// It has ended with this reply.
     Done(Vec<u8>),
+    /// It has ended for lack of working memory, and its writes must be rolled back.
+    LacksMemory(Shortage),
 }
 
 /// A script that runs step by step. It must stay on its thread. Dropping it ends the script.
@@ -88,7 +94,7 @@ impl SuspendedScript {
         let call = call.clone();
         let fiber = Fiber::with_stack(stack, move |yielder, start| match start {
             Some(_) => Run::new(&engine, session, yielder, &call, now).run(protocol),
-            None => Vec::new(),
+            None => ScriptStep::Done(Vec::new()),
         });
         Ok(SuspendedScript(FIBERS.with_borrow_mut(|fibers| fibers.insert(fiber))))
     }
@@ -96,8 +102,7 @@ impl SuspendedScript {
     /// Runs the script until it stops. `reply` is empty unless it has asked for one.
     pub fn resume(&mut self, reply: Vec<u8>) -> ScriptStep {
         match FIBERS.with_borrow_mut(|fibers| fibers[self.0].resume(Some(reply))) {
-            CoroutineResult::Yield(step) => step,
-            CoroutineResult::Return(reply) => ScriptStep::Done(reply),
+            CoroutineResult::Yield(step) | CoroutineResult::Return(step) => step,
         }
     }
 }
@@ -111,6 +116,11 @@ impl Drop for SuspendedScript {
         }
         STACKS.with_borrow_mut(|stacks| stacks.push(fiber.into_stack()));
     }
+}
+
+/// Frees the calling thread's unused stacks, whose pages stay resident.
+pub(in crate::script) fn free_stacks() {
+    STACKS.with_borrow_mut(Vec::clear);
 }
 
 impl Engine {
@@ -161,6 +171,9 @@ struct Run<'r> {
     read_only: bool,
     has_written: bool,
     memory: MemoryUse,
+    reserved: ScriptMemory,
+    /// The lack of working memory that has ended the script.
+    shortage: Option<Shortage>,
     /// The coordinator has dropped the script.
     is_ended: bool,
     /// The time stands still for a script. Unix ms.
@@ -186,6 +199,8 @@ impl<'r> Run<'r> {
         let begun = engine.host().clock_us();
         Run {
             engine,
+            reserved: ScriptMemory::new(session.info.id),
+            shortage: None,
             session,
             yielder,
             entry,
@@ -207,8 +222,8 @@ impl<'r> Run<'r> {
         self.entry.0.role == Role::Script(ScriptBy::Function)
     }
 
-    /// Runs the script to its end, and returns its reply.
-    fn run(mut self, protocol: Protocol) -> Vec<u8> {
+    /// Runs the script to its end.
+    fn run(mut self, protocol: Protocol) -> ScriptStep {
         let engine = self.engine;
         let stats = engine.stats.thread(self.session.info.thread());
         let mut reply = Reply::new(protocol);
@@ -222,12 +237,15 @@ impl<'r> Run<'r> {
         if self.slow.is_some_and(|slow| engine.scripting.scripts.slow.remove(&slow)) {
             engine.set_mode(Mode::SCRIPT_BUSY, false);
         }
+        if let Some(shortage) = self.shortage {
+            return ScriptStep::LacksMemory(shortage);
+        }
         let is_counted = result.unwrap_or_else(|error| {
             reply.error(error.text);
             error.is_counted
         });
         if self.is_ended {
-            return reply.buf;
+            return ScriptStep::Done(reply.buf);
         }
         for (command, call) in &self.monitored {
             self.session.db = call.db as usize;
@@ -247,7 +265,7 @@ impl<'r> Run<'r> {
                 engine.stats.note_failure(stats, command.role, error);
             }
         }
-        reply.buf
+        ScriptStep::Done(reply.buf)
     }
 
     fn run_script(&mut self, worker: &mut Worker, reply: &mut Reply) -> Result<bool, ScriptError> {
@@ -255,7 +273,7 @@ impl<'r> Run<'r> {
         let scripts = &self.engine.scripting.scripts;
         let keys = keys_of(args)?;
         let by_digest = self.entry.0.role == Role::Script(ScriptBy::Digest);
-        let digest = worker.prepare(scripts, args.at(1), by_digest)?;
+        let digest = worker.prepare(self.engine, args.at(1), by_digest)?;
         let (interpreter, script, compiled, _) = worker.parts(&digest);
         scripts.note_use(script);
         self.declare(&digest, script.flags)?;
@@ -403,6 +421,17 @@ impl Caller for Run<'_> {
             _ if self.is_ended => Control::Kill(ENDED),
             Some(slow) if slow.is_killed() => Control::Kill(slow.last_words()),
             _ => Control::Continue,
+        }
+    }
+
+    fn reserve(&mut self, bytes: usize, has_garbage: bool) -> Grant {
+        match self.reserved.grow(self.engine, bytes, has_garbage) {
+            Ok(()) => Grant::Granted,
+            Err(_) if has_garbage => Grant::CollectFirst,
+            Err(shortage) => {
+                self.shortage = Some(shortage);
+                Grant::End(ENDED)
+            }
         }
     }
 

@@ -154,6 +154,8 @@ fn reply_points(reply: &mut Reply, points: &[Point<'_>], query: &Query) {
     let unit = query.unit();
     let more = [query.with_distance, query.with_hash, query.with_position];
     let more = more.into_iter().filter(|&with| with).count();
+    // Without STORE even GEORADIUS only reads.
+    reply.begin_refusable();
     reply.array(points.len());
     for point in points {
         if more > 0 {

@@ -1,6 +1,7 @@
 //! Intersection, union and difference.
 
 use super::{READ, SET, WRITE, limits, reply_member, reply_set};
+use crate::exec::scratch::Scratch;
 use crate::keys::db::Key;
 use crate::table::command::{Command, KeyPlace, KeyUse, Keys};
 use crate::table::values::integer;
@@ -122,8 +123,16 @@ impl Operation {
         count
     }
 
+    /// Reserves the table of the members that [`Operation::visit`] has seen.
+    fn reserve(self, cx: &mut Cx<'_>, sets: &[Operand<'_>]) -> Result<Scratch, Fail> {
+        let has_table = self == Operation::Union && sets.len() > 1;
+        let members: usize = sets.iter().flatten().filter(|_| has_table).map(|it| it.len()).sum();
+        Scratch::of(cx, members * 2 * size_of::<Element<'_>>())
+    }
+
     fn reply_members(self, db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         let operands = db.read_many_as(&keys(db, args, 1, 0))?;
+        let _scratch = self.reserve(cx, &operands)?;
         reply_set(cx.reply, |reply| {
             self.visit(&operands, usize::MAX, |member| reply_member(reply, member))
         });
@@ -148,6 +157,7 @@ impl Operation {
             at += 2;
         }
         let operands = db.read_many_as(&keys(db, args.head(keys_end), 2, 0))?;
+        let _scratch = self.reserve(cx, &operands)?;
         cx.reply.integer(self.visit(&operands, limit, |_| {}) as i64);
         Ok(())
     }

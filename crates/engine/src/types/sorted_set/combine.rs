@@ -2,6 +2,7 @@
 
 use super::combined::{Aggregate, Combined, Input, Source, count_common};
 use super::{ADD, READ, SORTED_SET, STORE, counted_keys, natural, reply_members, store};
+use crate::exec::scratch::Scratch;
 use crate::table::command::{Command, KeyPlace, KeyUse, Keys};
 use crate::table::values::integer;
 use crate::{Args, Cx, Db, Done, Fail};
@@ -11,6 +12,9 @@ use tessera_collections::{DoubleText, SortedSet, parse_double};
 const SOURCES: &[(KeyPlace, KeyUse)] = &[(KeyPlace::Counted(1), KeyUse::RO_ACCESS)];
 const STORED: &[(KeyPlace, KeyUse)] =
     &[(KeyPlace::At(1), KeyUse::OW_UPDATE), (KeyPlace::Counted(2), KeyUse::RO_ACCESS)];
+
+/// About the bytes that a member of a result takes, in a table and then in a list.
+const MEMBER_BYTES: usize = 80;
 
 const UNION_COST: &str = "O(N + M log(M)) for M results from N members";
 const INTER_COST: &str = "O(N*K + M log(M)) for M results from K sets, the smallest of size N";
@@ -227,6 +231,13 @@ fn send_reply(
     let weights = operation != Operation::Difference;
     let allowed = Allowed { weights, scores: true, limit: false };
     let (mut inputs, options) = prepare(db, args, keys, 0, allowed)?;
+    let mut lengths = inputs.iter().map(|input| input.source.len());
+    let most = match operation {
+        Operation::Union => lengths.sum(),
+        Operation::Intersection => lengths.min().unwrap_or(0),
+        Operation::Difference => lengths.next().unwrap_or(0),
+    };
+    let _scratch = Scratch::of(cx, most * MEMBER_BYTES)?;
     let combined = combine(operation, &mut inputs, options.aggregate);
     reply_members(cx.reply, combined.iter(), options.with_scores);
     Ok(())

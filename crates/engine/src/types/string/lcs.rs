@@ -1,6 +1,7 @@
 //! LCS: the longest common subsequence of two strings.
 
 use super::{READ, STRING, text};
+use crate::exec::scratch::Scratch;
 use crate::table::command::Command;
 use crate::table::values::integer;
 use crate::{Args, Cx, Db, Done, Fail};
@@ -141,17 +142,17 @@ fn lcs(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         return Err(Fail::text("ERR String too long for LCS"));
     }
     // As in Redis, also if only the length is asked for: the limit bounds the time, too.
-    if Table::bytes(a.len(), b.len())
-        .is_none_or(|size| size > cx.config.network.proto_max_bulk_len.0)
-    {
+    let most = cx.config.network.proto_max_bulk_len.0;
+    let Some(bytes) = Table::bytes(a.len(), b.len()).filter(|&size| size <= most) else {
         return Err(Fail::text(
             "ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len",
         ));
-    }
+    };
     if options.len {
         cx.reply.integer(i64::from(Table::length(&a, &b)));
         return Ok(());
     }
+    let _scratch = Scratch::of(cx, bytes as usize)?;
     let table = Table::new(&a, &b);
     let length = i64::from(table.at(a.len(), b.len()));
     let matches = table.matches(&a, &b);

@@ -255,6 +255,7 @@ impl Engine {
             outcome: Outcome::Next,
             may_block: false,
             dirty: 0,
+            scratch: 0,
             must_propagate: false,
             propagate: Propagate::AsIs,
             after: None,
@@ -265,6 +266,7 @@ impl Engine {
         if holds_events {
             outbox::open();
         }
+        cx.allocate_reply();
         let served = operation.serve_keys(db, &mut cx, &keys);
         let dirty = cx.dirty > 0;
         if dirty {

@@ -24,6 +24,8 @@ use std::time::Duration;
 pub const SYSLOG_SOCKET: &str = "/dev/log";
 /// The file that tells the kernel how readily to kill this process when memory is short.
 pub const OOM_SCORE_FILE: Option<&str> = Some("/proc/self/oom_score_adj");
+/// The file that tells how much memory the host has left.
+pub const MEMORY_INFO_FILE: Option<&str> = Some("/proc/meminfo");
 /// The directories or files in which systems keep the certificate authorities that they trust.
 pub const AUTHORITIES: &[&str] = &["/etc/ssl/certs", "/etc/pki/tls/certs"];
 

@@ -40,6 +40,56 @@ fn natives_keep_to_the_memory_limit_and_the_next_script_runs() {
 }
 
 #[test]
+fn a_script_without_room_ends_whatever_takes_the_memory() {
+    let mut interpreter = Interpreter::new(1);
+    for source in [
+        "do return t end",
+        "cjson.encode(t)",
+        "cmsgpack.pack(t)",
+        "struct.pack(('c0'):rep(20), unpack(t))",
+        "table.concat(t, '', 1, 20)",
+        "redis.call('null', unpack(t, 1, 20))",
+        "redis.call('echo', s:rep(3))",
+        "pcall(s.rep, s, 20)",
+        "pcall(function() for i = 1, 20 do t[i] = s .. i end end)",
+        "coroutine.resume(coroutine.create(function() for i = 1, 1e6 do t[i] = {} end end))",
+    ] {
+        let mut caller = Mock { budget: Some(10 << 20), ..Mock::default() };
+        let source = format!("{MANY} {source} redis.call('null')");
+        let error = eval_with(&mut interpreter, &mut caller, &source);
+        assert!(error.contains("no room") || error.contains("not enough memory"), "{source}");
+        assert!(caller.called.iter().all(|call| call[0] != b"null"), "{source}");
+        assert!(interpreter.memory() < 1 << 20, "{source}");
+        assert_eq!(eval_with(&mut interpreter, &mut caller, "return 1"), ":1\r\n");
+    }
+}
+
+#[test]
+fn garbage_is_collected_before_a_script_is_refused() {
+    for garbage in ["s .. i", "s:rep(1)..i", "cmsgpack.pack(i, s)"] {
+        let mut caller = Mock { budget: Some(12 << 20), ..Mock::default() };
+        let source = format!(
+            "local s = ('x'):rep(2^19) for i = 1, 99 do collectgarbage('stop') \
+             local _ = {garbage} end return 1"
+        );
+        assert_eq!(eval_with(&mut Interpreter::new(1), &mut caller, &source), ":1\r\n");
+    }
+}
+
+#[test]
+fn only_a_large_script_asks_for_memory_and_it_leaves_no_garbage() {
+    let (mut interpreter, mut caller) = (Interpreter::new(1), Mock::default());
+    for _ in 0..500 {
+        eval_with(&mut interpreter, &mut caller, "return redis.call('echo', ('x'):rep(9000))");
+    }
+    assert!(caller.asked.is_empty());
+    let large = format!("{MANY} for i = 1, 20 do t[i] = s .. i end return #(s:rep(4) .. s)");
+    assert_eq!(eval_with(&mut interpreter, &mut caller, &large), ":5242880\r\n");
+    assert!(caller.asked.len() < 40 && caller.asked.last() > Some(&(20 << 20)));
+    assert!(interpreter.memory() < 300 << 10, "{}", interpreter.memory());
+}
+
+#[test]
 fn a_function_that_ran_out_of_memory_leaves_no_garbage() {
     let (mut interpreter, mut caller) = (FunctionInterpreter::new(1), Mock::default());
     let code = format!("redis.register_function('f', function() {MANY} s:rep(99) end)");

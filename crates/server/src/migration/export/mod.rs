@@ -14,7 +14,6 @@ use crate::persistence::snapshots::Pipe;
 use crate::server::Server;
 use crate::system::logging::limited;
 use crate::system::time;
-use crate::system::uncounted::Uncounted;
 use handshake::Connection;
 use std::cell::RefCell;
 use std::io::{self, Read};
@@ -98,7 +97,6 @@ struct Host<'a> {
     job: &'a Arc<SlotMigration>,
     /// When the cutover began, in microseconds.
     paused_at: Option<u64>,
-    uncounted: Uncounted<'a>,
 }
 
 impl ExportHost for Host<'_> {
@@ -125,7 +123,6 @@ impl ExportHost for Host<'_> {
 
     fn note(&mut self, news: ExportNews) {
         match news {
-            ExportNews::Memory(bytes) => self.uncounted.set(bytes),
             ExportNews::Paused => self.paused_at = Some(time::monotonic_us()),
             ExportNews::Granted => {}
             ExportNews::Reclaimed => limited!(
@@ -150,14 +147,12 @@ struct Export<'a> {
     reported_at: Millis,
     /// The part of the snapshot that was read, from 0 to 1.
     snapshot_done: f64,
-    /// The last field, so that the buffers are freed before they count toward `maxmemory` again.
     host: Host<'a>,
 }
 
 impl<'a> Export<'a> {
     fn new(server: &'a Arc<Server>, job: &'a Arc<SlotMigration>, link: Connection) -> Export<'a> {
-        let uncounted = Uncounted::new(&server.engine.command_buffers);
-        let mut host = Host { server, job, paused_at: None, uncounted };
+        let mut host = Host { server, job, paused_at: None };
         Export {
             machine: SlotExport::new(&server.engine, job, link.outbox, &mut host),
             wire: Some(link.wire),
@@ -257,11 +252,10 @@ impl<'a> Export<'a> {
         let Host { server, job, .. } = self.host;
         let loaders = tessera_engine::modules::loaders();
         let options = LoadOptions::of(&server.engine.config(), loaders, time::unix());
-        let uncounted = Uncounted::new(&server.engine.command_buffers);
         let shared = RefCell::new(self);
         let payload = Payload { pipe, export: &shared, chunk: Arc::default(), taken: 0 };
         let mut write = |bytes: &[u8]| shared.borrow_mut().send(bytes).map_err(stopped);
-        let mut sent = Sent { job, all: job.status().keys.1, uncounted };
+        let mut sent = Sent { job, all: job.status().keys.1 };
         let translated = translate(payload, &mut write, &options, Purpose::Migration, &mut sent);
         let export = shared.into_inner();
         export.check_end()?;
@@ -308,21 +302,16 @@ pub(crate) fn address_of(server: &Server, node: NodeId, tls: bool) -> Option<Soc
     Some(SocketAddr::new(node.ip?, node.client_port(tls)))
 }
 
-/// Notes how much was sent, and the memory that the translation holds.
+/// Notes how much was sent.
 struct Sent<'a> {
     job: &'a SlotMigration,
     all: u64,
-    uncounted: Uncounted<'a>,
 }
 
 impl Observer for Sent<'_> {
     fn progress(&mut self, progress: Progress) -> ControlFlow<()> {
         self.job.set_keys(progress.keys, self.all);
         ControlFlow::Continue(())
-    }
-
-    fn note_buffers(&mut self, bytes: usize) {
-        self.uncounted.set(bytes);
     }
 }
 

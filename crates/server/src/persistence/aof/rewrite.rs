@@ -6,7 +6,6 @@ use crate::persistence::snapshots::{FileOwner, Moment, SaveError, SnapshotFile};
 use crate::persistence::{NOT_WHOLE, temporary_name};
 use crate::server::Server;
 use crate::system::time;
-use crate::system::uncounted::Uncounted;
 use parking_lot::Mutex;
 use std::io::{BufReader, Result};
 use std::ops::ControlFlow;
@@ -324,8 +323,7 @@ impl Base {
         self.disk.rename(&self.temporary, whole)?;
         let in_portions = config.persistence.aof_rewrite_incremental_fsync;
         let mut file = DataFile::create(self.disk.clone(), &self.temporary, in_portions)?;
-        let uncounted = Uncounted::new(&engine.command_buffers);
-        let mut wanted = WhileWanted { cancelled: &self.cancelled, uncounted };
+        let mut wanted = WhileWanted { cancelled: &self.cancelled };
         let mut input = self.disk.read(whole, 0)?;
         let mut head = Vec::new();
         if self.kind == BaseKind::Rdb {
@@ -360,7 +358,6 @@ impl Base {
 /// A base is written as commands until nobody wants it any more.
 struct WhileWanted<'a> {
     cancelled: &'a AtomicBool,
-    uncounted: Uncounted<'a>,
 }
 
 impl Observer for WhileWanted<'_> {
@@ -370,10 +367,6 @@ impl Observer for WhileWanted<'_> {
         } else {
             ControlFlow::Continue(())
         }
-    }
-
-    fn note_buffers(&mut self, bytes: usize) {
-        self.uncounted.set(bytes);
     }
 }
 

@@ -12,6 +12,7 @@ mod source;
 mod weight;
 
 use super::GENERIC;
+use crate::exec::scratch::Scratch;
 use crate::table::command::{Categories, Command, Flags, KeyPlace, KeyUse, Keys, Rights};
 use crate::table::values::integer;
 use crate::types::list;
@@ -20,7 +21,10 @@ use order::{Row, Sorting};
 use pattern::Pattern;
 use std::ops::Range;
 use tessera_collections::{Kind, ListBuilder};
+use tessera_memory::Consumer;
 
+/// The elements from which the size of a row is estimated.
+const SAMPLES: usize = 5;
 const COST: &str = "O(N+M*log(M)) to return M of N elements; O(N) without sorting";
 const SORTED: (KeyPlace, KeyUse) = (KeyPlace::At(1), KeyUse::RO_ACCESS);
 /// The keys that BY and GET speak of are named by elements.
@@ -206,7 +210,8 @@ fn sort_ro(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
 
 fn sort_and_reply(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>, may_store: bool) -> Done {
     let mut options = options(cx, args, may_store)?;
-    let rows = rows(db, cx, args, &mut options)?;
+    let mut scratch = Scratch::new(Consumer::Commands);
+    let rows = rows(db, cx, args, &mut options, &mut scratch)?;
     match options.store {
         Some(key) => store(db, cx, key, &rows, &options.get),
         None => send_reply(db, cx, &rows, &options.get),
@@ -227,9 +232,10 @@ fn track(db: &mut Db<'_, '_>, cx: &Cx<'_>, rows: &[Row], pattern: &Pattern<'_>) 
 /// The elements that are asked for, in order.
 fn rows(
     db: &mut Db<'_, '_>,
-    cx: &Cx<'_>,
+    cx: &mut Cx<'_>,
     args: Args<'_>,
     options: &mut Options<'_>,
+    scratch: &mut Scratch,
 ) -> Result<Vec<Row>, Fail> {
     let is_in_script = db.is_in_script();
     let Some(found) = db.read(db.place(args.at(1))) else { return Ok(Vec::new()) };
@@ -245,7 +251,10 @@ fn rows(
         (options.unsorted, options.alpha, options.by) = (false, true, None);
     }
     let wanted = wanted(options.limit, collection.len());
-    if options.unsorted && !is_set {
+    let is_part = options.unsorted && !is_set;
+    let row = size_of::<Row>() + entry.memory(SAMPLES) / collection.len().max(1);
+    scratch.reserve(cx, row * if is_part { wanted.len() } else { collection.len() })?;
+    if is_part {
         return Ok(source::part(&collection, wanted, options.descending));
     }
     let mut rows = source::all(&collection);
@@ -286,6 +295,8 @@ fn each(
 }
 
 fn send_reply(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, rows: &[Row], get: &[Pattern<'_>]) {
+    // Without STORE it only reads.
+    cx.reply.begin_refusable();
     cx.reply.array(rows.len() * get.len().max(1));
     each(db, rows, get, false, |value| match value {
         Some(value) => cx.reply.bulk(value),

@@ -159,7 +159,7 @@ fn memory(db: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
     let wait_budget = db.wait_budget;
     overhead::survey_overhead(source.engine, db.global(), wait_budget, source.now);
     let data = used.saturating_sub(source.overhead());
-    let since_startup = used.saturating_sub(source.engine.memory.startup);
+    let since_startup = used.saturating_sub(source.engine.memory.startup).max(data);
     let share = |part: u64, all: u64| format!("{:.2}%", part as f64 * 100.0 / all.max(1) as f64);
     lines.metrics(metrics::MEMORY, source);
     lines.add("used_memory_peak_perc", share(used, peak));

@@ -1,10 +1,10 @@
 //! MEMORY STATS, DOCTOR and MALLOC-STATS: where the memory is.
 //!
-//! The fields are those of Valkey 8.1. Some have no subject here, since there are no scripts yet, a
-//! table is never rehashed, and only INFO reports fragmentation: those have the
-//! value that stands for nothing.
+//! The fields are those of Valkey 8.1, followed by the two accounts. Fields without a subject here,
+//! such as those of rehashing, are zero.
 
 use crate::observe::overhead::{DbOverhead, databases};
+use crate::observe::working::WorkingUse;
 use crate::{Args, Cx, Db, Done};
 use std::fmt::Write;
 use tessera_resp::Reply;
@@ -13,6 +13,11 @@ use tessera_resp::Reply;
 struct Overhead {
     peak: u64,
     used: u64,
+    /// The part of that which is working memory, its budget, and the requests that wait for it.
+    working: u64,
+    budget: u64,
+    waiters: u64,
+    uses: Vec<(WorkingUse, u64)>,
     startup: u64,
     /// The process' resident memory.
     resident: u64,
@@ -29,7 +34,8 @@ struct Overhead {
 impl Overhead {
     fn survey(db: &mut Db<'_, '_>, cx: &Cx<'_>) -> Overhead {
         let log = &cx.engine.log;
-        let (used, peak) = cx.engine.memory();
+        let (usage, peak) = cx.engine.accounts();
+        let used = usage.total();
         let log_bytes = log.bytes();
         let beyond = log_bytes.saturating_sub(log.backlog_limit());
         let replicas = if cx.engine.host().replication().online() > 0 { beyond } else { 0 };
@@ -38,6 +44,10 @@ impl Overhead {
         Overhead {
             peak,
             used,
+            working: usage.working,
+            budget: cx.engine.budget.size(),
+            waiters: cx.engine.budget.waiting() as u64,
+            uses: WorkingUse::all().map(|it| (it, it.bytes(cx.engine))).collect(),
             startup: cx.engine.memory.startup.min(used),
             resident: status.resident.unwrap_or(used),
             backlog: log_bytes - replicas,
@@ -52,8 +62,7 @@ impl Overhead {
 
     fn total(&self) -> u64 {
         let of_databases: u64 = self.databases.iter().map(|db| db.main + db.expires).sum();
-        let buffers = self.backlog + self.replicas + self.clients + self.links;
-        self.startup + buffers + self.scripts + self.functions + of_databases
+        self.used.min(self.working + self.startup + of_databases)
     }
 
     fn dataset(&self) -> u64 {
@@ -117,7 +126,7 @@ fn fields(all: &Overhead) -> Vec<(String, Field<'_>)> {
         ("keys.count", Bytes(all.keys())),
         ("keys.bytes-per-key", Bytes(all.dataset().checked_div(all.keys()).unwrap_or(0))),
         ("dataset.bytes", Bytes(all.dataset())),
-        ("dataset.percentage", share(all.dataset(), all.used - all.startup)),
+        ("dataset.percentage", share(all.dataset(), all.dataset().max(all.used - all.startup))),
         ("peak.percentage", share(all.used, all.peak)),
         ("allocator.allocated", Bytes(all.used)),
         ("allocator.active", Bytes(active)),
@@ -131,8 +140,15 @@ fn fields(all: &Overhead) -> Vec<(String, Field<'_>)> {
         ("rss-overhead.bytes", Bytes(0)),
         ("fragmentation", Share(all.fragmentation())),
         ("fragmentation.bytes", Difference(all.fragmentation_bytes())),
+        ("data.bytes", Bytes(all.used - all.working)),
+        ("working.bytes", Bytes(all.working)),
+        ("working.budget", Bytes(all.budget)),
+        ("working.waiters", Bytes(all.waiters)),
     ];
-    process.into_iter().map(named).chain(databases).chain(whole.into_iter().map(named)).collect()
+    let uses = all.uses.iter().map(|(it, bytes)| (format!("working.{}", it.name()), Bytes(*bytes)));
+    let [process, whole] =
+        [Vec::from(process), Vec::from(whole)].map(|it| it.into_iter().map(named));
+    process.chain(databases).chain(whole).chain(uses).collect()
 }
 
 fn show(reply: &mut Reply, name: &str, field: Field<'_>) {
@@ -172,7 +188,8 @@ fn diagnosis(all: &Overhead, clients: u64, replicas: u64) -> String {
         return "There is hardly any data here (less than 5 MB): nothing can be said about it.\n"
             .to_owned();
     }
-    let mut found = Vec::new();
+    let shortage = shortage(all);
+    let mut found = Vec::from_iter(shortage.as_deref());
     if all.peak as f64 / all.used as f64 > 1.5 {
         found.push(
             "Peak memory: once more than one and a half times as much was in use as is now. Resident memory may \
@@ -207,6 +224,20 @@ fn diagnosis(all: &Overhead, clients: u64, replicas: u64) -> String {
     text
 }
 
+/// The finding about working memory that is over its budget, or that requests wait for.
+fn shortage(all: &Overhead) -> Option<String> {
+    let (largest, bytes) = all.uses.iter().max_by_key(|(_, bytes)| *bytes)?;
+    let [working, budget, bytes] = [all.working, all.budget, *bytes].map(crate::human_bytes);
+    (all.working > all.budget || all.waiters > 0).then(|| {
+        format!(
+            "Working memory: {working} are in use, the budget is {budget}, and {} request(s) \
+             wait. The largest consumer is {}, with {bytes}. This evicts no key.",
+            all.waiters,
+            largest.name()
+        )
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -219,6 +250,10 @@ mod tests {
             functions: 0,
             peak: 100 << 20,
             used: 100 << 20,
+            working: 5 << 20,
+            budget: 20 << 20,
+            waiters: 0,
+            uses: vec![(WorkingUse::PendingFrees, 1), (WorkingUse::Log, 3 << 20)],
             startup: 1 << 20,
             resident: 110 << 20,
             backlog: 0,
@@ -230,6 +265,8 @@ mod tests {
         assert_eq!(said(healthy()), "No memory problem was found.\n");
         for (all, word) in [
             (Overhead { used: 1 << 20, ..healthy() }, "nothing can be said"),
+            (Overhead { budget: 4 << 20, ..healthy() }, "is replication-log, with 3.00M"),
+            (Overhead { waiters: 2, ..healthy() }, "2 request(s) wait"),
             (Overhead { peak: 200 << 20, ..healthy() }, "Peak memory"),
             (Overhead { resident: 200 << 20, ..healthy() }, "Fragmentation"),
             (Overhead { clients: 1 << 20, ..healthy() }, "Client buffers"),

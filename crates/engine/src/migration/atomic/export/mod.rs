@@ -92,8 +92,6 @@ impl ExportLimits {
 /// An event that the driver of an export may want to record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ExportNews {
-    /// The buffers take this many bytes, or are about to.
-    Memory(usize),
     /// Writes are held back for the cutover.
     Paused,
     /// The target may take the slots.
@@ -221,7 +219,7 @@ impl SlotExport {
     /// Takes the next whole commands of the snapshot.
     pub fn push_snapshot(&mut self, commands: &[u8], host: &mut impl ExportHost) {
         assert_eq!(self.flow, Flow::Snapshot, "the snapshot has ended");
-        self.push_data(commands, 0, host);
+        self.push_data(commands, host);
     }
 
     /// All of the snapshot was pushed.
@@ -281,11 +279,10 @@ impl SlotExport {
         }
         let limits = host.limits();
         self.await_writers();
-        if let Err(why) = self.read_writes(&limits, host) {
+        if let Err(why) = self.read_writes(&limits) {
             return self.fail(&why, host);
         }
         self.pass_on(&limits, host);
-        self.note_memory(0, 0, host);
         self.job.set_remaining(self.pending() + self.outbox.unsent().len() as u64);
         match self.flow {
             Flow::Snapshot | Flow::Writes => self.restrain(&limits, host),
@@ -309,42 +306,29 @@ impl SlotExport {
         }
     }
 
-    fn read_writes(
-        &mut self,
-        limits: &ExportLimits,
-        host: &mut impl ExportHost,
-    ) -> Result<(), String> {
+    fn read_writes(&mut self, limits: &ExportLimits) -> Result<(), String> {
         let Some(writes) = &mut self.writes else { return Ok(()) };
         // A log that stays in memory is larger than its filtered part, so all of it is read.
         let window = if limits.spill.is_some() { limits.window } else { usize::MAX };
-        let outbox = self.outbox.memory_with(0);
-        writes.read(window, |bytes| host.note(ExportNews::Memory(outbox + bytes)))
+        writes.read(window)
     }
 
     fn pass_on(&mut self, limits: &ExportLimits, host: &mut impl ExportHost) {
         while self.flow != Flow::Snapshot && self.has_room(limits) {
             let Some(commands) = self.writes.as_mut().and_then(Writes::pop) else { return };
             if !self.source.is_drained() {
-                self.push_data(&commands, commands.capacity(), host);
+                self.push_data(&commands, host);
             }
         }
     }
 
-    /// `own` is the memory of `commands` that belongs to this export.
-    fn push_data(&mut self, commands: &[u8], own: usize, host: &mut impl ExportHost) {
-        self.note_memory(commands.len(), own, host);
+    fn push_data(&mut self, commands: &[u8], host: &mut impl ExportHost) {
         self.outbox.push_data(commands);
         if self.answers && self.outbox.unasked() >= host.limits().between_questions() {
             let mut orders = Vec::new();
             self.source.say_alive(host.now(), &mut orders);
             self.carry_out_all(orders, host);
         }
-    }
-
-    /// Announces the memory with `coming` more bytes in the outbox, and `other` bytes elsewhere.
-    fn note_memory(&self, coming: usize, other: usize, host: &mut impl ExportHost) {
-        let writes = self.writes.as_ref().map_or(0, Writes::memory);
-        host.note(ExportNews::Memory(self.outbox.memory_with(coming) + writes + other));
     }
 
     fn restrain(&mut self, limits: &ExportLimits, host: &mut impl ExportHost) {

@@ -9,8 +9,8 @@ use tessera_slot::Millis;
 /// A target is behind if a reply takes longer than this, in milliseconds.
 const BEHIND_AFTER: u64 = 100;
 
-/// The bytes that stay free for the messages of one iteration, such as an ACK. They are appended
-/// unannounced, and would otherwise double a buffer that a large value has filled exactly.
+/// The bytes that stay free for the messages of one iteration, such as an ACK. They would otherwise
+/// double a buffer that a large value has filled exactly.
 const MESSAGE_ROOM: usize = 4 << 10;
 
 /// An ACK that is not answered yet.
@@ -139,12 +139,6 @@ impl Outbox {
         self.total
     }
 
-    /// The bytes that are allocated at most while `more` bytes and a few messages are appended.
-    pub(super) fn memory_with(&self, more: usize) -> usize {
-        let capacity = self.bytes.capacity();
-        if self.has_room(more) { capacity } else { 3 * capacity + more + 2 * MESSAGE_ROOM }
-    }
-
     pub(super) fn validate(&self) {
         assert!(self.taken <= self.bytes.len(), "the connection has taken more than there was");
         let oldest = self.questions.front().map_or(self.data, |question| question.data);
@@ -157,15 +151,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn messages_after_a_large_value_take_no_unannounced_memory() {
+    fn a_message_after_a_large_value_does_not_double_the_buffer() {
         let mut outbox = Outbox::default();
-        let value = vec![0; 1 << 20];
-        let mut announced = outbox.memory_with(value.len());
-        outbox.push_data(&value);
-        for _ in 0..1000 {
-            outbox.buffer().extend_from_slice(&[0; 50]);
-            assert!(outbox.bytes.capacity() <= announced);
-            announced = outbox.memory_with(0);
-        }
+        outbox.push_data(&vec![0; 1 << 20]);
+        outbox.buffer().extend_from_slice(&[0; 50]);
+        assert!(outbox.bytes.capacity() < 3 << 19);
     }
 }

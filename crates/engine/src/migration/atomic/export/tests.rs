@@ -13,7 +13,6 @@ const STAYING: &str = "{6ZJ}";
 struct Host {
     now: Millis,
     limits: ExportLimits,
-    memory: usize,
 }
 
 impl ExportHost for Host {
@@ -37,11 +36,7 @@ impl ExportHost for Host {
         None
     }
 
-    fn note(&mut self, news: ExportNews) {
-        if let ExportNews::Memory(bytes) = news {
-            self.memory = bytes;
-        }
-    }
+    fn note(&mut self, _: ExportNews) {}
 }
 
 struct Fixture {
@@ -66,7 +61,7 @@ impl Fixture {
         let slots = SlotSet::from_iter([Slot::MIN]);
         let nodes = (NodeId([1; 20]), NodeId([2; 20]));
         let job = SlotMigration::new(NodeId([3; 20]), Operation::Export, slots, nodes, now);
-        let mut host = Host { now, limits, memory: 0 };
+        let mut host = Host { now, limits };
         let mut export = SlotExport::new(&engine, &Arc::new(job), Outbox::default(), &mut host);
         export.begin_snapshot(engine.log.start_full_sync().1, &host);
         Fixture { export, host, sent: String::new(), answered: 0 }
@@ -122,7 +117,8 @@ fn writes_stay_in_a_log_that_spills_and_follow_the_snapshot() {
         fixture.write(MOVING, 500);
         fixture.write(STAYING, 500);
         fixture.send();
-        assert!(memory.contains(&fixture.host.memory), "{}", fixture.host.memory);
+        let bytes = fixture.export.writes.as_ref().unwrap().bytes_in_memory();
+        assert!(memory.contains(&bytes), "{bytes}");
         assert!(!fixture.sent.contains("SET") && !fixture.export.holds(Slot::MIN));
 
         fixture.export.end_snapshot(&mut fixture.host);

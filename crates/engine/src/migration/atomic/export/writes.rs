@@ -18,9 +18,8 @@ pub(super) struct Writes {
     /// The size from which a portion takes no more commands.
     portion: usize,
     portions: VecDeque<Vec<u8>>,
-    /// Their bytes, and the bytes that they have allocated.
+    /// Their bytes.
     len: usize,
-    memory: usize,
     /// All bytes that were read, and those that have passed the filter.
     read: u64,
     kept: u64,
@@ -36,23 +35,17 @@ impl Writes {
             portion,
             portions: VecDeque::new(),
             len: 0,
-            memory: 0,
             read: 0,
             kept: 0,
             awaits_disk: false,
         }
     }
 
-    /// Reads until `window` bytes wait. `announce` gets the memory that is needed, before it is
-    /// allocated.
+    /// Reads until `window` bytes wait.
     ///
     /// # Errors
     /// The reason why no further writes can be passed on.
-    pub(super) fn read(
-        &mut self,
-        window: usize,
-        mut announce: impl FnMut(usize),
-    ) -> Result<(), String> {
+    pub(super) fn read(&mut self, window: usize) -> Result<(), String> {
         let mut left = READ_AT_ONCE;
         self.awaits_disk = false;
         while left > 0 && self.len < window && self.reader.lag() > 0 {
@@ -64,13 +57,10 @@ impl Writes {
             let count = bytes.len().min(self.portion);
             let open = self.portions.pop_back_if(|last| last.len() < self.portion);
             let mut portion = open.unwrap_or_default();
-            announce(self.memory + 2 * (portion.capacity() + self.filter.most_output(count)));
             let len = portion.len();
-            let capacity = portion.capacity();
             let taken = self.filter.take(&bytes[..count], &mut portion);
             self.len += portion.len() - len;
             self.kept += (portion.len() - len) as u64;
-            self.memory += portion.capacity() - capacity;
             if !portion.is_empty() {
                 self.portions.push_back(portion);
             }
@@ -87,7 +77,6 @@ impl Writes {
     pub(super) fn pop(&mut self) -> Option<Vec<u8>> {
         let portion = self.portions.pop_front()?;
         self.len -= portion.len();
-        self.memory -= portion.capacity();
         Some(portion)
     }
 
@@ -119,13 +108,13 @@ impl Writes {
         (self.kept + unread, self.len as u64 + unread)
     }
 
-    pub(super) fn memory(&self) -> usize {
-        self.memory
+    #[cfg(test)]
+    pub(super) fn bytes_in_memory(&self) -> usize {
+        self.portions.iter().map(Vec::capacity).sum()
     }
 
     pub(super) fn validate(&self) {
         assert_eq!(self.len == 0, self.portions.is_empty(), "the length is that of the portions");
-        assert!(self.len <= self.memory, "the portions have more bytes than memory");
     }
 }
 

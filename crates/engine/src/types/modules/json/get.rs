@@ -141,7 +141,10 @@ fn reply_by_path(
     if is_legacy && members.iter().any(|(_, matches)| matches.is_empty()) {
         return Err(NO_PATH);
     }
-    Room::of(reply).within(work.bytes_left()).text(reply, &request.style, |writer| {
+    let room = Room::of(reply).within(work.bytes_left());
+    let texts = members.iter().flat_map(|(_, all)| &all[..if is_legacy { 1 } else { all.len() }]);
+    room.expect_bytes(reply, texts.map(|it| it.node.text_len()).sum())?;
+    room.text(reply, &request.style, |writer| {
         writer.object(members.into_iter(), |writer, matches| write(writer, is_legacy, &matches))
     })
 }

@@ -5,6 +5,7 @@ use super::{BY_PATH, BY_SIZE, JSON, NO_ARRAY, NO_KEY, NO_OBJECT, NO_PATH, NOT_A_
 use super::{error, integer, limits, limits_for, nearest, path_at, read, select, wrong_arity};
 use crate::table::command::{Command, Handler, KeyUse};
 use crate::table::container::container;
+use crate::types::modules::memory::with_scratch;
 use crate::{Args, Cx, Db, Done, Fail};
 use tessera_json::{Document, Node, Number, Shape};
 use tessera_resp::{Protocol, Reply};
@@ -186,6 +187,10 @@ fn help(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
 }
 
 fn memory(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
+    with_scratch(reply_sizes, db, cx, args)
+}
+
+fn reply_sizes(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let path = path_at(args, 3)?;
     let limits = &limits_for(cx, &path);
     let sizes = |document: &Document| {

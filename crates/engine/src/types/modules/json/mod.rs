@@ -52,38 +52,49 @@ const fn error(text: &'static str) -> Fail {
 impl From<Error> for Fail {
     fn from(error: Error) -> Fail {
         match error {
-            Error::Memory => memory::OOM,
+            Error::Memory => Fail::AwaitsMemory,
+            Error::Growth => memory::OOM,
             _ => Fail::text(format!("ERR {error}")),
         }
     }
 }
 
+/// A command whose handler runs again if it lacks scratch memory.
+macro_rules! with_scratch {
+    ($command:expr) => {
+        Command {
+            handler: |db, cx, args| memory::with_scratch(const { $command.handler }, db, cx, args),
+            ..$command
+        }
+    };
+}
+
 const COMMANDS: &[Command] = &[
-    set::SET,
-    set::MSET,
-    set::MERGE,
-    set::DEL,
-    set::FORGET,
-    set::CLEAR,
-    get::GET,
-    get::MGET,
-    get::RESP,
-    inspect::TYPE,
-    inspect::STRLEN,
-    inspect::ARRLEN,
-    inspect::ARRINDEX,
-    inspect::OBJLEN,
-    inspect::OBJKEYS,
+    with_scratch!(set::SET),
+    with_scratch!(set::MSET),
+    with_scratch!(set::MERGE),
+    with_scratch!(set::DEL),
+    with_scratch!(set::FORGET),
+    with_scratch!(set::CLEAR),
+    with_scratch!(get::GET),
+    with_scratch!(get::MGET),
+    with_scratch!(get::RESP),
+    with_scratch!(inspect::TYPE),
+    with_scratch!(inspect::STRLEN),
+    with_scratch!(inspect::ARRLEN),
+    with_scratch!(inspect::ARRINDEX),
+    with_scratch!(inspect::OBJLEN),
+    with_scratch!(inspect::OBJKEYS),
     inspect::DEBUG,
-    scalars::NUMINCRBY,
-    scalars::NUMMULTBY,
-    scalars::NUMPOWBY,
-    scalars::TOGGLE,
-    scalars::STRAPPEND,
-    arrays::ARRAPPEND,
-    arrays::ARRINSERT,
-    arrays::ARRPOP,
-    arrays::ARRTRIM,
+    with_scratch!(scalars::NUMINCRBY),
+    with_scratch!(scalars::NUMMULTBY),
+    with_scratch!(scalars::NUMPOWBY),
+    with_scratch!(scalars::TOGGLE),
+    with_scratch!(scalars::STRAPPEND),
+    with_scratch!(arrays::ARRAPPEND),
+    with_scratch!(arrays::ARRINSERT),
+    with_scratch!(arrays::ARRPOP),
+    with_scratch!(arrays::ARRTRIM),
 ];
 
 fn limits(cx: &Cx<'_>) -> &'static Limits {
@@ -92,10 +103,8 @@ fn limits(cx: &Cx<'_>) -> &'static Limits {
 
 /// The limits for a command that can need far more memory than its request and its document.
 fn memory_limits(cx: &Cx<'_>) -> Limits {
-    match memory::allowance(cx) {
-        Some(memory::Allowance { scratch, growth }) => Limits { scratch, growth, ..*limits(cx) },
-        None => *limits(cx),
-    }
+    let (scratch, growth) = (memory::scratch_allowed(cx), memory::growth_allowed(cx));
+    Limits { scratch, growth, ..*limits(cx) }
 }
 
 /// The limits for a command whose memory depends on the number of a path's matches.

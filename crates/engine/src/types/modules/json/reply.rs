@@ -6,6 +6,11 @@ use tessera_collections::DoubleText;
 use tessera_json::{Error, Match, Node, Number, Path, REPLY_BYTES_MAX, Shape, Style, Writer};
 use tessera_resp::{Protocol, Reply};
 
+/// Up to so many bytes, a quick upper bound serves as the length of a text.
+const ROUGH_BYTES: usize = 32 << 10;
+/// The bytes around a text in a reply, at most.
+const FRAME_BYTES: usize = 32;
+
 /// The argument of FORMAT.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Format {
@@ -72,26 +77,40 @@ impl Room {
         if reply.buf.len() > self.end { Err(self.exceeded()) } else { Ok(()) }
     }
 
-    /// Refuses matches whose text is too long, before any of it is written. `level` is their
-    /// indentation.
+    /// Makes room for the text of matches, and refuses them before any of it is written if it is
+    /// too long. `level` is their indentation.
     #[inline]
     pub(super) fn expect(
         self,
-        reply: &Reply,
+        reply: &mut Reply,
         matches: &[Match<'_>],
         style: &Style<'_>,
         level: usize,
     ) -> Result<(), Error> {
-        let fits = |len: &dyn Fn(Node<'_>) -> usize| {
+        self.check(reply)?;
+        let left = self.end - reply.buf.len();
+        let total = |most: usize, len: &dyn Fn(Node<'_>) -> usize| {
             let add = |sum: usize, it: &Match<'_>| {
-                sum.checked_add(len(it.node)).filter(|&n| n <= self.end)
+                sum.checked_add(len(it.node)).filter(|&sum| sum <= most)
             };
-            matches.iter().try_fold(reply.buf.len(), add).is_some()
+            matches.iter().try_fold(0, add)
         };
-        let is_short = matches.len() < 2 && style.is_compact()
-            || fits(&|node| style.text_bound(node))
-            || fits(&|node| node.text_len().saturating_add(style.white_space_len(node, level)));
-        if is_short { self.check(reply) } else { Err(self.exceeded()) }
+        let exact =
+            |node: Node<'_>| node.text_len().saturating_add(style.white_space_len(node, level));
+        let bytes = total(left.min(ROUGH_BYTES), &|node| style.text_bound(node))
+            .or_else(|| total(left, &exact))
+            .ok_or_else(|| self.exceeded())?;
+        reply.has_room_for(bytes + matches.len() + FRAME_BYTES);
+        Ok(())
+    }
+
+    /// As [`Room::expect`], for a text of at least so many bytes.
+    pub(super) fn expect_bytes(self, reply: &mut Reply, bytes: usize) -> Result<(), Error> {
+        if reply.buf.len().saturating_add(bytes) > self.end {
+            return Err(self.exceeded());
+        }
+        reply.has_room_for(bytes + FRAME_BYTES);
+        Ok(())
     }
 
     /// Replies with the text that `write` makes, as a bulk string.
@@ -102,6 +121,9 @@ impl Room {
         style: &Style<'_>,
         write: impl FnOnce(&mut Writer<'_>) -> Result<(), Error>,
     ) -> Done {
+        if reply.is_refused() {
+            return Ok(());
+        }
         // The header gets room for one digit. The text moves if its length has more.
         reply.buf.extend_from_slice(b"$0\r\n");
         let start = reply.buf.len();
