@@ -116,6 +116,10 @@ impl Clients {
         self.keys.iter().map(|key| Slot::of_key(key)).collect()
     }
 
+    pub(crate) fn keys(&self) -> &[Vec<u8>] {
+        &self.keys
+    }
+
     /// The keys that no client deletes, and that are alone in their slots.
     pub(crate) fn lasting_keys(&self) -> Vec<Vec<u8>> {
         let slots = self.slots();

@@ -112,14 +112,20 @@ impl Node {
 
     /// Runs a command of an operator, who does not wait. Gives the reply.
     pub(crate) fn order(&mut self, words: &[&[u8]], ctx: &mut Ctx<'_>) -> Vec<u8> {
+        let (link, reply) = self.ask(&super::encoded(words), ctx);
+        self.forget(link);
+        reply.buf
+    }
+
+    /// Runs requests on a new connection, and returns the replies instead of sending them.
+    pub(super) fn ask(&mut self, requests: &[u8], ctx: &mut Ctx<'_>) -> (LinkId, Reply) {
         let link = self.fresh_link();
-        self.accepted(link, ctx).input.extend_from_slice(&super::encoded(words));
+        self.accepted(link, ctx).input.extend_from_slice(requests);
         self.check_pulse(ctx);
         let mut reply = Reply::default();
         self.run(link, &mut reply, ctx);
         self.send_to_all(ctx);
-        self.forget(link);
-        reply.buf
+        (link, reply)
     }
 
     /// Begins a command of an operator who waits for the reply. An earlier one is given up.
@@ -240,6 +246,7 @@ impl Node {
     ) -> Outcome {
         let engine = Arc::clone(&self.engine);
         let Some(mut conn) = self.conns.remove(&link) else { return Outcome::Close };
+        let room = self.make_room(ctx);
         let (before, start) = (engine.log.offset(), reply.buf.len());
         let prepared = engine.prepare(args);
         let is_write = prepared.command.is_some_and(|command| command.flags.contains(Flags::WRITE));
@@ -252,6 +259,7 @@ impl Node {
             let mut global = Some(engine.keyspace.enter(0));
             engine.execute(&mut global, iteration, &mut conn.session, prepared, args, reply)
         });
+        self.judge_room(room, reply.buf.get(start..).unwrap_or_default(), ctx);
         conn.touched.note(&prepared, args);
         if !conn.session.is_in_transaction() {
             self.digest.look_after(&engine, std::mem::take(&mut conn.touched));

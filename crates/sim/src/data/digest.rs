@@ -25,6 +25,11 @@ pub(crate) fn value_of(keyspace: &Keyspace, key: &[u8]) -> Option<Vec<u8>> {
     })
 }
 
+fn exists(keyspace: &Keyspace, key: &[u8]) -> bool {
+    let place = keyspace.locate(key);
+    keyspace.enter(0).lock(place.slot()).entry(0, key, place).is_some()
+}
+
 /// The keys that commands may have changed.
 #[derive(Debug, Default)]
 pub(crate) struct Touched {
@@ -75,6 +80,14 @@ impl Digest {
             None => self.keys.remove(key),
         };
         self.sum ^= before.unwrap_or(0) ^ present.unwrap_or(0);
+    }
+
+    /// Keys may have been evicted. Returns those that are gone.
+    pub(crate) fn look_at_known(&mut self, engine: &Engine) -> Vec<Vec<u8>> {
+        let mut gone: Vec<Vec<u8>> = self.keys.keys().cloned().collect();
+        gone.retain(|key| !exists(&engine.keyspace, key));
+        gone.iter().for_each(|key| self.look_at(engine, key));
+        gone
     }
 
     /// Commands have run.

@@ -18,6 +18,7 @@
 //! | `commit.rs` | durable writes |
 //! | `proxy.rs` | the proxy port |
 //! | `search.rs` | search threads, and clients that query |
+//! | `cache.rs` | `maxmemory`, and clients that do not read |
 //! | `file.rs` | the append-only file |
 //! | `client.rs`, `workload.rs` | simulated clients, and their requests |
 //! | `transactors.rs` | the clients of transactions that span shards |
@@ -26,9 +27,10 @@
 //! A full synchronisation takes as long as chance says, and its primary may die in the middle of
 //! it. A replica lags when its network is slow. A backlog is too small when `DataOptions` says so.
 //!
-//! Deliberately not here: threads, so a command never meets a locked slot; eviction; the
-//! connection of MIGRATE.
+//! Deliberately not here: threads, so a command never meets a locked slot; the connection of
+//! MIGRATE.
 
+mod cache;
 mod client;
 mod commit;
 mod conn;
@@ -54,6 +56,7 @@ use crate::net::{self, End, HostId, Network, addr_of};
 use crate::rng::Rng;
 use crate::simulation::{Happening, Simulation};
 use crate::steps::Parties;
+pub use cache::{CacheFigures, CacheOptions};
 use client::Clients;
 pub(crate) use file::DataFile;
 pub(crate) use node::Node;
@@ -105,6 +108,8 @@ pub enum Bug {
     ShowsUncommitted,
     /// With durable writes, held replies outlive their primary's reign.
     KeepsGeneration,
+    /// The log and unread replies count toward `maxmemory`.
+    CountsWorkingMemory,
 }
 
 /// How a run with data is.
@@ -130,6 +135,8 @@ pub struct DataOptions {
     pub most_in_sync: usize,
     /// `min-sync-replicas`.
     pub least_in_sync: usize,
+    /// `None`: nodes have no `maxmemory`. It suits only [`Workload::Basic`].
+    pub cache: Option<CacheOptions>,
     /// The fault of the system under test.
     pub bug: Option<Bug>,
 }
@@ -147,6 +154,7 @@ impl Default for DataOptions {
             is_durable: false,
             most_in_sync: usize::MAX,
             least_in_sync: 0,
+            cache: None,
             bug: None,
         }
     }
@@ -222,6 +230,8 @@ impl Simulation {
             node.coordinator = Some(proxy::Coordinator::new(&node.engine, seed));
             node.digested_slots = self.slots_in_use();
         }
+        let cache = |it: CacheOptions| cache::Cache::new(&node, it.maxmemory, self.slots_in_use());
+        node.cache = options.cache.map(cache);
         Some(Box::new(node))
     }
 
@@ -253,6 +263,7 @@ impl Simulation {
             file: &mut machine.disk.data,
             net: &self.net,
         };
+        node.begin_measuring();
         node.advance_coordinator(&ctx);
         act(node, &mut ctx);
         node.settle(&mut ctx);
@@ -265,6 +276,7 @@ impl Simulation {
         let sync_time = 1 + machine.disk_delay / 4 + machine.sync_delay;
         let file_step = is_idle.then(|| node.next_file_step(sync_time, &mut ctx)).flatten();
         node.has_file_step |= file_step.is_some();
+        node.end_measuring();
         let outputs = ctx.out;
         let (core, has_acted, claimed) = node.host.take_back();
         process.cluster.0 = core;

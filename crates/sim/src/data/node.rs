@@ -7,9 +7,8 @@
 //! The server's threads have become calls: a connection's bytes are handled when they arrive
 //! (`conn.rs`), the primary's stream is applied when it arrives (`link.rs`), and a snapshot goes on
 //! with every tick (`sync.rs`).
-//!
-//! Deliberately not here: eviction.
 
+use super::cache::Cache;
 use super::conn::{Conn, number_of};
 use super::digest::Digest;
 use super::file::Appender;
@@ -56,6 +55,8 @@ pub(crate) struct Node {
     pub(crate) waiting: Vec<Arc<PayloadQueue>>,
     /// `None`: nothing spills.
     pub(crate) spilling: Option<Spilling>,
+    /// `None`: it has no `maxmemory`.
+    pub(super) cache: Option<Cache>,
     /// The slots that leave this node as a whole.
     pub(crate) exports: Vec<Export>,
     pub(crate) planned: tessera_engine::PlannedMoves,
@@ -117,6 +118,10 @@ impl Node {
         config.persistence.appendonly = options.append_fsync.is_some();
         config.persistence.appendfsync =
             options.append_fsync.unwrap_or(config.persistence.appendfsync);
+        if let Some(cache) = options.cache {
+            config.memory.maxmemory.0 = cache.maxmemory;
+            config.memory.maxmemory_policy = cache.policy;
+        }
         let engine = Arc::new(Engine::new(EngineOptions {
             config,
             threads: 1,
@@ -149,6 +154,7 @@ impl Node {
             receiver: None,
             job: None,
             waiting: Vec::new(),
+            cache: None,
             exports: Vec::new(),
             planned: Default::default(),
             replica: Default::default(),
@@ -247,6 +253,7 @@ impl Node {
         drop(is_empty);
         self.clean_up(ctx);
         self.expire(ctx);
+        self.make_room(ctx);
         self.serve_timed(ctx);
         self.walk(ctx);
         self.spill(ctx);

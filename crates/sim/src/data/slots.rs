@@ -179,7 +179,7 @@ impl ExportHost for Host<'_, '_> {
         match news {
             ExportNews::Granted => self.ctx.oracle.granted(self.name, self.ctx.me),
             ExportNews::Reclaimed => self.ctx.oracle.reclaimed(self.ctx.me),
-            ExportNews::Memory(_) | ExportNews::Paused => {}
+            ExportNews::Paused => {}
         }
     }
 }

@@ -24,6 +24,8 @@ pub(crate) struct Job {
     replicas: Vec<(Arc<PayloadQueue>, usize)>,
     /// The migration that it is for, if it is one of some slots.
     export: Option<NodeId>,
+    /// Whether it goes on without a replica, as for a file.
+    is_save: bool,
     /// The steps through the keyspace in a tick.
     pace: usize,
 }
@@ -70,11 +72,21 @@ impl Node {
         let is_complete = job.push() && job.walk.is_none();
         match job.export {
             Some(name) if is_complete => self.walk_ends(name, &job.bytes, ctx),
-            None if is_complete || job.replicas.is_empty() => {
+            None if is_complete || job.replicas.is_empty() && !job.is_save => {
                 job.replicas.iter().for_each(|(payload, _)| payload.finish(true));
             }
             _ => self.job = Some(job),
         }
+    }
+
+    /// Begins a snapshot that nobody receives, unless another one is under way.
+    pub(super) fn begin_save(&mut self, ctx: &mut Ctx<'_>) -> bool {
+        let may_begin = self.job.is_none() && self.waiting.is_empty() && !self.is_replica();
+        if may_begin {
+            self.begin_walk(None, Extent::All, ctx);
+            self.job.iter_mut().for_each(|job| job.is_save = true);
+        }
+        may_begin
     }
 
     /// Begins the snapshot of a migration's slots, or one for all replicas that wait.
@@ -104,6 +116,7 @@ impl Node {
             walk: Some(walk),
             replicas: replicas.into_iter().map(|payload| (payload, 0)).collect(),
             export,
+            is_save: false,
             pace: (2 * SLOT_COUNT).div_ceil(ticks as usize),
         });
         self.note_moment(ctx);

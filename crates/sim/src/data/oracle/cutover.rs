@@ -91,6 +91,15 @@ impl Oracle {
         self.reign_ends(process);
     }
 
+    /// A process has evicted a key of a slot: nothing is promised of that slot's values any more.
+    pub(crate) fn evicted(&mut self, process: ProcessId, slot: Slot) {
+        if let Some(reign) = self.present_over(process, slot) {
+            self.promises.forget(slot, reign);
+        }
+        self.flushes.insert(process, self.step);
+        self.exceptions.reigns.insert((process, slot), None);
+    }
+
     /// A process lets another one claim the slots of a migration.
     pub(crate) fn granted(&mut self, migration: NodeId, process: ProcessId) {
         self.exceptions.grants.insert(migration, process);

@@ -16,6 +16,7 @@
 //! | [`Rule::Wait`] | See below. |
 //! | [`Rule::Stale`] | Once a later reign has answered for a shard, an older one acknowledges nothing that was asked a moment later. |
 //! | [`Rule::Converges`] | After all faults, the nodes of a shard come to the same data and offset in time. |
+//! | [`Rule::Eviction`] | A node evicts or replies OOM only while its keys exceed `maxmemory`. An eviction begins a new reign over its slot. |
 //! | [`Rule::Durable`] | The promise of durable writes (`strict.rs`). With it, only `Fork` and `Converges` are checked too. |
 //! | [`Rule::Serializable`] | The same for transactions that span shards (`tessera_admin::verify::transactions`). |
 //!
@@ -85,6 +86,8 @@ pub enum Rule {
     Serializable,
     /// Queries count each key once, and show acknowledged writes and no others that get lost.
     Exact,
+    /// Only data causes evictions and OOM replies.
+    Eviction,
 }
 
 /// A rule that was broken.
@@ -119,6 +122,10 @@ pub struct Counts {
     pub recovery_steps: u64,
     /// Search queries that had a result.
     pub queries: u64,
+    /// Keys that were evicted.
+    pub evicted: u64,
+    /// OOM replies.
+    pub out_of_memory: u64,
     /// Operations that were refused.
     pub refused: u64,
     /// Operations whose outcome is unknown.
@@ -291,7 +298,7 @@ pub(crate) struct Oracle {
     pub(crate) promises: Promises,
     /// The write that a connection has waited for when it was last answered.
     waits: BTreeMap<(ProcessId, LinkId), (ReplId, Offset)>,
-    /// The step of each process's last FLUSHALL.
+    /// The step of each process's last FLUSHALL, or eviction of a client's key.
     flushes: BTreeMap<ProcessId, u64>,
     /// When an operator last forced a failover in each host's shard.
     forced_at: BTreeMap<HostId, u64>,
