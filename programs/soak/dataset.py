@@ -104,7 +104,7 @@ def exchange(
                 owners = cluster.owners()
 
 
-def used_memory(cluster: Deployment, node: Address) -> int:
+def data_memory(cluster: Deployment, node: Address) -> int:
     """The bytes that count toward `maxmemory`."""
     info = cluster.connections.info(node, "memory")
     return int(info["used_memory"]) - int(info["mem_not_counted_for_evict"])
@@ -161,7 +161,7 @@ class Dataset:
                 for _ in exchange(cluster, ((it.slot, it.write(0)) for it in added), deadline):
                     pass
                 self.large += added
-                room = self.options.shard_mb * MB - used_memory(cluster, primary)
+                room = self.options.shard_mb * MB - data_memory(cluster, primary)
                 count = room // (2 * VALUE_BYTES)
         self.written_large = len(self.large)
         if self.options.is_cache:

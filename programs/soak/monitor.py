@@ -14,12 +14,20 @@ from report import Report
 from resp import Address, Connections, ErrorReply
 
 MIB = 1 << 20
-LOGGED_SIZES = ["used_memory", "used_memory_rss", "mem_not_counted_for_evict", "mem_clients_normal"]
+# The resident code of a debug build, for which no sizing rule has room.
+DEBUG_CODE_BYTES = 32 * MIB
+# memory.log has the fields of INFO that begin like this.
+LOGGED_SIZES = ("used_memory_rss", "mem_")
 
 
 def chart_limit(maxmemory: int) -> int:
     """The pod's limit for which the chart sets this `maxmemory`: 75 % of it after 64 MiB."""
     return maxmemory * 4 // 3 + 64 * MIB
+
+
+def rule_limit(maxmemory: int) -> int:
+    """The least memory that the sizing rule of docs/guides/memory.md asks for."""
+    return maxmemory * 5 // 4 + 32 * MIB
 
 
 def take_peak_memory(node: Address) -> int:
@@ -72,7 +80,7 @@ class Monitor:
                     info = self.connections.info(node, "server memory stats errorstats")
                 except (OSError, ErrorReply):
                     continue
-                sizes = " ".join(f"{name}={info[name]}" for name in LOGGED_SIZES)
+                sizes = " ".join(f"{it}={info[it]}" for it in info if it.startswith(LOGGED_SIZES))
                 self.memory_log.write(f"{time.strftime('%T')} {node} {sizes}\n")
                 refusals = info.get("errorstat_OOM", "count=0").removeprefix("count=")
                 for kind, count in ("OOM reply", refusals), ("eviction", info["evicted_keys"]):
@@ -91,7 +99,7 @@ class Monitor:
         self.report.step.peak_memory = max(peaks.values(), default=0)
         for node, peak in peaks.most_common():
             if self.memory_limit and peak > self.memory_limit:
-                sizes = f"{peak / MB:.0f} MB, and the chart allows {self.memory_limit / MB:.0f} MB"
+                sizes = f"{peak / MB:.0f} MB, and its limit is {self.memory_limit / MB:.0f} MB"
                 self.report.fail("resident memory", f"{node} took {sizes}")
         for log in sorted(self.cluster.logs.glob("host*/*.log")):
             self._read_log(log)

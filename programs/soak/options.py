@@ -26,6 +26,8 @@ class Options:
     skew_seconds: int = 60
     step_limit: int = 600
     is_cache: bool = False
+    # Whether greedy clients run during all steps, and not only in their own.
+    is_always_greedy: bool = True
     directives: dict[str, str] = field(default_factory=dict)
     steps: list[str] = field(default_factory=lambda: STEPS)
     program: Path | None = None
@@ -47,6 +49,8 @@ SMALL = Options(
     sick_seconds=8,
     skew_seconds=50,
     step_limit=180,
+    # The code of a debug build takes the memory that is meant for their buffers.
+    is_always_greedy=False,
     directives={
         "repl-backlog-size": "128kb",
         "client-output-buffer-limit": "replica 8mb 512kb 2",

@@ -8,7 +8,9 @@ import traceback
 from pathlib import Path
 
 from deadline import Deadline, StepFailed
+from greedy import GreedyClients
 from jobs import JobQueue
+from monitor import DEBUG_CODE_BYTES, chart_limit, rule_limit
 from network import Network
 from options import Options, parse_options
 from report import HEADER, Report
@@ -44,6 +46,9 @@ def run(steps: Steps, options: Options) -> None:
     verifier = None if options.is_cache else Verifier(steps.cluster)
     writers = Writers(steps.cluster, steps.data, steps.history, report)
     steps.documents.begin_queries(steps.cluster)
+    greedy = GreedyClients(steps.cluster, steps.data, steps.maxmemory, report)
+    if options.is_always_greedy:
+        greedy.begin()
     for name in options.steps:
         if name == "restore":
             continue
@@ -61,10 +66,21 @@ def run(steps: Steps, options: Options) -> None:
     deadline = Deadline(options.step_limit)
     steps.documents.is_querying = False
     writers.stop(deadline)
+    greedy.stop(deadline)
     verdict = verifier.finish(deadline, report) if verifier else "cluster verify has not run"
     steps.check_data(deadline, time.monotonic())
     end_step(steps)
     print(f"    {verdict}")
+
+    report.begin_step("greed")
+    steps.monitor.memory_limit = (
+        chart_limit(steps.maxmemory) + DEBUG_CODE_BYTES
+        if options.program
+        else rule_limit(steps.maxmemory)
+    )
+    greedy.crowd(Deadline(options.step_limit))
+    end_step(steps)
+    steps.monitor.memory_limit = chart_limit(steps.maxmemory)
 
     if "restore" in options.steps:
         report.begin_step("restore")

@@ -8,7 +8,7 @@ import time
 from collections import Counter
 from pathlib import Path
 
-from dataset import SET_SLOT, Dataset, used_memory
+from dataset import SET_SLOT, Dataset, data_memory
 from deadline import Deadline
 from deployment import REPLICAS, Deployment
 from history import History
@@ -66,7 +66,7 @@ class Steps:
         )
 
     def _sizes(self) -> list[int]:
-        return [used_memory(self.cluster, primary) for primary in set(self.cluster.owners())]
+        return [data_memory(self.cluster, primary) for primary in set(self.cluster.owners())]
 
     def _snapshot_rate(self) -> float:
         """Bytes per second for one shard's snapshot. The receiver must outpace the writes."""
@@ -167,7 +167,7 @@ class Steps:
         """New tenants write more to one shard than it has room for."""
         cluster = self.cluster
         primary = cluster.owners()[SET_SLOT]
-        total = self.maxmemory * SKEW_PERCENT // 100 - used_memory(cluster, primary)
+        total = self.maxmemory * SKEW_PERCENT // 100 - data_memory(cluster, primary)
         tenants = Tenants(cluster, primary, total)
         tenants.write(self.options.skew_seconds, deadline)
         time.sleep(STILL_SECONDS / 2)

@@ -127,8 +127,8 @@ fn a_target_without_room_is_named_before_and_after() {
     join(&[old]);
     let mut wire = old.wire();
     (0..400).for_each(|number| drop(wire.say(&format!("SETRANGE key:{number} 50000 x"))));
-    let used: u64 = new.wire().info("memory", "used_memory").parse().expect("a number");
-    new.say(&format!("CONFIG SET maxmemory {} maxmemory-policy allkeys-lru", used + 6_000_000));
+    let used: u64 = new.wire().info("memory", "mem_counted_for_evict").parse().expect("a number");
+    new.say(&format!("CONFIG SET maxmemory {} maxmemory-policy allkeys-lru", used + 5_000_000));
     // A first part arrives, whose keys the second part evicts.
     let (old_place, new_place) = (place(old), place(new));
     let text = run_well(&format!("plan grow {old_place} {new_place}"));

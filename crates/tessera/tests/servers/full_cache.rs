@@ -10,6 +10,7 @@ use std::io::Write;
 use std::net::TcpStream;
 
 const MIB: u64 = 1 << 20;
+const DATA: &str = "mem_counted_for_evict";
 const FLAGS: [&str; 6] = ["--enable-debug-command", "yes", "--save", "", "--io-threads", "2"];
 
 fn number(server: &Server, field: &str) -> u64 {
@@ -29,7 +30,7 @@ fn eval(server: &Server, tag: &str, script: &str) {
 fn full_server() -> (tempfile::TempDir, Server, u64) {
     let (temp, server) = start(&FLAGS);
     server.run_all(&["DEBUG POPULATE 60000 old 300"]);
-    let limit = number(&server, "used_memory");
+    let limit = number(&server, DATA);
     server.run_all(&[
         "CONFIG SET maxmemory-policy allkeys-lru maxmemory-eviction-tenacity 0",
         &format!("CONFIG SET maxmemory {limit}"),
@@ -55,7 +56,7 @@ fn writers_wait_for_eviction() {
                 }
             };
             assert!(!reply.is_error(""), "{reply:?}");
-            let used: u64 = wire.info("memory", "used_memory").parse().expect("a number");
+            let used: u64 = wire.info("memory", DATA).parse().expect("a number");
             assert!(used <= limit + limit / 20, "{used} of {limit}");
         }
     };
@@ -73,7 +74,7 @@ fn writers_that_give_up_do_not_empty_the_cache() {
     }
     wait_until(&server, "all writers are gone", || number(&server, "connected_clients") == 1);
     assert_eq!(number(&server, "total_error_replies"), 0);
-    assert!(number(&server, "used_memory") > limit / 2);
+    assert!(number(&server, DATA) > limit / 2);
 }
 
 #[test]
@@ -123,7 +124,7 @@ fn values_that_a_replica_has_yet_to_read_count_toward_the_limit() {
 /// Exceeds the limit with a script that never unlocks the only key that may be evicted. Returns the
 /// script's connection.
 fn block_eviction(server: &Server) -> Wire {
-    let limit = number(server, "used_memory") + 10 * MIB;
+    let limit = number(server, DATA) + 10 * MIB;
     server.run_all(&[
         "CONFIG SET maxmemory-policy volatile-lru busy-reply-threshold 0",
         &format!("CONFIG SET maxmemory {limit}"),
@@ -132,7 +133,7 @@ fn block_eviction(server: &Server) -> Wire {
     let mut script = server.wire();
     let endless = "redis.call('SETRANGE', KEYS[1], 20000000, 'x') while true do end";
     script.send(&command(&["EVAL", endless, "1", "k"])).expect("it reads");
-    wait_until(server, "memory is short", || number(server, "used_memory") > limit);
+    wait_until(server, "memory is short", || number(server, DATA) > limit);
     script
 }
 
@@ -182,9 +183,7 @@ fn large_reads_do_not_wait_for_eviction() {
 fn a_lower_limit_is_reached_without_writes() {
     let (_temp, server, limit) = full_server();
     server.run_all(&[&format!("CONFIG SET maxmemory {}", limit / 3)]);
-    wait_until(&server, "the limit holds", || {
-        number(&server, "used_memory") <= limit / 3 + limit / 60
-    });
+    wait_until(&server, "the limit holds", || number(&server, DATA) <= limit / 3 + limit / 60);
     assert!(number(&server, "evicted_keys") < 55_000);
 }
 

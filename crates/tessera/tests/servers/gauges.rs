@@ -55,6 +55,30 @@ fn the_overhead_is_that_of_memory_stats() {
 }
 
 #[test]
+fn the_two_accounts_add_up_and_a_queued_transaction_is_no_data() {
+    const LARGE: i64 = 4_000_000;
+    let (_temp, server) = start(&["--maxmemory", "100mb"]);
+    let (mut wire, mut queuing) = (server.wire(), server.wire());
+    let mut accounts = || {
+        let info = wire.say("INFO memory").text();
+        let field = |name| field_of(&info, name).parse::<i64>().expect("a number");
+        let (data, working) = (field("mem_counted_for_evict"), field("mem_not_counted_for_evict"));
+        assert_eq!(data + working, field("used_memory"));
+        assert_eq!(field("used_memory_dataset") + field("used_memory_overhead"), data + working);
+        assert!(field("used_memory_dataset") <= data && field("mem_working_waiters") == 0);
+        (data, working, field("mem_working_budget"))
+    };
+    let (data, working, budget) = accounts();
+    queuing.say("MULTI");
+    queuing.ask(&["SET", "k", &"x".repeat(LARGE as usize)]);
+    let queued = accounts();
+    assert!(queued.0 == data && queued.1 > working + LARGE / 2, "{queued:?}");
+    queuing.say("EXEC");
+    let stored = accounts();
+    assert!(stored.0 >= data + LARGE && stored.2 <= budget - LARGE, "{stored:?}");
+}
+
+#[test]
 fn each_database_has_its_average_time_to_live() {
     let (_temp, server) = start(&[]);
     let mut wire = server.wire();

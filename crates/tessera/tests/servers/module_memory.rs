@@ -3,6 +3,7 @@
 use crate::common::primaries::join;
 use crate::common::server::{Server, start};
 use crate::common::wire::Reply;
+use crate::search_memory::accounts;
 use crate::slot_migrations::{CLUSTER, migrate};
 use crate::slot_pieces::peak;
 
@@ -11,12 +12,8 @@ const FLAGS: [&str; 4] = ["--enable-debug-command", "yes", "--save", ""];
 /// The bytes of the filter that [`fill`] makes.
 const FILTER: usize = 39 * MIB;
 
-fn used(server: &Server) -> usize {
-    server.wire().info("memory", "used_memory").parse().expect("a number")
-}
-
 fn leave_room(server: &Server, bytes: usize) {
-    server.run_all(&[&format!("CONFIG SET maxmemory {}", used(server) + bytes)]);
+    server.run_all(&[&format!("CONFIG SET maxmemory {}", accounts(server).0 + bytes)]);
 }
 
 fn array(value: &str, count: usize) -> String {

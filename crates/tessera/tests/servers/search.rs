@@ -4,6 +4,7 @@ use crate::common::chance::Chance;
 use crate::common::server::{Server, start};
 use crate::common::wire::{Reply, Wire, command};
 use crate::common::{eventually, redis8_server, valkey_server};
+use crate::search_memory::accounts;
 
 const CREATE: &str = "FT.CREATE docs PREFIX 1 doc: SCHEMA n NUMERIC body TEXT \
                       v VECTOR HNSW 6 TYPE FLOAT32 DIM 8 DISTANCE_METRIC L2";
@@ -33,6 +34,17 @@ fn count(wire: &mut Wire, query: &str) -> i64 {
 
 fn figure(server: &Server, field: &str) -> u64 {
     server.wire().info("everything", field).parse().unwrap()
+}
+
+fn data(server: &Server) -> u64 {
+    accounts(server).0 as u64
+}
+
+#[track_caller]
+fn await_data_below(server: &Server, bytes: u64) {
+    eventually("the data has shrunk", || {
+        Some(data(server)).filter(|&data| data >= bytes).map_or(Ok(()), |it| Err(it.to_string()))
+    });
 }
 
 #[track_caller]
@@ -162,7 +174,7 @@ fn expired_keys_and_fields_are_not_found_before_they_are_removed() {
 fn index_memory_counts_toward_the_limit_and_comes_back() {
     let (_temp, server) = start(&[]);
     fill(&server, 0..20_000);
-    let without = figure(&server, "used_memory");
+    let (without, all_without) = (data(&server), figure(&server, "used_memory"));
     server.run_all(&[&format!("CONFIG SET maxmemory {}", without + (1 << 20)), CREATE]);
     let refusal = server.say("FT.SEARCH docs * TIMEOUT 0");
     assert!(refusal.is_error("OOM The index is built to"), "{refusal:?}");
@@ -171,20 +183,20 @@ fn index_memory_counts_toward_the_limit_and_comes_back() {
     server.run_all(&["CONFIG SET maxmemory 0"]);
     assert_eq!(count(&mut server.wire(), "*"), 20_000);
     let indexed = figure(&server, "search_used_memory_indexes");
-    assert!(figure(&server, "used_memory") > without + indexed / 2);
+    assert!(data(&server) > without + indexed / 2);
     for first in (0..20_000).step_by(1000) {
         let keys: String = (first..first + 1000).map(|number| format!(" doc:{number}")).collect();
         server.run_all(&[&format!("DEL{keys}")]);
     }
     await_figure(&server, "search_used_memory_indexes", |bytes| bytes < indexed / 10);
-    await_figure(&server, "used_memory", |bytes| bytes < without);
+    await_figure(&server, "used_memory", |bytes| bytes < all_without);
 }
 
 #[test]
 fn a_build_on_a_replica_pauses_at_its_memory_limit() {
     let (_temp, primary) = start(&["--repl-diskless-sync-delay", "0"]);
     fill(&primary, 0..20_000);
-    let limit = (figure(&primary, "used_memory") + (1 << 20)).to_string();
+    let limit = (data(&primary) + (1 << 20)).to_string();
     primary.run_all(&[CREATE]);
     let (_temp, replica) = start(&["--maxmemory", &limit]);
     replica.run_all(&[&format!("REPLICAOF 127.0.0.1 {}", primary.port)]);
@@ -202,9 +214,9 @@ fn eviction_allows_for_the_memory_that_the_indexes_free_later() {
     server.run_all(&[&format!("{CREATE} body AS word TAG")]);
     fill(&server, 0..10_000);
     assert_eq!(count(&mut server.wire(), "*"), 10_000);
-    let limit = figure(&server, "used_memory") - figure(&server, "search_used_memory_indexes") / 3;
+    let limit = data(&server) - figure(&server, "search_used_memory_indexes") / 3;
     server.run_all(&[&format!("CONFIG SET maxmemory {limit}")]);
-    await_figure(&server, "used_memory", |bytes| bytes < limit + limit / 100);
+    await_data_below(&server, limit + limit / 100);
     let left = count(&mut server.wire(), "*");
     assert!((5500..9000).contains(&left), "{left} documents are left");
 }
@@ -238,7 +250,7 @@ fn queries_that_wait_delay_no_other_client_and_end_at_their_timeout() {
 fn a_query_in_a_full_cache_waits_for_eviction() {
     let (_temp, server) = start(&["--maxmemory-policy", "allkeys-lru"]);
     fill(&server, 0..10_000);
-    let limit = figure(&server, "used_memory");
+    let limit = data(&server);
     // The slowest eviction falls behind the build.
     let settings = format!("CONFIG SET maxmemory {limit} maxmemory-eviction-tenacity 0");
     server.run_all(&[&settings, CREATE]);

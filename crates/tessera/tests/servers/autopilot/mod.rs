@@ -222,7 +222,8 @@ fn a_new_shard_has_the_functions_and_a_shrink_waits_for_memory() {
     for key in ["a", "b"] {
         let node = &fleet.nodes[fleet.owner(key)];
         node.run_all(&[&format!("FCALL one 1 {key}"), &format!("SETRANGE {key} 20000000 x")]);
-        used = used.max(node.wire().info("memory", "used_memory").parse::<u64>().unwrap());
+        used =
+            used.max(node.wire().info("memory", "mem_counted_for_evict").parse::<u64>().unwrap());
     }
 
     run_well(
@@ -242,6 +243,45 @@ fn a_new_shard_has_the_functions_and_a_shrink_waits_for_memory() {
     // A primary without a replica has no failover to wait for.
     fleet.nodes[last].signal(Signal::TERM);
     assert!(fleet.nodes[last].await_end().success());
+}
+
+#[test]
+fn nearly_empty_sketches_do_not_block_a_shrink_and_stay_small() {
+    let mut fleet = Fleet::start(2, "--cluster-shards 2 --cluster-replicas 0 --maxmemory 64mb");
+    fleet.await_idle(2);
+    let kinds = [
+        ("CMS.INITBYDIM # 500000 5", "CMS.INCRBY # a 1", "CMS.QUERY # a"),
+        ("CF.RESERVE # 8000000", "CF.ADD # a", "CF.MEXISTS # a"),
+        ("TOPK.RESERVE # 5 250000 5 0.9", "TOPK.ADD # a", "TOPK.QUERY # a"),
+    ];
+    // Each shard has twenty sketches of each kind, which reserve 8 to 10 MB each.
+    let keys =
+        |kind: usize| ["a", "b"].map(|tag| (0..20).map(move |n| format!("{{{tag}}}{kind}:{n}")));
+    assert_ne!(fleet.owner("a"), fleet.owner("b"));
+    for (kind, (create, add, _)) in kinds.iter().enumerate() {
+        for key in keys(kind).into_iter().flatten() {
+            let lines = [create, add].map(|line| line.replace('#', &key));
+            fleet.nodes[fleet.owner(&key)].run_all(&[&lines[0], &lines[1]]);
+        }
+    }
+    let data = |fleet: &Fleet| -> u64 {
+        let of = |node: &Server| node.wire().info("memory", "mem_counted_for_evict");
+        fleet.nodes.iter().map(|node| of(node).parse::<u64>().unwrap()).sum()
+    };
+    let before = data(&fleet);
+    assert!(before < 16 << 20, "{before}");
+
+    run_well(&fleet.line("config", "set cluster-shards 1"));
+    fleet.await_idle(1);
+    let last = fleet.owner("a");
+    fleet.nodes.swap_remove(1 - last);
+    let after = data(&fleet);
+    assert!((before * 3 / 4..before * 5 / 4).contains(&after), "{before} bytes became {after}");
+    for (kind, (_, _, query)) in kinds.iter().enumerate() {
+        for key in keys(kind).into_iter().flatten() {
+            assert_eq!(fleet.nodes[0].say(&query.replace('#', &key)).array()[0].integer(), 1);
+        }
+    }
 }
 
 #[test]

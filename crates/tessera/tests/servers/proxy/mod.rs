@@ -1,5 +1,6 @@
 //! The proxy port. The differential test has its replies, and the simulator its protocol.
 
+mod accounts;
 mod backup;
 mod commands;
 mod contention;
@@ -18,6 +19,7 @@ mod pipelines;
 mod places;
 mod scripts;
 mod search;
+mod search_memory;
 mod security;
 mod settings;
 mod slow_queries;

@@ -1,5 +1,6 @@
 //! The tools in an operator's hands: host names, the options file, and dangerous values.
 
+mod memory;
 mod names;
 mod options_file;
 mod values;
