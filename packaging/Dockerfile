@@ -6,7 +6,7 @@
 # docs/guides/operating.md has the command for a cluster.
 
 # The program needs a glibc at least as new as the builder's. Debian 12 has 2.36, and 13 has 2.41.
-ARG BUILDER=docker.io/library/rust:1.95-bookworm
+ARG BUILDER=docker.io/library/rust:1.100-bookworm
 ARG BASE=gcr.io/distroless/cc-debian13:nonroot
 # The path of a ready program in the build context. With it, nothing is compiled and no step runs.
 ARG PROGRAM=""

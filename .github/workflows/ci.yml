@@ -15,7 +15,7 @@ jobs:
   test:
     runs-on: ubuntu-latest
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The full test tier creates network namespaces and mounts file systems.
       options: --privileged --init
     timeout-minutes: 90

@@ -17,7 +17,7 @@ jobs:
     runs-on: ${{ matrix.runner }}
     container:
       # The runner's own glibc would tie the program to newer systems.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The Debian package's check creates namespaces and mounts file systems.
       options: --privileged --init
     timeout-minutes: 90

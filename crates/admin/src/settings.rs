@@ -43,5 +43,5 @@ impl Sharing {
 
 /// The texts of a map in RESP2.
 pub fn pairs(items: &[Reply]) -> BTreeMap<String, String> {
-    items.chunks_exact(2).filter_map(|pair| pair[0].text().zip(pair[1].text())).collect()
+    items.as_chunks::<2>().0.iter().filter_map(|pair| pair[0].text().zip(pair[1].text())).collect()
 }

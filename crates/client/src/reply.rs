@@ -80,7 +80,7 @@ impl Reply {
         match self {
             Reply::Map(pairs) => pairs.iter().find(|(key, _)| is_it(key)).map(|(_, value)| value),
             Reply::Array(items) => {
-                let mut pairs = items.chunks_exact(2);
+                let mut pairs = items.as_chunks::<2>().0.iter();
                 pairs.find(|pair| is_it(&pair[0])).map(|pair| &pair[1])
             }
             _ => None,

@@ -24,7 +24,7 @@ pub(crate) struct Fields(Vec<(u32, Vec<u8>)>);
 
 impl Fields {
     pub(crate) fn push(&mut self, tag: u32, value: &impl Serialize) {
-        self.0.push((tag, postcard::to_allocvec(value).expect("a vector has room")));
+        self.0.push((tag, postcard::to_vec(value).expect("a vector has room")));
     }
 
     /// The value of an optional field; `None` if it is missing or does not decode.
@@ -50,7 +50,7 @@ pub(crate) fn encode(body: &impl Serialize) -> Vec<u8> {
 }
 
 pub(crate) fn encode_with_fields(body: &impl Serialize, fields: &Fields) -> Vec<u8> {
-    postcard::to_allocvec(&(body, VERSION, OLDEST_READER, fields)).expect("a vector has room")
+    postcard::to_vec(&(body, VERSION, OLDEST_READER, fields)).expect("a vector has room")
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Unreadable> {

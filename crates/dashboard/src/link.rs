@@ -183,7 +183,7 @@ impl Link {
     /// Fails if the server is a Sentinel. HELLO says so, and needs no permission.
     pub(crate) fn refuse_sentinel(&mut self) -> Result<(), Failure> {
         let hello = self.ask(&["HELLO", "2"])?;
-        let mut fields = hello.array().unwrap_or_default().chunks_exact(2);
+        let mut fields = hello.array().unwrap_or_default().as_chunks::<2>().0.iter();
         if fields.any(|it| it[0].bytes() == Some(b"mode") && it[1].bytes() == Some(b"sentinel")) {
             return Err(Code::Refused.because(format!(
                 "{} is a Sentinel, which has no data. Point the dashboard at a node of a cluster, \

@@ -100,7 +100,8 @@ impl Circle {
         let last = row(latitude + angle.to_degrees());
         // Beyond some hundred rows, seeking in each costs more than it saves.
         if latitude.abs() + angle.to_degrees() >= 89.0 || last - first > 256 {
-            return vec![first << 32..=(last + 1) << 32];
+            let whole_rows = first << 32..=(last + 1) << 32;
+            return vec![whole_rows];
         }
         let width = (angle.sin() / latitude.to_radians().cos()).min(1.0).asin().to_degrees();
         let mut spans = vec![(longitude - width, longitude + width)];

@@ -4,7 +4,7 @@ use crate::bytes::parse_float;
 use crate::error::{Result, invalid, shown};
 use crate::text::lowercase;
 use crate::{Definition, Error, Field, KeyType, Kind, Language, SortValue};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use std::borrow::Cow;
 use tessera_json::{Document, Limits, Matches, Node, Path, Shape};
 use tessera_vector::Options;
@@ -31,8 +31,8 @@ pub enum Value {
 /// The values of a document in one field. A null or an empty array is present, but has no values.
 pub(crate) enum Content<'a> {
     Missing,
-    Strings(SmallVec<[&'a [u8]; 1]>),
-    Numbers(SmallVec<[f64; 1]>),
+    Strings(SmallVec<&'a [u8], 1>),
+    Numbers(SmallVec<f64, 1>),
     /// Valid vectors, one after the other.
     Vectors(Cow<'a, [u8]>),
 }
@@ -156,14 +156,14 @@ fn select<'a>(document: &'a Document, path: &[u8]) -> Result<Matches<'a>> {
 fn hash_content<'a>(kind: &Kind, bytes: &'a [u8]) -> Result<Content<'a>> {
     Ok(match kind {
         Kind::Numeric => match parse_float(bytes) {
-            Some(number) => Content::Numbers(smallvec![number]),
+            Some(number) => Content::Numbers(SmallVec::from([number])),
             None => return Err(invalid!("Invalid numeric value: '{}'", shown(bytes))),
         },
         Kind::Vector(options) => {
             options.validate(bytes).map_err(|error| invalid!("Could not add vector: {error}"))?;
             Content::Vectors(bytes.into())
         }
-        _ => Content::Strings(smallvec![bytes]),
+        _ => Content::Strings(SmallVec::from([bytes])),
     })
 }
 

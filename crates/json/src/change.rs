@@ -3,7 +3,7 @@
 use crate::document::{Edit, Owned};
 use crate::write::string_text_len;
 use crate::{Document, Error, Limits, Match, Node, Place, Shape};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use std::borrow::Cow;
 use std::ops::Range;
 
@@ -75,16 +75,19 @@ pub fn prepare<'c, R, E: From<Error>>(
     matches: &[Match<'_>],
     limits: &Limits,
     mut plan: impl FnMut(Node<'_>) -> Result<(Option<Change<'c>>, R), E>,
-) -> Result<(Option<Pending<'c>>, SmallVec<[R; 1]>), E> {
+) -> Result<(Option<Pending<'c>>, SmallVec<R, 1>), E> {
     if let [only] = matches {
         let (change, result) = plan(only.node)?;
-        let Some(change) = change else { return Ok((None, smallvec![result])) };
+        let Some(change) = change else { return Ok((None, SmallVec::from([result]))) };
         change.check_depth(only.place.len(), limits)?;
         change.check_size(document, only.node, limits)?;
         if let Change::Insert(..) = change {
             limits.work(document).spend(change.shifts(document, &only.place))?;
         }
-        return Ok((Some(Pending(Step::One(only.place.clone(), change))), smallvec![result]));
+        return Ok((
+            Some(Pending(Step::One(only.place.clone(), change))),
+            SmallVec::from([result]),
+        ));
     }
     let mut work = limits.work(document);
     let each = size_of::<usize>() + 2 * size_of::<Option<R>>();

@@ -140,10 +140,10 @@ pub(crate) fn header(is_object: bool, len: usize) -> [u8; HEADER] {
 
 /// The bytes before a string of this length.
 #[inline]
-pub(crate) fn string_header(len: usize) -> SmallVec<[u8; 16]> {
+pub(crate) fn string_header(len: usize) -> SmallVec<u8, 16> {
     match len {
-        ..0x80 => SmallVec::from_slice(&[len as u8]),
-        0x80..0x800 => SmallVec::from_slice(&[STRING | (len >> 8) as u8, len as u8]),
+        ..0x80 => SmallVec::from([len as u8]),
+        0x80..0x800 => SmallVec::from([STRING | (len >> 8) as u8, len as u8]),
         _ => std::iter::once(LONG_NAME).chain((len as u64).to_le_bytes()).collect(),
     }
 }
@@ -213,7 +213,7 @@ pub(crate) fn fit(bytes: &mut Vec<u8>) {
 /// too large to be packed.
 pub(crate) fn edit(bytes: &mut Vec<u8>, start: usize, place: &[u32], edit: &Edit<'_>) -> bool {
     let items = |offset: usize| 1 + usize::from(is_object(&bytes[offset..]));
-    let mut around = SmallVec::<[usize; 8]>::new();
+    let mut around = SmallVec::<usize, 8>::new();
     let mut offset = start;
     for &position in place {
         around.push(offset);

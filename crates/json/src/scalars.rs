@@ -15,7 +15,7 @@ const FRAME_BYTES: usize = 3;
 /// The new value of each match, packed. It is `null` for a match that was left alone.
 #[derive(Debug, Default)]
 pub struct Scalars {
-    bytes: SmallVec<[u8; 16]>,
+    bytes: SmallVec<u8, 16>,
     len: usize,
 }
 
@@ -31,7 +31,7 @@ impl Scalars {
     }
 
     fn push(&mut self, packed: &[u8]) {
-        self.bytes.extend_from_slice(packed);
+        self.bytes.extend_from_slice_copy(packed);
         self.len += 1;
     }
 }

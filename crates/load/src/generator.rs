@@ -376,9 +376,9 @@ impl<'a> Generator<'a> {
             let commands = (self.total * self.load.pipeline) as f64;
             let interval = Duration::from_secs_f64(commands / pace.max(1e-3));
             self.interval = Some(interval);
-            for at in 0..count {
+            for (at, connection) in self.connections.iter_mut().enumerate() {
                 // They take turns.
-                self.connections[at].due = now + interval.mul_f64(at as f64 / count as f64);
+                connection.due = now + interval.mul_f64(at as f64 / count as f64);
             }
         }
         (0..count).try_for_each(|at| self.go_on(at, now))

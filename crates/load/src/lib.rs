@@ -259,7 +259,7 @@ impl Common {
     /// Takes at most so many of the commands that are left.
     fn take(&self, wanted: usize) -> usize {
         let less = |left: u64| Some(left - left.min(wanted as u64));
-        let left = self.left.fetch_update(Relaxed, Relaxed, less).unwrap_or_default();
+        let left = self.left.try_update(Relaxed, Relaxed, less).unwrap_or_default();
         left.min(wanted as u64) as usize
     }
 

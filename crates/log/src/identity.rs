@@ -27,7 +27,7 @@ impl ReplId {
     pub fn from_random(bytes: [u8; 20]) -> ReplId {
         const DIGITS: &[u8; 16] = b"0123456789abcdef";
         let mut digits = [0; 40];
-        for (pair, byte) in digits.chunks_exact_mut(2).zip(bytes) {
+        for (pair, byte) in digits.as_chunks_mut::<2>().0.iter_mut().zip(bytes) {
             pair[0] = DIGITS[usize::from(byte >> 4)];
             pair[1] = DIGITS[usize::from(byte & 15)];
         }

@@ -77,7 +77,7 @@ pub fn count(account: Account, bytes: i64) {
 
 #[cold]
 fn count_without_own(account: Account, bytes: i64) {
-    let number = THREADS.fetch_update(Relaxed, Relaxed, |it| (it < OWNERS).then_some(it + 1));
+    let number = THREADS.try_update(Relaxed, Relaxed, |it| (it < OWNERS).then_some(it + 1));
     let own = number.ok().map(|number| &*OWN[number]);
     with_thread(|thread| {
         thread.counters.set(own);

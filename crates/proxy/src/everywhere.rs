@@ -119,7 +119,7 @@ pub(crate) async fn change(
         others.iter().map(|(_, link, _)| task.command(*link, &words)).collect();
     let deadline = task.now().plus(SOON);
     for (&(node, _, is_needed), ticket) in others.iter().zip(tickets) {
-        let arrived = task.arrival(ticket, Some(deadline).filter(|_| !is_needed)).await;
+        let arrived = task.arrival(ticket, (!is_needed).then_some(deadline)).await;
         match arrived.map_or(Err(Lost), Arrived::into_reply).map(|reply| reply::error_text(&reply))
         {
             // A replica that has not saved would lose the settings at its next start.
@@ -175,7 +175,7 @@ pub(crate) async fn check_rights(
     let tickets: Vec<Ticket> = links.iter().map(|it| task.command(it.1, &words)).collect();
     let (deadline, mut allowed) = (task.now().plus(SOON), Vec::new());
     for (link @ (node, _, is_needed), ticket) in links.into_iter().zip(tickets) {
-        match task.arrival(ticket, Some(deadline).filter(|_| !is_needed)).await {
+        match task.arrival(ticket, (!is_needed).then_some(deadline)).await {
             Some(Arrived::Reply(it))
                 if reply::string(&it).is_none() && !it.ends_with(b"not found\r\n") =>
             {

@@ -89,7 +89,7 @@ fn total(name: &str, sums: &BTreeMap<&str, i64>) -> Option<String> {
 /// The number of a line's database, and the fields behind it.
 fn database_of(line: &str) -> Option<(u32, &str)> {
     let (number, fields) = line.strip_prefix("db")?.split_once(':')?;
-    Some((number.parse().ok()?, fields)).filter(|_| fields.starts_with("keys="))
+    fields.starts_with("keys=").then_some((number.parse().ok()?, fields))
 }
 
 /// The `own` text with the sums over the texts of the primaries.

@@ -27,10 +27,10 @@ pub(crate) fn read<R: Read>(input: &mut Input<R>) -> Result<Item<'static>, Error
     let mut zeros = None::<Arc<[u8]>>;
     let whole = input.string_or_pieces(WHOLE_MAX, |bytes| {
         open.extend_from_slice(bytes);
-        for piece in open.chunks_exact(PIECE) {
+        for piece in open.as_chunks::<PIECE>().0 {
             // The unused blocks of a Bloom filter share one allocation.
             let zeros = zeros.get_or_insert_with(|| vec![0; PIECE].into());
-            pieces.push(if **zeros == *piece { Arc::clone(zeros) } else { piece.into() });
+            pieces.push(if **zeros == *piece { Arc::clone(zeros) } else { piece[..].into() });
         }
         open.drain(..open.len() / PIECE * PIECE);
     })?;

@@ -154,7 +154,7 @@ pub(crate) fn sha1hex(frame: &mut Frame<'_>) -> Outcome {
 pub fn hex_digest(text: &[u8]) -> [u8; 40] {
     const DIGITS: &[u8; 16] = b"0123456789abcdef";
     let mut digits = [0; 40];
-    for (byte, pair) in Sha1::digest(text).iter().zip(digits.chunks_exact_mut(2)) {
+    for (byte, pair) in Sha1::digest(text).iter().zip(digits.as_chunks_mut::<2>().0) {
         pair[0] = DIGITS[usize::from(byte >> 4)];
         pair[1] = DIGITS[usize::from(byte & 15)];
     }

@@ -73,7 +73,7 @@ fn refusal(text: &str) -> Error {
 impl Catalog {
     /// Its bytes.
     pub fn encode(&self) -> Vec<u8> {
-        postcard::to_extend(self, PREFIX.to_vec()).expect("a vector takes all")
+        [PREFIX, &postcard::to_vec(self).expect("a vector takes all")].concat()
     }
 
     /// Whether these bytes are meant to be a catalog, perhaps of a later release.

@@ -113,7 +113,7 @@ impl Statistics {
 }
 
 fn put(out: &mut Vec<u8>, item: &impl Serialize) {
-    *out = postcard::to_extend(item, std::mem::take(out)).expect("a vector grows");
+    postcard::to_extend(item, out).expect("a vector grows");
 }
 
 fn put_values(out: &mut Vec<u8>, values: &[Value]) {

@@ -58,10 +58,10 @@ impl Setup {
 
     fn resume(self, mut sim: Simulation) -> Simulation {
         let seed = sim.seed;
-        for host in 0..self.nodes() {
-            let file = self.nodes_conf(seed, host);
-            sim.hosts[host].disk.file = Some(file.clone());
-            sim.hosts[host].disk.synced = Some(file);
+        for (at, host) in sim.hosts[..self.nodes()].iter_mut().enumerate() {
+            let file = self.nodes_conf(seed, at);
+            host.disk.file = Some(file.clone());
+            host.disk.synced = Some(file);
         }
         for host in 0..self.nodes() {
             sim.start(host);

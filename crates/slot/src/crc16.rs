@@ -35,8 +35,8 @@ const fn make_tables() -> [[u16; 256]; STEP] {
 #[inline]
 pub fn crc16(bytes: &[u8]) -> u16 {
     let mut crc = 0u16;
-    let mut chunks = bytes.chunks_exact(STEP);
-    for c in &mut chunks {
+    let (chunks, rest) = bytes.as_chunks::<STEP>();
+    for c in chunks {
         crc = TABLES[7][(c[0] ^ (crc >> 8) as u8) as usize]
             ^ TABLES[6][(c[1] ^ crc as u8) as usize]
             ^ TABLES[5][c[2] as usize]
@@ -46,7 +46,7 @@ pub fn crc16(bytes: &[u8]) -> u16 {
             ^ TABLES[1][c[6] as usize]
             ^ TABLES[0][c[7] as usize];
     }
-    for &byte in chunks.remainder() {
+    for &byte in rest {
         crc = (crc << 8) ^ TABLES[0][((crc >> 8) as u8 ^ byte) as usize];
     }
     crc

@@ -152,7 +152,7 @@ impl SlotSet {
     /// / 8.
     pub fn to_bitmap(&self) -> [u8; SLOT_COUNT / 8] {
         let mut bitmap = [0; SLOT_COUNT / 8];
-        for (bytes, word) in bitmap.chunks_exact_mut(8).zip(self.0) {
+        for (bytes, word) in bitmap.as_chunks_mut::<8>().0.iter_mut().zip(self.0) {
             bytes.copy_from_slice(&word.to_le_bytes());
         }
         bitmap
@@ -161,8 +161,8 @@ impl SlotSet {
     /// Reads the bitmap of a cluster bus header.
     pub fn from_bitmap(bitmap: &[u8; SLOT_COUNT / 8]) -> SlotSet {
         let mut set = SlotSet::EMPTY;
-        for (word, bytes) in set.0.iter_mut().zip(bitmap.chunks_exact(8)) {
-            *word = u64::from_le_bytes(bytes.try_into().expect("chunks of eight"));
+        for (word, bytes) in set.0.iter_mut().zip(bitmap.as_chunks::<8>().0) {
+            *word = u64::from_le_bytes(*bytes);
         }
         set
     }

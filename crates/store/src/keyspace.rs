@@ -177,7 +177,7 @@ impl Keyspace {
         let hashes = hashes.chunk_by(KeyHash::eq).map(|same| same[0]);
         hashes.clone().for_each(|hash| self.prefetch_slot(hash));
         hashes.clone().for_each(|hash| self.prefetch_bucket(hash));
-        let mut overflowed = SmallVec::<[KeyHash; 64]>::new();
+        let mut overflowed = SmallVec::<KeyHash, 64>::new();
         for hash in hashes {
             if self.cell(hash.slot).prefetch_entry(hash) {
                 overflowed.push(hash);

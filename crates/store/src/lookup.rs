@@ -211,7 +211,7 @@ impl Found<'_, '_> {
         if !is_document && !self.guard.data.is_marked() {
             return;
         }
-        let key = SmallVec::<[u8; 128]>::from_slice(self.entry().key());
+        let key = SmallVec::<u8, 128>::from(self.entry().key());
         if is_document {
             self.guard.feed(self.db, &key);
         }
@@ -312,7 +312,7 @@ impl Found<'_, '_> {
         if self.entry_mut().editable().is_none() {
             self.copy_string();
         } else if !large.is_empty() || self.journal.is_some() {
-            let ranges: SmallVec<[_; 2]> = ranges.into_iter().collect();
+            let ranges: SmallVec<_, 2> = ranges.into_iter().collect();
             self.record(|journal, db, hash, entry| journal.before_text(db, hash, entry, &ranges));
             if !large.is_empty() {
                 large.before_edit(&self.entry(), ranges.into_iter());

@@ -11,7 +11,7 @@ use crate::hash::KeyHash;
 use crate::keyspace::Keyspace;
 use crate::marks::Change;
 use crate::slot::SlotGuard;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::ptr::NonNull;
 use tessera_collections::hasher::KeyHasher;
@@ -44,8 +44,8 @@ pub enum Tracking {
 struct TrackedKey(Box<Record>);
 
 struct Record {
-    key: SmallVec<[u8; 24]>,
-    readers: SmallVec<[ReaderId; 3]>,
+    key: SmallVec<u8, 24>,
+    readers: SmallVec<ReaderId, 3>,
 }
 
 // SAFETY: the address is that of a box from the allocator of all items, aligned for its words. The
@@ -148,7 +148,7 @@ impl SlotGuard<'_> {
     pub fn track(&mut self, key: &[u8], hash: KeyHash, reader: ReaderId) -> Tracking {
         let keys = &mut self.data.tracked_or_new().keys;
         let Some(mut tracked) = keys.get_mut(key, hash.code) else {
-            let record = Record { key: SmallVec::from_slice(key), readers: smallvec![reader] };
+            let record = Record { key: SmallVec::from(key), readers: SmallVec::from([reader]) };
             keys.insert(hash.code, TrackedKey(Box::new(record)), self.keyspace.hasher());
             return Tracking::Key;
         };

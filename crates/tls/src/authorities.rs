@@ -47,7 +47,7 @@ impl Trust {
         }
         let mut fields = SliceReader::new(AnyRef::from_der(bytes)?.value())?;
         let trusted = fields.decode()?;
-        let rejected = fields.context_specific(TagNumber::N0, TagMode::Implicit)?;
+        let rejected = fields.context_specific(TagNumber(0), TagMode::Implicit)?;
         Ok(Trust { trusted, rejected: rejected.unwrap_or_default() })
     }
 

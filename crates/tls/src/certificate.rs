@@ -37,12 +37,12 @@ impl Certificate {
 
     /// The names of its owner.
     pub fn names(&self) -> Names {
-        let tbs = &self.inner.tbs_certificate;
-        let mut attributes = tbs.subject.0.iter().flat_map(|name| name.0.iter());
+        let tbs = self.inner.tbs_certificate();
+        let mut attributes = tbs.subject().iter();
         let common = attributes.find(|attribute| attribute.oid == rfc4519::CN);
         let common = common.map(|attribute| attribute.value.value().to_vec());
         let mut uris = Vec::new();
-        let extensions = tbs.extensions.iter().flatten();
+        let extensions = tbs.extensions().into_iter().flatten();
         for extension in extensions.filter(|one| one.extn_id == rfc5280::ID_CE_SUBJECT_ALT_NAME) {
             let names = SubjectAltName::from_der(extension.extn_value.as_bytes());
             for name in names.map(|names| names.0).unwrap_or_default() {
@@ -56,7 +56,7 @@ impl Certificate {
 
     /// Its serial number, hexadecimal.
     pub fn serial(&self) -> String {
-        let bytes = self.inner.tbs_certificate.serial_number.as_bytes();
+        let bytes = self.inner.tbs_certificate().serial_number().as_bytes();
         // A number that begins with a high bit has a zero before it.
         let bytes = bytes.strip_prefix(&[0]).filter(|rest| !rest.is_empty()).unwrap_or(bytes);
         bytes.iter().map(|byte| format!("{byte:02X}")).collect()
@@ -64,7 +64,7 @@ impl Certificate {
 
     /// From when to when it holds, in seconds since 1970.
     pub fn validity(&self) -> std::ops::RangeInclusive<u64> {
-        let validity = &self.inner.tbs_certificate.validity;
+        let validity = self.inner.tbs_certificate().validity();
         let seconds = |time: &x509_cert::time::Time| time.to_unix_duration().as_secs();
         seconds(&validity.not_before)..=seconds(&validity.not_after)
     }
@@ -72,12 +72,12 @@ impl Certificate {
     /// Whether it is of version 1, which has no extensions. Certificates made by hand with OpenSSL
     /// before 3.4 are.
     pub(crate) fn is_of_version_1(&self) -> bool {
-        self.inner.tbs_certificate.version == Version::V1
+        self.inner.tbs_certificate().version() == Version::V1
     }
 
     /// Whether it names its own subject as its issuer.
     pub(crate) fn is_self_issued(&self) -> bool {
-        self.inner.tbs_certificate.issuer == self.inner.tbs_certificate.subject
+        self.inner.tbs_certificate().issuer() == self.inner.tbs_certificate().subject()
     }
 
     /// Whether its key may sign certificates (RFC 5280, sections 4.2.1.3 and 4.2.1.9). Version 1
@@ -86,10 +86,10 @@ impl Certificate {
         if self.is_of_version_1() {
             return self.is_self_issued();
         }
-        let tbs = &self.inner.tbs_certificate;
-        let Ok(usage) = tbs.get::<KeyUsage>() else { return false };
+        let tbs = self.inner.tbs_certificate();
+        let Ok(usage) = tbs.get_extension::<KeyUsage>() else { return false };
         let signs = usage.map(|(_, usage)| usage.key_cert_sign());
-        match tbs.get() {
+        match tbs.get_extension() {
             Ok(Some((_, BasicConstraints { ca, .. }))) => ca && signs != Some(false),
             // OpenSSL takes a root's key usage in the place of its constraints.
             Ok(None) => self.is_self_issued() && signs == Some(true),
@@ -99,18 +99,21 @@ impl Certificate {
 
     /// Whether `other` names it as its issuer. No signature is verified.
     pub(crate) fn is_issuer_of(&self, other: &Certificate) -> bool {
-        let (own, other) = (&self.inner.tbs_certificate, &other.inner.tbs_certificate);
-        let own_key = own.get::<SubjectKeyIdentifier>().ok().flatten().map(|(_, key)| key.0);
-        let named = other.get::<AuthorityKeyIdentifier>().ok().flatten();
+        let (own, other) = (self.inner.tbs_certificate(), other.inner.tbs_certificate());
+        let own_key =
+            own.get_extension::<SubjectKeyIdentifier>().ok().flatten().map(|(_, key)| key.0);
+        let named = other.get_extension::<AuthorityKeyIdentifier>().ok().flatten();
         let named = named.and_then(|(_, key)| key.key_identifier);
-        own.subject == other.issuer && own_key.zip(named).is_none_or(|(own, named)| own == named)
+        own.subject() == other.issuer()
+            && own_key.zip(named).is_none_or(|(own, named)| own == named)
     }
 
     /// Whether it may stand in a chain above so many other intermediates, and has no constraint
     /// that would need more checks.
     pub(crate) fn is_plain_intermediate(&self, below: usize) -> bool {
-        let tbs = &self.inner.tbs_certificate;
-        let Ok(Some((_, BasicConstraints { path_len_constraint, .. }))) = tbs.get() else {
+        let tbs = self.inner.tbs_certificate();
+        let Ok(Some((_, BasicConstraints { path_len_constraint, .. }))) = tbs.get_extension()
+        else {
             return false;
         };
         let checked = [
@@ -120,7 +123,7 @@ impl Certificate {
         ];
         self.may_issue()
             && path_len_constraint.is_none_or(|most| below <= usize::from(most))
-            && tbs.extensions.iter().flatten().all(|one| {
+            && tbs.extensions().into_iter().flatten().all(|one| {
                 one.extn_id != rfc5280::ID_CE_NAME_CONSTRAINTS
                     && (!one.critical || checked.contains(&one.extn_id))
             })
@@ -128,17 +131,22 @@ impl Certificate {
 
     /// Whether it has `CA:TRUE`.
     pub(crate) fn is_ca(&self) -> bool {
-        matches!(self.inner.tbs_certificate.get(), Ok(Some((_, BasicConstraints { ca: true, .. }))))
+        matches!(
+            self.inner.tbs_certificate().get_extension(),
+            Ok(Some((_, BasicConstraints { ca: true, .. })))
+        )
     }
 
     /// Whether its key is bound to RSA-PSS, which rustls does not take.
     pub(crate) fn has_pss_key(&self) -> bool {
-        self.inner.tbs_certificate.subject_public_key_info.algorithm.oid == rfc5912::ID_RSASSA_PSS
+        self.inner.tbs_certificate().subject_public_key_info().algorithm.oid
+            == rfc5912::ID_RSASSA_PSS
     }
 
     /// Whether it has name constraints by dirName, under which webpki refuses every certificate.
     pub(crate) fn constrains_directory_names(&self) -> bool {
-        let Ok(Some((_, all))) = self.inner.tbs_certificate.get::<NameConstraints>() else {
+        let Ok(Some((_, all))) = self.inner.tbs_certificate().get_extension::<NameConstraints>()
+        else {
             return false;
         };
         let mut subtrees = all.permitted_subtrees.iter().chain(&all.excluded_subtrees).flatten();
@@ -147,39 +155,39 @@ impl Certificate {
 
     /// Whether it may be used for a purpose (RFC 5280, section 4.2.1.12).
     pub(crate) fn is_for(&self, purpose: ObjectIdentifier) -> bool {
-        let usage = self.inner.tbs_certificate.get::<ExtendedKeyUsage>();
+        let usage = self.inner.tbs_certificate().get_extension::<ExtendedKeyUsage>();
         usage.is_ok_and(|usage| usage.is_none_or(|(_, usage)| usage.0.contains(&purpose)))
     }
 
     /// The issuer's name, as bytes: the sequence's content.
     pub(crate) fn issuer(&self) -> Result<Vec<u8>, Error> {
-        let name = self.inner.tbs_certificate.issuer.to_der()?;
+        let name = self.inner.tbs_certificate().issuer().to_der()?;
         Ok(AnyRef::from_der(&name)?.value().to_vec())
     }
 
     /// The algorithm of the authority's signature, as bytes: the sequence's content.
     pub(crate) fn signature_algorithm(&self) -> Result<Vec<u8>, Error> {
-        content(&self.inner.signature_algorithm)
+        content(self.inner.signature_algorithm())
     }
 
     /// The authority's signature.
     pub(crate) fn signature(&self) -> &[u8] {
-        self.inner.signature.raw_bytes()
+        self.inner.signature().raw_bytes()
     }
 
     /// The public key with its algorithm, as bytes.
     pub(crate) fn key_info(&self) -> Result<Vec<u8>, Error> {
-        self.inner.tbs_certificate.subject_public_key_info.to_der()
+        self.inner.tbs_certificate().subject_public_key_info().to_der()
     }
 
     /// The algorithm of the public key, as bytes: the sequence's content.
     pub(crate) fn key_algorithm(&self) -> Result<Vec<u8>, Error> {
-        content(&self.inner.tbs_certificate.subject_public_key_info.algorithm)
+        content(&self.inner.tbs_certificate().subject_public_key_info().algorithm)
     }
 
     /// The public key alone.
     pub(crate) fn key(&self) -> &[u8] {
-        self.inner.tbs_certificate.subject_public_key_info.subject_public_key.raw_bytes()
+        self.inner.tbs_certificate().subject_public_key_info().subject_public_key.raw_bytes()
     }
 }
 

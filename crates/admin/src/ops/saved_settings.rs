@@ -37,7 +37,7 @@ impl SavedSettings {
     /// From the replies to CONFIG SHARED GET and ACL SHARED LIST.
     pub(super) fn of(directives: &Reply, users: &Reply) -> Option<SavedSettings> {
         let pairs = |reply: &Reply| -> Option<Vec<_>> {
-            let pairs = reply.array()?.chunks_exact(2);
+            let pairs = reply.array()?.as_chunks::<2>().0.iter();
             pairs.map(|pair| Text::of(&pair[0]).zip(Text::of(&pair[1]))).collect()
         };
         Some(SavedSettings { directives: pairs(directives)?, users: pairs(users)? })

@@ -17,13 +17,13 @@ type Value = (&'static str, Vec<u8>);
 
 /// Reads names and values that alternate. Invalid ones are left to the server, which refuses them.
 fn read_values(words: &[&[u8]]) -> Vec<Value> {
-    let read = |pair: &[&[u8]]| {
+    let read = |pair: &[&[u8]; 2]| {
         let directive = tessera_config::find(pair[0])?;
         let mut config = Config::default();
         config.set(&[(directive.name, pair[1])], SetContext::default()).ok()?;
         Some((directive.name, directive.show(&config)))
     };
-    words.chunks_exact(2).filter_map(read).collect()
+    words.as_chunks::<2>().0.iter().filter_map(read).collect()
 }
 
 fn value_of<'a>(values: &'a [Value], name: &str) -> Option<&'a Vec<u8>> {

@@ -53,10 +53,11 @@ impl Identity {
     /// differently from rcgen, so they are copied from the certificate.
     fn issuer(&self) -> Result<Issuer<'static, KeyPair>, Box<dyn Error>> {
         let der = CertificateDer::from_pem_slice(self.certificate.as_bytes())?;
-        let ca = x509_cert::Certificate::from_der(&der)?.tbs_certificate;
+        let certificate = x509_cert::Certificate::from_der(&der)?;
+        let ca = certificate.tbs_certificate();
         let mut params = CertificateParams::default();
         params.distinguished_name = DistinguishedName::new();
-        for attribute in ca.subject.0.iter().flat_map(|part| part.0.iter()) {
+        for attribute in ca.subject().iter() {
             let text = str::from_utf8(attribute.value.value())?;
             let value = match attribute.value.tag() {
                 Tag::PrintableString => DnValue::PrintableString(text.try_into()?),
@@ -67,8 +68,8 @@ impl Identity {
             let oid: Vec<u64> = attribute.oid.arcs().map(u64::from).collect();
             params.distinguished_name.push(DnType::from_oid(&oid), value);
         }
-        if let Some((_, SubjectKeyIdentifier(id))) = ca.get()? {
-            params.key_identifier_method = KeyIdMethod::PreSpecified(id.into_bytes());
+        if let Some((_, SubjectKeyIdentifier(id))) = ca.get_extension()? {
+            params.key_identifier_method = KeyIdMethod::PreSpecified(id.into_bytes().into());
         }
         Ok(Issuer::new(params, KeyPair::from_pem(&self.key)?))
     }

@@ -258,7 +258,7 @@ mod tests {
             let standing = Standing::default();
             let message = Message { standing, regard: Regard::Member, poll: None, report };
             let Extension::Autopilot(bytes) = message.to_extension() else { unreachable!() };
-            (postcard::to_allocvec(&message).unwrap(), bytes)
+            (postcard::to_vec(&message).unwrap(), bytes)
         };
         let slow =
             SlowTransfer { receiver: NodeId([1; 20]), is_move: true, rate: 1, write_rate: 2 };

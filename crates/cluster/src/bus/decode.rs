@@ -194,7 +194,8 @@ fn read_ping(bytes: &[u8], kind: PingKind) -> Result<Body, DecodeError> {
     let count = usize::from(at(bytes, layout::COUNT)?.u16()?);
     let mut reader = at(bytes, HEADER_LEN)?;
     let section = reader.bytes(count * GOSSIP_LEN)?;
-    let gossip = section.chunks_exact(GOSSIP_LEN).map(read_gossip).collect::<Result<_, _>>()?;
+    let gossip =
+        section.as_chunks::<GOSSIP_LEN>().0.iter().map(read_gossip).collect::<Result<_, _>>()?;
     let mut extensions = Vec::new();
     if message_flags(bytes)?.contains(MessageFlags::EXT_DATA) {
         for _ in 0..at(bytes, layout::EXTENSIONS)?.u16()? {
@@ -205,7 +206,7 @@ fn read_ping(bytes: &[u8], kind: PingKind) -> Result<Body, DecodeError> {
     Ok(Body::Ping { kind, gossip, extensions })
 }
 
-fn read_gossip(entry: &[u8]) -> Result<Gossip, DecodeError> {
+fn read_gossip(entry: &[u8; GOSSIP_LEN]) -> Result<Gossip, DecodeError> {
     Ok(Gossip {
         node: at(entry, gossip::NAME)?.name()?,
         ping_sent: at(entry, gossip::PING_SENT)?.u32()?,

@@ -113,7 +113,7 @@ fn a_new_node_serves_at_once_and_a_restarted_primary_after_two_seconds() {
     let mut node = Node::fresh();
     node.command("addslotsrange 0 16383");
     assert!(text(node.command("info")).starts_with("cluster_state:ok"));
-    let save = node.batches().into_iter().filter_map(|batch| batch.save).last().unwrap();
+    let save = node.batches().into_iter().filter_map(|batch| batch.save).next_back().unwrap();
     let mut restarted = Node::from_conf(&save.text);
     restarted.pass(1900);
     assert!(text(restarted.command("info")).starts_with("cluster_state:fail"));

@@ -239,8 +239,8 @@ fn forget_closed(node: &mut Node, links: &mut Vec<LinkId>, speakers: &mut HashMa
             speakers.remove(link);
         }
     }
-    let saves = batches.into_iter().filter_map(|batch| batch.save);
-    if let Some(save) = saves.last() {
+    let mut saves = batches.into_iter().filter_map(|batch| batch.save);
+    if let Some(save) = saves.next_back() {
         let restarted = tessera_cluster::Cluster::new(
             crate::common::config(),
             Some(&save.text),

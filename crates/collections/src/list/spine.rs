@@ -50,7 +50,7 @@ impl<T: Counted> Block<T> {
 /// A sequence of nodes.
 #[derive(Debug, Clone)]
 pub(super) struct Spine<T = Node> {
-    blocks: SmallVec<[Block<T>; 1]>,
+    blocks: SmallVec<Block<T>, 1>,
     nodes: usize,
     elements: usize,
 }

@@ -73,7 +73,7 @@ impl Listpack {
 
     /// A listpack of these elements, without room to grow. `None`: they are too many bytes.
     pub(crate) fn of<'e>(elements: impl Iterator<Item = Element<'e>>) -> Option<Listpack> {
-        let mut bytes = SmallVec::<[u8; 512]>::from_slice(&[0; HEADER]);
+        let mut bytes = SmallVec::<u8, 512>::from([0; HEADER]);
         let mut count = 0usize;
         for element in elements {
             let (encoded, at) = (Encoded::from(element), bytes.len());

@@ -125,7 +125,7 @@ impl Scan<'_> {
         let names: Vec<&[u8]> = names.iter().filter_map(Reply::bytes).collect();
         let commands = names.iter().flat_map(|&name| [[&b"TYPE"[..], name], [b"PTTL", name]]);
         let replies = link.ask_all(&commands.collect::<Vec<_>>())?;
-        for (name, facts) in names.iter().zip(replies.chunks_exact(2)) {
+        for (name, facts) in names.iter().zip(replies.as_chunks::<2>().0) {
             let mut entry = key_name(name, &link.place);
             entry["type"] = facts[0].text().into();
             entry["ttl"] = facts[1].integer().filter(|ttl| *ttl >= 0).into();

@@ -61,7 +61,7 @@ pub(crate) fn hot_keys(monitor: &Monitor, body: &Value) -> Result<Value, Failure
         let mut keys: BTreeMap<&[u8], [i64; 2]> = BTreeMap::new();
         for (at, name) in ["by-cpu-time-us", "by-net-bytes"].into_iter().enumerate() {
             for pair in
-                fields.field(name).and_then(Reply::array).unwrap_or_default().chunks_exact(2)
+                fields.field(name).and_then(Reply::array).unwrap_or_default().as_chunks::<2>().0
             {
                 let key = pair[0].bytes().unwrap_or_default();
                 keys.entry(key).or_default()[at] = pair[1].integer().unwrap_or(0);
@@ -169,7 +169,7 @@ pub(crate) fn config(monitor: &Monitor) -> Result<Value, Failure> {
     let gathered = gather(monitor, &members, |link, _| link.call(&["CONFIG", "GET", "*"]));
     let mut directives: BTreeMap<String, BTreeMap<String, Vec<String>>> = BTreeMap::new();
     for (member, reply) in &gathered.replies {
-        for pair in reply.array().unwrap_or_default().chunks_exact(2) {
+        for pair in reply.array().unwrap_or_default().as_chunks::<2>().0 {
             let [name, value] = [0, 1].map(|at| printable(pair[at].bytes().unwrap_or_default()));
             if !is_secret(&name) {
                 directives

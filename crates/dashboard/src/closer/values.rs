@@ -226,7 +226,7 @@ impl Reader<'_> {
     /// The cursor is the time of the page's first sample.
     fn series(&mut self, from: u64) -> Result<Table, Failure> {
         let info = self.call(&["TS.INFO"], &[])?;
-        let mut properties = info.array().unwrap_or_default().chunks_exact(2);
+        let mut properties = info.array().unwrap_or_default().as_chunks::<2>().0.iter();
         let total = properties.find(|pair| pair[0].bytes() == Some(b"totalSamples"));
         let range = [&from.to_string(), "+", "COUNT", &(PAGE + 1).to_string()];
         let page = numbered_page(&self.call(&["TS.RANGE"], &range)?, &["time", "value"]);

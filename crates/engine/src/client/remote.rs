@@ -217,7 +217,7 @@ fn patterns_of(command: &Command, args: Args<'_>) -> Vec<Vec<u8>> {
 /// The glob of all keys that begin as those of a pattern of SORT do.
 fn prefix_of(pattern: &[u8]) -> Option<Vec<u8>> {
     let prefix = &pattern[..pattern.iter().position(|&byte| byte == b'*')?];
-    Some(prefix.iter().flat_map(|&byte| [b'\\', byte]).chain([b'*']).collect())
+    Some(prefix.iter().flat_map(|&byte| [b'\\', byte]).chain(*b"*").collect())
 }
 
 impl Session {

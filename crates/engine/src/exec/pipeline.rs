@@ -17,7 +17,7 @@ use crate::keys::evict;
 use crate::observe::stats::bump;
 use crate::table::command::{Command, Flags, Group, Keys, Role};
 use crate::{Args, Engine, Iteration, Mode, Outcome, Prepared, ReplyMode, Session};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use std::cell::Cell;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_log::WriteBatch;
@@ -78,7 +78,7 @@ pub struct Pipeline<'w, 'k> {
     /// The slots that are locked, and the writes that the log lacks.
     db: Db<'w, 'k>,
     /// The slots of those writes, where replies wait for commits.
-    written: SmallVec<[Slot; 32]>,
+    written: SmallVec<Slot, 32>,
     /// The offset that the replies depend on.
     depends: Option<Offset>,
     has_run: bool,
@@ -132,7 +132,7 @@ impl Engine {
         let Some((command, first)) = prepared.pipelined(args).zip(prepared.first) else {
             return false;
         };
-        let mut keys: SmallVec<[KeyHash; 8]> = smallvec![first];
+        let mut keys: SmallVec<KeyHash, 8> = SmallVec::from([first]);
         keys.extend(further_keys(self, command.keys, args));
         self.keyspace.prefetch_keys(&keys);
         self.pipeline(global, iteration, session, |it| it.run(prepared, &keys, args, reply))

@@ -100,7 +100,7 @@ fn refusal(
         Route::Here if changes_access(command, args) && !engine.shared.is_on() => {
             let text = "ERR Passwords change on all nodes, so they cannot be set together with \
                         directives of one node";
-            Some(Fail::text(text)).filter(|_| command.name == "set")
+            (command.name == "set").then(|| Fail::text(text))
         }
         Route::Refused => Some(Fail::text(format!(
             "ERR '{}' concerns one node, and is not available on the proxy port",

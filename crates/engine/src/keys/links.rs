@@ -30,11 +30,7 @@ impl Db<'_, '_> {
     /// The slots that a command on a standalone server may need beyond those of its keys, which
     /// must be locked.
     #[inline(never)]
-    pub(crate) fn linked_slots(
-        &mut self,
-        command: &Command,
-        args: Args<'_>,
-    ) -> SmallVec<[Slot; 4]> {
+    pub(crate) fn linked_slots(&mut self, command: &Command, args: Args<'_>) -> SmallVec<Slot, 4> {
         debug_assert!(command.flags.contains(Flags::FOLLOWS_LINKS));
         let mut slots = SmallVec::new();
         let keyspace = self.keyspace;

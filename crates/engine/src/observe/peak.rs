@@ -16,7 +16,7 @@ impl RecentPeak {
         let second = now.0 / 1000;
         let new = second << 32 | u64::from(u32::try_from(bytes).unwrap_or(u32::MAX));
         let raise = |old: u64| (old >> 32 != second || old < new).then_some(new);
-        let _ = self.0[(second % SECONDS) as usize].fetch_update(Relaxed, Relaxed, raise);
+        let _ = self.0[(second % SECONDS) as usize].try_update(Relaxed, Relaxed, raise);
     }
 
     /// The largest recent size.

@@ -25,7 +25,7 @@ pub(super) struct Place {
 
 /// A sorted set of places. Most keys have one.
 #[derive(Default, Debug)]
-pub(super) struct Line(SmallVec<[Place; 1]>);
+pub(super) struct Line(SmallVec<Place, 1>);
 
 impl Line {
     pub(super) fn len(&self) -> usize {

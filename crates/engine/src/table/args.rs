@@ -139,8 +139,8 @@ impl<'a> Args<'a> {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct OwnedArgs {
     /// The arguments, one behind the other.
-    bytes: SmallVec<[u8; 64]>,
-    spans: SmallVec<[Span; 4]>,
+    bytes: SmallVec<u8, 64>,
+    spans: SmallVec<Span, 4>,
 }
 
 impl OwnedArgs {
@@ -159,7 +159,7 @@ impl OwnedArgs {
         for arg in args.from(0) {
             // Below 4 GiB together: they came as one request, whose positions are 32 bits wide.
             spans.push(Span { start: bytes.len() as u32, len: arg.len() as u32 });
-            bytes.extend_from_slice(arg);
+            bytes.extend_from_slice_copy(arg);
         }
     }
 
@@ -167,7 +167,7 @@ impl OwnedArgs {
     #[inline]
     pub(crate) fn push(&mut self, arg: &[u8]) {
         self.spans.push(Span { start: self.bytes.len() as u32, len: arg.len() as u32 });
-        self.bytes.extend_from_slice(arg);
+        self.bytes.extend_from_slice_copy(arg);
     }
 
     #[inline]

@@ -138,7 +138,7 @@ fn near(word: &[u32], text: &[u8], limit: usize, meter: &Meter<'_>) -> Verdict {
         return Err(None);
     }
     // The distances from the text so far to each prefix of the word.
-    let mut row: SmallVec<[u16; 32]> = (0..=word.len() as u16).collect();
+    let mut row: SmallVec<u16, 32> = (0..=word.len() as u16).collect();
     let row = &mut row[..];
     let mut read = 0;
     for character in characters(text) {

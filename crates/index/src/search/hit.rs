@@ -3,7 +3,7 @@
 use crate::entry::Entry;
 use crate::{Definition, Field, Kind, Query, Record};
 use serde::{Deserialize, Serialize};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use std::cmp::Ordering;
 use tessera_slot::Slot;
 
@@ -18,7 +18,7 @@ pub struct Hit {
     /// Its field or distance, if [`Index::find`](crate::Index::find) has sorted by one.
     pub sort_value: Option<SortValue>,
     /// Its distances, in the order of [`Query::distance_names`].
-    pub distances: SmallVec<[Option<f64>; 1]>,
+    pub distances: SmallVec<Option<f64>, 1>,
 }
 
 impl Hit {
@@ -67,7 +67,7 @@ impl Match<'_> {
     }
 
     pub(super) fn to_hit(self) -> Hit {
-        let mut distances = smallvec![];
+        let mut distances = SmallVec::new();
         distances.extend((0..self.query.distance_names.len()).map(|at| self.distance(at)));
         let Match { slot, score, .. } = self;
         Hit { entry: self.entry.clone(), slot, score, sort_value: None, distances }

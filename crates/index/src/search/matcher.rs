@@ -21,7 +21,7 @@ pub(super) struct Matcher<'a> {
     /// `None` if no scores are wanted.
     scoring: Option<Scoring<'a>>,
     /// For each text field: what an occurrence of a word counts, and one of a stem.
-    weights: SmallVec<[[u64; 2]; 4]>,
+    weights: SmallVec<[u64; 2], 4>,
     spare_positions: Cell<Vec<u32>>,
     sieves: Sieves<'a>,
 }
@@ -144,7 +144,7 @@ impl<'a> Matcher<'a> {
             scorer.is_some_and(Scorer::uses_spread) && std::ptr::eq(node, &self.query.root);
         let compares = proximity.is_some() || needs_spread;
         let base = trial.positions.len();
-        let mut lens: SmallVec<[usize; 8]> = SmallVec::new();
+        let mut lens: SmallVec<usize, 8> = SmallVec::new();
         let selected = self.sieves.select(node, &trial.view, self.meter);
         // The clauses that an intersection skips match, without a score and without positions.
         let skipped = selected.as_ref().filter(|_| needs_all);
@@ -172,7 +172,7 @@ impl<'a> Matcher<'a> {
         if compares {
             let mut rest = &trial.positions[base..];
             let lists = lens.iter().filter_map(|&len| rest.split_off(..len));
-            let mut lists: SmallVec<[&[u32]; 8]> = lists.filter(|list| !list.is_empty()).collect();
+            let mut lists: SmallVec<&[u32], 8> = lists.filter(|list| !list.is_empty()).collect();
             if needs_spread {
                 trial.spread = spread(&lists, lens.len() + skipped);
             }

@@ -35,7 +35,7 @@ const HEAD_BYTES: usize = 96;
 const MATCHED_BYTES: usize = 384;
 
 /// The distances of a document for each VECTOR_RANGE clause, if it is within the radius.
-type RangeDistances = SmallVec<[Option<f64>; 2]>;
+type RangeDistances = SmallVec<Option<f64>, 2>;
 
 /// One execution of a query.
 struct Run<'a> {

@@ -25,7 +25,7 @@ const LOOKUPS_PER_CLAUSE: usize = 8;
 const MEMO_BYTES_MAX: usize = 16 << 20;
 
 /// The positions of clauses.
-pub(super) type Positions = SmallVec<[u32; 4]>;
+pub(super) type Positions = SmallVec<u32, 4>;
 
 enum Trigger<'a> {
     Term(&'a [u8]),
@@ -132,7 +132,7 @@ impl<'a> Sieves<'a> {
         found: &mut Positions,
     ) {
         if let Some(known) = sieve.memo.borrow().get(term) {
-            return found.extend_from_slice(known);
+            return found.extend_from_slice_copy(known);
         }
         let starts = sieve.lengths.iter().map_while(|&len| term.get(..len));
         let patterns = starts.filter_map(|start| sieve.patterns.get(start)).flatten();
@@ -141,7 +141,7 @@ impl<'a> Sieves<'a> {
             tried += 1;
             own.extend(pattern.matches(text_of(term), meter).then_some(*clause));
         }
-        found.extend_from_slice(&own);
+        found.extend_from_slice_copy(&own);
         let bytes = self.memo_bytes.get() + 64 + term.len() + size_of_val(&own[..]);
         if tried > 1 && bytes <= MEMO_BYTES_MAX {
             self.memo_bytes.set(bytes);

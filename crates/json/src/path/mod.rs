@@ -16,7 +16,7 @@ use smallvec::SmallVec;
 use std::borrow::Cow;
 
 /// The positions of the entries that lead from the root to a value.
-pub type Place = SmallVec<[u32; 4]>;
+pub type Place = SmallVec<u32, 4>;
 
 /// A value that a path has selected.
 #[derive(Debug, Clone)]
@@ -37,12 +37,12 @@ impl Match<'_> {
 }
 
 /// The values that a path has selected, in order.
-pub type Matches<'d> = SmallVec<[Match<'d>; 1]>;
+pub type Matches<'d> = SmallVec<Match<'d>, 1>;
 
 /// A parsed path. One of up to four plain names and indexes allocates nothing.
 #[derive(Debug)]
 pub struct Path<'a> {
-    segments: SmallVec<[Segment<'a>; 4]>,
+    segments: SmallVec<Segment<'a>, 4>,
     is_legacy: bool,
 }
 

@@ -78,7 +78,7 @@ impl<'d, 'w> Evaluation<'d, 'w> {
             place.push(position as u32);
             (node, segments) = (child, rest);
         }
-        let mut matches = Matches::from_buf([Match { node, place }]);
+        let mut matches = Matches::from([Match { node, place }]);
         let mut held = 0;
         for segment in segments {
             if matches.is_empty() {
@@ -154,7 +154,7 @@ impl<'d, 'w> Evaluation<'d, 'w> {
     ) -> Result<(), Error> {
         self.work.spend(lookup_steps(selector))?;
         let mut add = |work: &mut Work, position: usize, node| {
-            let mut place = Place::from_slice(&parent.place);
+            let mut place = parent.place.clone();
             place.push(position as u32);
             out.add(Match { node, place }, work)?;
             work.spend(MATCH_STEPS + parent.place.len())

@@ -166,7 +166,7 @@ fn parse_line(line: &[u8]) -> Result<(ManifestFile, u8), &'static str> {
     }
     let (mut name, mut seq, mut kind) = (None, None, None);
     let (mut start, mut end) = (None, None);
-    for pair in spans.chunks_exact(2) {
+    for pair in spans.as_chunks::<2>().0 {
         let (key, value) = (pair[0].of(&words), pair[1].of(&words));
         match key.to_ascii_lowercase().as_slice() {
             b"file" => name = Some(parse_name(value)?),

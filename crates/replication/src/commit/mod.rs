@@ -343,7 +343,7 @@ impl Commit {
         let (wanted, stored) = (self.wanted_level(local), self.own_offset(local));
         let is_old = local.now.since(self.noted.0) >= NOTE_EVERY && stored > self.noted.1;
         let offset = match wanted == self.told {
-            true => Some(stored).filter(|_| is_old && wanted != Stored::Memory)?,
+            true => (is_old && wanted != Stored::Memory).then_some(stored)?,
             // Every acknowledged write is synced. Were the rest of the log required too, a power
             // cut before a slow disk has it would leave the shard without a member.
             false if was_off && syncs => local.file.map_or(local.end, |file| file.synced),

@@ -120,7 +120,11 @@ impl ReplicaSession {
         }
         let Some(offset) = parse_offset(args[1]) else { return };
         let value = |name: &[u8]| {
-            args.chunks_exact(2).find(|pair| pair[0].eq_ignore_ascii_case(name)).map(|pair| pair[1])
+            args.as_chunks::<2>()
+                .0
+                .iter()
+                .find(|pair| pair[0].eq_ignore_ascii_case(name))
+                .map(|pair| pair[1])
         };
         self.on_ack(now, offset, value(b"fack").and_then(parse_offset), effects);
         if let Some(node) = self.announced.node_id.filter(|_| self.is_online())

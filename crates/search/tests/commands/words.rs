@@ -136,7 +136,7 @@ fn release_0_4_0_can_keep_the_lists_and_pass_them_on() {
     let bytes = library.catalog.encode();
     let (prefix, entries) = bytes.split_at("search-1 ".len());
     let released: Released = postcard::from_bytes(entries).unwrap();
-    assert_eq!(postcard::to_extend(&released, prefix.to_vec()).unwrap(), bytes);
+    assert_eq!([prefix, &postcard::to_vec(&released).unwrap()].concat(), bytes);
     assert_eq!(Catalog::decode(&bytes), Some(library.catalog));
 }
 

@@ -25,7 +25,7 @@ impl Places {
     /// A place for one more connection, if there are fewer than `limit`.
     pub(crate) fn take(self: &Arc<Self>, limit: usize) -> Option<Place> {
         let more = |taken: usize| (taken < limit).then_some(taken + 1);
-        self.0.fetch_update(Relaxed, Relaxed, more).ok()?;
+        self.0.try_update(Relaxed, Relaxed, more).ok()?;
         Some(Place { pool: Some(Arc::clone(self)), kind: PlaceKind::Client })
     }
 }

@@ -112,8 +112,9 @@ fn reply_rows(reply: &mut Reply, columns: &[Column], range: &Range) -> Done {
         reply.array(width);
         for (column, row) in columns.iter().zip(&mut rows) {
             let is_present = column.times.get(*row) == Some(&time);
-            for at in *row * column.width..(*row + 1) * column.width {
-                reply_value(reply, if is_present { column.values[at] } else { f64::NAN });
+            let first = *row * column.width;
+            for at in 0..column.width {
+                reply_value(reply, if is_present { column.values[first + at] } else { f64::NAN });
             }
             *row += usize::from(is_present);
         }

@@ -1,7 +1,7 @@
 //! An authority, and files in memory.
 
 use pkcs8::der::asn1::OctetStringRef;
-use pkcs8::der::{Encode as _, pem};
+use pkcs8::der::pem;
 use pkcs8::pkcs5::{EncryptionScheme, pbes2};
 use pkcs8::{EncryptedPrivateKeyInfo, LineEnding};
 use rcgen::{
@@ -14,13 +14,15 @@ use std::ops::RangeInclusive;
 use std::str::FromStr;
 use std::time::Duration;
 use tessera_tls::Files;
-use x509_cert::certificate::{CertificateInner, Rfc5280, TbsCertificateInner, Version};
-use x509_cert::der::asn1::{BitString, UtcTime};
-use x509_cert::der::{Decode, Encode};
+use x509_cert::Certificate;
+use x509_cert::der::asn1::{Any, BitString, UtcTime};
+use x509_cert::der::{Decode, Encode, Tag};
 use x509_cert::name::Name;
-use x509_cert::serial_number::SerialNumber;
-use x509_cert::spki::{AlgorithmIdentifierOwned, SubjectPublicKeyInfoOwned};
 use x509_cert::time::{Time, Validity};
+
+fn der(value: &impl Encode) -> Vec<u8> {
+    value.to_der().expect("it has a form")
+}
 
 /// Files by their paths.
 #[derive(Default, Debug)]
@@ -94,56 +96,56 @@ impl Authority {
         files: &mut InMemory,
     ) {
         let key = KeyPair::generate().expect("a key");
-        // ECDSA with SHA-384 (RFC 5758, section 3.2), by which the authority's key signs.
-        let oid = "1.2.840.10045.4.3.3".parse().expect("an identifier");
-        let algorithm = AlgorithmIdentifierOwned { oid, parameters: None };
         let time = |seconds: u64| {
             // The last second that this form can say is in 2049.
             let seconds = Duration::from_secs(seconds.min(2_524_607_999));
             Time::UtcTime(UtcTime::from_unix_duration(seconds).expect("before 2050"))
         };
-        let own = CertificateInner::<Rfc5280>::from_der(self.0.der()).expect("a certificate");
-        let tbs = TbsCertificateInner {
-            version: Version::V1,
-            serial_number: SerialNumber::from(7u8),
-            signature: algorithm.clone(),
-            issuer: own.tbs_certificate.subject,
-            validity: Validity {
-                not_before: time(*validity.start()),
-                not_after: time(*validity.end()),
-            },
-            subject: Name::from_str(&format!("CN={name}")).expect("a name"),
-            subject_public_key_info: SubjectPublicKeyInfoOwned::from_der(
-                &key.subject_public_key_info(),
-            )
-            .expect("a key"),
-            issuer_unique_id: None,
-            subject_unique_id: None,
-            extensions: None,
-        };
-        let signature = self.0.key().sign(&tbs.to_der().expect("it has a form")).expect("signed");
-        let certificate = CertificateInner::<Rfc5280> {
-            tbs_certificate: tbs,
-            signature_algorithm: algorithm,
-            signature: BitString::from_bytes(&signature).expect("whole bytes"),
-        };
-        let bytes = certificate.to_der().expect("it has a form");
-        let text = pem::encode_string("CERTIFICATE", LineEnding::LF, &bytes);
-        files.insert(&format!("{name}.crt"), text.expect("it has a form"));
+        let validity: Validity = Validity::new(time(*validity.start()), time(*validity.end()));
+        let text = self.sign_version_1(
+            self.certificate().tbs_certificate().subject(),
+            &validity,
+            &Name::from_str(&format!("CN={name}")).expect("a name"),
+            &key,
+        );
+        files.insert(&format!("{name}.crt"), text);
         files.insert(&format!("{name}.key"), key.serialize_pem());
     }
 
     /// Writes `ca.crt` anew as a certificate of version 1 that names this issuer.
     pub(crate) fn make_version_1(&self, issuer: &str, files: &mut InMemory) {
-        let mut own = CertificateInner::<Rfc5280>::from_der(self.0.der()).expect("a certificate");
-        let tbs = &mut own.tbs_certificate;
-        (tbs.version, tbs.extensions) = (Version::V1, None);
-        tbs.issuer = Name::from_str(issuer).expect("a name");
-        let signature = self.0.key().sign(&tbs.to_der().expect("it has a form")).expect("signed");
-        own.signature = BitString::from_bytes(&signature).expect("whole bytes");
-        let bytes = own.to_der().expect("it has a form");
-        let text = pem::encode_string("CERTIFICATE", LineEnding::LF, &bytes);
-        files.insert("ca.crt", text.expect("it has a form"));
+        let (own, issuer) = (self.certificate(), Name::from_str(issuer).expect("a name"));
+        let tbs = own.tbs_certificate();
+        let text = self.sign_version_1(&issuer, tbs.validity(), tbs.subject(), self.0.key());
+        files.insert("ca.crt", text);
+    }
+
+    fn certificate(&self) -> Certificate {
+        Certificate::from_der(self.0.der()).expect("a certificate")
+    }
+
+    /// A certificate of version 1 as PEM, which x509-cert does not build (RFC 5280, section 4.1).
+    fn sign_version_1(
+        &self,
+        issuer: &Name,
+        validity: &Validity,
+        subject: &Name,
+        key: &KeyPair,
+    ) -> String {
+        let sequence = |fields: &[Vec<u8>]| der(&Any::new(Tag::Sequence, fields.concat()).unwrap());
+        let algorithm = der(self.certificate().signature_algorithm());
+        let tbs = sequence(&[
+            der(&7u8),
+            algorithm.clone(),
+            der(issuer),
+            der(validity),
+            der(subject),
+            key.subject_public_key_info(),
+        ]);
+        let signature = self.0.key().sign(&tbs).expect("signed");
+        let signature = der(&BitString::from_bytes(&signature).expect("whole bytes"));
+        let bytes = sequence(&[tbs, algorithm, signature]);
+        pem::encode_string("CERTIFICATE", LineEnding::LF, &bytes).expect("it has a form")
     }
 
     /// Encrypts `name.key` as `openssl pkcs8 -topk8` does.

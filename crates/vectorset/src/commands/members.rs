@@ -127,7 +127,8 @@ pub(super) fn vrange(call: &mut Call<'_>, args: &[&[u8]]) -> Done {
     call.read(args[1], |set: &VectorSet, cx| {
         set.scan(&args[2][1..], &mut |node| {
             let name = set.element(node).name();
-            let goes_on = replied < count && (Bound::Unbounded, end).contains(&name);
+            let goes_on =
+                replied < count && RangeBounds::<[u8]>::contains(&(Bound::Unbounded, end), name);
             if goes_on && start != Bound::Excluded(name) {
                 cx.reply().bulk(name);
                 replied += 1;

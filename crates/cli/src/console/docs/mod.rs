@@ -178,7 +178,9 @@ fn overview(names: Names) -> String {
 fn pairs(reply: &Reply) -> Vec<(&Reply, &Reply)> {
     match reply {
         Reply::Map(pairs) => pairs.iter().map(|(name, value)| (name, value)).collect(),
-        Reply::Array(items) => items.chunks_exact(2).map(|pair| (&pair[0], &pair[1])).collect(),
+        Reply::Array(items) => {
+            items.as_chunks::<2>().0.iter().map(|pair| (&pair[0], &pair[1])).collect()
+        }
         _ => Vec::new(),
     }
 }

@@ -49,14 +49,14 @@ fn ranges(argv: &[&[u8]], name: &'static str) -> Result<Vec<(Slot, Slot)>, Comma
     if !argv.len().is_multiple_of(2) {
         return Err(CommandError::Arity(name));
     }
-    let range = |pair: &[&[u8]]| {
+    let range = |pair: &[&[u8]; 2]| {
         let (start, end) = (slot(pair[0])?, slot(pair[1])?);
         if start > end {
             return Err(CommandError::ReversedRange { start, end });
         }
         Ok((start, end))
     };
-    argv.chunks_exact(2).map(range).collect()
+    argv.as_chunks::<2>().0.iter().map(range).collect()
 }
 
 fn edit(cluster: &mut Cluster, edit: Edit, ranges: Vec<(Slot, Slot)>) -> CommandResult {

@@ -171,7 +171,7 @@ impl Acl {
         let next = |last: u64| {
             (last + BETWEEN_REFUSALS).clamp(now.0, now.0.saturating_add(LATEST_REFUSAL))
         };
-        let last = self.last_refusal.fetch_update(Relaxed, Relaxed, |last| Some(next(last)));
+        let last = self.last_refusal.try_update(Relaxed, Relaxed, |last| Some(next(last)));
         next(last.unwrap_or_else(|last| last)) - now.0
     }
 

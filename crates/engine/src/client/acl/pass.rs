@@ -21,7 +21,7 @@ pub(crate) enum Pass {
     Some {
         user: Arc<User>,
         /// The positions of the selectors that allow the call.
-        selectors: SmallVec<[usize; 4]>,
+        selectors: SmallVec<usize, 4>,
         key_use: KeyUse,
     },
 }
@@ -46,7 +46,7 @@ impl Pass {
     fn new(account: &Account, entry: (&Command, u32), args: Args<'_>, selected: Selected) -> Pass {
         let user = account.user();
         let allows = |at: &usize| user.selectors[*at].check(entry, args, selected).is_ok();
-        let selectors: SmallVec<_> = (0..user.selectors.len()).filter(allows).collect();
+        let selectors: SmallVec<_, _> = (0..user.selectors.len()).filter(allows).collect();
         let key_use = match entry.0.rights {
             _ if selectors.is_empty() => return Pass::Nothing,
             _ if entry.0.flags.contains(Flags::ADMIN) => return Pass::All,

@@ -124,7 +124,7 @@ impl Eviction {
 
     fn pay_off(&self, bytes: u64) {
         let less = |inherited: u64| (inherited > 0).then(|| inherited.saturating_sub(bytes));
-        let _ = self.inherited.fetch_update(Relaxed, Relaxed, less);
+        let _ = self.inherited.try_update(Relaxed, Relaxed, less);
     }
 
     fn note(&self, room: Room, now: Millis) {

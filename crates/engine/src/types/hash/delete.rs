@@ -76,7 +76,7 @@ fn delete_all(
         return 0;
     }
     let mut hash = found.edit();
-    let gone: SmallVec<[&[u8]; 8]> =
+    let gone: SmallVec<&[u8], 8> =
         fields.skip(missing).filter(|field| hash.remove(field, as_of)).collect();
     drop(hash);
     removed(cx, found, args.at(1), "hdel", &gone);

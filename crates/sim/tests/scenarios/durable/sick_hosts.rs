@@ -45,7 +45,7 @@ fn commits_without(sim: &mut Simulation, sick: &[HostId]) -> bool {
     sim.run_for(500);
     let slots = ends.into_iter().filter_map(|(host, end)| {
         let (_, committed) = sim.commit_progress(host)?;
-        Some(sim.cluster(host)?.claims().slots.len()).filter(|_| committed >= end)
+        (committed >= end).then_some(sim.cluster(host)?.claims().slots.len())
     });
     slots.sum::<usize>() == SLOT_COUNT
 }

@@ -54,7 +54,7 @@ fn insert(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>, index: Option<i6
         if index.is_some() { (4, "json.arrinsert") } else { (3, "json.arrappend") };
     let (path, limits) = (path_at(args, 2)?, limits(cx));
     let values = args.from(first).map(|text| Document::parse(text, limits, None));
-    let values: SmallVec<[Document; 1]> = values.collect::<Result<_, _>>()?;
+    let values: SmallVec<Document, 1> = values.collect::<Result<_, _>>()?;
     let lengths = update(db, cx, (args.at(1), &path), event, |node| {
         if !node.is_array() {
             return Ok((None, None));

@@ -36,7 +36,7 @@ pub(super) const RESP: Command = Command::new("json.resp", -2, resp).flags(READ)
 
 /// The arguments of JSON.GET.
 struct Request<'a> {
-    paths: SmallVec<[&'a [u8]; 2]>,
+    paths: SmallVec<&'a [u8], 2>,
     style: Style<'a>,
     format: Format,
 }

@@ -202,7 +202,7 @@ fn update<'c, R>(
     (key, path): (&[u8], &Path<'_>),
     event: &'static str,
     plan: impl FnMut(Node<'_>) -> Planned<'c, R>,
-) -> Result<SmallVec<[Option<R>; 1]>, Fail> {
+) -> Result<SmallVec<Option<R>, 1>, Fail> {
     let limits = &limits_for(cx, path);
     let Some(mut held) = find(db, db.key(key, 0))? else {
         if !may_be_empty_at_primary(cx) {
