@@ -113,7 +113,7 @@ impl Statistics {
 }
 
 fn put(out: &mut Vec<u8>, item: &impl Serialize) {
-    postcard::to_extend(item, out).expect("a vector grows");
+    postcard::serialize_with_flavor(item, out).expect("a vector grows");
 }
 
 fn put_values(out: &mut Vec<u8>, values: &[Value]) {

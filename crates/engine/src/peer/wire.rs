@@ -15,7 +15,6 @@ use serde::{Deserialize, Serialize};
 pub use serde_bytes::ByteBuf;
 use sha2::{Digest, Sha256};
 use std::borrow::Cow;
-use std::convert::Infallible;
 use tessera_config::Config;
 use tessera_slot::{NodeId, Slot};
 
@@ -42,32 +41,7 @@ pub const VERSIONS: std::ops::RangeInclusive<u32> = 1..=VERSION;
 
 /// Appends the bytes of a message.
 pub fn encode(message: &impl Serialize, out: &mut Vec<u8>) {
-    postcard::serialize_with_flavor(message, Appending(out)).expect("a vector takes all");
-}
-
-/// Copies strings whole. Unless it is optimized, `postcard::to_extend` copies them byte by byte.
-struct Appending<'v>(&'v mut Vec<u8>);
-
-impl postcard::ser_flavors::Flavor for Appending<'_> {
-    type Output = ();
-    type PushError = Infallible;
-    type FinalizeError = Infallible;
-
-    #[inline]
-    fn try_push(&mut self, byte: u8) -> Result<(), Infallible> {
-        self.0.push(byte);
-        Ok(())
-    }
-
-    #[inline]
-    fn try_extend(&mut self, bytes: &[u8]) -> Result<(), Infallible> {
-        self.0.extend_from_slice(bytes);
-        Ok(())
-    }
-
-    fn finalize(self) -> Result<(), Infallible> {
-        Ok(())
-    }
+    postcard::serialize_with_flavor(message, out).expect("a vector takes all");
 }
 
 /// The message that these bytes are; `None`: they are none.

@@ -136,11 +136,18 @@ impl<'a> Args<'a> {
 }
 
 /// A copy of a command's arguments, for a call that runs later. A short one needs no allocation.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(PartialEq, Eq, Debug, Default)]
 pub(crate) struct OwnedArgs {
     /// The arguments, one behind the other.
     bytes: SmallVec<u8, 64>,
     spans: SmallVec<Span, 4>,
+}
+
+/// A derived clone would copy the bytes one by one, unless it is fully optimized.
+impl Clone for OwnedArgs {
+    fn clone(&self) -> OwnedArgs {
+        OwnedArgs::new(self.args())
+    }
 }
 
 impl OwnedArgs {
