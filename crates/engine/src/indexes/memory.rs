@@ -40,8 +40,17 @@ pub(crate) struct QueryMemory {
     replies: Cell<usize>,
     /// The reason why this attempt must end, and the bytes that it has asked for.
     shortage: Cell<Option<(Shortage, usize)>>,
-    /// The end of its patience, by the monotonic clock in microseconds, once it has had to wait.
-    gives_up_at: Cell<Option<u64>>,
+    wait: Cell<Option<Wait>>,
+}
+
+/// A query's wait for room. Times are microseconds of the monotonic clock.
+#[derive(Clone, Copy, Debug)]
+struct Wait {
+    since: u64,
+    /// The query's own time limit.
+    deadline: u64,
+    /// [`Budget::turns`] at the time `since`.
+    turns: u64,
 }
 
 fn working_memory_of_thread() -> i64 {
@@ -97,11 +106,20 @@ impl QueryMemory {
     }
 
     /// Whether it may go on waiting. Both times are microseconds.
-    pub(crate) fn may_wait(&self, now: u64, deadline: u64) -> bool {
-        let limit = || deadline.min(now.saturating_add(LONGEST_WAIT_MS * 1000));
-        let gives_up_at = self.gives_up_at.get().unwrap_or_else(limit);
-        self.gives_up_at.set(Some(gives_up_at));
-        now < gives_up_at
+    ///
+    /// Work for a coordinator waits as long as the queue moves. Its failure would waste the work of
+    /// the other shards, and queries that keep failing each other that way never finish.
+    pub(crate) fn may_wait(&self, now: u64, deadline: u64, is_for_coordinator: bool) -> bool {
+        let turns = self.reservation.borrow().as_ref().map_or(0, |it| it.budget().turns());
+        let wait = match self.wait.get() {
+            None => Wait { since: now, deadline, turns },
+            Some(wait) if is_for_coordinator && wait.turns != turns => {
+                Wait { since: now, turns, ..wait }
+            }
+            Some(wait) => wait,
+        };
+        self.wait.set(Some(wait));
+        now < wait.deadline.min(wait.since.saturating_add(LONGEST_WAIT_MS * 1000))
     }
 
     /// Whether the next attempt may begin. After a shortage it gets twice the bytes first, so that
@@ -145,7 +163,7 @@ impl QueryMemory {
     pub(crate) fn finish(&self, budget: &Arc<Budget>, owner: Owner, replies: usize) {
         let owner = self.meter.take().map_or(owner, |(owner, _)| owner);
         self.shortage.set(None);
-        self.gives_up_at.set(None);
+        self.wait.set(None);
         let mut reservation = self.reservation.borrow_mut();
         if replies <= UNRESERVED_BYTES {
             *reservation = None;
@@ -214,6 +232,30 @@ mod tests {
     }
 
     #[test]
+    fn a_part_waits_while_the_queue_moves_but_not_beyond_its_deadline() {
+        const SECOND: u64 = 1_000_000;
+        let (budget, part, whole) = (budget(), query(1), query(2));
+        let take_turn = |client| {
+            let mut reservation = budget.reservation(Consumer::Queries, Owner(client));
+            reservation.force(20 * MIB);
+            reservation
+        };
+        let may_wait = |seconds| {
+            [(&part, true), (&whole, false)]
+                .map(|(query, is_part)| query.may_wait(seconds * SECOND, 25 * SECOND, is_part))
+        };
+        let first = take_turn(3);
+        assert!(!part.has_room_for(&budget, 20 * MIB) && !whole.has_room_for(&budget, 20 * MIB));
+        assert_eq!(may_wait(0), [true, true]);
+        drop(first);
+        let second = take_turn(4);
+        assert_eq!([9, 18, 19].map(may_wait), [[true, true], [true, false], [false, false]]);
+        drop(second);
+        let _third = take_turn(5);
+        assert_eq!([20, 25].map(may_wait), [[true, false], [false, false]]);
+    }
+
+    #[test]
     fn a_waiting_query_holds_nothing_and_delays_no_small_one() {
         let (budget, first, second) = (budget(), query(1), query(2));
         assert!(first.has_room_for(&budget, 40 * MIB) && second.has_room_for(&budget, 8 * MIB));
@@ -222,7 +264,8 @@ mod tests {
         second.suspend();
         assert!(!second.is_ready(false) && query(3).has_room_for(&budget, MIB));
         assert_eq!(budget.reserved(Consumer::Queries) >> 20, of_first >> 20);
-        assert!(second.may_wait(0, u64::MAX) && !second.may_wait(10_000_000, u64::MAX));
+        assert!(second.may_wait(0, u64::MAX, false));
+        assert!(!second.may_wait(10_000_000, u64::MAX, false));
 
         drop(first);
         assert!(second.is_ready(false) && second.shortage().is_none());

@@ -57,6 +57,7 @@ pub(super) struct Attempt<'a> {
     memory: &'a QueryMemory,
     /// The connection that has sent the job.
     sender: Owner,
+    is_for_coordinator: bool,
     /// When the client's command began, and when its time is up, as [`Job::begun`].
     begun: Cell<u64>,
     deadline: Cell<u64>,
@@ -101,15 +102,24 @@ impl Job {
         reply: &mut Reply,
     ) -> Option<Option<Offset>> {
         // An attempt that still lacks memory after this ends at its first look at the clock.
-        let is_patient = || memory.may_wait(engine.host().clock_us(), u64::MAX);
         let is_for_coordinator = matches!(self.source, Source::Coordinator(_));
+        let is_patient = || memory.may_wait(engine.host().clock_us(), u64::MAX, is_for_coordinator);
         if !memory.is_ready(is_for_coordinator) && is_patient() && !driver.is_abandoned() {
             return None;
         }
         let (begun, deadline) = (Cell::new(self.begun), Cell::new(u64::MAX));
         let (sender, interruption) = (self.owner, Cell::new(None));
-        let attempt =
-            Attempt { engine, thread, driver, memory, sender, begun, deadline, interruption };
+        let attempt = Attempt {
+            engine,
+            thread,
+            driver,
+            memory,
+            sender,
+            is_for_coordinator,
+            begun,
+            deadline,
+            interruption,
+        };
         let depends = self.attempt(&attempt, reply);
         // The next query may run on another thread, which could not use this one's free blocks.
         if memory.is_burden() {
@@ -180,9 +190,10 @@ impl Attempt<'_> {
     }
 
     fn may_wait_for_memory(&self) -> bool {
+        let now = self.engine.host().clock_us();
         self.driver.has_other_threads()
             && !self.driver.is_abandoned()
-            && self.memory.may_wait(self.engine.host().clock_us(), self.deadline.get())
+            && self.memory.may_wait(now, self.deadline.get(), self.is_for_coordinator)
     }
 
     /// Work that has stopped reports a timeout. This puts the real reason in its place.

@@ -105,6 +105,8 @@ struct State {
     /// The queue that goes next. They alternate, since requests wait without a limit in time.
     next_queue: usize,
     next_ticket: u64,
+    /// See [`Budget::turns`].
+    turns: u64,
 }
 
 impl State {
@@ -241,6 +243,11 @@ impl Budget {
         let state = self.state.lock();
         let is_new = std::mem::replace(seen, state.next_ticket) != state.next_ticket;
         state.waiting().max(is_new.into())
+    }
+
+    /// How often an owner has gone beyond the budget. It grows as long as the queue moves.
+    pub fn turns(&self) -> u64 {
+        self.state.lock().turns
     }
 
     /// The current pressure.
@@ -428,6 +435,7 @@ impl Reservation {
         let beyond = state.beyond.map_or(0, |(_, bytes)| bytes);
         if is_beyond && beyond == 0 {
             state.next_queue = 1 - self.queue();
+            state.turns += 1;
         }
         if self.is_beyond || is_beyond {
             let (old, new) = (self.bytes * u64::from(self.is_beyond), bytes * u64::from(is_beyond));

@@ -4,6 +4,7 @@ use crate::common::eventually;
 use crate::common::server::{Server, start};
 use crate::common::wire::{Reply, Wire, command, field_of};
 use crate::slot_pieces::peak;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 const MIB: usize = 1 << 20;
 /// They take about 25 MB.
@@ -81,12 +82,20 @@ fn assert_counts_all(reply: &Reply) {
     assert_eq!(reply.array()[1].array()[1].text(), DOCUMENTS.to_string());
 }
 
-/// Runs a large query on each connection at once. On a slow machine some have to try again.
+/// Runs a large query on each connection at once. On a slow machine the line is longer than a query
+/// waits, so it tries again for as long as the line moves.
 pub(crate) fn run_large_queries(wires: Vec<Wire>) {
-    let run = |mut wire: Wire| {
+    let finished = &AtomicUsize::new(0);
+    let run = |mut wire: Wire| loop {
+        let before = finished.load(Relaxed);
         let mut replies = (0..5).map(|_| wire.say(LARGE));
-        let reply = replies.find(|it| !it.is_error("ERR not enough working memory: other clients"));
-        assert_counts_all(&reply.expect("it gets its turn"));
+        match replies.find(|it| !it.is_error("ERR not enough working memory: other clients")) {
+            Some(reply) => {
+                finished.fetch_add(1, Relaxed);
+                return assert_counts_all(&reply);
+            }
+            None => assert!(finished.load(Relaxed) > before, "no query gets its turn"),
+        }
     };
     std::thread::scope(|scope| {
         wires.into_iter().for_each(|wire| drop(scope.spawn(move || run(wire))))
