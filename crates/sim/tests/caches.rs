@@ -190,6 +190,14 @@ fn only_data_evicts() {
     }
 }
 
+/// A primary is replaced while one slot leaves it and another arrives, and then restarts.
+#[test]
+fn a_primary_that_is_replaced_between_two_moves_becomes_a_replica() {
+    let Run { sim, .. } = run(50_774);
+    let members = sim.snapshot(0).expect("it runs").members;
+    assert_eq!(members.iter().filter(|it| it.role == ViewRole::Primary).count(), SETUP.shards);
+}
+
 #[test]
 fn a_run_with_eviction_is_a_function_of_its_seed() {
     let story = || {

@@ -104,6 +104,7 @@ impl Ownership<'_> {
         if forgetful {
             outcomes.extend(self.remind(sender));
         } else if !may_be_provisional {
+            outcomes.extend(self.follow_if_replaced(sender, header));
             outcomes.extend(self.drop_kept(sender, &header.slots));
         }
         outcomes

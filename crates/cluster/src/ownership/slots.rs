@@ -207,6 +207,24 @@ impl Ownership<'_> {
         Some(vec![self.replicate(next, leaves_shard), Outcome::Announce(next)])
     }
 
+    /// Follows the newer primary of this node's shard, if this primary has no slots. It may have
+    /// lost the last ones by an entry, or while it could not leave, so that no claim takes any. In
+    /// a durable shard the terms decide instead (`terms.rs`).
+    pub(super) fn follow_if_replaced(&mut self, sender: NodeId, header: &Header) -> Vec<Outcome> {
+        let me = self.nodes.me();
+        let is_successor = |node: &Node| {
+            node.shard == me.shard && !node.reported.omits_shard && node.serves_slots()
+        };
+        let is_replaced = me.is_primary()
+            && !me.failover.is_durable
+            && me.config_epoch < header.config_epoch
+            && self.nodes.get(sender).is_some_and(is_successor);
+        match is_replaced {
+            true => self.follow_if_empty(sender, &SlotSet::EMPTY).unwrap_or_default(),
+            false => Vec::new(),
+        }
+    }
+
     /// Another primary with slots in the shard of `former`. A primary that fails during a migration
     /// loses most slots to this successor, and may hear of the migrated ones only afterwards.
     fn successor_of(&self, former: NodeId) -> Option<NodeId> {

@@ -223,6 +223,25 @@ fn a_primary_without_slots_follows_a_newer_one_of_its_shard() {
 }
 
 #[test]
+fn a_replaced_primary_follows_when_no_claim_has_taken_its_last_slot() {
+    for (epoch, is_durable, follows) in [(9, false, true), (9, true, false), (8, false, false)] {
+        // Given: its successor has all slots but one, which then goes without a claim.
+        let mut former = Owner::new(1);
+        let rest = without(&slots(SLOTS[0].clone()), 0);
+        former.claim(4, 9, rest.clone());
+        former.claim(4, 9, rest.clone());
+        assert!(former.nodes.me().is_primary());
+        former.nodes.assign(&slots(0..=0), Some(id(2)));
+        former.nodes.me_mut().failover.is_durable = is_durable;
+        former.nodes.me_mut().config_epoch = Epoch(8);
+
+        former.claim(4, epoch, rest);
+
+        assert_eq!(former.nodes.me().is_replica_of(id(4)), follows, "{epoch}, {is_durable}");
+    }
+}
+
+#[test]
 fn a_primary_follows_into_another_shard_only_where_replicas_migrate() {
     for allow_replica_migration in [true, false] {
         let mut loser = Owner::new(1);
