@@ -46,7 +46,8 @@ mod wait_budget;
 pub use access::{Lfu, idle_seconds, last_use};
 pub use alloc::{
     Collapser, CountingAlloc, allocator_report, flush_thread_cache, fragmented_memory,
-    give_back_freed, is_thrifty, renew_recycled, set_thrift, taken_by_thread, used_memory,
+    give_back_freed, is_thrifty, purge_promptly, renew_recycled, set_thrift, taken_by_thread,
+    used_memory,
 };
 pub use counts::Counted;
 pub use defrag::{DefragPass, Moved};

@@ -194,8 +194,9 @@ fn make_io_threads(
     (0..count).map(make).collect()
 }
 
-/// Sets the process' page size, directory and limits.
+/// Sets the process' allocator, page size, directory and limits.
 fn prepare_process(config: &mut Config, warnings: &mut Vec<String>) -> Result<()> {
+    tessera_store::purge_promptly();
     if config.general.disable_thp {
         tessera_platform::huge_pages::disable_on_faults();
     }

@@ -13,6 +13,21 @@ unsafe extern "C" {
     fn free(block: *mut c_void);
 }
 
+/// Has mimalloc return freed pages within a tenth of a second, in pieces of 64 KiB. By default it
+/// keeps them for four seconds, and for good unless 2 MiB in a row are free. No account has them.
+pub fn purge_promptly() {
+    use libmimalloc_sys as mi;
+    let options = [
+        (mi::mi_option_purge_delay, 10),
+        (mi::mi_option_arena_purge_mult, 10),
+        (mi::mi_option_arena_purge_min_size, 64),
+    ];
+    for (option, value) in options {
+        // SAFETY: these options may change at any time. The environment's values go first.
+        unsafe { mi::mi_option_set_default(option, value) };
+    }
+}
+
 /// A new block; null if there is none.
 ///
 /// # Safety

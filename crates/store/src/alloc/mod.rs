@@ -27,6 +27,7 @@ mod thrift;
 
 pub use cache::flush_thread_cache;
 pub use compact::fragmented_memory;
+pub use heap::purge_promptly;
 pub use huge::Collapser;
 pub use recycled::renew_recycled;
 pub use tessera_memory::{taken_by_thread, used_memory};
