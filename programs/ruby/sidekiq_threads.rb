@@ -6,6 +6,7 @@ require "sidekiq/api"
 
 JOBS = 3000
 THREADS = 600
+LONGEST_PAUSE = 60
 QUEUES = %w[critical default low].freeze
 
 Redis.silence_deprecations = true
@@ -27,6 +28,17 @@ def done
   Sidekiq.redis { |redis| redis.lrange("done", 0, -1) }.map(&:to_i)
 end
 
+# Waits as long as jobs get done. Their rate depends on the machine: on a busy one, the threads'
+# BRPOPs time out and come again, which takes most of the processor.
+def wait_for_jobs
+  count, counted_at = 0, Time.now
+  until count >= JOBS || Time.now > counted_at + LONGEST_PAUSE
+    sleep 0.5
+    now = Sidekiq.redis { |redis| redis.llen("done") }
+    count, counted_at = now, Time.now if now > count
+  end
+end
+
 def main
   QUEUES.zip((0...JOBS).each_slice(JOBS / QUEUES.size)) do |queue, numbers|
     Sidekiq::Client.push_bulk("class" => Record, "queue" => queue, "args" => numbers.zip)
@@ -35,7 +47,7 @@ def main
   started = Time.now
   worker = spawn("sidekiq", "-r", File.expand_path(__FILE__), "-c", THREADS.to_s, *options)
   begin
-    sleep 0.5 until done.size >= JOBS || Time.now > started + 200
+    wait_for_jobs
   ensure
     Process.kill("TERM", worker)
     Process.wait(worker)
