@@ -52,6 +52,7 @@ impl Terminal {
         let mut child = command.spawn().expect("it can be started");
         let keys = child.stdin.take().expect("it is piped");
         let mut output = child.stdout.take().expect("it is piped");
+        let [lines, columns] = [lines, columns].map(|it| it.try_into().expect("it is not 0"));
         let shown = Arc::new(Mutex::new(vt100::Parser::new(lines, columns, 0)));
         let all = Arc::clone(&shown);
         std::thread::spawn(move || {
@@ -72,7 +73,7 @@ impl Terminal {
     pub(crate) fn lines(&self) -> Vec<String> {
         let shown = self.shown.lock().expect("no panic");
         let (_, columns) = shown.screen().size();
-        shown.screen().rows(0, columns).map(|line| line + " ").collect()
+        shown.screen().rows(0, columns.get()).map(|line| line + " ").collect()
     }
 
     /// Whether the terminal is as programs find it: its first screen, with a cursor.

@@ -100,7 +100,7 @@ impl Listened {
         self.wire.say("PUBLISH __keyevent@0__:keymiss end");
         let keys = std::iter::repeat_with(|| self.listener.read_reply().expect("a message"));
         let keys = keys.map(|message| message.array()[2].text()).take_while(|key| key != "end");
-        Some(keys.collect()).filter(|_| !reply.is_error(""))
+        (!reply.is_error("")).then_some(keys.collect())
     }
 }
 

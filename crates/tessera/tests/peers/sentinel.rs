@@ -166,6 +166,6 @@ fn role(server: &Server) -> String {
 
 /// A value in a reply whose names and values alternate.
 pub(crate) fn value(fields: &Reply, name: &str) -> String {
-    let mut pairs = fields.array().chunks_exact(2);
+    let mut pairs = fields.array().as_chunks::<2>().0.iter();
     pairs.find(|pair| pair[0].text() == name).map_or_else(String::new, |pair| pair[1].text())
 }
