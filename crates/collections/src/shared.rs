@@ -70,7 +70,12 @@ impl SharedBytes {
 
     /// The bytes that were asked from the allocator.
     pub fn memory(&self) -> usize {
-        size_of::<usize>() + size_of::<Buffer>() + self.0.bytes.capacity()
+        self.memory_with(Vec::capacity)
+    }
+
+    /// The bytes that it takes, if `block_size` gives those of a buffer.
+    pub fn memory_with(&self, block_size: fn(&Vec<u8>) -> usize) -> usize {
+        size_of::<usize>() + size_of::<Buffer>() + block_size(&self.0.bytes)
     }
 
     /// The adjustment of its account. Only a key that has it may change this.

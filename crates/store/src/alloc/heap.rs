@@ -4,6 +4,7 @@
 //! mimalloc cannot be poisoned, because it keeps its free lists in them.
 
 use super::memcheck;
+use libmimalloc_sys as mi;
 use mimalloc::MiMalloc;
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::ffi::c_void;
@@ -16,7 +17,6 @@ unsafe extern "C" {
 /// Has mimalloc return freed pages within a tenth of a second, in pieces of 64 KiB. By default it
 /// keeps them for four seconds, and for good unless 2 MiB in a row are free. No account has them.
 pub fn purge_promptly() {
-    use libmimalloc_sys as mi;
     let options = [
         (mi::mi_option_purge_delay, 10),
         (mi::mi_option_arena_purge_mult, 10),
@@ -77,6 +77,14 @@ pub(super) unsafe fn usable_size(block: *mut u8) -> usize {
     }
 }
 
+/// The size of a buffer's block. `None`: it is not mimalloc's, as under another global allocator.
+#[expect(clippy::ptr_arg, reason = "a slice may begin in the middle of a block")]
+pub(super) fn size_of(buffer: &Vec<u8>) -> Option<usize> {
+    let block = buffer.as_ptr().cast();
+    // SAFETY: the first call takes any address. A vector's address is the start of its block.
+    unsafe { mi::mi_any_heap_contains(block).then(|| mi::mi_usable_size(block)) }
+}
+
 /// Frees a block.
 ///
 /// # Safety
@@ -88,6 +96,6 @@ pub(super) unsafe fn give(block: *mut u8) {
         if memcheck::is_running() {
             return free(block.cast());
         }
-        libmimalloc_sys::mi_free(block.cast());
+        mi::mi_free(block.cast());
     }
 }

@@ -65,6 +65,16 @@ pub(crate) fn account_at(block: *const u8, size: usize) -> Account {
     Span::at(block).map_or_else(|| accounts::of(block, size), |span| span.class().account())
 }
 
+/// The bytes that are counted for a buffer, which the allocator has rounded up.
+pub(crate) fn counted_size(buffer: &Vec<u8>) -> usize {
+    let (block, size) = (buffer.as_ptr(), buffer.capacity());
+    match size {
+        0..=LARGEST => size_at(block).unwrap_or(size),
+        mapped::FROM.. => mapped::mapped(size),
+        _ => heap::size_of(buffer).unwrap_or(size),
+    }
+}
+
 /// Returns empty spans to the system, and what is free in the calling thread's mimalloc heap.
 /// Otherwise that memory could stay resident for ever after a burst.
 pub fn give_back_freed() {

@@ -1,7 +1,7 @@
 //! The memory that an entry takes, and its account.
 
 use super::{Entry, Form};
-use crate::alloc::{account_at, size_at};
+use crate::alloc::{account_at, counted_size, size_at};
 use tessera_collections::{AnyCollection, SharedBytes};
 use tessera_memory::Account;
 
@@ -20,7 +20,7 @@ pub(super) fn adopt(string: &SharedBytes) {
     if !string.is_part() {
         debug_assert!(may_be_stored(string.buffer().as_ptr()), "it was built as data");
     } else if Account::of_values() == Account::Data && account_of(string) == Account::Working {
-        string.adjustment().set_adopted(string.memory());
+        string.adjustment().set_adopted(string.memory_with(counted_size));
     }
 }
 
@@ -29,7 +29,8 @@ pub(super) fn adopt(string: &SharedBytes) {
 pub(super) fn release(string: SharedBytes) {
     if string.is_shared() {
         let is_data = account_of(&string) == Account::Data;
-        string.adjustment().set_departing(if is_data { string.memory() } else { 0 });
+        let bytes = if is_data { string.memory_with(counted_size) } else { 0 };
+        string.adjustment().set_departing(bytes);
     }
 }
 

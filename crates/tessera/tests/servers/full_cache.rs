@@ -38,6 +38,23 @@ fn full_server() -> (tempfile::TempDir, Server, u64) {
     (temp, server, limit)
 }
 
+/// The keys of a primary would otherwise not fit on its replica, nor after a restart.
+#[test]
+fn a_large_string_is_as_much_data_however_it_has_arrived() {
+    let (_temp, server) = start(&FLAGS);
+    let mut wire = server.wire();
+    for bytes in [66_000, 70_000, 530_000] {
+        let value = "v".repeat(bytes);
+        for key in 0..20 * MIB as usize / bytes {
+            assert_eq!(wire.ask(&["SET", &key.to_string(), &value]).text(), "OK");
+        }
+        let received = number(&server, DATA);
+        server.run_all(&["DEBUG RELOAD"]);
+        wait_until(&server, "the data is no larger", || number(&server, DATA) < received + MIB / 4);
+        server.run_all(&["FLUSHALL SYNC"]);
+    }
+}
+
 #[test]
 fn writers_wait_for_eviction() {
     let (_temp, server, limit) = full_server();
