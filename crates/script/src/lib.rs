@@ -50,6 +50,11 @@ pub trait Caller {
         Grant::Granted
     }
 
+    /// Whether the machine has so many bytes free. It must not panic either.
+    fn has_free(&mut self, _bytes: usize) -> bool {
+        true
+    }
+
     /// `redis.log`, with a level from 0 (debug) to 3 (warning).
     fn log(&mut self, level: u8, text: &str);
 

@@ -14,6 +14,7 @@ struct Mock {
     kill_after: Option<u32>,
     /// The most bytes that it grants, and the requests so far.
     budget: Option<usize>,
+    is_machine_full: bool,
     asked: Vec<usize>,
 }
 
@@ -53,6 +54,10 @@ impl Caller for Mock {
             Some(budget) if bytes > budget => Grant::End("no room"),
             _ => Grant::Granted,
         }
+    }
+
+    fn has_free(&mut self, _: usize) -> bool {
+        !self.is_machine_full
     }
 
     fn log(&mut self, level: u8, text: &str) {

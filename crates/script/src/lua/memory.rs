@@ -5,7 +5,7 @@
 //! collects before the next instruction.
 
 use super::state::Shared;
-use crate::Grant;
+use crate::{Caller, Grant};
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error, realloc};
 use std::cell::Cell;
 use std::ffi::c_void;
@@ -14,7 +14,8 @@ use std::ffi::c_void;
 const ALIGN: usize = 8;
 /// The bytes that a script takes without asking, and the least further step. Asking takes a lock.
 const STEP: usize = 256 << 10;
-/// A script may always overdraw so many bytes until its garbage is collected.
+/// A script may always overdraw so many bytes until its garbage is collected. A large one may
+/// overdraw a quarter of its size, if the machine has that.
 const OVERDRAFT: usize = 2 << 20;
 
 /// An interpreter's memory use and limit, in bytes.
@@ -71,7 +72,10 @@ impl Shared {
             return false;
         }
         let covered = memory.covered.get();
-        let may_overdraw = total - covered <= OVERDRAFT.max((covered - memory.base.get()) / 4);
+        let has_free = |caller: &mut dyn Caller| caller.has_free(total - memory.used.get());
+        let may_overdraw = total - covered <= OVERDRAFT
+            || total - covered <= (covered - memory.base.get()) / 4
+                && self.with_caller(has_free) != Some(false);
         !matches!(self.ask(total, may_overdraw), Grant::End(_))
     }
 }

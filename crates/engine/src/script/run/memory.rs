@@ -3,7 +3,7 @@
 use super::{ENDED, Run};
 use crate::client::script_wait::ScriptWait;
 use crate::peer::wire::Detour;
-use crate::script::memory::ScriptMemory;
+use crate::script::memory::{ScriptMemory, machine_has};
 use crate::{Cx, Engine, Fail};
 use tessera_memory::{Consumer, Owner, Shortage};
 use tessera_resp::Reply;
@@ -54,6 +54,10 @@ impl Run<'_, '_, '_, '_> {
     pub(super) fn reserve_memory(&mut self, bytes: usize, has_garbage: bool) -> Grant {
         let engine = self.cx.engine;
         let shortage = match self.memory.grow(engine, bytes, has_garbage) {
+            // Garbage must not take the room that its next large string needs.
+            Ok(()) if has_garbage && !machine_has(engine, bytes as u64) => {
+                return Grant::CollectFirst;
+            }
             Ok(()) => return Grant::Granted,
             Err(_) if has_garbage => return Grant::CollectFirst,
             Err(shortage) => shortage,

@@ -749,6 +749,10 @@ impl Caller for Run<'_, '_, '_, '_> {
         self.reserve_memory(bytes, has_garbage)
     }
 
+    fn has_free(&mut self, bytes: usize) -> bool {
+        super::memory::machine_has(self.cx.engine, bytes as u64)
+    }
+
     fn log(&mut self, level: u8, text: &str) {
         self.cx.engine.host().log(level, text);
     }

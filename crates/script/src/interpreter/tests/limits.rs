@@ -77,6 +77,17 @@ fn garbage_is_collected_before_a_script_is_refused() {
 }
 
 #[test]
+fn a_large_overdraft_needs_free_memory() {
+    let source = "local s = ('x'):rep(6 * 2^20) for i = 1, 9 do collectgarbage('stop') \
+                  local _ = s .. i end return 1";
+    for (is_machine_full, reply) in [(false, ":1\r\n"), (true, "not enough memory")] {
+        let mut caller = Mock { budget: Some(40 << 20), is_machine_full, ..Mock::default() };
+        let actual = eval_with(&mut Interpreter::new(1), &mut caller, source);
+        assert!(actual.contains(reply), "{actual}");
+    }
+}
+
+#[test]
 fn only_a_large_script_asks_for_memory_and_it_leaves_no_garbage() {
     let (mut interpreter, mut caller) = (Interpreter::new(1), Mock::default());
     for _ in 0..500 {
