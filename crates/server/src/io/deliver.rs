@@ -21,6 +21,8 @@ thread_local! {
 /// The bytes of messages that are buffered before they are sent. Without this limit a large message
 /// to many clients would have all its copies in memory at once.
 const SEND_AFTER: usize = 4 << 20;
+/// The same while the machine lacks that much for each thread.
+const SEND_AFTER_IF_FULL: usize = 256 << 10;
 
 /// A link is closed if about so many bytes of notes wait for its coordinator.
 const MOST_NOTES: usize = 64 << 20;
@@ -46,15 +48,20 @@ impl IoThread {
         let queue = server.engine.push.pubsub.queue(self.index);
         let mut mail = std::mem::take(&mut self.inbox.published);
         queue.take(&mut mail);
-        let mut written = 0;
+        let (mut written, mut most) = (0, SEND_AFTER_IF_FULL);
         for delivery in mail.deliveries() {
             for &to in delivery.receivers() {
                 written += self.write_message(&delivery, to);
-                if written >= SEND_AFTER {
-                    written = 0;
+                if written >= most {
+                    most = self.most_buffered_messages();
+                }
+                if written >= most {
+                    (written, most) = (0, SEND_AFTER_IF_FULL);
                     // As at the end of the iteration: replicas first.
                     self.server.wake_senders(self.index);
                     self.flush_dirty();
+                    // Clients that do not read keep their copies.
+                    self.limit_client_memory();
                 }
             }
         }
@@ -65,6 +72,13 @@ impl IoThread {
         }
         queue.release(&mut mail);
         self.inbox.published = mail;
+    }
+
+    #[cold]
+    fn most_buffered_messages(&self) -> usize {
+        let budget = &self.server.engine.budget;
+        let free = budget.ceiling().saturating_sub(budget.usage().total()) as usize;
+        if free / self.server.io_threads < SEND_AFTER { SEND_AFTER_IF_FULL } else { SEND_AFTER }
     }
 
     /// Gives how many bytes it took.
