@@ -6,6 +6,7 @@ use super::drain::DRAIN_WAIT;
 use super::thread::IoThread;
 use super::waiting::RETRY;
 use crate::replication::sender::Next;
+use crate::server::gaps::RECYCLED_PART;
 use crate::system::logging::limited;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_engine::{ClientKind, Park};
@@ -64,7 +65,9 @@ impl IoThread {
                 0 => ceiling,
                 limit => limit.min(ceiling),
             };
-            tessera_store::renew_recycled(limit as usize / 16 / self.server.io_threads);
+            tessera_store::renew_recycled(
+                (limit / RECYCLED_PART) as usize / self.server.io_threads,
+            );
         }
         tessera_store::flush_thread_cache();
         self.server.purge.take_part(&mut self.pace.purged);
