@@ -3,7 +3,7 @@
 //! Under valgrind it is the C library's heap, which Memcheck replaces with a checked one. Blocks of
 //! mimalloc cannot be poisoned, because it keeps its free lists in them.
 
-use super::memcheck;
+use super::{LARGEST, memcheck};
 use libmimalloc_sys as mi;
 use mimalloc::MiMalloc;
 use std::alloc::{GlobalAlloc, Layout, System};
@@ -75,6 +75,13 @@ pub(super) unsafe fn usable_size(block: *mut u8) -> usize {
         }
         MiMalloc.usable_size(block)
     }
+}
+
+/// The bytes that count for a block of `usable` bytes, of which `asked` are in use. mimalloc
+/// rounds up to 80 KiB, and above 512 KiB to a multiple of 64 KiB. Those last pages stay untouched.
+pub(super) fn counted(usable: usize, asked: usize) -> usize {
+    let is_rounded = usable == 80 << 10 || usable > 512 << 10 && usable < asked + (64 << 10);
+    if is_rounded { asked.max(LARGEST + 1).next_multiple_of(4 << 10) } else { usable }
 }
 
 /// The size of a buffer's block. `None`: it is not mimalloc's, as under another global allocator.

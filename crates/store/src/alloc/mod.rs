@@ -71,7 +71,7 @@ pub(crate) fn counted_size(buffer: &Vec<u8>) -> usize {
     match size {
         0..=LARGEST => size_at(block).unwrap_or(size),
         mapped::FROM.. => mapped::mapped(size),
-        _ => heap::size_of(buffer).unwrap_or(size),
+        _ => heap::size_of(buffer).map_or(size, |usable| heap::counted(usable, size)),
     }
 }
 
@@ -138,7 +138,7 @@ unsafe fn take_large(layout: Layout, account: Account) -> *mut u8 {
     if !is_mapped(layout)
         && let Some(block) = recycled::take(layout)
     {
-        return counted(block, account);
+        return counted(block, layout, account);
     }
     if layout.size() > LARGEST && is_thrifty() {
         bin::purge(0);
@@ -148,7 +148,7 @@ unsafe fn take_large(layout: Layout, account: Account) -> *mut u8 {
     }
     collect_before(layout.size());
     // SAFETY: the caller's promises are mimalloc's.
-    counted(unsafe { heap::take(layout) }, account)
+    counted(unsafe { heap::take(layout) }, layout, account)
 }
 
 /// Takes back the blocks that other threads have freed. mimalloc does so at every hundredth
@@ -171,10 +171,11 @@ fn take_mapped(layout: Layout, account: Account) -> *mut u8 {
 }
 
 /// Counts a block that mimalloc has just returned.
-fn counted(ptr: *mut u8, account: Account) -> *mut u8 {
+fn counted(ptr: *mut u8, layout: Layout, account: Account) -> *mut u8 {
     if !ptr.is_null() {
         // SAFETY: `ptr` was just allocated by mimalloc.
-        count_new(ptr, unsafe { heap::usable_size(ptr) }, account);
+        let usable = unsafe { heap::usable_size(ptr) };
+        count_new(ptr, heap::counted(usable, layout.size()), account);
     }
     ptr
 }
@@ -204,7 +205,7 @@ unsafe fn give_large(ptr: *mut u8, layout: Layout) {
     // SAFETY: `ptr` came from this allocator.
     let size = unsafe { heap::usable_size(ptr) };
     let is_thrifty = size > LARGEST && is_thrifty();
-    count_freed(ptr, size);
+    count_freed(ptr, heap::counted(size, layout.size()));
     if !is_thrifty && recycled::keep(ptr, size) {
         return;
     }
@@ -239,7 +240,7 @@ unsafe impl GlobalAlloc for CountingAlloc {
         }
         collect_before(layout.size());
         // SAFETY: the caller's promises are mimalloc's.
-        counted(unsafe { heap::take_zeroed(layout) }, account)
+        counted(unsafe { heap::take_zeroed(layout) }, layout, account)
     }
 
     #[inline]
@@ -291,10 +292,12 @@ unsafe fn resize_large(ptr: *mut u8, old: Layout, new: Layout) -> *mut u8 {
     }
     // SAFETY: it is a block of mimalloc unless it is mapped.
     let present = if is_mapped(old) { old.size() } else { unsafe { heap::usable_size(ptr) } };
+    let account = accounts::of(ptr, present);
     if !is_mapped(old) && !is_mapped(new) && (present / 2..=present).contains(&new.size()) {
+        let [before, after] = [old, new].map(|it| heap::counted(present, it.size()) as i64);
+        count(account, after - before);
         return ptr;
     }
-    let account = accounts::of(ptr, present);
     // SAFETY: the caller's promises; no layout here is empty.
     unsafe { move_to(take(new.pad_to_align().size(), new, account), ptr, old, new) }
 }

@@ -80,7 +80,7 @@ mod tests {
             assert!(taken_by_thread() <= taken - (1 << 20) && ROOM.get() < BYTES);
             assert_eq!([take(layout(800_000)), take(layout(1_200_000))], [None; 2]);
             assert_eq!(CountingAlloc.alloc(layout(1_000_000)), first);
-            assert_eq!((taken_by_thread(), ROOM.get()), (taken, BYTES));
+            assert_eq!((taken_by_thread(), ROOM.get()), (taken - (44 << 10), BYTES));
             CountingAlloc.dealloc(first, layout(1_000_000));
         }
         renew_recycled(usize::MAX);

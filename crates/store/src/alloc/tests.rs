@@ -185,3 +185,22 @@ fn allocations_are_aligned_as_asked() {
         }
     }
 }
+
+#[test]
+fn a_block_that_is_rounded_up_much_counts_by_its_pages() {
+    let layout = |size| Layout::from_size_align(size, 1).unwrap();
+    let before = taken_by_thread();
+    // SAFETY: the block is resized and freed with its current layout.
+    unsafe {
+        let (mut block, mut size) = (CountingAlloc.alloc(layout(65_600)), 65_600);
+        assert_eq!(taken_by_thread() - before, 68 << 10);
+        for (new, kibibytes) in
+            [(80_000, 80), (70_000, 72), (50_000, 68), (90_000, 88), (530_000, 520)]
+        {
+            (block, size) = (CountingAlloc.realloc(block, layout(size), new), new);
+            assert_eq!(taken_by_thread() - before, kibibytes << 10, "{new}");
+        }
+        CountingAlloc.dealloc(block, layout(size));
+    }
+    assert_eq!(taken_by_thread(), before);
+}
