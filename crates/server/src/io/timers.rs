@@ -59,11 +59,12 @@ impl IoThread {
         self.pace.next_scan = self.clock.steady.plus(SCAN_PERIOD);
         tessera_engine::free_outdated_interpreters(&self.server.engine, self.index);
         if self.index < self.server.io_threads {
-            // Such blocks are resident, and `maxmemory` does not count them.
-            let ceiling = self.server.engine.budget.ceiling();
+            // Such blocks are resident and in no account, so they must fit the ceiling's margin.
+            let budget = &self.server.engine.budget;
+            let free = budget.ceiling().saturating_sub(budget.usage().data);
             let limit = match self.settings.config.memory.maxmemory.0 {
-                0 => ceiling,
-                limit => limit.min(ceiling),
+                0 => free,
+                limit => limit.min(free),
             };
             tessera_store::renew_recycled(
                 (limit / RECYCLED_PART) as usize / self.server.io_threads,

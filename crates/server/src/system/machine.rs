@@ -10,8 +10,9 @@ use tessera_platform::os::{MEMORY_INFO_FILE, resident_memory};
 /// The bytes and the part of the free memory that are left for the kernel's socket buffers, and for
 /// memory that nobody reserves.
 const MARGIN: (u64, u64) = (12 << 20, 16);
-/// Within a second, the allocator may keep freed blocks of this part of the free memory.
-const RETAINED_PART: u64 = 8;
+/// Within a second, the allocator may keep freed blocks of this part of the free memory, without so
+/// many bytes. A small margin has no room for them.
+const RETAINED: (u64, u64) = (8, 64 << 20);
 
 /// Tells the budget how much memory the process can have. To be called every second or so.
 pub(crate) fn renew_ceiling(engine: &Engine) {
@@ -23,7 +24,7 @@ pub(crate) fn renew_ceiling(engine: &Engine) {
     let free = cgroup::free_memory(resident).map_or(on_host, |free| free.min(on_host));
     engine.budget.set_ceiling(ceiling(used, resident, free));
     let thrifty_from = engine.budget.base() + engine.budget.size() / 2;
-    tessera_store::set_thrift(thrifty_from, free / RETAINED_PART);
+    tessera_store::set_thrift(thrifty_from, free.saturating_sub(RETAINED.1) / RETAINED.0);
 }
 
 /// Blocks that have no pages yet will take them from the free memory.
