@@ -198,6 +198,12 @@ fn a_primary_that_is_replaced_between_two_moves_becomes_a_replica() {
     assert_eq!(members.iter().filter(|it| it.role == ViewRole::Primary).count(), SETUP.shards);
 }
 
+/// A slot with values of very different sizes leaves while a snapshot still needs it.
+#[test]
+fn a_slot_that_only_a_snapshot_keeps_evicts_nothing() {
+    assert!(run(71_937).saves > 0);
+}
+
 #[test]
 fn a_run_with_eviction_is_a_function_of_its_seed() {
     let story = || {

@@ -660,7 +660,10 @@ impl Flushed {
         const SAMPLED_TABLES: usize = 64;
         let sampled = self.tables.iter().step_by(self.tables.len() / SAMPLED_TABLES + 1);
         let (bytes, entries) = sampled.fold((0, 0), |(bytes, entries), table| {
-            (bytes + crate::snapshot::memory_of(table), entries + table.len())
+            (
+                bytes + crate::snapshot::memory_of(table, crate::discard::SAMPLES),
+                entries + table.len(),
+            )
         });
         bytes / entries.max(1) * self.entries()
     }

@@ -107,9 +107,13 @@ struct FlushedTable {
     _counted: OldParts,
 }
 
-/// An estimate of the bytes that a table takes with its entries.
-pub(crate) fn memory_of(table: &Table<Entry>) -> usize {
-    let seen = table.len().min(SAMPLES);
+/// The entries by which a [`FlushedTable`] is measured. Missed bytes count as data until the
+/// snapshot has them, which may be long.
+const KEPT_SAMPLES: usize = 64;
+
+/// An estimate of the bytes that a table takes with its entries, from so many of them.
+pub(crate) fn memory_of(table: &Table<Entry>, samples: usize) -> usize {
+    let seen = table.len().min(samples);
     let of_seen: usize = table.iter().take(seen).map(|entry| entry.allocated(SAMPLES)).sum();
     table.memory() + of_seen / seen.max(1) * table.len()
 }
@@ -228,7 +232,7 @@ impl Snapshots {
     ) -> Option<Table<Entry>> {
         if !table.is_empty() && self.pending(walked).is_some() {
             let mut counted = self.large.old_parts();
-            counted.add(memory_of(&table));
+            counted.add(memory_of(&table, KEPT_SAMPLES));
             let home = self.home_of(db);
             let _scope = Scope::working();
             self.flushed.lock().push(FlushedTable { slot, home, table, _counted: counted });
