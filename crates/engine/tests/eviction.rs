@@ -6,7 +6,7 @@ mod harness;
 
 use harness::{Client, START};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use tessera_engine::{Event, EventSink, Room};
+use tessera_engine::{Event, EventSink, Outcome, Park, Room, make_room_in_background};
 use tessera_store::{CountingAlloc, Keyspace, used_memory};
 
 #[global_allocator]
@@ -48,6 +48,22 @@ impl Full {
         (0..keys)
             .map(|i| self.client.run(&format!("set more{i} {}", "y".repeat(VALUE))))
             .find(|reply| reply != "+OK")
+    }
+
+    /// Leaves the machine no memory beyond what is in use, or plenty.
+    fn set_machine_full(&self, is_full: bool) {
+        let budget = &self.client.engine.budget;
+        budget.set_ceiling(if is_full { budget.usage().total() } else { 1 << 30 });
+    }
+
+    /// Whether a write waits for memory. Reads never do.
+    fn write_waits(&mut self) -> bool {
+        make_room_in_background(&self.client.engine, 0, START);
+        assert_eq!(self.client.run("exists none"), ":0");
+        let reply = self.client.run("set probe v");
+        let waits = matches!(self.client.outcome, Outcome::Wait(Park::Memory { .. }));
+        assert_eq!(reply, if waits { "" } else { "+OK" });
+        waits
     }
 
     /// How many of the keys `k{from}` … `k{to}` are there.
@@ -358,4 +374,49 @@ fn messages_about_evicted_keys_evict_no_more() {
     full.limit_to(full.data() - 40_000);
     (0..10).for_each(|_| assert_eq!(full.client.run("set k v"), "+OK"));
     assert!((20..=80).contains(&full.evicted()), "{}", full.evicted());
+}
+
+#[test]
+fn on_a_full_machine_writers_wait_for_one_pass_of_defragmentation() {
+    let mut full = Full::new("allkeys-lru", 16_000);
+    let budget = Arc::clone(&full.client.engine.budget);
+    budget.note_defrag(true);
+    let gaps = tessera_memory::gaps(tessera_memory::Account::Data);
+    (0..16_000).step_by(2).for_each(|i| drop(full.client.run(&format!("del k{i}"))));
+    assert!(tessera_memory::gaps(tessera_memory::Account::Data) > gaps + (6 << 20));
+    full.set_machine_full(false);
+    assert!(!full.write_waits());
+    full.set_machine_full(true);
+    assert!(full.write_waits());
+
+    // The pass has moved nothing.
+    budget.note_defrag(true);
+
+    assert!(!full.write_waits());
+    full.limit_to(full.data() + VALUE);
+    full.set_machine_full(false);
+    assert!(!full.write_waits() && full.evicted() == 0);
+    full.set_machine_full(true);
+    make_room_in_background(&full.client.engine, 0, START);
+    assert!(full.evicted() > 0, "gaps that last and do not fit count as data");
+}
+
+#[test]
+fn on_a_full_machine_writers_wait_until_a_lagging_reader_is_gone() {
+    let mut full = Full::new("allkeys-lru", 0);
+    full.limit_to(100 << 20);
+    let (engine, reader) = (Arc::clone(&full.client.engine), full.client.follow());
+    engine.log.set_backlog_limit(1 << 20);
+    let write = format!("set k {}", "x".repeat(1 << 20));
+    // The replica is disconnected before writers have to wait for it.
+    for (mebibytes, is_dropped, waits) in [(4, false, false), (3, true, false), (3, true, true)] {
+        full.set_machine_full(false);
+        (0..mebibytes).for_each(|_| assert_eq!(full.client.run(&write), "+OK"));
+        assert!(!engine.lacks_room_for_replica(reader.lag()) && !full.write_waits());
+        full.set_machine_full(true);
+        assert_eq!(engine.lacks_room_for_replica(reader.lag()), is_dropped);
+        assert_eq!(full.write_waits(), waits);
+    }
+    drop(reader);
+    assert!(!full.write_waits());
 }

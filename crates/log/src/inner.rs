@@ -189,7 +189,7 @@ impl Inner {
         self.spillable_from().max(spilled_until)
     }
 
-    fn memory_needed_from(&self) -> u64 {
+    pub(crate) fn memory_needed_from(&self) -> u64 {
         self.pinned_from().min(self.unspilled_from())
     }
 

@@ -433,6 +433,12 @@ impl Log {
         inner.memory() + self.shared.dropped.load(Ordering::Relaxed)
     }
 
+    /// The bytes that stay in memory for the backlog or the slowest reader, or are being freed.
+    pub fn kept(&self) -> u64 {
+        let inner = self.shared.lock();
+        inner.end - inner.memory_needed_from() + self.shared.dropped.load(Ordering::Relaxed)
+    }
+
     /// How many readers there are.
     pub fn reader_count(&self) -> usize {
         self.shared.lock().reader_count()

@@ -30,6 +30,7 @@ impl Counters {
 
 static OWN: [CachePadded<Counters>; OWNERS] = [const { Counters::new() }; OWNERS];
 static SHARED: CachePadded<Counters> = Counters::new();
+static GAPS: CachePadded<[AtomicI64; 2]> = CachePadded::new([const { AtomicI64::new(0) }; 2]);
 /// The number of threads that have counters in [`OWN`].
 static THREADS: AtomicUsize = AtomicUsize::new(0);
 
@@ -105,6 +106,17 @@ fn taken_in(account: Account) -> i64 {
 #[inline(always)]
 pub fn data_taken_by_thread() -> i64 {
     taken_in(Account::Data)
+}
+
+/// Counts bytes that have become gaps, or have ceased to be if they are negative.
+pub fn count_gaps(account: Account, bytes: i64) {
+    GAPS[account as usize].fetch_add(bytes, Relaxed);
+}
+
+/// About how many resident bytes are free, but lie among an account's blocks.
+#[inline]
+pub fn gaps(account: Account) -> u64 {
+    GAPS[account as usize].load(Relaxed).max(0) as u64
 }
 
 /// The bytes in both accounts.

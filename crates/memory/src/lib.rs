@@ -13,4 +13,6 @@ mod counters;
 
 pub use account::{Account, Adjustment, Scope};
 pub use budget::{Budget, Consumer, LONGEST_WAIT_MS, Owner, Pressure, Reservation, Shortage};
-pub use counters::{Unsettled, Usage, count, data_taken_by_thread, taken_by_thread, used_memory};
+pub use counters::{
+    Unsettled, Usage, count, count_gaps, data_taken_by_thread, gaps, taken_by_thread, used_memory,
+};

@@ -1,7 +1,6 @@
 //! The state that the threads of the server share.
 
 pub(crate) mod commit;
-pub(crate) mod gaps;
 pub(crate) mod searches;
 pub(crate) mod sentinel;
 pub(crate) mod transit;
@@ -59,7 +58,6 @@ pub(crate) struct Server {
     pub(crate) sentinel: std::sync::OnceLock<sentinel::SentinelHandle>,
     pub(crate) stop: Stop,
     pub(crate) sampler: crate::monitoring::rates::Sampler,
-    pub(crate) gaps: gaps::Gaps,
     pub(crate) purge: crate::background::purge::Purge,
     /// Since when nobody reads the replication log, by the monotonic clock.
     unread_since: Mutex<Option<Millis>>,
@@ -103,12 +101,6 @@ pub(crate) struct Paths {
 }
 
 impl Server {
-    /// Whether writers must wait for defragmentation.
-    pub(crate) fn awaits_defrag(&self, memory: &tessera_config::table::memory::Memory) -> bool {
-        let (now, used) = (crate::system::time::monotonic(), tessera_store::used_memory());
-        self.gaps.are_too_large(memory, now, used, tessera_store::fragmented_memory)
-    }
-
     pub(crate) fn new(
         engine: Arc<Engine>,
         mailboxes: Vec<Arc<Mailbox>>,
@@ -140,7 +132,6 @@ impl Server {
             sentinel: Default::default(),
             stop: Stop::default(),
             sampler: Default::default(),
-            gaps: Default::default(),
             purge: Default::default(),
             unread_since: Mutex::default(),
             paths,

@@ -392,10 +392,12 @@ impl<'a, H: ApplyHooks> Run<'a, H> {
         }
     }
 
-    /// Whether this command, and what follows, waits for the end of CLIENT PAUSE, or for the disk.
+    /// Whether this command, and what follows, waits for the end of CLIENT PAUSE, for the disk, or
+    /// for defragmentation.
     fn must_wait(&self, args: Args<'_>) -> bool {
         !args.is_empty()
             && (self.engine.mode().intersects(Mode::AWAITS_DISK)
+                || self.engine.budget.awaits_defrag()
                 || self.engine.holds_primary_back(args, self.now))
     }
 

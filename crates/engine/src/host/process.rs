@@ -184,8 +184,6 @@ pub trait ProcessHost {
     /// A monotonic clock, microseconds, for work that may take only so long. A host without one has
     /// no such limits.
     fn clock_us(&self) -> u64;
-    /// Whether writers must wait for defragmentation, or the machine would run out of memory.
-    fn awaits_defrag(&self, config: &tessera_config::Config) -> bool;
     /// The time, Unix microseconds. If the host does not provide it, MONITOR shows milliseconds.
     fn unix_us(&self) -> u64;
     /// Fills these bytes with random ones that nobody can guess.

@@ -129,11 +129,15 @@ impl Search {
         self.current.load().instances.values().map(|instance| figure(instance) as u64).sum()
     }
 
+    /// About how many bytes the indexes still have for keys that were evicted.
+    pub(crate) fn evicted_bytes(&self) -> u64 {
+        (self.indexer.evicted.load(Relaxed) * self.indexer.bytes_per_key.load(Relaxed)) as u64
+    }
+
     fn update_departing(&self) {
-        let Indexer { evicted, bytes_per_key, surplus_bytes, .. } = &self.indexer;
         let departing = self.departing.lock();
-        let of_evicted = evicted.load(Relaxed) * bytes_per_key.load(Relaxed);
-        departing.set_departing(of_evicted + surplus_bytes.load(Relaxed));
+        let surplus = self.indexer.surplus_bytes.load(Relaxed);
+        departing.set_departing(self.evicted_bytes() as usize + surplus);
     }
 
     /// An indexed key is about to be evicted. Returns the bytes that the indexes have for it.

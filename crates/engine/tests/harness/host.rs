@@ -270,10 +270,6 @@ impl SettingsHost for FakeHost {
 }
 
 impl ProcessHost for FakeHost {
-    fn awaits_defrag(&self, _: &Config) -> bool {
-        false
-    }
-
     fn shutdown(&self, _: &Arc<ClientInfo>, mode: ShutdownMode) -> Result<(), Fail> {
         self.note(format!("shutdown {mode:?}"));
         Ok(())

@@ -11,7 +11,10 @@
 //! A change takes a mutex, which is a leaf. Consumers therefore reserve in steps, and take a little
 //! without asking where the number of threads limits the sum.
 
+mod machine;
+
 use crate::{Scope, Usage};
+use machine::Machine;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -138,26 +141,16 @@ struct Limits {
 type Gauge = Box<dyn Fn() -> Usage + Send + Sync>;
 
 /// A node's budget.
+#[derive(Default)]
 pub struct Budget {
     state: Mutex<State>,
     maxmemory: AtomicU64,
-    ceiling: AtomicU64,
+    machine: Machine,
+    /// [`State::total`], for those who take no lock.
+    total: AtomicU64,
     base: AtomicU64,
     was_overrun: AtomicBool,
     gauge: OnceLock<Gauge>,
-}
-
-impl Default for Budget {
-    fn default() -> Budget {
-        Budget {
-            state: Mutex::default(),
-            maxmemory: AtomicU64::new(0),
-            ceiling: AtomicU64::new(i64::MAX as u64),
-            base: AtomicU64::new(0),
-            was_overrun: AtomicBool::new(false),
-            gauge: OnceLock::new(),
-        }
-    }
 }
 
 impl std::fmt::Debug for Budget {
@@ -203,16 +196,6 @@ impl Budget {
     /// Sets `maxmemory`; 0: there is none.
     pub fn set_maxmemory(&self, bytes: u64) {
         self.maxmemory.store(bytes, Relaxed);
-    }
-
-    /// Sets the most bytes that both accounts can have before the cgroup or the host runs out.
-    pub fn set_ceiling(&self, bytes: u64) {
-        self.ceiling.store(bytes, Relaxed);
-    }
-
-    /// The bytes of [`Budget::set_ceiling`].
-    pub fn ceiling(&self) -> u64 {
-        self.ceiling.load(Relaxed)
     }
 
     /// An empty reservation.
@@ -420,7 +403,14 @@ impl Reservation {
         let budget = Arc::clone(&self.budget);
         let (usage, mut state) = (budget.usage(), budget.state.lock());
         let limits = budget.limits(&state, usage);
-        let placed = self.place(&state, limits, bytes, manner);
+        let placed = match self.place(&state, limits, bytes, manner) {
+            Err(Shortage::Machine) if manner == Manner::Queues && self.may_wait(bytes) => {
+                // It goes to the end of the queue, since it may wait for those behind it.
+                self.ticket.take().map(|ticket| state.queues[self.queue()].remove(&ticket));
+                Err(Shortage::Busy)
+            }
+            placed => placed,
+        };
         match (placed, manner) {
             (Err(Shortage::Busy), Manner::Queues) if self.ticket.is_none() => {
                 let (_scope, ticket) = (Scope::working(), state.next_ticket);
@@ -446,9 +436,17 @@ impl Reservation {
         }
         let reserved = &mut state.reserved[self.consumer as usize];
         *reserved = *reserved - self.bytes + bytes;
+        budget.total.store(state.total(), Relaxed);
         (self.bytes, self.is_beyond) = (bytes, is_beyond);
         budget.note_pressure(&state, limits);
         Ok(())
+    }
+
+    /// Whether it waits although the machine has no room now. Defragmentation may make some. So do
+    /// other consumers for a modest request, which holds nothing that they need.
+    fn may_wait(&self, bytes: u64) -> bool {
+        self.budget.awaits_defrag()
+            || self.consumer == Consumer::Requests && self.bytes == 0 && bytes <= LEAST_SIZE
     }
 
     /// Requests get half of the budget. They keep their memory while they wait for more, so many

@@ -36,6 +36,41 @@ impl Node {
 }
 
 #[test]
+fn writers_wait_for_others_above_the_ceiling_but_not_for_their_own_requests() {
+    let node = Node::new(160, 200);
+    for (consumer, working, must_wait) in [
+        (Consumer::Scripts, 40, false),
+        (Consumer::Scripts, 41, true),
+        (Consumer::Requests, 41, false),
+    ] {
+        let mut reservation = node.budget.reservation(consumer, Owner(1));
+        reservation.force(30 * MIB);
+        node.has(160, working);
+        assert_eq!(node.budget.awaits_consumers(), must_wait, "{consumer:?} {working}");
+    }
+}
+
+#[test]
+fn a_modest_request_waits_on_a_full_machine_and_lets_others_pass() {
+    let node = Node::new(160, 170);
+    node.has(160, 0);
+    let request = |owner| node.budget.reservation(Consumer::Requests, Owner(owner));
+    let (mut first, mut second, mut third) = (request(1), request(2), request(3));
+    first.force(2 * MIB);
+    let mut replies = node.of(4);
+    replies.force(2 * MIB);
+    node.has(160, 10);
+    assert!(node.budget.is_nearly_full());
+    assert_eq!(second.resize(MIB), Err(Shortage::Busy));
+    assert_eq!(third.resize(MIB), Err(Shortage::Busy));
+    assert_eq!(second.resize(MIB), Err(Shortage::Busy));
+    assert_eq!(third.resize(20 * MIB), Err(Shortage::Machine));
+    drop((first, replies));
+    node.has(160, 6);
+    assert_eq!(second.resize(MIB), Ok(()));
+}
+
+#[test]
 fn the_size_follows_the_data_and_the_machine() {
     for (maxmemory, ceiling, data, size) in [
         (100, 1000, 0, 116),

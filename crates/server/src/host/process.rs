@@ -29,10 +29,6 @@ impl ProcessHost for ServerHost {
         crate::system::time::unix()
     }
 
-    fn awaits_defrag(&self, config: &tessera_config::Config) -> bool {
-        self.server().awaits_defrag(&config.memory)
-    }
-
     fn clock_us(&self) -> u64 {
         crate::system::time::monotonic_us()
     }

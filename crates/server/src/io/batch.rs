@@ -360,7 +360,8 @@ impl IoThread {
     #[cold]
     pub(super) fn send_much(&mut self, index: ConnId, global: &mut Option<SharedGuard<'_>>) {
         let Some(conn) = self.conns.get_mut(index) else { return };
-        let is_over = conn.is_over_limit(&self.settings.config, self.clock.steady);
+        let is_over =
+            conn.is_over_limit(&self.server.engine, &self.settings.config, self.clock.steady);
         if !is_over {
             *global = None;
             // As at the end of the iteration: replicas first.

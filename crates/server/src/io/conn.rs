@@ -576,11 +576,15 @@ impl Conn {
         self.output.pending() > MOST_UNSENT && engine.acl.is_stranger(&self.session)
     }
 
-    /// Whether the client has let too much output pile up, by `client-output-buffer-limit`.
-    pub(crate) fn is_over_limit(&mut self, config: &Config, now: Millis) -> bool {
+    /// Whether the client has let too much output pile up, by `client-output-buffer-limit` or
+    /// for the machine's memory.
+    pub(crate) fn is_over_limit(&mut self, engine: &Engine, config: &Config, now: Millis) -> bool {
         let stream = self.sender.as_ref().map_or(0, |sender| sender.pending());
         if stream == 0 && self.output.is_within_any_limit() {
             return false;
+        }
+        if engine.lacks_room_for_replica(stream) {
+            return true;
         }
         // A client in MONITOR gets messages as subscribers do.
         let kind = match self.info().options.monitors.load(Relaxed) {

@@ -564,7 +564,9 @@ impl IoThread {
         let Some(conn) = self.conns.get_mut(index) else { return };
         conn.dirty = false;
         // A loop iteration's replies count as they are, even if the socket would take them all.
-        if conn.sender.is_none() && conn.is_over_limit(&self.settings.config, self.clock.steady) {
+        if conn.sender.is_none()
+            && conn.is_over_limit(&self.server.engine, &self.settings.config, self.clock.steady)
+        {
             return self.close_over_limit(index);
         }
         let mut flushed = conn.flush(&mut self.spare, self.clock.steady);
@@ -575,7 +577,7 @@ impl IoThread {
             Ok(false) => {}
             Err(_) => flushed = Flushed::End,
         }
-        if conn.is_over_limit(&self.settings.config, self.clock.steady)
+        if conn.is_over_limit(&self.server.engine, &self.settings.config, self.clock.steady)
             || conn.is_deaf_stranger(&self.server.engine)
         {
             return self.close_over_limit(index);

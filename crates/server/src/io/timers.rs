@@ -6,7 +6,6 @@ use super::drain::DRAIN_WAIT;
 use super::thread::IoThread;
 use super::waiting::RETRY;
 use crate::replication::sender::Next;
-use crate::server::gaps::RECYCLED_PART;
 use crate::system::logging::limited;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_engine::{ClientKind, Park};
@@ -66,9 +65,7 @@ impl IoThread {
                 0 => free,
                 limit => limit.min(free),
             };
-            tessera_store::renew_recycled(
-                (limit / RECYCLED_PART) as usize / self.server.io_threads,
-            );
+            tessera_store::renew_recycled(limit as usize / 16 / self.server.io_threads);
         }
         tessera_store::flush_thread_cache();
         self.server.purge.take_part(&mut self.pace.purged);
@@ -90,7 +87,11 @@ impl IoThread {
                 let addr = &conn.info().socket.addr;
                 limited!(warn, "Closing a client that has not ended its TLS handshake: {addr}");
                 self.close(index);
-            } else if conn.is_over_limit(&self.settings.config, self.clock.steady) {
+            } else if conn.is_over_limit(
+                &self.server.engine,
+                &self.settings.config,
+                self.clock.steady,
+            ) {
                 self.close(index);
             }
         }

@@ -397,10 +397,6 @@ impl SettingsHost for SimHost {
 }
 
 impl ProcessHost for SimHost {
-    fn awaits_defrag(&self, _: &Config) -> bool {
-        false
-    }
-
     fn shutdown(&self, _: &Arc<ClientInfo>, _: ShutdownMode) -> Result<(), Fail> {
         Err(Fail::text("ERR not here"))
     }

@@ -14,6 +14,9 @@ use tessera_platform::mutex::{Guard, StaticMutex};
 /// The most empty spans that keep their memory, in all bins together.
 pub(super) const MOST_KEPT: usize = (8 << 20) / SPAN;
 
+/// A bin updates the count of gaps when its own have changed by so many bytes.
+const GAP_STEP: usize = 16 << 10;
+
 static KEPT: AtomicUsize = AtomicUsize::new(0);
 static BINS: [CachePadded<StaticMutex<Spans>>; CLASSES] =
     [const { CachePadded::new(StaticMutex::new(Spans::NONE)) }; CLASSES];
@@ -30,6 +33,8 @@ struct Spans {
     count: usize,
     used: usize,
     resident: usize,
+    /// The bytes of gaps that the process-wide count has for this bin.
+    counted_gaps: usize,
 }
 
 impl Spans {
@@ -40,6 +45,7 @@ impl Spans {
         count: 0,
         used: 0,
         resident: 0,
+        counted_gaps: 0,
     };
 }
 
@@ -49,6 +55,16 @@ pub(super) struct Bin {
     spans: Guard<Spans>,
     /// This comes after the guard, so that it is dropped once the bin is unlocked.
     deferred: Deferred,
+}
+
+impl Drop for Bin {
+    fn drop(&mut self) {
+        let (gaps, counted) = (self.fragmented_bytes(), self.spans.counted_gaps);
+        if gaps.abs_diff(counted) >= GAP_STEP {
+            self.spans.counted_gaps = gaps;
+            tessera_memory::count_gaps(self.class.account(), gaps as i64 - counted as i64);
+        }
+    }
 }
 
 /// Work that must not run under a bin's lock, and is done when this is dropped.

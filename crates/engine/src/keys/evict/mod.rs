@@ -11,6 +11,7 @@
 //! while a data set is loaded or imported, or clients are paused.
 
 mod cycle;
+mod lag;
 mod pool;
 mod usage;
 
@@ -98,8 +99,6 @@ pub(crate) struct Eviction {
     is_in_background: AtomicBool,
     /// The last attempt to make room has found nothing to evict.
     is_exhausted: AtomicBool,
-    /// Writers wait until the gaps that eviction has left are closed.
-    awaits_defrag: AtomicBool,
     /// Since when there is too little memory, Unix ms; 0: there is enough.
     exceeded_since: AtomicU64,
     /// How long there was too little, ms, without the present time.
@@ -115,7 +114,6 @@ impl Eviction {
             inherited: AtomicU64::new(0),
             is_in_background: AtomicBool::new(false),
             is_exhausted: AtomicBool::new(false),
-            awaits_defrag: AtomicBool::new(false),
             exceeded_since: AtomicU64::new(0),
             exceeded: AtomicU64::new(0),
         }
@@ -294,12 +292,7 @@ fn enforce_limit(cycle: Cycle<'_>, global: &mut SharedGuard<'_>, has_time: bool)
         reduce_excess(cycle, global, usage, has_time)
     };
     eviction.note(room, now);
-    let awaited = eviction.awaits_defrag.load(Relaxed);
-    let awaits_defrag = (awaited || usage.excess > 0) && engine.host().awaits_defrag(config);
-    if awaits_defrag != awaited {
-        eviction.awaits_defrag.store(awaits_defrag, Relaxed);
-    }
-    let allowance = allowance.filter(|_| !awaits_defrag);
+    let allowance = allowance.filter(|_| !usage.must_wait);
     let ceiling = allowance.map(|bytes| data_taken_by_thread().saturating_add_unsigned(bytes));
     eviction.thread(thread).ceiling.store(ceiling.unwrap_or(i64::MIN), Relaxed);
     room

@@ -12,6 +12,8 @@ pub(super) struct Usage {
     /// Writers wait for those, or they could delete and write faster than memory returns.
     pub(super) left: u64,
     pub(super) excess: u64,
+    /// Writers wait, because the machine is nearly full.
+    pub(super) must_wait: bool,
 }
 
 /// The bytes of data above `maxmemory`, which is set.
@@ -20,12 +22,19 @@ pub(crate) fn excess(engine: &Engine, config: &Config) -> u64 {
 }
 
 pub(super) fn of(engine: &Engine, config: &Config) -> Usage {
-    let limit = config.memory.maxmemory.0;
-    let data = engine.budget.usage().data;
-    let unfreed = data + engine.keyspace.discards().pending_bytes();
+    let (limit, accounts) = (config.memory.maxmemory.0, engine.budget.usage());
+    let data = accounts.data + engine.budget.lasting_gaps();
+    let unfreed = data + engine.keyspace.discards().pending_bytes() + engine.search.evicted_bytes();
     Usage {
         to_evict: data.saturating_sub(limit),
         left: limit.saturating_sub(unfreed),
         excess: unfreed.saturating_sub(limit),
+        must_wait: engine.budget.is_nearly_full_with(accounts) && awaits_relief(engine),
     }
+}
+
+/// Whether something is going to free memory on a machine that is nearly full.
+#[cold]
+fn awaits_relief(engine: &Engine) -> bool {
+    engine.budget.awaits_defrag() || engine.awaits_readers() || engine.budget.awaits_consumers()
 }

@@ -179,11 +179,14 @@ impl Aof {
         }
     }
 
-    /// Whether more of the log than this is not in the file, or not on disk.
+    /// Whether more of the log than this is not in the file, or not on disk. A machine that is
+    /// nearly full has room for less.
     fn is_behind(&self, server: &Server, written: u64, kept: u64) -> bool {
         let end = server.engine.log.offset().0;
         let behind = |at: &AtomicU64| end.saturating_sub(at.load(Ordering::Relaxed));
-        behind(&self.written) > written || behind(&self.kept_from) > kept
+        behind(&self.written) > written
+            || behind(&self.kept_from) > kept
+            || server.engine.lacks_room_for_lag(behind(&self.kept_from))
     }
 
     #[cold]

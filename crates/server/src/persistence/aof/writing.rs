@@ -204,6 +204,7 @@ impl Writing {
         let is_old = time::monotonic().since(self.synced_at) >= SYNC_EVERY;
         self.server.persistence.aof.wants_sync.swap(false, Ordering::AcqRel)
             || unsynced >= SYNC_AT_MOST
+            || self.server.engine.mode().intersects(Mode::DISK_BEHIND)
             || is_everysec && (is_old || unsynced >= SYNC_EARLY)
     }
 

@@ -212,6 +212,10 @@ impl Receiver {
             self.apply_received();
         }
         self.publish();
+        if self.socket.is_some() && self.has_read_enough_ahead() {
+            std::thread::sleep(HELD_WAIT);
+            return;
+        }
         let Some(socket) = &mut self.socket else {
             let deadline =
                 self.follower.link().deadline().filter(|_| !self.is_halted && !is_backing_off);
@@ -223,10 +227,6 @@ impl Receiver {
             }
             return;
         };
-        if self.applier.is_held_back() && self.applier.waiting() >= MOST_HELD {
-            std::thread::sleep(HELD_WAIT);
-            return;
-        }
         // Woken, or late: the read itself does not wait then.
         let wait = match (self.follower.awaits_core(), self.applier.is_held_back()) {
             (true, _) => CORE_WAIT,
@@ -258,6 +258,13 @@ impl Receiver {
         self.buffer = buffer;
         self.gauge.as_ref().inspect(|gauge| gauge.end());
         self.note_level();
+    }
+
+    /// Whether nothing is being applied, and the primary is to keep the rest of its stream.
+    fn has_read_enough_ahead(&self) -> bool {
+        let bytes = self.applier.waiting();
+        self.applier.is_held_back()
+            && (bytes >= MOST_HELD || self.server.engine.lacks_room_for_lag(bytes as u64))
     }
 
     /// Notes, once a second, that this replica keeps up: less than one read waits in the socket. A
