@@ -47,10 +47,10 @@ impl Shared {
         let collected = memory.collected.get();
         let has_garbage = may_collect && memory.used.get() > collected + STEP.max(collected / 4);
         let needed = total.saturating_sub(memory.base.get());
-        let step = STEP.max(needed / 8);
-        let more = total.saturating_sub(memory.used.get()).saturating_add(step);
-        let is_short = self.with_caller(|caller| caller.has_free(more)) == Some(false);
-        let wanted = needed.saturating_add(if is_short { STEP } else { step });
+        // Bytes that are reserved ahead would hide as many that nobody has reserved.
+        let is_roomy = self.with_caller(|caller| caller.has_free(needed.saturating_mul(2)));
+        let step = if is_roomy == Some(false) { STEP } else { STEP.max(needed / 8) };
+        let wanted = needed.saturating_add(step);
         let grant = self.with_caller(|caller| caller.reserve(wanted, has_garbage));
         let grant = grant.unwrap_or(Grant::Granted);
         match grant {
