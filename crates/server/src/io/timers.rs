@@ -62,8 +62,8 @@ impl IoThread {
             let budget = &self.server.engine.budget;
             let free = budget.ceiling().saturating_sub(budget.usage().data);
             let limit = match self.settings.config.memory.maxmemory.0 {
-                0 => free,
-                limit => limit.min(free),
+                0 => free / 2,
+                limit => limit.min(free / 2),
             };
             tessera_store::renew_recycled(limit as usize / 16 / self.server.io_threads);
         }

@@ -4,32 +4,63 @@ use super::cgroup;
 use tessera_config::Config;
 use tessera_config::cgroup::{MemoryLimit, available_on_host};
 use tessera_engine::Engine;
+use tessera_memory::Usage;
 use tessera_platform::memory::total;
 use tessera_platform::os::{MEMORY_INFO_FILE, resident_memory};
 
-/// The bytes and the part of the free memory that are left for the kernel's socket buffers, and for
-/// memory that nobody reserves.
+/// The bytes and the part of the memory beside the data that are left for the kernel's socket
+/// buffers, and for memory that nobody reserves.
 const MARGIN: (u64, u64) = (12 << 20, 16);
 /// Within a second, the allocator may keep freed blocks of this part of the free memory, without so
 /// many bytes. A small margin has no room for them.
-const RETAINED: (u64, u64) = (8, 64 << 20);
+const RETAINED: (u64, u64) = (8, 256 << 20);
+/// A reading is repeated so many times if the process' size changes by so many bytes meanwhile.
+const UNSTEADY: (usize, u64) = (3, 1 << 20);
+
+/// The memory of the process and of the machine, in bytes.
+#[derive(Clone, Copy)]
+struct Reading {
+    usage: Usage,
+    resident: u64,
+    free: u64,
+}
+
+impl Reading {
+    /// Also returns whether it is steady. Otherwise the process has the lesser of its sizes, or a
+    /// block that is freed meanwhile would count both as used and as free.
+    fn take() -> (Reading, bool) {
+        let of_process = || {
+            let usage = Usage::of_process();
+            (usage, resident_memory().unwrap_or(usage.total()))
+        };
+        let (usage, resident) = of_process();
+        let on_host = MEMORY_INFO_FILE.and_then(|path| std::fs::read_to_string(path).ok());
+        let on_host = on_host.and_then(|text| available_on_host(&text));
+        let on_host = on_host.unwrap_or_else(|| total().saturating_sub(resident));
+        let free = cgroup::free_memory(resident).map_or(on_host, |free| free.min(on_host));
+        let (later_usage, later_resident) = of_process();
+        let change =
+            usage.total().abs_diff(later_usage.total()).max(resident.abs_diff(later_resident));
+        let usage = std::cmp::min_by_key(usage, later_usage, |it| it.total());
+        (Reading { usage, resident: resident.min(later_resident), free }, change < UNSTEADY.1)
+    }
+
+    /// Blocks that have no pages yet will take them from the free memory. The margin stays the same
+    /// while working memory comes and goes.
+    fn ceiling(self) -> u64 {
+        let Reading { usage, resident, free } = self;
+        let margin = MARGIN.0 + (free + usage.working) / MARGIN.1;
+        (usage.total().min(resident) + free).saturating_sub(margin)
+    }
+}
 
 /// Tells the budget how much memory the process can have. To be called every second or so.
 pub(crate) fn renew_ceiling(engine: &Engine) {
-    let used = tessera_store::used_memory() as u64;
-    let resident = resident_memory().unwrap_or(used);
-    let on_host = MEMORY_INFO_FILE.and_then(|path| std::fs::read_to_string(path).ok());
-    let on_host = on_host.and_then(|text| available_on_host(&text));
-    let on_host = on_host.unwrap_or_else(|| total().saturating_sub(resident));
-    let free = cgroup::free_memory(resident).map_or(on_host, |free| free.min(on_host));
-    engine.budget.set_ceiling(ceiling(used, resident, free));
+    let steady = (0..UNSTEADY.0).map(|_| Reading::take()).find(|(_, is_steady)| *is_steady);
+    let (reading, _) = steady.unwrap_or_else(Reading::take);
+    engine.budget.set_ceiling(reading.ceiling());
     let thrifty_from = engine.budget.base() + engine.budget.size() / 2;
-    tessera_store::set_thrift(thrifty_from, free.saturating_sub(RETAINED.1) / RETAINED.0);
-}
-
-/// Blocks that have no pages yet will take them from the free memory.
-fn ceiling(used: u64, resident: u64, free: u64) -> u64 {
-    (used.min(resident) + free - free / MARGIN.1).saturating_sub(MARGIN.0)
+    tessera_store::set_thrift(thrifty_from, reading.free.saturating_sub(RETAINED.1) / RETAINED.0);
 }
 
 /// Applies `repl-backlog-size`, as far as the backlog fits beside `maxmemory`.
@@ -54,10 +85,16 @@ mod tests {
 
     #[test]
     fn the_ceiling_leaves_a_margin_and_counts_no_page_twice() {
-        for (used, resident, free, expected) in
-            [(100, 120, 160, 238), (300, 120, 160, 258), (100, 120, 0, 88), (2, 9, 0, 0)]
-        {
-            assert_eq!(ceiling(used << 20, resident << 20, free << 20), expected << 20);
+        for (data, working, resident, free, expected) in [
+            (100, 0, 120, 160, 238),
+            (100, 144, 264, 16, 238),
+            (300, 0, 120, 160, 258),
+            (100, 0, 120, 0, 88),
+            (2, 0, 9, 0, 0),
+        ] {
+            let usage = Usage { data: data << 20, working: working << 20 };
+            let reading = Reading { usage, resident: resident << 20, free: free << 20 };
+            assert_eq!(reading.ceiling(), expected << 20);
         }
     }
 }

@@ -160,9 +160,20 @@ fn collect_before(size: usize) {
     }
 }
 
+/// A mapped block reuses nothing that is free, so under pressure that is returned first.
+fn make_room_to_map() {
+    if is_thrifty() {
+        renew_recycled(0);
+        // SAFETY: allowed at any time; it touches the calling thread's own heap and what no heap
+        // owns.
+        unsafe { libmimalloc_sys::mi_collect(true) };
+    }
+}
+
 /// A mapped block, counted; null if there is none. Its bytes are zeros.
 #[cold]
 fn take_mapped(layout: Layout, account: Account) -> *mut u8 {
+    make_room_to_map();
     let ptr = mapped::take(layout.size());
     if !ptr.is_null() {
         count_new(ptr, mapped::mapped(layout.size()), account);
@@ -283,6 +294,7 @@ unsafe impl GlobalAlloc for CountingAlloc {
 #[cold]
 unsafe fn resize_large(ptr: *mut u8, old: Layout, new: Layout) -> *mut u8 {
     if is_mapped(old) && is_mapped(new) {
+        make_room_to_map();
         let account = count_freed(ptr, mapped::mapped(old.size()));
         // SAFETY: it is a mapped block.
         let resized = unsafe { mapped::resize(ptr, old.size(), new.size()) };
