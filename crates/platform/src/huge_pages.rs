@@ -52,6 +52,19 @@ pub fn collapsed_size() -> Option<usize> {
     read("hpage_pmd_size").ok()?.trim().parse().ok()
 }
 
+/// Splits the huge page that a range is a part of. Otherwise its memory stays in use, and counts
+/// for the cgroup, long after that part was discarded.
+///
+/// # Safety
+/// The range consists of whole pages of a mapping.
+pub unsafe fn split(start: *mut u8, len: usize) {
+    // SAFETY: the caller's promise. The advice changes no content.
+    #[cfg(not(portable))]
+    let _ = unsafe { rustix::mm::madvise(start.cast(), len, rustix::mm::Advice::LinuxCold) };
+    #[cfg(portable)]
+    let _ = (start, len);
+}
+
 /// Moves a range into huge pages. Threads that touch it meanwhile wait for the copy, but not for
 /// the allocation. Only one thread may call this.
 ///

@@ -189,6 +189,9 @@ impl Span {
         // SAFETY: the caller's promise.
         unsafe {
             let start = self.start().add(bytes.start);
+            if self.is_huge() {
+                tessera_platform::huge_pages::split(start, bytes.len());
+            }
             if memory::discard(start, bytes.len()).is_err() {
                 memcheck::unpoison(start, bytes.len());
                 start.write_bytes(0, bytes.len());
