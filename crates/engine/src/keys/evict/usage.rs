@@ -3,6 +3,9 @@
 use crate::Engine;
 use tessera_config::Config;
 
+/// Nobody waits for the indexes to free fewer bytes of evicted keys.
+const LEAST_IN_INDEXES: u64 = 1 << 20;
+
 /// The data compared with the limit, in bytes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Usage {
@@ -24,7 +27,7 @@ pub(crate) fn excess(engine: &Engine, config: &Config) -> u64 {
 pub(super) fn of(engine: &Engine, config: &Config) -> Usage {
     let (limit, accounts) = (config.memory.maxmemory.0, engine.budget.usage());
     let data = accounts.data + engine.budget.lasting_gaps();
-    let unfreed = data + engine.keyspace.discards().pending_bytes() + engine.search.evicted_bytes();
+    let unfreed = data + engine.keyspace.discards().pending_bytes();
     Usage {
         to_evict: data.saturating_sub(limit),
         left: limit.saturating_sub(unfreed),
@@ -36,5 +39,8 @@ pub(super) fn of(engine: &Engine, config: &Config) -> Usage {
 /// Whether something is going to free memory on a machine that is nearly full.
 #[cold]
 fn awaits_relief(engine: &Engine) -> bool {
-    engine.budget.awaits_defrag() || engine.awaits_readers() || engine.budget.awaits_consumers()
+    engine.budget.awaits_defrag()
+        || engine.search.evicted_bytes() > LEAST_IN_INDEXES
+        || engine.awaits_readers()
+        || engine.budget.awaits_consumers()
 }
