@@ -68,6 +68,8 @@ bitflags::bitflags! {
         const STOPPING = 1 << 27;
         /// The search indexes do not keep up: writes to the keys that they cover wait.
         const INDEXES_BEHIND = 1 << 28;
+        /// The commit of durable writes does not keep up: writes wait.
+        const COMMIT_BEHIND = 1 << 29;
     }
 }
 

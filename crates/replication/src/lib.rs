@@ -30,7 +30,7 @@ mod stream;
 
 pub use commit::{
     Acknowledgement, Commit, CommitConfig, FileProgress, Gate, Held, HeldReplies, Local, Notice,
-    Obstacle, Release,
+    Obstacle, Release, Usage,
 };
 pub use follower::{CoreState, FollowEffect, FollowEvent, Follower, ReplicaData};
 pub use link::{

@@ -33,7 +33,8 @@ const LAST_WITHOUT_SETSLOT: [u8; 3] = [7, 2, 255];
 /// The state that the threads share.
 pub(crate) struct Server {
     pub(crate) engine: Arc<Engine>,
-    /// One for each I/O thread, for the thread for administrators, and for the import thread.
+    /// One for each I/O thread, and for the thread for administrators. A cluster node also has
+    /// one for the import thread, and one for that of the replicas.
     pub(crate) mailboxes: Vec<Arc<Mailbox>>,
     /// The import thread runs (`io/import.rs`).
     pub(crate) has_import_thread: AtomicBool,
@@ -188,6 +189,12 @@ impl Server {
         if let Err(error) = self.oom_score.adjust(&self.engine.config(), is_replica) {
             tracing::warn!("Unable to write oom_score_adj: {error}");
         }
+    }
+
+    /// The number of the thread for in-sync replicas (`io/replicas.rs`), if there is one.
+    #[inline]
+    pub(crate) fn replicas_thread(&self) -> Option<usize> {
+        Some(self.io_threads + 2).filter(|thread| *thread < self.mailboxes.len())
     }
 
     /// Whether this I/O thread serves replicas.

@@ -198,6 +198,13 @@ pub(crate) fn check_mode(
         && engine.is_held_back(flags, iteration.now)
     {
         return Err(Refusal::Wait(Park::WritesPaused));
+    } else if mode.intersects(Mode::COMMIT_BEHIND)
+        && flags.intersects(PROPAGATED)
+        && (is_exec || !flags.contains(Flags::PUBSUB))
+        // An import keeps close to the commit by itself.
+        && !session.brings_slots()
+    {
+        return Err(Refusal::Wait(Park::Backlog));
     } else {
         return Ok(());
     };

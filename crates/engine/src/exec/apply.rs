@@ -39,6 +39,11 @@ pub trait ApplyHooks {
     /// The command has run, or is queued. The global lock is still held.
     fn after(&mut self, session: &mut Session, command: &StreamCommand<'_>);
 
+    /// Whether this call has taken so long that the primary must hear of its progress.
+    fn must_report(&self) -> bool {
+        false
+    }
+
     /// No command follows at once.
     fn pause(&mut self);
 
@@ -70,6 +75,8 @@ pub struct Applied {
     pub concerns_cluster: bool,
     /// The bytes were no commands. The driver must reconnect, and resynchronise from here.
     pub is_broken: bool,
+    /// It has stopped for [`ApplyHooks::must_report`]. The driver must call it again at once.
+    pub has_more: bool,
     /// The command before which this replica stops.
     pub halt: Option<Halt>,
 }
@@ -244,6 +251,10 @@ impl Applier {
                     break 'all;
                 }
                 done = last.at + last.len;
+                if run.hooks.must_report() {
+                    (run.applied.has_more, self.parser) = (true, RequestParser::new());
+                    break 'all;
+                }
                 if done - global_since >= GLOBAL_HOLD_BYTES && self.transaction.is_none() {
                     run.release();
                     run.global = Some(engine.keyspace.enter(thread));

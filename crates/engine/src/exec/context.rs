@@ -38,6 +38,8 @@ pub enum Park {
     },
     /// Writes are paused: the command runs again when they go on.
     WritesPaused,
+    /// Until the commit of earlier writes has caught up. The command runs again.
+    Backlog,
     /// The threads whose clients are to get its message have too much to do: it runs again when
     /// they have less.
     Crowded,
@@ -68,6 +70,7 @@ impl Park {
         matches!(
             self,
             Park::WritesPaused
+                | Park::Backlog
                 | Park::Crowded
                 | Park::Memory { .. }
                 | Park::Locked(_)

@@ -17,8 +17,7 @@ const UNCOMMITTED: &str =
 const MOST_REPLIES: u64 = 16 << 10;
 const MOST_BYTES: u64 = 4 << 20;
 const MOST_LOG: u64 = 16 << 20;
-/// The same bytes of the log for a slot import. The shard's other writes are committed behind them,
-/// and a replica that needs too long for them leaves the in-sync set.
+/// The same bytes of the log for a slot import. The shard's other writes are committed behind them.
 const MOST_IMPORTED: u64 = 1 << 20;
 
 /// Which replies may leave.
@@ -30,8 +29,10 @@ pub struct Gate {
     pub offset: Option<Offset>,
     /// No other node has served the shard until this time.
     pub lease: Millis,
-    /// A reply fails after it has waited this long, in milliseconds.
+    /// A reply fails when it has waited this many milliseconds since `moved_at`.
     pub longest_hold: u64,
+    /// When the commit last advanced, or only waited for work that was under way.
+    pub moved_at: Millis,
 }
 
 impl Gate {
@@ -41,7 +42,13 @@ impl Gate {
         offset: Some(Offset(u64::MAX)),
         lease: Millis(u64::MAX),
         longest_hold: u64::MAX,
+        moved_at: Millis(0),
     };
+
+    /// Whether something that has waited here since this time must fail.
+    pub fn has_expired(&self, since: Millis, now: Millis) -> bool {
+        now.since(since.max(self.moved_at)) >= self.longest_hold
+    }
 }
 
 /// The content of a hold.
@@ -74,7 +81,7 @@ impl Hold {
 
     fn has_failed(&self, gate: &Gate, now: u64) -> bool {
         let since = self.since.unwrap_or(now);
-        let is_late = now.saturating_sub(since) / 1000 >= gate.longest_hold;
+        let is_late = gate.has_expired(Millis(since / 1000), Millis(now / 1000));
         self.generation != gate.generation || is_late && !self.may_leave(gate, since)
     }
 }
@@ -242,6 +249,7 @@ mod tests {
             offset: Some(Offset(offset)),
             lease: Millis(lease),
             longest_hold: 100,
+            moved_at: Millis(0),
         }
     }
 
@@ -255,6 +263,16 @@ mod tests {
         assert_eq!(release(gate(10, 20), 30_000), Release::Until(3));
         assert_eq!(release(gate(10, 21), 40_000), Release::All, "the lease may be over by now");
         assert_eq!(waits, [20_000]);
+    }
+
+    #[test]
+    fn a_reply_waits_for_as_long_as_the_commit_moves() {
+        let mut held = HeldReplies::default();
+        held.hold(Held::Reply, 0..5, Offset(10), 0);
+        held.release(&gate(0, 0), 0, drop);
+        let moved = Gate { moved_at: Millis(5000), ..gate(9, 0) };
+        assert_eq!(held.release(&moved, 5_099_000, drop), Release::Until(0));
+        assert_eq!(held.release(&moved, 5_100_000, drop), Release::Failed);
     }
 
     #[test]

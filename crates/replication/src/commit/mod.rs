@@ -8,20 +8,28 @@
 //! core for changes of the in-sync set (`reign.rs`). A replica learns the commit offset from
 //! notices, and grants its primary a lease by echoing their stamps (`notice.rs`).
 //!
+//! Load delays writers, and fails nothing. A reply fails only when the commit has stopped for
+//! another reason than work, which a replica reports by itself (`effort.rs`).
+//!
 //! A node that cannot commit says so. A primary then names the members that could replace it.
 //!
 //! Times are those of a clock that goes on while the machine sleeps. Not here: who is in the set,
 //! and who leads the shard (`tessera_cluster`).
 
+mod backlog;
 mod disk;
+mod effort;
 mod held;
 mod notice;
+mod patience;
 mod probation;
 mod reign;
 #[cfg(test)]
 mod tests;
 
 use disk::DiskWatch;
+use effort::Effort;
+pub use effort::Usage;
 pub use held::{Gate, Held, HeldReplies, Release};
 pub use notice::{Acknowledgement, Notice};
 use reign::{Reign, Shard};
@@ -44,6 +52,8 @@ const HOLD_MARGIN: u64 = 2000;
 const NOTE_EVERY: u64 = 10_000;
 /// How often the cluster core learns the commit offset, in milliseconds.
 const REPORT_EVERY: u64 = 250;
+/// How often [`Gate::moved_at`] changes at most, in milliseconds. Each change wakes threads.
+const MOVED_EVERY: u64 = 250;
 
 /// The directives of durable writes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -61,7 +71,7 @@ pub struct CommitConfig {
 }
 
 impl CommitConfig {
-    /// A reply that is held for this many milliseconds fails.
+    /// A held reply fails when the commit has stood still for this many milliseconds.
     fn longest_hold(&self) -> u64 {
         self.timeout + HOLD_MARGIN
     }
@@ -93,13 +103,15 @@ pub struct Local {
     pub config: CommitConfig,
 }
 
-/// Why a primary refuses writes before they run.
+/// Why a primary runs no writes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Obstacle {
     /// Fewer replicas than `min-sync-replicas` are in the set and keep up.
     FewReplicas,
     /// A replica is silent, and the witnesses do not confirm its removal.
     NoWitnesses,
+    /// The commit is behind. Writes are not refused, but wait.
+    Backlog,
 }
 
 /// The leases that this node has granted by echoing stamps.
@@ -147,6 +159,9 @@ pub struct Commit {
     /// The node is about to shut down.
     is_stopping: bool,
     disk: DiskWatch,
+    effort: Effort,
+    /// [`Gate::moved_at`].
+    moved_at: Millis,
     /// At the last look, durable writes were off and `appendfsync always` was in effect.
     was_off: bool,
     /// The health that the core was last told.
@@ -158,6 +173,9 @@ pub struct Commit {
 }
 
 impl Commit {
+    /// The period of [`Commit::is_busy`], in milliseconds.
+    pub const BUSY_EVERY: u64 = 100;
+
     /// The state of a process that starts now.
     pub fn new(now: Millis) -> Commit {
         Commit {
@@ -174,6 +192,8 @@ impl Commit {
             limit: None,
             is_stopping: false,
             disk: DiskWatch::default(),
+            effort: Effort::default(),
+            moved_at: now,
             health: CommitHealth::default(),
             reported: (now, Offset(0)),
             readers_at: None,
@@ -275,7 +295,8 @@ impl Commit {
     /// after every other change, when the file has grown, and at least every 100 ms.
     pub fn look(&mut self, local: &Local, requests: &mut Vec<SyncRequest>) {
         let needed = self.offset.max(self.base);
-        let shard = Shard { peers: &self.duty.peers, is_stopping: self.is_stopping };
+        let (is_stopping, awaits_disk) = (self.is_stopping, self.disk.is_behind(local));
+        let shard = Shard { peers: &self.duty.peers, is_stopping, awaits_disk };
         let change = self.reign.as_mut().and_then(|reign| reign.look(local, shard, needed));
         // It goes first: a primary must have promised its level by the time that it is alone.
         requests.extend(self.request_for_level(local));
@@ -287,8 +308,17 @@ impl Commit {
             // Waiting writes would be acknowledged with fewer copies than the operator wants.
             self.generation += 1;
         }
+        let before = self.offset;
         if self.told <= self.duty.stored && reign.serves(local.now) {
             self.offset = self.offset.max(reign.acknowledged().min(own));
+        }
+        reign.note_committed(local, self.offset);
+        if local.now.since(self.moved_at) >= MOVED_EVERY
+            && (self.offset > before
+                || self.disk.is_loaded(local.now)
+                || !awaits_disk && reign.awaits_work(local))
+        {
+            self.moved_at = local.now;
         }
         let (reported_at, reported) = self.reported;
         let is_news = self.offset >= self.base && self.offset != reported;
@@ -383,7 +413,7 @@ impl Commit {
 
     /// Which replies may leave.
     pub fn gate(&self, local: &Local) -> Gate {
-        let open = Gate { generation: self.generation, ..Gate::OPEN };
+        let open = Gate { generation: self.generation, moved_at: self.moved_at, ..Gate::OPEN };
         let committed = (self.offset >= self.base).then_some(self.offset);
         let longest_hold = local.config.longest_hold();
         match (&self.duty.role, &self.reign) {
@@ -406,9 +436,14 @@ impl Commit {
         self.level() == Stored::Memory && self.reign.as_ref().is_some_and(Reign::counts_nobody)
     }
 
-    /// Why this primary refuses writes.
+    /// Why this primary runs no writes.
     pub fn obstacle(&self, local: &Local) -> Option<Obstacle> {
-        self.reign.as_ref()?.obstacle(local)
+        self.reign.as_ref()?.obstacle(local, self.moved_at)
+    }
+
+    /// A thread that accepts connections is in a long command.
+    pub fn note_long_command(&mut self, now: Millis) {
+        self.reign.iter_mut().for_each(|reign| reign.note_busy(None, now));
     }
 
     // ---- the primary's side of a link
@@ -425,6 +460,11 @@ impl Commit {
             reign.acknowledged_by(link, node, Acknowledgement { is_eligible, ..ack }, local);
         }
         self.validate();
+    }
+
+    /// The replica of a link has said that it is busy ([`Commit::is_busy`]).
+    pub fn note_busy(&mut self, link: u64, now: Millis) {
+        self.reign.iter_mut().for_each(|reign| reign.note_busy(Some(link), now));
     }
 
     /// A replica's link has ended.
@@ -449,8 +489,9 @@ impl Commit {
 
     /// The notice that is due on a link, if any.
     pub fn notice(&mut self, link: u64, now: Millis) -> Option<Notice> {
-        let committed = (self.offset >= self.base).then_some(self.offset);
-        self.reign.as_mut()?.notice(link, committed, now)
+        let committed = if self.offset >= self.base { self.offset } else { Offset(0) };
+        let is_moving = now.since(self.moved_at) < 2 * MOVED_EVERY;
+        self.reign.as_mut()?.notice(link, Notice { committed, stamp: now, is_moving })
     }
 
     // ---- the replica's side
@@ -460,6 +501,26 @@ impl Commit {
         self.granted.renew(primary, now);
         if self.reign.is_none() {
             self.offset = self.offset.max(notice.committed.min(end));
+            self.note_moving(notice.is_moving, now);
+        }
+    }
+
+    /// Whether this replica must tell its primary that it is busy. To be called every
+    /// [`Commit::BUSY_EVERY`] milliseconds, also during a long command.
+    pub fn is_busy(&mut self, usage: Usage, local: &Local) -> bool {
+        let (level, file) = (self.level(), local.file);
+        // The stream also waits for a file that is far behind, although no commit does.
+        let unpromised = file.filter(|_| level == Stored::Memory).map_or(0, |file| file.written.0);
+        let stored = self.stored_offset(local).0 + unpromised;
+        let is_busy = matches!(self.duty.role, SyncRole::Following(_))
+            && (self.effort.is_busy(local.now, usage, stored) || self.disk.is_loaded(local.now));
+        self.note_moving(is_busy, local.now);
+        is_busy
+    }
+
+    fn note_moving(&mut self, is_moving: bool, now: Millis) {
+        if is_moving && now.since(self.moved_at) >= MOVED_EVERY {
+            self.moved_at = now;
         }
     }
 

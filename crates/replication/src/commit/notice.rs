@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! replica ─► REPLCONF ACK offset [FACK offset] SYNC incarnation,offset,stamp,flags[,run]
-//! primary ─► REPLCONF COMMIT offset STAMP stamp
+//! primary ─► REPLCONF COMMIT offset STAMP stamp [MOVING]
 //! ```
 //!
 //! A notice stands between two commands of the stream, and does not count for the offset. Only a
@@ -63,19 +63,23 @@ pub struct Notice {
     pub committed: Offset,
     /// The primary's clock.
     pub stamp: Millis,
+    /// The commit advances, or only waits for work. Reads that wait on the replica do not fail.
+    pub is_moving: bool,
 }
 
 impl Notice {
     /// Appends the command.
     pub fn encode(self, out: &mut Vec<u8>) {
         let (committed, stamp) = (self.committed.to_string(), self.stamp.0.to_string());
-        encode_command(out, &["REPLCONF", "COMMIT", &committed, "STAMP", &stamp]);
+        let words = ["REPLCONF", "COMMIT", &committed, "STAMP", &stamp, "MOVING"];
+        encode_command(out, &words[..words.len() - usize::from(!self.is_moving)]);
     }
 
     /// Reads the arguments of a REPLCONF in the stream; `None` if it is no notice.
     pub fn parse(args: &[&[u8]]) -> Option<Notice> {
-        let [b"COMMIT", committed, b"STAMP", stamp, ..] = *args else { return None };
-        Some(Notice { committed: Offset(number(committed)?), stamp: Millis(number(stamp)?) })
+        let [b"COMMIT", committed, b"STAMP", stamp, ref rest @ ..] = *args else { return None };
+        let (committed, stamp) = (Offset(number(committed)?), Millis(number(stamp)?));
+        Some(Notice { committed, stamp, is_moving: matches!(rest, [b"MOVING", ..]) })
     }
 }
 

@@ -9,9 +9,12 @@
 //! the core is asked to add it.
 //!
 //! The set is who can replace this primary, so it shrinks no further than it must ([`Verdict`]).
+//! Load is no reason: writers wait (`backlog.rs`) for a member that is busy (`patience.rs`).
 
+use super::backlog::Backlog;
+use super::patience::{Pace, Patience};
 use super::probation::Probation;
-use super::{Acknowledgement, Granted, Local, Notice, Obstacle, USED_LEASE};
+use super::{Acknowledgement, Granted, HOLD_MARGIN, Local, Notice, Obstacle, USED_LEASE};
 use std::collections::BTreeMap;
 use tessera_slot::{DataCopy, InSyncSet, Millis, NodeId, Offset, Presence, ShardPeer};
 
@@ -35,6 +38,8 @@ const RECOVERY_FACTOR: u64 = 4;
 /// After so many stalls in that time, replicas that have caught up will fall behind again. Each
 /// stall counts that is not the fault of one replica alone.
 const MANY_STALLS: u32 = 3;
+/// A member is level while it lacks no write that is older than this part of the timeout.
+const LEVEL_WITHIN: u64 = 8;
 
 /// The shard's nodes, as the cluster core sees them.
 #[derive(Clone, Copy)]
@@ -42,6 +47,8 @@ pub(super) struct Shard<'a> {
     pub(super) peers: &'a [ShardPeer],
     /// This primary is about to shut down.
     pub(super) is_stopping: bool,
+    /// This primary's own disk holds the commit back.
+    pub(super) awaits_disk: bool,
 }
 
 impl Shard<'_> {
@@ -81,6 +88,7 @@ struct Peer {
     joining: Option<(Offset, Offset)>,
     /// When it was last sent a notice, and the offset in that.
     noticed: Option<(Millis, Offset)>,
+    patience: Patience,
 }
 
 /// The time in which a primary leads its shard.
@@ -103,6 +111,9 @@ pub(super) struct Reign {
     /// Since when this process has watched its replicas without a break, and its last look.
     watched: (Millis, Millis),
     probation: Probation,
+    backlog: Backlog,
+    /// When this process last ran a long command, during which a replica cannot connect.
+    busy_at: Option<Millis>,
     /// Fewer members than `min-sync-replicas` keep up.
     is_short: bool,
     /// Late members stay for that reason.
@@ -132,6 +143,8 @@ impl Reign {
             granted,
             watched: (local.now, local.now),
             probation: Probation::default(),
+            backlog: Backlog::default(),
+            busy_at: None,
             is_short: false,
             keeps_late: false,
             stuck_for: 0,
@@ -255,14 +268,55 @@ impl Reign {
             .unwrap_or(Millis(u64::MAX))
     }
 
-    pub(super) fn obstacle(&self, local: &Local) -> Option<Obstacle> {
+    /// `moved_at`: as in [`super::Gate`].
+    pub(super) fn obstacle(&self, local: &Local, moved_at: Millis) -> Option<Obstacle> {
         let is_late = self.pending_since.is_some_and(|at| local.now.since(at) >= WITNESS_TIMEOUT);
         let is_removing = self.counted.len() > self.requested.replicas.len();
         let members = self.confirmed.0.min(self.requested.replicas.len());
-        if members < local.config.least_replicas || self.is_short {
+        let may_recover = self.keeps_late && self.stuck_for < HOLD_MARGIN;
+        if members < local.config.least_replicas || self.is_short && !may_recover {
             return Some(Obstacle::FewReplicas);
         }
-        (is_late && is_removing).then_some(Obstacle::NoWitnesses)
+        if is_late && is_removing {
+            return Some(Obstacle::NoWitnesses);
+        }
+        // Behind a commit that has stopped, writes run and fail rather than wait forever.
+        let moves =
+            |since: Millis| local.now.since(since.max(moved_at)) < local.config.longest_hold();
+        // A stopped member leaves only for a write that has run.
+        let is_behind = self.backlog.is_full(local)
+            && self.backlog.since().is_some_and(moves)
+            && !self.keeps_stopped_member();
+        (self.is_short || is_behind).then_some(Obstacle::Backlog)
+    }
+
+    /// The commit offset is known after a look.
+    pub(super) fn note_committed(&mut self, local: &Local, committed: Offset) {
+        self.backlog.look(local, committed);
+    }
+
+    /// A replica has said that it is busy, or this process is for `None`.
+    pub(super) fn note_busy(&mut self, link: Option<u64>, now: Millis) {
+        let Some(link) = link else { return self.busy_at = Some(now) };
+        let peers = self.peers.values_mut().filter(|peer| peer.link == link);
+        peers.for_each(|peer| peer.patience.note_busy(now));
+    }
+
+    /// Whether only work that is under way holds the commit back.
+    pub(super) fn awaits_work(&self, local: &Local) -> bool {
+        let is_busy = |copy| {
+            self.peer(copy).is_some_and(|it| it.patience.excuses(local.now, local.config.timeout))
+        };
+        self.counted.iter().any(is_busy) && self.counted.iter().all(|it| self.keeps_up(it, local))
+            || self.keeps_late && self.locks_members_out(local)
+    }
+
+    /// Whether the late members may only be waiting for this process to accept their connections.
+    fn locks_members_out(&self, local: &Local) -> bool {
+        let is_unlinked = |copy| self.peer(copy).is_none_or(|peer| peer.lost_at.is_some());
+        self.busy_at.is_some_and(|at| local.now.since(at) < UNLINKED_TIMEOUT)
+            && self.dismissed.is_empty()
+            && self.counted.iter().all(|copy| is_unlinked(copy) || self.keeps_up(copy, local))
     }
 
     pub(super) fn acknowledged_by(
@@ -274,8 +328,15 @@ impl Reign {
     ) {
         // A stamp from the future would be a lease without end.
         let ack = Acknowledgement { stamp: ack.stamp.filter(|stamp| *stamp <= local.now), ..ack };
-        let fresh =
-            Peer { link, lost_at: None, ack, advanced_at: None, joining: None, noticed: None };
+        let fresh = Peer {
+            link,
+            lost_at: None,
+            ack,
+            advanced_at: None,
+            joining: None,
+            noticed: None,
+            patience: Patience::default(),
+        };
         let peer = self.peers.entry(node).or_insert(fresh);
         if link < peer.link {
             return;
@@ -318,24 +379,20 @@ impl Reign {
 
     pub(super) fn forget_acknowledgements(&mut self) {
         self.peers.clear();
+        self.backlog = Backlog::default();
     }
 
-    pub(super) fn notice(
-        &mut self,
-        link: u64,
-        committed: Option<Offset>,
-        now: Millis,
-    ) -> Option<Notice> {
+    pub(super) fn notice(&mut self, link: u64, notice: Notice) -> Option<Notice> {
+        let Notice { committed, stamp: now, .. } = notice;
         // An echo tells a replica that the leases of all earlier primaries have ended.
         let serves = self.serves(now);
         let peer = self.peers.values_mut().find(|peer| peer.link == link).filter(|_| serves)?;
-        let committed = committed.unwrap_or_default();
         let is_due = peer.noticed.is_none_or(|(at, offset)| {
             now.since(at) >= NOTICE_EVERY || peer.ack.has_readers && committed > offset
         });
         is_due.then(|| {
             peer.noticed = Some((now, committed));
-            Notice { committed, stamp: now }
+            notice
         })
     }
 
@@ -347,6 +404,7 @@ impl Reign {
         shard: Shard<'_>,
         needed: Offset,
     ) -> Option<InSyncSet> {
+        self.note_pace(local, shard);
         self.note_time(local);
         self.is_followed |= self.requested.replicas.iter().any(|copy| self.peer(copy).is_some());
         let most = local.config.most_replicas.min(DataCopy::MOST - 1);
@@ -383,11 +441,40 @@ impl Reign {
         has_changed.then(|| self.requested.clone())
     }
 
+    /// Charges the time since the last look to the members for which writers have waited.
+    fn note_pace(&mut self, local: &Local, shard: Shard<'_>) {
+        let (now, timeout) = (local.now, local.config.timeout);
+        let passed = now.since(self.watched.1).min(LONGEST_GAP);
+        if passed == 0 {
+            return;
+        }
+        let (members, backlog) = (&self.requested.replicas, &self.backlog);
+        let is_level = |peer: &Peer| backlog.lag(peer.ack.offset, now) <= timeout / LEVEL_WITHIN;
+        let is_any_level = members.iter().filter_map(|copy| self.peer(copy)).any(is_level);
+        for copy in members {
+            let Some(peer) = self.peers.get_mut(&copy.node) else { continue };
+            let advances =
+                peer.advanced_at.is_some_and(|at| now.since(at) <= timeout / LEVEL_WITHIN);
+            let pace = match backlog.is_full(local) {
+                _ if is_level(peer) => Pace::Level,
+                true if is_any_level => Pace::Limiting,
+                true => Pace::Shared,
+                false if advances => Pace::Trailing,
+                false => Pace::Pausing,
+            };
+            peer.patience.pass(passed, pace, timeout);
+            // A member's disk need not be faster than the primary's. Its echoes are still due.
+            if shard.awaits_disk {
+                peer.advanced_at = Some(now);
+            }
+        }
+    }
+
     fn note_time(&mut self, local: &Local) {
         let passed = local.now.since(self.watched.1);
         if passed > LONGEST_GAP || !self.serves(local.now) {
             self.watched.0 = local.now;
-        } else if self.keeps_late {
+        } else if self.keeps_late && !self.locks_members_out(local) {
             self.stuck_for = (self.stuck_for + passed).min(local.config.longest_hold());
         } else {
             let forgotten = local.now.0 / RECOVERY_FACTOR - self.watched.1.0 / RECOVERY_FACTOR;
@@ -482,7 +569,8 @@ impl Reign {
         match self.peers.get(&copy.node) {
             None => since(None) < UNLINKED_TIMEOUT.min(timeout),
             Some(peer) => {
-                since(peer.advanced_at).max(since(peer.ack.stamp)) < timeout
+                let is_timely = since(peer.advanced_at).max(since(peer.ack.stamp)) < timeout;
+                (is_timely || peer.patience.excuses(local.now, timeout))
                     && peer.lost_at.is_none_or(|at| since(Some(at)) < UNLINKED_TIMEOUT)
             }
         }

@@ -77,7 +77,7 @@ pub struct Position {
 pub enum LinkEvent<'a> {
     /// The moment of [`ReplicaLink::deadline`] has come (or any other: it does no harm).
     Tick,
-    /// The driver is not reading, because it loads what has come of the payload.
+    /// The driver is not reading, because it loads or applies what has come.
     Busy,
     /// The connection asked for by [`LinkEffect::Connect`] is there.
     Connected,
@@ -307,8 +307,9 @@ impl ReplicaLink {
             LinkEvent::Loaded => self.on_loaded(now, effects),
             LinkEvent::LoadFailed => self.on_load_failed(now, effects),
             LinkEvent::Applied { offset, stamp } => {
-                if let Some(position) = &mut self.position {
-                    position.offset = offset;
+                if let Some(position) = self.position.as_mut().filter(|it| it.offset != offset) {
+                    // The time of a long command is no silence of the primary.
+                    (position.offset, self.last_io) = (offset, now);
                 }
                 self.acks.stamp = stamp.or(self.acks.stamp);
             }
@@ -392,6 +393,7 @@ impl ReplicaLink {
                 effects.push(LinkEffect::Send(b"\n".to_vec()));
             }
             State::Loading { .. } => self.on_tick(now, effects),
+            State::Streaming { .. } => self.last_io = now,
             _ => {}
         }
     }

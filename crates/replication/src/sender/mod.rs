@@ -31,6 +31,8 @@ pub enum SenderEffect {
     AckRequested,
     /// As [`SessionEffect::Acknowledged`].
     Acknowledged(NodeId, Acknowledgement),
+    /// As [`SessionEffect::Busy`].
+    Busy,
     /// As [`SessionEffect::TakeOver`].
     TakeOver(ReplId),
     /// The replica resumes at this offset, and lacks so many bytes.
@@ -133,6 +135,7 @@ impl<P: Payload> Sender<P> {
             SessionEffect::Acknowledged(node, ack) => {
                 effects.push(SenderEffect::Acknowledged(node, ack));
             }
+            SessionEffect::Busy => effects.push(SenderEffect::Busy),
             SessionEffect::TakeOver { id } => effects.push(SenderEffect::TakeOver(id)),
             SessionEffect::TryResume { id, offset } => {
                 return Some(self.resume(id, offset, effects));

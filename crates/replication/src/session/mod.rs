@@ -120,6 +120,8 @@ pub enum SessionEffect {
     AckRequested,
     /// A replica of this name has acknowledged in a shard with durable writes: tell the commit.
     Acknowledged(NodeId, Acknowledgement),
+    /// The replica follows the stream, and says with an empty line that it is busy with it.
+    Busy,
     /// Open a reader at `offset` of the replication log called `id` (`Log::open_reader`) and report
     /// `Resumed` or `NotResumable`.
     TryResume {
@@ -413,6 +415,7 @@ impl ReplicaSession {
             }
             (SessionEvent::Newline, S::AwaitAck | S::Online | S::SendBulk(_)) => {
                 self.last_sign = now;
+                effects.extend(self.is_online().then_some(SessionEffect::Busy));
             }
             (SessionEvent::TookOver(outcome), S::Deciding) => self.on_taken_over(outcome, effects),
             (SessionEvent::Resumed(id), S::Deciding) => self.on_resumed(now, id, effects),

@@ -335,7 +335,7 @@ impl ClusterHandle {
 
     /// Has the core pass on what clients of this node have published.
     fn pass_on_published(&self, gate: &SharedGate) {
-        let published = self.published.take(crate::system::time::monotonic(), || gate.get());
+        let published = self.published.take(crate::system::time::boot(), || gate.get());
         if !published.is_empty() {
             self.events(published);
         }

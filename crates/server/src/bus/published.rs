@@ -118,7 +118,7 @@ impl PublishedHere {
         };
         let is_lost = |message: &Message| {
             message.depends.is_some_and(|(of, _)| of != gate.generation)
-                || now.since(message.since.unwrap_or(now)) >= gate.longest_hold
+                || gate.has_expired(message.since.unwrap_or(now), now)
         };
         while waiting.held_by.is_none()
             && let Some(next) = waiting.messages.pop_front_if(|it| may_leave(it) || is_lost(it))

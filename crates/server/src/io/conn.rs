@@ -535,10 +535,10 @@ impl Conn {
     ///
     /// # Errors
     /// If the process has no descriptor for it: the connection is to be closed.
-    pub(crate) fn share_stream(&mut self, server: &Server, thread: usize) -> Result<bool, Errno> {
+    pub(crate) fn share_stream(&mut self, server: &Server) -> Result<bool, Errno> {
         let Some(sender) = &mut self.sender else { return Ok(false) };
         let client = Arc::clone(&self.session.info);
-        sender.share_stream(server, client, thread, &self.socket).inspect_err(|error| {
+        sender.share_stream(server, client, &self.socket).inspect_err(|error| {
             let addr = &self.session.info.socket.addr;
             limited!(warn, "Replica {addr} is disconnected: its stream has no descriptor: {error}");
         })

@@ -8,9 +8,11 @@ use parking_lot::Mutex;
 use rustix::fd::OwnedFd;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use tessera_engine::DelayedReply;
 use tessera_platform::poll::{Pollable, Waker};
 use tessera_resp::Value;
+use tessera_slot::Millis;
 
 /// The messages to an I/O thread.
 pub(crate) enum Message {
@@ -57,6 +59,8 @@ pub(crate) struct Mailbox {
     waker: Waker,
     /// The load of its thread (`spread.rs`).
     pub(super) load: AtomicU64,
+    /// When its thread's iteration began, by the monotonic clock; the maximum between iterations.
+    pub(super) busy_since: AtomicU64,
 }
 
 impl Mailbox {
@@ -66,7 +70,13 @@ impl Mailbox {
             woken: WakeFlag::default(),
             waker: Waker::new()?,
             load: AtomicU64::new(0),
+            busy_since: AtomicU64::new(u64::MAX),
         })
+    }
+
+    /// How long its thread has not looked at its sockets, in milliseconds.
+    pub(crate) fn busy_for(&self, now: Millis) -> u64 {
+        now.0.saturating_sub(self.busy_since.load(Relaxed))
     }
 
     /// Leaves a message and wakes the thread.

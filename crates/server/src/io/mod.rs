@@ -7,8 +7,8 @@
 //! A thread never waits for anything but the poller: a client that has to wait (WAIT, a paused
 //! write) is parked, and what others must tell a thread comes through its [`Mailbox`].
 //!
-//! One more thread of the kind serves administrators (`admin.rs`), and one imports slots
-//! (`import.rs`).
+//! One more thread of the kind serves administrators (`admin.rs`), one imports slots
+//! (`import.rs`), and one serves in-sync replicas (`replicas.rs`).
 
 mod accepting;
 mod admin;
@@ -34,6 +34,7 @@ mod pipeline;
 mod places;
 mod proxy;
 mod reading;
+mod replicas;
 mod shared;
 mod spare;
 mod spread;

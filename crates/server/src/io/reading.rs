@@ -22,10 +22,9 @@ impl IoThread {
         if conn.has_hung_up && conn.ignores_input && matches!(conn.state, State::Waiting(_)) {
             return;
         }
-        // A writer that waits for eviction must not fill the memory with its requests instead.
-        let lacks_memory = matches!(conn.state, State::Waiting(Park::Memory { .. }));
-        if conn.has_enough_for_job(&self.throttle.allowance) || lacks_memory && !conn.ignores_input
-        {
+        // A writer that is being slowed down must not fill the memory with its requests instead.
+        let is_slowed = matches!(conn.state, State::Waiting(Park::Memory { .. } | Park::Backlog));
+        if conn.has_enough_for_job(&self.throttle.allowance) || is_slowed && !conn.ignores_input {
             conn.ignores_input = true;
             return self.watch(index);
         }
@@ -91,6 +90,7 @@ impl IoThread {
                 | Park::Early
                 | Park::Locked(_)
                 | Park::Memory { .. }
+                | Park::Backlog
                 | Park::Proxy { .. },
             ) if !conn.ignores_input && !conn.job.is_blocked => {
                 conn.ignores_input = true;

@@ -11,7 +11,6 @@ use super::mailbox::Message;
 use super::thread::IoThread;
 use crate::system::logging::limited;
 use std::sync::atomic::Ordering::Relaxed;
-use tessera_platform::poll::EventFlags;
 use tessera_slot::Millis;
 
 /// The load of a thread that never waits.
@@ -94,7 +93,7 @@ impl IoThread {
     }
 
     /// Gives a connection to another thread. False: it stays here.
-    fn hand_over(&mut self, index: ConnId, thread: usize) -> bool {
+    pub(super) fn hand_over(&mut self, index: ConnId, thread: usize) -> bool {
         let Some(conn) = self.conns.get_mut(index) else { return false };
         if !conn.info().begin_move() {
             return false;
@@ -111,6 +110,9 @@ impl IoThread {
         }
         let conn = self.conns.remove(index).expect("it was found");
         conn.info().set_thread(thread);
+        if conn.is_sending() {
+            self.server.note_sender_thread(thread, true);
+        }
         self.server.mailboxes[thread].send(Message::Adopt(conn));
         true
     }
@@ -122,8 +124,12 @@ impl IoThread {
         conn.info().place.store(index.place(), Relaxed);
         conn.session.on_new_thread();
         self.server.engine.attach_listener(&conn.session);
+        if conn.is_sending() {
+            self.lists.senders.push(index);
+            self.server.note_sender_thread(self.index, true);
+        }
         let token = index.token();
-        if let Err(error) = self.poller.add(conn.descriptor(), token, EventFlags::IN) {
+        if let Err(error) = self.poller.add(conn.descriptor(), token, conn.wanted_events()) {
             limited!(warn, "Closing a client that cannot change its thread: {error}");
             self.close(index);
             return Err(error);

@@ -274,6 +274,7 @@ impl IoThread {
         let began = crate::system::ticks::now();
         self.clock.read(began);
         let steady = self.clock.steady;
+        self.inbox.mailbox.busy_since.store(steady.0, Relaxed);
         self.note_generation();
         self.waiting.wait_budget.renew();
         self.load_config();
@@ -297,6 +298,7 @@ impl IoThread {
         let nanos = self.note_iteration(began);
         self.pace.iteration_ended = steady.plus(nanos / 1_000_000);
         self.pace.work.nanos += nanos;
+        self.inbox.mailbox.busy_since.store(u64::MAX, Relaxed);
         Ok(())
     }
 
@@ -310,14 +312,18 @@ impl IoThread {
         }
         let before = self.server.engine.log.offset();
         self.wake_resting();
-        if self.server.engine.waits.cleanups.is_pending() {
-            self.server.engine.run_cleanup(self.index, self.clock.now);
-        }
         if self.accepting.resume_at.is_some_and(|at| self.clock.steady >= at) {
             self.accepting.resume_at = None;
             self.watch_listeners(EventFlags::IN);
         }
-        self.limit_tracked_keys();
+        if self.serves_replicas() {
+            self.take_acknowledgements();
+        } else {
+            if self.server.engine.waits.cleanups.is_pending() {
+                self.server.engine.run_cleanup(self.index, self.clock.now);
+            }
+            self.limit_tracked_keys();
+        }
         // Whoever asks after a message was published gets the message before the reply.
         self.deliver();
         self.run_ready();
@@ -572,7 +578,7 @@ impl IoThread {
         let mut flushed = conn.flush(&mut self.spare, self.clock.steady);
         conn.note_sender(&mut self.spare);
         conn.note_taken(self.clock.now, self.clock.steady);
-        match conn.share_stream(&self.server, self.index) {
+        match conn.share_stream(&self.server) {
             Ok(true) => self.inbox.mailbox.wake(),
             Ok(false) => {}
             Err(_) => flushed = Flushed::End,

@@ -160,7 +160,10 @@ impl IoThread {
             let Some(conn) = self.conns.get_mut(index) else { continue };
             let (steady, config) = (self.clock.steady, &self.settings.config);
             match crate::replication::sender::pump(&self.server, conn, self.index, steady, config) {
-                Next::Stay => self.flush(index),
+                Next::Stay => {
+                    self.flush(index);
+                    self.detach_replica(index);
+                }
                 Next::Close => {
                     let _ = conn.send_replies(&mut self.spare);
                     self.close_in_order(index);

@@ -79,6 +79,7 @@ fn deadline(park: Park) -> Option<Millis> {
     match park {
         Park::Blocked { deadline } | Park::Acknowledged { deadline, .. } => deadline,
         Park::WritesPaused
+        | Park::Backlog
         | Park::Crowded
         | Park::Memory { .. }
         | Park::Locked(_)
@@ -119,6 +120,7 @@ impl IoThread {
                 self.waiting.gates.close(promise, index);
             }
             Park::WritesPaused
+            | Park::Backlog
             | Park::Crowded
             | Park::Memory { .. }
             | Park::Locked(_)
@@ -140,6 +142,7 @@ impl IoThread {
                 self.waiting.gates.forget(promise, index);
             }
             Park::WritesPaused
+            | Park::Backlog
             | Park::Crowded
             | Park::Memory { .. }
             | Park::Locked(_)
@@ -335,6 +338,7 @@ impl IoThread {
                 Park::Memory { since } => {
                     since != self.clock.now && conn.ends_memory_wait(self.clock.steady)
                 }
+                Park::Backlog => !engine.mode().intersects(Mode::COMMIT_BEHIND),
                 Park::Crowded => !engine.push.pubsub.is_crowded(),
                 // A client that waits behind a slow script goes on, to get a BUSY error.
                 Park::Locked(busy) if tessera_engine::is_busy(engine, busy) => true,

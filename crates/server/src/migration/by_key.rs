@@ -229,14 +229,14 @@ impl<'a> Way<'a> {
     /// With durable writes: waits until this node's successors know that these keys are leaving.
     fn announce(&self, keys: &[Vec<u8>]) -> Result<(), Fail> {
         let gate = || self.server.commits.gate.get();
-        let (generation, since) = (gate().generation, time::monotonic());
+        let (generation, since) = (gate().generation, time::boot());
         let Some(offset) = patiently(|| self.server.engine.note_leaving(self.thread, keys)) else {
             return Ok(());
         };
         self.server.wake_senders(usize::MAX);
         loop {
             let gate = gate();
-            if gate.generation != generation || time::monotonic().since(since) > gate.longest_hold {
+            if gate.generation != generation || gate.has_expired(since, time::boot()) {
                 return Err(Fail::text("IOERR error or timeout writing to the in-sync replicas"));
             }
             if gate.offset >= Some(offset) {

@@ -32,10 +32,10 @@ use tessera_sentinel::Sentinel;
 use tessera_slot::{Slot, SlotState};
 
 /// Threads beside the I/O threads that run commands, walk the keyspace or count: the one for
-/// administrators, the import thread, the receiver, the control thread, the applier's, the snapshot
-/// thread, the expiry thread, the one for deferred commands, and the one that sends keys to others.
-/// All search threads count as one more.
-const OTHER_THREADS: usize = 10;
+/// administrators, the import thread, that of the replicas, the receiver, the control thread, the
+/// applier's, the snapshot thread, the expiry thread, the one for deferred commands, and the one
+/// that sends keys to others. All search threads count as one more.
+const OTHER_THREADS: usize = 11;
 
 /// Why the server did not start, or stopped by itself. Printed as it is.
 #[derive(Debug, thiserror::Error)]
@@ -160,10 +160,15 @@ fn start(name: CalledAs, args: &[Vec<u8>], defaults: Config) -> Result<()> {
     server.listeners.note_administrators(&administration);
     let io = make_io_threads(&server, io_threads, listeners)?;
     let admin = IoThread::new(io_threads, Arc::clone(&server), administration)?;
-    let runtime = Control::runtime()?;
+    let replicas =
+        server.replicas_thread().map(|it| IoThread::new(it, Arc::clone(&server), vec![]));
+    let (replicas, runtime) = (replicas.transpose()?, Control::runtime()?);
     // All have their descriptors now, of which clients may take the rest.
     spawn_io(io, &mut threads)?;
     threads.spawn("admin".to_owned(), move || admin.run(|| ()))?;
+    if let Some(replicas) = replicas {
+        threads.spawn("replicas".to_owned(), move || replicas.run(|| ()))?;
+    }
     spawn_others(&server, &quit, &mut threads, runtime, (bus_files, bus_listeners))?;
     server.listeners.note(ListenerKind::Monitoring, &monitoring);
     server.monitoring.replace(Service::start(&server, monitoring)?);
@@ -298,8 +303,8 @@ fn make_server(config: &Config, core: Option<Cluster>, paths: Paths) -> Result<A
     crate::system::machine::renew_ceiling(&engine);
     crate::system::machine::limit_backlog(&engine, config);
     let mut mailboxes = Vec::new();
-    // One more for the thread that serves administrators, and in a cluster for the import thread.
-    for _ in 0..=io_threads + usize::from(core.is_some()) {
+    // One more for the thread that serves administrators, and in a cluster for imports and replicas.
+    for _ in 0..=io_threads + 2 * usize::from(core.is_some()) {
         mailboxes.push(Arc::new(Mailbox::new().context("Could not create an event descriptor")?));
     }
     let receiver = Arc::new(ReceiverHandle::new(initial_primary(config, core.as_ref())));

@@ -54,11 +54,10 @@ impl ReplicaSender {
         &mut self,
         server: &Server,
         client: Arc<ClientInfo>,
-        thread: usize,
         socket: &ClientSocket,
     ) -> Result<bool, Errno> {
         let Some(log) = self.inner.take_stream() else { return Ok(false) };
-        self.stream = Some(server.streams.add(client, thread, socket, log)?);
+        self.stream = Some(server.streams.add(client, socket, log)?);
         Ok(true)
     }
 
@@ -78,6 +77,11 @@ impl ReplicaSender {
     /// Whether this node is taking over from the other side, which is no replica yet.
     pub(crate) fn is_taking_over(&self) -> bool {
         self.takes_over.is_some()
+    }
+
+    /// Whether its stream has begun, and goes to a node of a cluster.
+    pub(crate) fn streams_to_node(&self) -> bool {
+        self.stream.is_some() && self.inner.session.node_id().is_some()
     }
 
     /// An empty line came: the replica is alive.
@@ -262,6 +266,7 @@ fn carry_out(
                     commit.acknowledged(client.id, node, ack, local);
                 })
             }
+            SenderEffect::Busy => server.commits.with(|it| it.note_busy(client.id, time::boot())),
             SenderEffect::AckRequested => server.receiver.request_ack(),
             SenderEffect::Resumed(offset, lag) => {
                 stats.bump(|stats| &stats.partial_syncs, 1);

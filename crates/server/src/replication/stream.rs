@@ -10,7 +10,8 @@
 //! not take are left to the owner, which the poller wakes when it takes more.
 //!
 //! A replica that has connected by TLS is sent its stream by the owner alone, which others wake:
-//! encrypted records have one writer.
+//! encrypted records have one writer. With durable writes the owner runs no client's commands
+//! (`io/replicas.rs`).
 //!
 //! Not here: how a replica comes to be fed (`sender.rs`), and the offset that it has acknowledged.
 
@@ -28,9 +29,8 @@ const HELP: usize = 256 << 10;
 
 /// A replica's stream.
 pub(crate) struct Stream {
+    /// Its thread owns the connection.
     client: Arc<ClientInfo>,
-    /// The I/O thread that owns the connection.
-    thread: usize,
     /// `None`: the owner alone can send.
     socket: Option<PlainSocket>,
     /// A leaf but for the log, which readers lock to find their next chunk. Held while a socket is
@@ -104,13 +104,12 @@ impl Streams {
     pub(crate) fn add(
         &self,
         client: Arc<ClientInfo>,
-        thread: usize,
         socket: &ClientSocket,
         log: LogStream,
     ) -> Result<Arc<Stream>, Errno> {
         let socket = socket.share()?;
         let state = Mutex::new(StreamState { log, is_open: false });
-        let stream = Arc::new(Stream { client, thread, socket, state });
+        let stream = Arc::new(Stream { client, socket, state });
         self.0.rcu(|streams| {
             let mut streams = Vec::clone(streams);
             streams.push(Arc::clone(&stream));
@@ -135,8 +134,9 @@ impl Streams {
     /// thread that has to see to one itself.
     pub(crate) fn send(&self, own: usize, mut wake: impl FnMut(usize)) {
         for stream in self.0.load().iter() {
-            if stream.thread != own && !stream.help() {
-                wake(stream.thread);
+            let owner = stream.client.thread();
+            if owner != own && !stream.help() {
+                wake(owner);
             }
         }
     }
@@ -163,7 +163,7 @@ mod tests {
         let near = ClientSocket::from(OwnedFd::from(near));
         let client = ClientInfo::new(7, String::new(), String::new(), -1, 0, 0);
         let stream = streams
-            .add(Arc::new(client), 0, &near, LogStream::new(reader))
+            .add(Arc::new(client), &near, LogStream::new(reader))
             .expect("there are descriptors");
         (log, streams, stream, far)
     }

@@ -20,7 +20,10 @@ use tessera_config::table::cluster::ClusterConfigSave;
 use tessera_config::table::persistence::AppendFsync;
 use tessera_engine::{DurableStatus, Mode};
 use tessera_replication::{Commit, CommitConfig, Gate, Local, Obstacle};
-use tessera_slot::{Impairment, Stored, SyncRequest};
+use tessera_slot::{Impairment, Millis, Stored, SyncRequest};
+
+/// An iteration of an I/O thread is long after this many milliseconds.
+const LONG_COMMAND: u64 = 50;
 
 /// The gate, as all threads read it.
 pub(crate) struct SharedGate(CachePadded<AtomicCell<Gate>>);
@@ -143,6 +146,16 @@ impl Server {
         self.change_commit(usize::MAX, |_, _| {});
     }
 
+    /// As [`Server::look_at_commit`], at each tick. A thread in a long command neither accepts
+    /// replicas, nor passes on the writes that it has made before.
+    pub(crate) fn tick_commit(&self, now: Millis) {
+        if !self.mailboxes.iter().take(self.io_threads).any(|it| it.busy_for(now) >= LONG_COMMAND) {
+            return self.look_at_commit();
+        }
+        self.wake_senders(usize::MAX);
+        self.change_commit(usize::MAX, |commit, local| commit.note_long_command(local.now));
+    }
+
     /// A client waits for a commit, so a member that has shut down must leave the set.
     #[inline]
     pub(crate) fn note_waiting(&self) {
@@ -174,6 +187,8 @@ impl Server {
         // A thread that sees a new generation refuses writes already.
         set_mode(Mode::FEW_IN_SYNC, obstacle == Some(Obstacle::FewReplicas));
         set_mode(Mode::NO_WITNESSES, obstacle == Some(Obstacle::NoWitnesses));
+        let was_behind = engine.mode().intersects(Mode::COMMIT_BEHIND);
+        set_mode(Mode::COMMIT_BEHIND, obstacle == Some(Obstacle::Backlog));
         if gate != before {
             commits.gate.0.store(gate);
         }
@@ -197,6 +212,9 @@ impl Server {
         if gate != before {
             let has_ended = gate.generation != before.generation;
             self.wake_threads(own, |feeds| has_ended || feeds && has_readers);
+        }
+        if was_behind && obstacle != Some(Obstacle::Backlog) {
+            self.wake_waiting();
         }
         if let Some(cluster) = &self.cluster
             && (has_requests || gate != before && cluster.published.awaits_commit())

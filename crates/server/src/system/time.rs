@@ -40,6 +40,12 @@ pub(crate) fn boot() -> Millis {
     Millis(boot_us() / 1000)
 }
 
+/// The processor time that all threads have used, in milliseconds.
+pub(crate) fn process_cpu() -> u64 {
+    let time = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
+    time.tv_sec as u64 * 1000 + time.tv_nsec as u64 / 1_000_000
+}
+
 /// Both clocks.
 pub(crate) fn now() -> Now {
     Now { mono: monotonic(), unix: unix() }

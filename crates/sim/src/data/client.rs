@@ -83,6 +83,8 @@ pub(crate) struct Clients {
     setup: Setup,
     options: DataOptions,
     are_stopped: bool,
+    /// How much longer they wait for a reply, in milliseconds.
+    pub(super) patience: u64,
 }
 
 impl Clients {
@@ -108,6 +110,7 @@ impl Clients {
             last_reads: 0,
             options,
             are_stopped: false,
+            patience: 0,
         }
     }
 
@@ -286,7 +289,7 @@ impl Simulation {
         };
         let is_there = client.is_connected && !plan.readonly;
         let is_there = is_there && client.link.is_some_and(|(_, host)| host == target);
-        let timeout = REPLY_TIMEOUT.0 + rng.below(REPLY_TIMEOUT.1);
+        let timeout = REPLY_TIMEOUT.0 + rng.below(REPLY_TIMEOUT.1) + data.clients.patience;
         self.rng = rng;
         self.set_alarm(number, timeout);
         if is_there {
@@ -413,6 +416,10 @@ impl Simulation {
             self.learn(number, plan.key, error);
         }
         let Some(data) = &mut self.data else { return };
+        // A redirection ends a transaction with EXECABORT.
+        let is_redirection =
+            |it: &str| ["MOVED", "ASK", "EXECABORT"].iter().any(|to| it.starts_with(to));
+        data.oracle.counts.errors += u64::from(reply.as_ref().is_err_and(|it| !is_redirection(it)));
         let (kind, is_strict) =
             (data.oracle.operations[operation].kind.clone(), data.oracle.is_strict);
         match reply {

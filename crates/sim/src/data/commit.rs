@@ -55,6 +55,7 @@ impl Node {
             (Mode::IN_SYNC, self.commit.is_on()),
             (Mode::FEW_IN_SYNC, obstacle == Some(Obstacle::FewReplicas)),
             (Mode::NO_WITNESSES, obstacle == Some(Obstacle::NoWitnesses)),
+            (Mode::COMMIT_BEHIND, obstacle == Some(Obstacle::Backlog)),
         ] {
             if mode.intersects(flag) != is_on {
                 self.engine.set_mode(flag, is_on);

@@ -148,6 +148,9 @@ impl Node {
     pub(crate) fn received(&mut self, link: LinkId, bytes: &[u8], ctx: &mut Ctx<'_>) {
         let Some(conn) = self.conns.get_mut(&link) else { return };
         conn.input.extend_from_slice(bytes);
+        if self.load.runs_command() && !conn.is_replica() {
+            return;
+        }
         self.check_pulse(ctx);
         let mut reply = Reply::default();
         self.run(link, &mut reply, ctx);
@@ -157,9 +160,19 @@ impl Node {
         self.send_to_all(ctx);
     }
 
+    /// Serves what has come during a slow command.
+    pub(super) fn run_all_input(&mut self, ctx: &mut Ctx<'_>) {
+        for link in self.conns.keys().copied().collect::<Vec<_>>() {
+            self.received(link, &[], ctx);
+        }
+    }
+
     pub(super) fn send_reply(&mut self, link: LinkId, reply: Reply, ctx: &mut Ctx<'_>) {
         let Some(conn) = self.conns.get_mut(&link) else { return };
         conn.output.extend(reply.buf);
+        if self.load.runs_command() {
+            return;
+        }
         let (bytes, must_close) = conn.release(&self.gate, ctx.now.mono);
         if let Some((_, response)) = self.request.as_mut().filter(|(of, _)| *of == link) {
             response.extend(bytes);
@@ -288,6 +301,9 @@ impl Node {
 
     /// Lets clients go on whose condition has come true.
     pub(crate) fn look_at_parked(&mut self, ctx: &mut Ctx<'_>) {
+        if self.load.runs_command() {
+            return;
+        }
         let parked: Vec<(LinkId, Park)> = self
             .conns
             .iter()
@@ -325,6 +341,9 @@ impl Node {
                 }
                 Park::Locked(_) | Park::Memory { .. } => self.unpark(link, Reply::default(), ctx),
                 Park::WritesPaused if !self.engine.mode().intersects(Mode::WRITES_PAUSED) => {
+                    self.unpark(link, Reply::default(), ctx);
+                }
+                Park::Backlog if !self.engine.mode().intersects(Mode::COMMIT_BEHIND) => {
                     self.unpark(link, Reply::default(), ctx);
                 }
                 _ => {}

@@ -29,6 +29,8 @@ pub(crate) struct Receiver {
     session: Session,
     /// The connection, made or being made.
     socket: Option<LinkId>,
+    /// The bytes that wait in the socket, because this replica is slow.
+    unread: Vec<u8>,
     applier: Applier,
     /// The payload, as far as it has come, and whether it is whole.
     payload: Vec<u8>,
@@ -69,6 +71,7 @@ impl Receiver {
             follower: Follower::new(config, position, ctx.now.mono),
             session,
             socket: None,
+            unread: Vec::new(),
             applier: Applier::default(),
             payload: Vec::new(),
             payload_ended: false,
@@ -85,8 +88,17 @@ impl Receiver {
         self.follower.is_up(now)
     }
 
+    pub(super) fn has_unread(&self) -> bool {
+        !self.unread.is_empty()
+    }
+
+    pub(super) fn unapplied(&self) -> u64 {
+        self.applier.waiting() as u64
+    }
+
     fn drop_connection(&mut self) {
         self.socket = None;
+        self.unread.clear();
         self.applier = Applier::default();
     }
 }
@@ -118,6 +130,9 @@ impl Node {
     }
 
     pub(crate) fn tick_receiver(&mut self, ctx: &mut Ctx<'_>) {
+        if self.load.holds_stream(ctx.now.mono) {
+            return;
+        }
         self.follow_event(FollowEvent::Tick, &[], ctx);
         self.go_on_loading(ctx);
     }
@@ -128,7 +143,8 @@ impl Node {
 
     /// Tells the link how far the log is stored.
     pub(crate) fn acknowledge(&mut self, ctx: &mut Ctx<'_>) {
-        let Some(receiver) = &self.receiver else { return };
+        let is_free = !self.load.holds_stream(ctx.now.mono);
+        let Some(receiver) = self.receiver.as_ref().filter(|_| is_free) else { return };
         let primary = receiver.primary.1;
         let is_saving = self.commit.is_on() && (ctx.is_core_busy || self.host.noted().core_acted);
         let sync = self.change_commit(ctx, |commit, local| commit.acknowledgement(primary, local));
@@ -148,7 +164,23 @@ impl Node {
 
     /// Bytes of the primary have come.
     pub(crate) fn primary_says(&mut self, bytes: &[u8], ctx: &mut Ctx<'_>) {
-        self.follow_event(FollowEvent::Received(bytes), bytes, ctx);
+        self.receiver.iter_mut().for_each(|receiver| receiver.unread.extend_from_slice(bytes));
+        if !self.load.delays_stream(ctx.now.mono) {
+            self.read_stream(usize::MAX, ctx);
+        }
+    }
+
+    /// Tells the primary that this replica is busy.
+    pub(super) fn send_heartbeat(&mut self, ctx: &mut Ctx<'_>) {
+        let link = self.receiver.as_ref().and_then(|receiver| receiver.socket);
+        ctx.out.extend(link.map(|link| Output::Send { link, bytes: b"\n".to_vec() }));
+    }
+
+    /// Handles at most so many of the bytes that wait in the socket.
+    pub(super) fn read_stream(&mut self, most: usize, ctx: &mut Ctx<'_>) {
+        let Some(receiver) = self.receiver.as_mut().filter(|it| it.has_unread()) else { return };
+        let bytes: Vec<u8> = receiver.unread.drain(..most.min(receiver.unread.len())).collect();
+        self.follow_event(FollowEvent::Received(&bytes), &bytes, ctx);
         self.go_on_loading(ctx);
         self.apply(ctx);
         self.send_to_all(ctx);

@@ -16,6 +16,7 @@
 //! | `slots.rs` | the source's side of slots that move as a whole |
 //! | `keys.rs` | keys that move one by one |
 //! | `commit.rs` | durable writes |
+//! | `load.rs` | slow commands, and saturated replicas |
 //! | `proxy.rs` | the proxy port |
 //! | `search.rs` | search threads, and clients that query |
 //! | `cache.rs` | `maxmemory`, and clients that do not read |
@@ -40,6 +41,7 @@ mod file;
 mod host;
 mod keys;
 mod link;
+mod load;
 mod node;
 pub(crate) mod oracle;
 mod proxy;

@@ -14,6 +14,7 @@ use super::digest::Digest;
 use super::file::Appender;
 use super::host::SimHost;
 use super::link::Receiver;
+use super::load::Load;
 use super::proxy::Coordinator;
 use super::slots::Export;
 use super::spill::Spilling;
@@ -77,6 +78,7 @@ pub(crate) struct Node {
     pub(crate) requests: Vec<SyncRequest>,
     /// The core is to hear that writes are paused at this offset, at this time at the latest.
     pub(crate) pausing: Option<(Offset, Millis)>,
+    pub(super) load: Load,
     pings: PingSchedule,
     /// When the core last had its turn. If that is long ago, nobody is served until it has: the
     /// process was stopped, and may have been replaced.
@@ -168,6 +170,7 @@ impl Node {
             gate: Gate::OPEN,
             requests: Vec::new(),
             pausing: None,
+            load: Load::default(),
             pings: PingSchedule::new(now.mono, PING_PERIOD),
             beat_at: now.mono,
             resume_at: None,
@@ -245,6 +248,7 @@ impl Node {
         }
         let is_stale = self.receiver.as_ref().is_some_and(|receiver| !receiver.is_up(ctx.now.mono));
         self.engine.set_mode(Mode::STALE, is_stale);
+        self.tick_load(ctx);
         self.tick_receiver(ctx);
         self.ping(ctx);
         self.engine.end_silent_imports(ctx.now.unix, self.options.repl_timeout);

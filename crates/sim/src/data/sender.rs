@@ -88,6 +88,7 @@ impl Node {
                         commit.acknowledged(number_of(link), node, ack, local);
                     })
                 }
+                SenderEffect::Busy => self.commit.note_busy(number_of(link), ctx.now.mono),
                 SenderEffect::AckRequested => self.request_ack(ctx),
                 SenderEffect::Resumed(..) => ctx.oracle.counts.partial_syncs += 1,
                 SenderEffect::NeedsResync(node) => {

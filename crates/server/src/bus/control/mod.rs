@@ -302,8 +302,9 @@ impl Control {
                 self.server.deferred.renew_certificates();
             }
         }
-        if self.ping.poll(now) && self.server.has_feeders() || self.is_unproven() {
-            self.ping_replicas();
+        let is_due = now >= self.ping.deadline() && self.server.has_feeders();
+        if !(is_due || self.is_unproven()) || self.ping_replicas() {
+            self.ping.poll(now);
         }
         let Some(cluster) = cluster else { return };
         let status = self.server.receiver.status();
@@ -338,7 +339,7 @@ impl Control {
             self.server.commits.note_status(cluster.sync_status());
         }
         if self.server.engine.mode().intersects(Mode::IN_SYNC) {
-            self.server.look_at_commit();
+            self.server.tick_commit(now);
         }
         self.save_at_leisure();
     }
@@ -371,15 +372,17 @@ impl Control {
     }
 
     /// Shows replicas that their link is alive. Only a primary appends to the log, and only until
-    /// it has promised to append no more; the global lock stays held so that this holds.
-    fn ping_replicas(&self) {
+    /// it has promised to append no more; the global lock stays held so that this holds. The bus
+    /// must not wait for a long command, so false means that the PING is still due.
+    fn ping_replicas(&self) -> bool {
         let engine = &self.server.engine;
-        let global = engine.keyspace.enter(self.thread);
+        let Some(global) = engine.keyspace.try_enter(self.thread) else { return false };
         if !engine.mode().intersects(Mode::REPLICA) && !self.server.log_closed.load(Acquire) {
             engine.log.append_control(&["PING"]);
         }
         drop(global);
         self.server.wake_senders(usize::MAX);
+        true
     }
 
     /// Carries out what the core wants, in order.

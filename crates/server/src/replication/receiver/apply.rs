@@ -5,7 +5,7 @@ use super::Receiver;
 use crate::system::ticks::{self, Last, Row};
 use crate::system::time;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use tessera_config::Config;
 use tessera_engine::{
     Applied, ApplyHooks, Engine, FinishedCall, Mode, Session, SlotCall, Stopwatch, StreamCommand,
@@ -13,6 +13,9 @@ use tessera_engine::{
 };
 use tessera_replication::FollowEvent;
 use tessera_slot::{Millis, Stored};
+
+/// Slow commands are acknowledged this often, in nanoseconds, and not only after all that has come.
+const REPORT_AFTER: u64 = 20_000_000;
 
 /// The timing of the primary's commands.
 struct Timing<'a> {
@@ -25,6 +28,8 @@ struct Timing<'a> {
     row: Row,
     /// The counter when the present command began, if its slot is charged for it.
     began: Option<u64>,
+    /// The counter when the first command began.
+    first_began: u64,
 }
 
 impl Timing<'_> {
@@ -68,6 +73,11 @@ impl ApplyHooks for Timing<'_> {
                 self.engine.log_call(&session.info, &self.config, self.now, &call);
             }
         }
+    }
+
+    #[inline]
+    fn must_report(&self) -> bool {
+        self.stopwatch.nanos(self.first_began, ticks::now()) >= REPORT_AFTER
     }
 
     fn pause(&mut self) {
@@ -114,15 +124,19 @@ impl Receiver {
 
     /// Runs the whole commands that have come, and reports how far the replication log is applied.
     pub(super) fn apply(&mut self) {
-        if !self.follower.may_apply() || self.applier.waiting() == 0 {
-            return;
-        }
+        while self.follower.may_apply() && self.applier.waiting() > 0 && self.apply_some() {}
+        self.heartbeat.unapplied.store(self.applier.waiting() as u64, Relaxed);
+    }
+
+    /// Applies and reports for a moment. Returns [`Applied::has_more`].
+    fn apply_some(&mut self) -> bool {
         self.rate.learn();
         let (engine, now) = (&*self.server.engine, time::unix());
         let (config, stats) = (engine.config(), engine.stats.thread(self.thread));
         let stopwatch = self.rate.stopwatch(engine.observed.limits(&config), &config);
-        let row = Row::default();
-        let mut timing = Timing { engine, stats, config, now, stopwatch, row, began: None };
+        let (row, first_began) = (Row::default(), ticks::now());
+        let mut timing =
+            Timing { engine, stats, config, now, stopwatch, row, began: None, first_began };
         let applied =
             self.applier.apply(engine, &mut self.session, (self.thread, now), &mut timing);
         if applied.is_broken {
@@ -143,5 +157,6 @@ impl Receiver {
         if let Some(halt) = applied.halt {
             self.halt(halt);
         }
+        applied.has_more
     }
 }

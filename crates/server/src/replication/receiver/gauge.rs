@@ -18,7 +18,7 @@ const READ_WAIT_LIMIT: Duration = Duration::from_millis(1);
 /// How far a connection's stream is applied.
 pub(crate) struct Gauge {
     /// Bytes that wait in here have not been read.
-    socket: TcpStream,
+    socket: Arc<TcpStream>,
     /// Bytes that were read are being applied.
     is_busy: AtomicBool,
     /// How often something was read and applied.
@@ -70,12 +70,11 @@ pub(crate) struct Gauges {
 
 impl Gauges {
     /// There is a connection.
-    pub(super) fn begin(&self, socket: &TcpStream) -> Option<Arc<Gauge>> {
-        let socket = socket.try_clone().ok()?;
+    pub(super) fn begin(&self, socket: Arc<TcpStream>) -> Arc<Gauge> {
         let (is_busy, rounds) = (AtomicBool::new(false), AtomicU64::new(0));
         let gauge = Arc::new(Gauge { socket, is_busy, rounds });
         *self.present.lock() = Some(Arc::clone(&gauge));
-        Some(gauge)
+        gauge
     }
 
     /// Whether what comes over the connection is a stream, which clients' reads wait for.
@@ -114,7 +113,7 @@ mod tests {
         let mut near = TcpStream::connect(address).expect("it listens");
         let (mut far, _) = listener.accept().expect("it connects");
         let gauges = Gauges::default();
-        let gauge = gauges.begin(&near).expect("there are descriptors");
+        let gauge = gauges.begin(Arc::new(near.try_clone().expect("there are descriptors")));
         gauges.set_streaming(true);
         gauges.level();
         assert!(gauge.is_level());

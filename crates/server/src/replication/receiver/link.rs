@@ -1,6 +1,7 @@
 //! The thread: connects, feeds what it receives to the state machine, and carries its effects out.
 
 use super::gauge::Gauge;
+use super::heartbeat::Heartbeat;
 use super::{Primary, ReceiverHandle, ReceiverStatus};
 use crate::net::outgoing::Route;
 use crate::net::tls::Link;
@@ -8,12 +9,13 @@ use crate::server::Server;
 use crate::system::logging::{Limit, limited};
 use crate::system::ticks::Rate;
 use crate::system::time;
+use parking_lot::Mutex;
 use rustix::event::{PollFd, PollFlags};
 use rustix::io::Errno;
 use rustix::time::Timespec;
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Write};
-use std::net::ToSocketAddrs;
+use std::net::{TcpStream, ToSocketAddrs};
 use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -40,6 +42,16 @@ const LOOK_AT_LEVEL: u64 = 1000;
 /// Bytes that are read ahead while nothing is applied. Beyond that the primary keeps them.
 const MOST_HELD: usize = 64 << 20;
 
+/// A connection to the primary.
+struct Connection {
+    /// The heartbeat's thread writes to it too.
+    link: Arc<Mutex<Link>>,
+    /// Another descriptor of its socket, to watch it without the lock.
+    socket: Arc<TcpStream>,
+    /// Shows clients' threads how far its stream is applied.
+    gauge: Arc<Gauge>,
+}
+
 /// The thread that follows a primary.
 pub(crate) struct Receiver {
     pub(super) server: Arc<Server>,
@@ -54,9 +66,8 @@ pub(crate) struct Receiver {
     pub(super) follower: Follower,
     pub(super) version: u64,
     primary: Primary,
-    socket: Option<Link>,
-    /// Shows clients' threads how far the stream of this socket is applied.
-    gauge: Option<Arc<Gauge>>,
+    connection: Option<Connection>,
+    pub(super) heartbeat: Arc<Heartbeat>,
     buffer: Vec<u8>,
     /// The payload of a full synchronisation, as far as it has come and was not loaded.
     pub(super) payload: VecDeque<u8>,
@@ -99,7 +110,8 @@ impl Receiver {
                 (state.wanted.clone(), state.version)
             };
             if let Some(primary) = primary {
-                Receiver::new(Arc::clone(&server), thread, primary, version).replicate();
+                let receiver = Receiver::new(Arc::clone(&server), thread, primary, version);
+                Arc::clone(&receiver.heartbeat).during(&server, || receiver.replicate());
             }
         }
     }
@@ -134,8 +146,8 @@ impl Receiver {
             follower,
             version,
             primary,
-            socket: None,
-            gauge: None,
+            connection: None,
+            heartbeat: Arc::default(),
             buffer: vec![0; READ_BUFFER],
             payload: VecDeque::new(),
             payload_ended: false,
@@ -155,7 +167,7 @@ impl Receiver {
     }
 
     pub(super) fn is_connected(&self) -> bool {
-        self.socket.is_some()
+        self.connection.is_some()
     }
 
     /// Applies what came behind the payload while it was being loaded.
@@ -195,7 +207,7 @@ impl Receiver {
         *config = link_config(&self.server, config.node_id, config.primary_id);
         self.server.purge.take_part(&mut self.purged);
         self.acknowledge();
-        let is_backing_off = self.socket.is_none() && time::monotonic() < self.retry_at;
+        let is_backing_off = !self.is_connected() && time::monotonic() < self.retry_at;
         if self.is_halted {
             self.resume_if_asked();
         } else if !is_backing_off {
@@ -212,11 +224,12 @@ impl Receiver {
             self.apply_received();
         }
         self.publish();
-        if self.socket.is_some() && self.has_read_enough_ahead() {
+        if self.is_connected() && self.has_read_enough_ahead() {
             std::thread::sleep(HELD_WAIT);
+            self.event(FollowEvent::Busy, &[]);
             return;
         }
-        let Some(socket) = &mut self.socket else {
+        let Some(connection) = &self.connection else {
             let deadline =
                 self.follower.link().deadline().filter(|_| !self.is_halted && !is_backing_off);
             let wait = deadline.map_or(50, |at| at.since(time::monotonic())).min(50);
@@ -233,13 +246,15 @@ impl Receiver {
             (false, true) => HELD_WAIT,
             (false, false) => READ_WAIT,
         };
-        if !is_readable(socket, self.server.receiver.waker.get(), wait) {
+        if !is_readable(connection, self.server.receiver.waker.get(), wait) {
             self.note_level();
             return;
         }
-        self.gauge.as_ref().inspect(|gauge| gauge.begin());
+        let gauge = Arc::clone(&connection.gauge);
+        gauge.begin();
         let mut buffer = std::mem::take(&mut self.buffer);
-        match socket.read_once(&mut buffer) {
+        let read = connection.link.lock().read_once(&mut buffer);
+        match read {
             Ok(0) if self.session.info.is_killed() => {}
             Ok(0) => self.lost("closed by the primary"),
             Ok(count) => {
@@ -256,7 +271,7 @@ impl Receiver {
             Err(error) => self.lost(&error.to_string()),
         }
         self.buffer = buffer;
-        self.gauge.as_ref().inspect(|gauge| gauge.end());
+        gauge.end();
         self.note_level();
     }
 
@@ -274,7 +289,7 @@ impl Receiver {
         if now.since(self.level_at) < LOOK_AT_LEVEL || self.applier.is_held_back() {
             return;
         }
-        let Some(socket) = &self.socket else { return };
+        let Some(Connection { socket, .. }) = &self.connection else { return };
         if rustix::io::ioctl_fionread(socket).is_ok_and(|bytes| bytes < READ_BUFFER as u64) {
             self.level_at = now;
         }
@@ -297,8 +312,7 @@ impl Receiver {
     }
 
     fn drop_connection(&mut self) {
-        self.socket = None;
-        self.gauge = None;
+        self.connection = None;
         self.handle().gauges.end();
         self.handle().state.lock().socket = None;
         // A command, or transaction, that was cut off is sent again.
@@ -348,7 +362,8 @@ impl Receiver {
             LinkEffect::Connect => return Some(self.connect()),
             LinkEffect::Send(bytes) => {
                 // A failed write shows in the next read.
-                if self.socket.as_mut().is_some_and(|socket| socket.write_all(&bytes).is_ok()) {
+                let send = |connection: &Connection| connection.link.lock().write_all(&bytes);
+                if self.connection.as_ref().is_some_and(|connection| send(connection).is_ok()) {
                     self.session.info.activity.total_out.fetch_add(bytes.len() as u64, Relaxed);
                 }
             }
@@ -386,17 +401,18 @@ impl Receiver {
     }
 
     fn connect(&mut self) -> FollowEvent<'static> {
-        match self.open() {
-            Ok(socket) => {
+        match self.open().and_then(|link| Ok((Arc::new(link.socket().try_clone()?), link))) {
+            Ok((socket, link)) => {
                 let mut state = self.server.receiver.state.lock();
                 if state.version != self.version {
                     return FollowEvent::Closed;
                 }
-                state.socket = socket.socket().try_clone().ok();
+                state.socket = Some(Arc::clone(&socket));
                 drop(state);
                 tracing::info!("PRIMARY <-> REPLICA sync started");
-                self.gauge = self.server.receiver.gauges.begin(socket.socket());
-                self.socket = Some(socket);
+                let gauge = self.server.receiver.gauges.begin(Arc::clone(&socket));
+                let link = Arc::new(Mutex::new(link));
+                self.connection = Some(Connection { link, socket, gauge });
                 FollowEvent::Connected
             }
             Err(error) => {
@@ -464,6 +480,8 @@ impl Receiver {
             self.handle().note_stale(&state);
             drop(state);
             self.handle().gauges.set_streaming(is_streaming && !self.applier.is_held_back());
+            let streaming = self.connection.as_ref().filter(|_| is_streaming);
+            self.heartbeat.set_link(streaming.map(|connection| &connection.link));
             if is_new && let Some(cluster) = &self.server.cluster {
                 cluster.look();
             }
@@ -498,8 +516,9 @@ impl ReceiverHandle {
 }
 
 /// Waits until there is something to read, the thread is woken, or the time is up.
-fn is_readable(socket: &Link, waker: Option<&Waker>, wait: Duration) -> bool {
-    if socket.has_read_ahead() {
+fn is_readable(connection: &Connection, waker: Option<&Waker>, wait: Duration) -> bool {
+    let Connection { link, socket, .. } = connection;
+    if link.lock().has_read_ahead() {
         return true;
     }
     let watch = |fd| PollFd::from_borrowed_fd(fd, PollFlags::IN);

@@ -9,6 +9,7 @@
 mod apply;
 mod gauge;
 mod halt;
+mod heartbeat;
 mod keepalive;
 mod link;
 mod load;
@@ -82,7 +83,7 @@ struct State {
     /// waits for it.
     loading: bool,
     status: Option<ReceiverStatus>,
-    socket: Option<TcpStream>,
+    socket: Option<Arc<TcpStream>>,
     data: ReplicaData,
     /// Why the payload of the last full synchronisation could not be loaded.
     load_error: Option<String>,

@@ -128,6 +128,8 @@ pub struct Counts {
     pub out_of_memory: u64,
     /// Operations that were refused.
     pub refused: u64,
+    /// Error replies other than redirections.
+    pub errors: u64,
     /// Operations whose outcome is unknown.
     pub unknown: u64,
     /// Writes that WAIT has promised.

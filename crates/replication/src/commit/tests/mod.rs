@@ -1,3 +1,5 @@
+mod load;
+
 use super::*;
 use tessera_slot::{DataCopy, InSyncSet, Incarnation, Presence, RunToken, ShardPeer};
 
@@ -220,8 +222,10 @@ fn a_new_primary_waits_for_the_lease_of_the_old_one_or_for_its_acknowledgement()
     for is_planned in [false, true] {
         let mut primary = Primary::leading(&[]);
         primary.set_role(SyncRole::Following(copy(7).node));
-        let (notice, now) =
-            (Notice { committed: Offset(100), stamp: Millis(1) }, primary.local.now);
+        let (notice, now) = (
+            Notice { committed: Offset(100), stamp: Millis(1), is_moving: false },
+            primary.local.now,
+        );
         primary.commit.noticed(notice, copy(7).node, now, Offset(100));
         primary.confirm(0, &[]);
         primary.pass(LEASE);
@@ -234,7 +238,8 @@ fn a_new_primary_waits_for_the_lease_of_the_old_one_or_for_its_acknowledgement()
 #[test]
 fn a_primary_that_gives_its_lease_up_does_not_end_that_of_the_one_before() {
     let mut primary = Primary::leading(&[]);
-    let (notice, now) = (Notice { committed: Offset(100), stamp: Millis(1) }, primary.local.now);
+    let (notice, now) =
+        (Notice { committed: Offset(100), stamp: Millis(1), is_moving: false }, primary.local.now);
     for node in [copy(6).node, copy(7).node] {
         primary.set_role(SyncRole::Following(node));
         primary.commit.noticed(notice, node, now, Offset(100));
@@ -340,7 +345,9 @@ fn both_messages_are_read_as_they_were_written() {
     }
     assert_eq!(Acknowledgement::parse(b"1,2,x,e"), None);
     let notice = Notice::parse(&[b"COMMIT", b"4", b"STAMP", b"5"]);
-    assert_eq!(notice, Some(Notice { committed: offset, stamp: Millis(5) }));
+    assert_eq!(notice, Some(Notice { committed: offset, stamp: Millis(5), is_moving: false }));
+    let moving = Notice::parse(&[b"COMMIT", b"4", b"STAMP", b"5", b"MOVING"]);
+    assert_eq!(moving, notice.map(|notice| Notice { is_moving: true, ..notice }));
     assert_eq!(Notice::parse(&[b"GETACK", b"*"]), None);
 }
 
@@ -350,10 +357,12 @@ fn the_set_does_not_shrink_below_its_minimum_on_the_primarys_word() {
     assert_eq!(primary.pass_with(2000, &[2]), [request(1, &[2])]);
     primary.confirm(1, &[2]);
     assert_eq!(primary.pass(2000), []);
+    assert_eq!(primary.commit.obstacle(&primary.local), Some(Obstacle::Backlog));
+    assert_eq!(primary.pass(2000), []);
     assert_eq!(primary.commit.obstacle(&primary.local), Some(Obstacle::FewReplicas));
     assert_eq!(primary.health, CommitHealth::default());
 
-    assert_eq!(primary.pass(4000), []);
+    assert_eq!(primary.pass(2000), []);
     let impairment = Some(Impairment::FewReplicas);
     assert_eq!(primary.health, CommitHealth { impairment, successors: vec![copy(2).node] });
 
