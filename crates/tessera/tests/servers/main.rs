@@ -10,6 +10,7 @@ mod admin;
 mod autopilot;
 mod backup;
 mod bus_secret;
+mod busy;
 mod chart;
 mod chart_secrets;
 mod client_memory;

@@ -9,11 +9,13 @@
 //! `handover.rs` scripts faults at the steps of a slot's handover.
 //! `sick_hosts.rs` has machines that stay sick, and `disks.rs` copied, old and damaged disks.
 //! `one_machine.rs` mixes those faults at random.
+//! `busy.rs` has heavy work without faults.
 //! `controls.rs` shows that the checks can fail.
 //! `sweep.rs` runs many seeds on all cores.
 
 mod anomalies;
 mod autopilot;
+mod busy;
 mod coincidences;
 mod controls;
 mod disks;

@@ -2,7 +2,7 @@
 
 use super::random::{self, Work};
 use super::tally::Tally;
-use super::{PRINTS_STORY, one_machine, transactions};
+use super::{PRINTS_STORY, busy, one_machine, transactions};
 use std::any::Any;
 use std::io::Write;
 use std::sync::Mutex;
@@ -46,10 +46,12 @@ pub(super) fn run(seeds: &[u64], run_seed: fn(u64) -> (Simulation, bool)) -> Tal
     tally
 }
 
-/// A run in which slots move, or in one case of ten, a run with a sick machine.
+/// A run in which slots move, or in one case of ten each, one with a sick machine or heavy work.
 pub(super) fn any_run(seed: u64) -> (Simulation, bool) {
     if seed % 10 == 9 {
         (one_machine::suffer(seed), true)
+    } else if seed % 20 == 7 || seed % 20 == 16 {
+        (busy::suffer(seed / 10), true)
     } else if seed.is_multiple_of(2) {
         random::suffer(seed, Work::MOVES)
     } else {
