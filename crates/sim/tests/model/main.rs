@@ -14,12 +14,13 @@
 //!   roles, which only rules steps out.
 //! - A lease has no duration. It ends at any time, for its holder no later than for its giver.
 //!
-//! Deliberately not here: the operator's overrides, turning the mode on or off, and whether a
-//! shard makes progress. Slots that move and the voters have models of their own, in `handover/`
-//! and `voters/`.
+//! Deliberately not here: the operator's overrides, and whether a shard makes progress. `modes.rs`
+//! adds the switches to and from asynchronous replication. Slots that move and the voters have
+//! models of their own, in `handover/` and `voters/`.
 
 mod effects;
 mod handover;
+mod modes;
 mod protocol;
 mod rules;
 mod search;
