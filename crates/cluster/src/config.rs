@@ -96,7 +96,7 @@ pub struct ClusterConfig {
     pub blacklist_ttl: u64,
     /// `cluster-fast-failover`: a process that its host reports as gone is failed at once.
     pub fast_failover: bool,
-    /// `target-sync-replicas` is not 0: as a primary, this node makes its shard's writes durable.
+    /// `target-sync-replicas` is not 0: as a primary, this node makes its shard durable if it can.
     pub is_durable: bool,
     /// `min-sync-replicas`: in-sync replicas that a shard keeps when a replica migrates.
     pub min_sync_replicas: u32,
@@ -106,6 +106,9 @@ pub struct ClusterConfig {
     /// Whether the node knows slot versions and named voters. The simulator turns them off to test
     /// mixed clusters.
     pub slot_versions: bool,
+    /// Whether the node knows durable writes. The simulator turns this off, with the slot versions,
+    /// to play Redis or Valkey.
+    pub durable_writes: bool,
     /// Tells this start of the machine from any other; 0 if it is unknown.
     pub boot_id: u64,
 }
@@ -150,6 +153,7 @@ impl Default for ClusterConfig {
             min_sync_replicas: 0,
             compact_bus: true,
             slot_versions: true,
+            durable_writes: true,
             boot_id: 0,
         }
     }

@@ -235,6 +235,12 @@ impl Parser<'_> {
                     self.in_sync.read_marks(value).ok_or("commitMarks is malformed")?;
                 }
                 "loads" => self.in_sync.loads = Loads::parse(value).ok_or("loads is malformed")?,
+                "endings" => self.in_sync.read_endings(value).ok_or("endings is malformed")?,
+                "followedepoch" => self.in_sync.followed = Some(epoch(value, "followed epoch")?),
+                "stocknode" => {
+                    self.in_sync.stock_node =
+                        Some(value.parse().ok().ok_or("stockNode is malformed")?);
+                }
                 "onlycopy" => {
                     self.only_copy = OnlyCopy::parse(value).ok_or("onlyCopy is malformed")?;
                 }

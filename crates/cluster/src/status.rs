@@ -4,12 +4,12 @@
 //! The text changes rarely, so that compact packets can leave it out.
 
 use crate::bus::Extension;
-use crate::in_sync::{CommitMark, Loads};
+use crate::in_sync::{CommitMark, Ending, Loads};
 use crate::node::ShardId;
 use std::fmt::{self, Write};
-use tessera_slot::{NodeId, RunToken};
+use tessera_slot::{Incarnation, NodeId, RunToken};
 
-/// The most commit marks in a ping: those of the sender's and the receiver's shard.
+/// The most commit marks, or endings, in a ping: those of the sender's and the receiver's shard.
 const MOST_MARKS: usize = 2;
 
 /// The sender's reason not to believe a ping.
@@ -46,6 +46,11 @@ pub(crate) struct Status {
     /// The name of its voters' register, and the recoveries that this has seen.
     pub(crate) recoveries: Option<(NodeId, u64)>,
     pub(crate) marks: Vec<(ShardId, CommitMark)>,
+    pub(crate) endings: Vec<(ShardId, Ending)>,
+    /// A stock node has made its shard asynchronous, and no in-sync set is committed yet.
+    pub(crate) is_suspended: bool,
+    /// This linked replica's data, for the first in-sync set after that.
+    pub(crate) copy: Option<Incarnation>,
     pub(crate) refusal: Option<Refusal>,
     /// With a refusal: the sender sees a live primary for every slot.
     pub(crate) are_slots_served: bool,
@@ -78,6 +83,7 @@ impl Status {
             (self.is_resting, "resting "),
             (self.has_restarted, "restarted "),
             (self.are_slots_served, "served "),
+            (self.is_suspended, "suspended "),
         ];
         out.extend(flags.into_iter().filter_map(|(is_set, word)| is_set.then_some(word)));
         if let Some(replica) = self.offer {
@@ -97,6 +103,12 @@ impl Status {
         }
         for (shard, mark) in &self.marks {
             write!(out, "commit={} ", mark.to_text(*shard))?;
+        }
+        for (shard, ending) in &self.endings {
+            write!(out, "ended={} ", ending.to_text(*shard))?;
+        }
+        if let Some(Incarnation(copy)) = self.copy {
+            write!(out, "copy={copy} ")?;
         }
         match self.refusal {
             None => Ok(()),
@@ -127,6 +139,11 @@ impl Status {
                 "commit" if status.marks.len() < MOST_MARKS => {
                     status.marks.extend(CommitMark::parse(value));
                 }
+                "ended" if status.endings.len() < MOST_MARKS => {
+                    status.endings.extend(Ending::parse(value));
+                }
+                "suspended" => status.is_suspended = true,
+                "copy" => status.copy = value.parse().ok().map(Incarnation),
                 "stranger" => status.refusal = Some(Refusal::Stranger),
                 "other" => status.refusal = token().map(Refusal::OtherRun),
                 "duplicate" => status.refusal = token().map(Refusal::Duplicate),
@@ -170,6 +187,9 @@ mod tests {
             missed_slots: Some(0),
             recoveries: Some((id(2), 1)),
             marks: vec![(ShardId(id(3)), CommitMark { ballot, offset: Offset(5) })],
+            endings: vec![Ending::parse(&format!("{0}/4/{1}/2/5/{1}", id(3), id(6))).unwrap()],
+            is_suspended: true,
+            copy: Some(Incarnation(9)),
             refusal: Some(Refusal::Duplicate(RunToken(8))),
             are_slots_served: true,
         };

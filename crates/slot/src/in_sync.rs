@@ -146,6 +146,8 @@ pub struct SyncDuty {
     pub stored: Stored,
     /// A replica that is about to leave the shard, and must not be in the set.
     pub dismissed: Option<NodeId>,
+    /// The shard is becoming asynchronous. The core waits for [`SyncRequest::Ended`].
+    pub is_ending: bool,
     /// This process.
     pub run: RunToken,
     /// The other nodes of a primary's shard. A member that is not listed has left it.
@@ -164,6 +166,13 @@ pub enum SyncRequest {
         /// As in [`InSyncSet`].
         reign: u64,
         /// Every member has the log up to here.
+        offset: Offset,
+    },
+    /// The reply to [`SyncDuty::is_ending`].
+    Ended {
+        /// As in [`InSyncSet`].
+        reign: u64,
+        /// Every member has the log up to here, and no durable write lies beyond.
         offset: Offset,
     },
     /// This node's health has changed.

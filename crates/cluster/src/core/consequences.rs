@@ -294,7 +294,7 @@ impl Cluster {
             let timeout = self.context.config().manual_failover_timeout;
             self.contested_until = self.context.now().plus(timeout);
         }
-        if self.nodes.has_own_vote() && self.is_out_of_sync(candidate) {
+        if self.nodes.has_own_vote() && self.is_out_of_sync(candidate, header.offset) {
             return;
         }
         // An in-sync replica has every acknowledged write, whatever its offset.
@@ -333,8 +333,10 @@ impl Cluster {
     }
 
     /// Whether a candidate may lack durable writes of its shard. It is told so by a pong.
-    fn is_out_of_sync(&mut self, candidate: NodeId) -> bool {
-        let is_barred = self.nodes.get(candidate).is_some_and(|node| self.in_sync.bars(node));
+    fn is_out_of_sync(&mut self, candidate: NodeId, offset: Offset) -> bool {
+        let is_barred = self.nodes.get(candidate).is_some_and(|node| {
+            self.in_sync.bars(node, &self.nodes) || self.is_behind_ending(node, offset)
+        });
         if is_barred {
             let name = self.nodes.name_of(candidate);
             let text = format!("Failover auth denied to {name}: it is not in the in-sync set");

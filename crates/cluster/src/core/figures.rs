@@ -58,7 +58,8 @@ impl Cluster {
         }
         let stats = self.links.stats();
         let config = self.context.config();
-        let least_replicas = if config.is_durable { config.min_sync_replicas } else { 0 };
+        let is_durable = self.in_sync.wants_durable_writes();
+        let least_replicas = if is_durable { config.min_sync_replicas } else { 0 };
         ClusterFigures {
             state: self.state.get(),
             slots_ok: fine,

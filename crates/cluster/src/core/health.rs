@@ -39,6 +39,9 @@ impl Cluster {
             relayed_offer: primary.filter(has_offered).map(|primary| primary.id),
             loads: if is_of_shard { self.in_sync.loads().clone() } else { Loads::default() },
             marks: self.in_sync.marks_for(receiver),
+            endings: self.in_sync.endings_for(receiver),
+            is_suspended: is_of_shard && self.in_sync.is_suspended(),
+            copy: self.offered_copy(receiver),
             ..self.status()
         }
     }

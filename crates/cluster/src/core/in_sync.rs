@@ -4,9 +4,11 @@ use super::Cluster;
 use crate::bus::Extension;
 use crate::context::Step;
 use crate::in_sync::{Lead, SyncFlaw, SyncStatus};
+use crate::lost_data::gives_way;
+use crate::node::Node;
 use crate::status::Status;
-use crate::{Effect, LogLevel, Now};
-use tessera_slot::{NodeId, Offset, SlotSet, SyncRequest};
+use crate::{Effect, LogLevel, Now, PrimaryLink};
+use tessera_slot::{Incarnation, NodeId, Offset, SlotSet, SyncRequest};
 
 impl Cluster {
     /// The state of durable writes in this node's shard.
@@ -74,6 +76,7 @@ impl Cluster {
         for &(shard, mark) in status.iter().flat_map(|status| &status.marks) {
             self.in_sync.take_mark(shard, mark, self.id());
         }
+        self.take_endings(sender, status);
         self.in_sync.warn_if_outdated(self.id(), &mut self.context);
         let lacks_my_writes = self.take_loads(sender, extensions, status);
         if was_out_of_sync && self.in_sync.is_member(self.id()) {
@@ -92,6 +95,64 @@ impl Cluster {
             self.detection().clear_failure_of_leader(sender);
         }
         self.note_own_part();
+    }
+
+    /// Takes the endings in a ping, and lets one lapse if the sender serves without its writes.
+    fn take_endings(&mut self, sender: NodeId, status: Option<&Status>) {
+        for (shard, ending) in status.iter().flat_map(|status| &status.endings) {
+            self.in_sync.take_ending(*shard, ending, &mut self.context);
+        }
+        let serves = |node: &&Node| node.serves_slots() && node.reported.is_serving;
+        if let Some(primary) = self.nodes.get(sender).filter(serves)
+            && !self.in_sync.is_ended_by(primary)
+        {
+            self.in_sync.note_served(primary, primary.reported.offset, &mut self.context);
+        }
+    }
+
+    /// Lets the ending of this primary's shard lapse, if it serves without those writes.
+    fn check_own_ending(&mut self) {
+        let me = self.nodes.me();
+        let serves = me.serves_slots() && self.state.is_ok() && !self.withholds_data();
+        // The driver reports the offset of a running primary with a delay.
+        if serves && !self.in_sync.has_written_ending {
+            self.in_sync.note_served(me, self.progress.offset(), &mut self.context);
+        }
+    }
+
+    /// Whether a replica with this offset lacks writes from the durable time of its shard.
+    pub(super) fn is_behind_ending(&self, replica: &Node, offset: Offset) -> bool {
+        let primary = replica.primary().and_then(|id| self.nodes.get(id));
+        let has_lost_data = |primary: &Node| match primary.id == self.id() {
+            true => self.lost_data.gives_way_since().is_some(),
+            false => gives_way(primary, self.context.now()),
+        };
+        let gives_way = primary.is_some_and(has_lost_data);
+        self.in_sync.is_behind_ending(replica, offset, gives_way, &self.nodes)
+    }
+
+    pub(super) fn take_primary_link(&mut self, link: PrimaryLink) {
+        let was_up = self.progress.is_up();
+        self.progress.set_link(link, self.context.now());
+        let is_up = self.progress.is_up();
+        self.in_sync.note_progress(self.progress.offset(), is_up);
+        if !was_up {
+            // A link that comes up now leads to the current primary.
+            self.in_sync.note_link(false, &self.nodes, &mut self.context);
+        }
+        self.in_sync.note_link(is_up, &self.nodes, &mut self.context);
+        self.note_own_part();
+        let primary = self.nodes.me().primary().and_then(|id| self.nodes.get(id));
+        if let Some(primary) = primary.filter(|it| is_up != was_up && it.status.is_suspended) {
+            // It must know which copies can be in its first set.
+            self.ping(primary.id);
+        }
+    }
+
+    /// The copy that this replica offers to its primary for a first in-sync set.
+    pub(super) fn offered_copy(&self, receiver: &Node) -> Option<Incarnation> {
+        self.in_sync
+            .offered_copy(self.nodes.me().is_replica_of(receiver.id) && self.progress.is_up())
     }
 
     /// Whether a ping shows that the shard's leader may lack committed writes of this node.
@@ -120,6 +181,9 @@ impl Cluster {
             SyncRequest::Committed { reign, offset } => {
                 return self.in_sync.note_committed(reign, offset, self.nodes.my_id());
             }
+            SyncRequest::Ended { reign, offset } => {
+                self.in_sync.end_at(reign, offset, self.nodes.me(), &mut self.context);
+            }
             SyncRequest::Health(health) => return self.take_health(health),
         }
         self.context.want(Step::InSync);
@@ -147,6 +211,7 @@ impl Cluster {
             let outcome = self.ownership().outbid_own_shard();
             self.act_on_claims(outcome.into_iter().collect());
         }
+        self.check_own_ending();
         self.note_own_part();
         next.ask.into_iter().for_each(|id| self.ping(id));
         if has_new_entries {
@@ -179,11 +244,13 @@ impl Cluster {
 
     /// Lets the other handlers see this node's part.
     fn note_own_part(&mut self) {
-        let id = self.id();
+        let (id, offset) = (self.id(), self.progress.offset());
+        self.in_sync.lacks_last_writes = self.is_behind_ending(self.nodes.me(), offset);
         let me = self.nodes.me_mut();
         me.failover.is_durable = self.in_sync.is_on();
         me.failover.is_latest_primary = self.in_sync.is_latest_primary(id);
-        me.reported.is_out_of_sync = self.in_sync.is_out_of_sync(id);
+        me.reported.is_out_of_sync =
+            self.in_sync.is_out_of_sync(id) || self.in_sync.may_have_diverged(me, offset);
     }
 
     /// Keeps a primary without an in-sync copy from serving, and logs whom the shard waits for.
@@ -210,6 +277,11 @@ impl Cluster {
 
     /// CLUSTER FAILOVER TAKEOVER: this node's data is the shard's from now on.
     pub(super) fn take_shard_over(&mut self) {
+        if self.in_sync.lacks_last_writes {
+            let text = "DATA LOSS: I take over without all writes from the time when my shard was \
+                        durable.";
+            self.context.log(LogLevel::Warning, text);
+        }
         if !self.in_sync.is_on() {
             return;
         }

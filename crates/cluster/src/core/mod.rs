@@ -206,8 +206,7 @@ impl Cluster {
                 if let PrimaryLink::Up { .. } = state {
                     self.published.note_in_sync(&self.nodes);
                 }
-                self.progress.set_link(state, now.mono);
-                self.in_sync.note_progress(self.progress.offset(), self.progress.is_up());
+                self.take_primary_link(state);
             }
             Event::Loading => self.loading(),
             Event::Replayed => self.in_sync.copy.note_replayed(),
@@ -422,6 +421,7 @@ impl Cluster {
         me.dialect.slot_versions = config.slot_versions.into();
         // Nobody is to wait for a replica of which it is not known yet what it has.
         me.failover.no_failover = config.replica_no_failover || self.lost_data.awaits_files();
+        self.in_sync.choose_mode(&self.nodes, &mut self.context);
         self.update_announcement();
     }
 

@@ -33,7 +33,7 @@ impl Cluster {
                 // A node that supports light headers speaks Valkey's dialect.
                 let (me, knows_clients) = (self.nodes.me(), node.has_light_headers());
                 let mut extensions = gossip::extensions(me, &self.forgotten, now, knows_clients);
-                if node.has_durable_writes() {
+                if node.has_durable_writes() && self.context.config().durable_writes {
                     let registers = self.in_sync.texts_for(node, &self.nodes);
                     extensions.extend(registers.map(Extension::InSync));
                     extensions.push(self.status_for(node).to_extension());
@@ -234,7 +234,8 @@ impl Cluster {
         let config = self.context.config();
         let speaks_for = me.primary().and_then(|id| self.nodes.get(id)).unwrap_or(me);
         let (port, secondary_port) = me.address.wire_ports(config.base_port_is_tls());
-        let mut message_flags = MessageFlags::EXT_DATA | MessageFlags::DURABLE_WRITES;
+        let mut message_flags = MessageFlags::EXT_DATA;
+        message_flags.set(MessageFlags::DURABLE_WRITES, config.durable_writes);
         message_flags.set(MessageFlags::SLOT_VERSIONS, config.slot_versions);
         message_flags.set(MessageFlags::NAMED_VOTERS, config.slot_versions);
         message_flags.set(MessageFlags::AUTOPILOT, config.slot_versions);

@@ -2,7 +2,7 @@
 
 use super::loads::Load;
 use super::register::{Record, Shard};
-use super::{CommitMark, InSync, Loads, Stance, witnesses};
+use super::{CommitMark, Exit, InSync, Loads, Stance, witnesses};
 use crate::LogLevel;
 use crate::context::{Context, Step};
 use crate::node::Node;
@@ -52,6 +52,7 @@ impl Lead<'_> {
     pub(crate) fn proceed(&mut self, is_challenged: bool) -> Next {
         let mut next = Next::default();
         self.note_role();
+        self.in_sync.choose_mode(self.nodes, self.context);
         self.in_sync.publish_deposition(self.context);
         if self.in_sync.copy.incarnation().is_none() {
             return next;
@@ -64,6 +65,7 @@ impl Lead<'_> {
         self.count_promises();
         if self.nodes.me().is_primary() {
             self.begin_to_lead();
+            self.in_sync.begin_exit();
             // A primary that is its own only witness takes several steps at once.
             while self.count_confirmations(&mut next) | self.write_change(is_challenged, &next) {}
         }
@@ -82,11 +84,13 @@ impl Lead<'_> {
             in_sync.restart = None;
             in_sync.loads = Loads::default();
             in_sync.is_newcomer = true;
+            in_sync.lineage.followed = None;
             in_sync.end_reign();
             if in_sync.copy.incarnation().is_some() {
                 in_sync.copy.renew(self.context);
             }
         }
+        in_sync.has_written_ending &= me.is_primary();
         if !me.is_primary() && (in_sync.wanted.is_some() || in_sync.active().is_none()) {
             in_sync.stance = Stance::None;
             in_sync.end_reign();
@@ -124,7 +128,7 @@ impl Lead<'_> {
     /// Stands in an asynchronous shard, to turn durable writes on or to commit slot entries.
     fn stand_without_members(&mut self) {
         let in_sync = &*self.in_sync;
-        let is_durable = self.context.config().is_durable || in_sync.committed.is_some();
+        let is_durable = in_sync.wants_durable_writes() || in_sync.committed.is_some();
         let hands_over = in_sync.hands_over || in_sync.slots_of(in_sync.shard).is_some();
         let is_free = in_sync.register().is_none_or(|it| it.promised.node == self.nodes.my_id())
             || self.context.now().since(in_sync.changed_at) >= GRACE;
@@ -143,7 +147,7 @@ impl Lead<'_> {
 
     fn first_witnesses(&self) -> Vec<NodeId> {
         let others = witnesses::for_first_record(self.nodes);
-        match self.context.config().is_durable {
+        match self.in_sync.wants_durable_writes() {
             true => others,
             false => witnesses::wanted(self.nodes, self.context, &others),
         }
@@ -252,9 +256,14 @@ impl Lead<'_> {
         let mark = self.in_sync.mark_of(self.in_sync.shard).filter(|_| self.in_sync.is_member(me));
         if self.in_sync.is_out_of_sync(me) {
             self.begin_reign(Vec::new());
-        } else if self.in_sync.wanted.is_none()
-            && (self.context.config().is_durable || !members.is_empty())
-        {
+        } else if self.in_sync.wanted.is_some() {
+            // The reign goes on under the new ballot.
+        } else if members.is_empty() && self.in_sync.wants_durable_writes() {
+            let is_suspended = self.in_sync.is_suspended();
+            let replicas =
+                if is_suspended { self.in_sync.first_replicas(nodes) } else { Vec::new() };
+            self.begin_reign(replicas);
+        } else if !members.is_empty() {
             // A member that has shut down stays for a moment, since the whole cluster may follow.
             let may_stay = |node: &Node| !node.has_failed() || node.status.is_stopping;
             let lives = |copy: &DataCopy| nodes.get(copy.node).is_some_and(may_stay);
@@ -272,6 +281,7 @@ impl Lead<'_> {
 
     fn begin_reign(&mut self, replicas: Vec<DataCopy>) {
         self.in_sync.reigns += 1;
+        self.in_sync.exit = None;
         let term = self.in_sync.register().map_or(0, |register| register.promised.term);
         self.in_sync.is_newcomer = false;
         let restart = self.in_sync.restart.take().filter(|it| it.offset > Offset(0));
@@ -287,7 +297,7 @@ impl Lead<'_> {
     fn wanted_members(&self) -> (Vec<DataCopy>, u64) {
         let Some(wanted) = &self.in_sync.wanted else { return (Vec::new(), 0) };
         let mut members = Vec::new();
-        if self.context.config().is_durable {
+        if self.in_sync.exit != Some(Exit::Proposed) {
             members.extend(self.in_sync.own_copy(self.nodes.my_id()));
             members.extend(&wanted.replicas);
             members.sort_unstable();
@@ -342,7 +352,8 @@ impl Lead<'_> {
         let (members, request) = self.wanted_members();
         let mut record = present.clone();
         record.content.members = members;
-        if is_committed {
+        // Fewer witnesses could not finish the exit after one failure.
+        if is_committed && self.in_sync.exit.is_none() {
             record.approach(witnesses::wanted(self.nodes, self.context, &present.witnesses));
         }
         let needs_proof = is_challenged && !next.outbids && self.in_sync.proof.is_none();

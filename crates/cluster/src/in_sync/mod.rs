@@ -11,13 +11,16 @@
 //! 3. The new primary *leads*: it writes a record under its ballot. That record is *committed* when
 //!    a quorum has it and has promised nothing higher. Only then may the primary commit writes.
 //! 4. Each change of the members, the witnesses or the slots (`slots.rs`) is a further record.
+//! 5. A record without members makes the shard asynchronous (`mode.rs`, `ending.rs`).
 //!
 //! docs/internals/protocols.md gives the reasons. Not here: the commit of writes, the lease, and
 //! which replicas should be members (`tessera_replication::Commit`); the pings (`core/in_sync.rs`).
 
+mod ending;
 mod lead;
 mod loads;
 mod marks;
+mod mode;
 mod own_copy;
 mod register;
 mod removal;
@@ -31,17 +34,20 @@ use crate::node::{Node, ShardId};
 use crate::nodes::Nodes;
 use crate::register::Ballot;
 use crate::{Effect, LogLevel, Unreadable};
+pub(crate) use ending::Ending;
+use ending::{Exit, Lineage};
 pub(crate) use lead::Lead;
 use lead::OVERRIDE_STEP;
 pub(crate) use loads::Loads;
 pub(crate) use marks::CommitMark;
+use mode::Mode;
 pub(crate) use own_copy::{Kept, OwnCopy};
 use register::{Record, Register};
 use restart::Restart;
 pub use status::{SyncFlaw, SyncState, SyncStatus};
 use std::collections::{BTreeMap, BTreeSet};
 use tessera_slot::{
-    DataCopy, InSyncSet, Millis, NodeId, Offset, Presence, ShardPeer, SyncDuty, SyncRole,
+    DataCopy, Epoch, InSyncSet, Millis, NodeId, Offset, Presence, ShardPeer, SyncDuty, SyncRole,
 };
 
 /// The registers of shards without nodes are dropped this often, in milliseconds.
@@ -119,6 +125,16 @@ pub(crate) struct InSync {
     loads: Loads,
     /// This node has come from another shard, and has not had this one's [`Loads`] yet.
     is_newcomer: bool,
+    mode: Mode,
+    /// The node that keeps this shard asynchronous, or did so last.
+    stock_node: Option<NodeId>,
+    exit: Option<Exit>,
+    endings: BTreeMap<ShardId, Ending>,
+    /// This primary has ended its shard's durable writes, and has kept its role and its data since.
+    pub(crate) has_written_ending: bool,
+    lineage: Lineage,
+    /// This replica of an asynchronous shard lacks writes from its durable time.
+    pub(crate) lacks_last_writes: bool,
 }
 
 impl InSync {
@@ -141,6 +157,13 @@ impl InSync {
             leads_after_restart: false,
             loads: saved.loads,
             is_newcomer: false,
+            mode: Mode::Asynchronous(SyncFlaw::Off),
+            stock_node: saved.stock_node,
+            exit: None,
+            endings: saved.endings,
+            has_written_ending: false,
+            lineage: Lineage::starting(saved.followed),
+            lacks_last_writes: false,
             shard,
             copy: OwnCopy::starting(saved.kept, seed),
             stance: Stance::None,
@@ -167,8 +190,10 @@ impl InSync {
         let kept = self.copy.kept().map(|kept| format!(" keptCopy {}", kept.to_text()));
         let proposed_in = self.proposed_in.map(|term| format!(" proposalTerm {term}"));
         let loads = (!self.loads.is_empty()).then(|| format!(" loads {}", self.loads.to_text()));
+        let stock_node = self.stock_node.map(|id| format!(" stockNode {id}"));
         [registers, self.slot_records(), proposed_in, kept, self.marks_var(), loads]
             .into_iter()
+            .chain([self.ending_vars(), stock_node])
             .flatten()
             .collect()
     }
@@ -307,6 +332,7 @@ impl InSync {
 
     fn end_reign(&mut self) {
         (self.wanted, self.committed, self.proof) = (None, None, None);
+        self.exit = None;
         self.is_probing = false;
     }
 
@@ -350,6 +376,7 @@ impl InSync {
 
     pub(crate) fn eligibility(&self, me: NodeId) -> Eligibility {
         match self.stance {
+            _ if self.lacks_last_writes => Eligibility::OutOfSync,
             _ if self.active().is_none() => Eligibility::Anyone,
             _ if !self.is_member(me) => Eligibility::OutOfSync,
             Stance::Won { .. } => Eligibility::Won,
@@ -364,9 +391,11 @@ impl InSync {
     }
 
     /// Whether this voter knows that a candidate may lack committed writes. That stops a candidate
-    /// which does not check it itself.
-    pub(crate) fn bars(&self, candidate: &Node) -> bool {
+    /// which does not check it itself. A record is void under a primary without durable writes.
+    pub(crate) fn bars(&self, candidate: &Node, nodes: &Nodes) -> bool {
+        let primary = candidate.primary().and_then(|id| nodes.get(id));
         let record = self.registers.get(&candidate.shard).and_then(Register::active);
+        let record = record.filter(|_| !primary.is_some_and(Node::lacks_durable_writes));
         record.is_some_and(|it| !it.has_node(candidate.id) || candidate.lacks_durable_writes())
     }
 
@@ -415,6 +444,7 @@ impl InSync {
             (nodes.iter().map(|node| node.shard).collect::<BTreeSet<_>>(), self.registers.len());
         self.registers.retain(|shard, _| shards.contains(shard));
         self.marks.retain(|shard, _| shards.contains(shard));
+        self.endings.retain(|shard, _| shards.contains(shard));
         if self.registers.len() < before {
             context.save_lazily();
         }
@@ -422,7 +452,7 @@ impl InSync {
 
     /// Tells the driver its duty, if that has changed.
     pub(crate) fn publish(&mut self, me: &Node, context: &mut Context) {
-        let role = self.role(me, context);
+        let role = self.role(me);
         // A primary's replies must wait before it serves any slot.
         let begins = matches!(self.published.role, SyncRole::Off | SyncRole::Following(_))
             && matches!(role, SyncRole::Leading(_) | SyncRole::Waiting);
@@ -432,7 +462,7 @@ impl InSync {
         self.publish_role(role, context);
     }
 
-    fn role(&self, me: &Node, context: &Context) -> SyncRole {
+    fn role(&self, me: &Node) -> SyncRole {
         let is_active = self.active().is_some();
         match &self.committed {
             _ if !me.is_primary() => {
@@ -440,7 +470,8 @@ impl InSync {
             }
             Some(set) => SyncRole::Leading(set.clone()),
             None if self.is_out_of_sync(me.id) => SyncRole::Waiting,
-            None if is_active || context.config().is_durable => SyncRole::Starting,
+            None if self.is_suspended() => SyncRole::Off,
+            None if is_active || self.wants_durable_writes() => SyncRole::Starting,
             // The mode is off only when that is committed. Until then the next record may name this
             // node again, so nodes.conf must go on vouching for its copy.
             None if matches!(self.stance, Stance::Leading { .. }) && self.wanted.is_some() => {
@@ -465,6 +496,7 @@ impl InSync {
                 incarnation: self.copy.incarnation(),
                 stored: self.copy.stored(),
                 dismissed: self.dismissal.map(|(id, _)| id),
+                is_ending: self.exit.is_some(),
                 run: context.run(),
                 peers: self.peers.clone(),
             },
@@ -488,6 +520,7 @@ impl InSync {
     /// Checks the invariants that hold between any two calls of the core.
     pub(crate) fn validate(&self, me: &Node) {
         assert!(self.committed.is_none() || self.wanted.is_some(), "a set outside of a reign");
+        assert!(self.exit.is_none() || self.wanted.is_some(), "an exit outside of a reign");
         let Some(register) = self.register() else {
             assert_eq!(self.stance, Stance::None, "a ballot without a register");
             return;
@@ -534,6 +567,9 @@ pub(crate) struct Saved {
     pub(crate) kept: Option<Kept>,
     pub(crate) proposed_in: Option<u64>,
     pub(crate) loads: Loads,
+    endings: BTreeMap<ShardId, Ending>,
+    pub(crate) followed: Option<Epoch>,
+    pub(crate) stock_node: Option<NodeId>,
 }
 
 impl Saved {

@@ -1,6 +1,6 @@
 //! The state of durable writes in this node's shard, for INFO.
 
-use super::InSync;
+use super::{InSync, Mode, mode};
 use crate::context::Context;
 use crate::node::Node;
 use crate::nodes::Nodes;
@@ -97,7 +97,7 @@ impl InSync {
         let missed = if is_late { self.awaited_witnesses(false) } else { Vec::new() };
         SyncStatus {
             state,
-            flaw: self.flaw(nodes, context),
+            flaw: self.flaw(nodes),
             term: self.active().map_or(0, |record| record.ballot.term),
             waiting_for: self.awaited_copies(nodes).unwrap_or(missed),
             set,
@@ -110,24 +110,29 @@ impl InSync {
         let me = nodes.me();
         let primary = me.primary().and_then(|id| nodes.get(id));
         let is_down = me.serves_slots() || primary.is_some_and(Node::has_failed);
+        if self.lacks_last_writes {
+            return self.awaited_holders(me).filter(|_| is_down && me.is_replica());
+        }
         let record = self.active().filter(|_| is_down && self.is_out_of_sync(me.id))?;
         Some(record.content.members.iter().map(|copy| copy.node).collect())
     }
 
-    fn flaw(&self, nodes: &Nodes, context: &Context) -> Option<SyncFlaw> {
+    fn flaw(&self, nodes: &Nodes) -> Option<SyncFlaw> {
         let me = nodes.me();
-        let is_turned_off = self.committed.is_some() && !context.config().is_durable;
-        if !self.is_on() || is_turned_off {
-            return Some(SyncFlaw::Off);
-        }
+        let primary = me.primary().and_then(|id| nodes.get(id));
         let is_first = self.committed.is_none() && self.wanted.is_some();
-        if self.active().is_none() || is_first {
-            return Some(SyncFlaw::NotYet);
+        match self.mode {
+            // A shard has the mode of its primary.
+            Mode::Asynchronous(SyncFlaw::Off) if me.is_replica() && self.is_on() => {
+                mode::stock_obstacle(nodes, None)
+            }
+            Mode::Asynchronous(flaw) => Some(flaw),
+            _ if primary.is_some_and(|it| it.status.is_suspended) => Some(SyncFlaw::NotYet),
+            _ if me.is_replica() && !self.is_on() => Some(SyncFlaw::Off),
+            _ if self.active().is_none() || is_first || self.exit.is_some() => {
+                Some(SyncFlaw::NotYet)
+            }
+            Mode::Durable => None,
         }
-        nodes.others().filter(|node| node.lacks_durable_writes()).find_map(|node| {
-            let is_sibling = node.primary() == Some(me.primary().unwrap_or(me.id));
-            let replica = is_sibling.then_some(SyncFlaw::Replica(node.id));
-            replica.or(node.serves_slots().then_some(SyncFlaw::Voter(node.id)))
-        })
     }
 }

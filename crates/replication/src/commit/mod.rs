@@ -19,6 +19,7 @@
 mod backlog;
 mod disk;
 mod effort;
+mod ending;
 mod held;
 mod notice;
 mod patience;
@@ -170,6 +171,8 @@ pub struct Commit {
     reported: (Millis, Offset),
     /// When a reply last waited on this replica.
     readers_at: Option<Millis>,
+    /// The last reign whose end the core was told.
+    ended_reign: Option<u64>,
 }
 
 impl Commit {
@@ -197,6 +200,7 @@ impl Commit {
             health: CommitHealth::default(),
             reported: (now, Offset(0)),
             readers_at: None,
+            ended_reign: None,
         }
     }
 
@@ -294,6 +298,7 @@ impl Commit {
     /// Moves the commit offset on, and appends the requests for the cluster core. To be called
     /// after every other change, when the file has grown, and at least every 100 ms.
     pub fn look(&mut self, local: &Local, requests: &mut Vec<SyncRequest>) {
+        let local = &self.in_force(local);
         let needed = self.offset.max(self.base);
         let (is_stopping, awaits_disk) = (self.is_stopping, self.disk.is_behind(local));
         let shard = Shard { peers: &self.duty.peers, is_stopping, awaits_disk };
@@ -326,6 +331,7 @@ impl Commit {
             self.reported = (local.now, self.offset);
             requests.push(SyncRequest::Committed { reign: reign.number(), offset: self.offset });
         }
+        requests.extend(self.report_of_end(local));
         self.validate();
     }
 
@@ -438,7 +444,7 @@ impl Commit {
 
     /// Why this primary runs no writes.
     pub fn obstacle(&self, local: &Local) -> Option<Obstacle> {
-        self.reign.as_ref()?.obstacle(local, self.moved_at)
+        self.reign.as_ref()?.obstacle(&self.in_force(local), self.moved_at)
     }
 
     /// A thread that accepts connections is in a long command.

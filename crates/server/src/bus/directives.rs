@@ -63,6 +63,7 @@ pub(crate) fn cluster_config(config: &Config) -> ClusterConfig {
         min_sync_replicas: config.replication.min_sync_replicas,
         compact_bus: true,
         slot_versions: true,
+        durable_writes: true,
         boot_id: tessera_platform::os::boot_id(),
     }
 }

@@ -255,7 +255,9 @@ impl Server {
         let state = commits.state.lock();
         let mut sync = state.sync.clone();
         let is_primary = matches!(sync.state, SyncState::Starting | SyncState::Leading);
-        let is_committed = state.commit.is_on() && commits.gate.get().offset.is_some();
+        let is_committed = state.commit.is_on()
+            && !state.commit.is_ending()
+            && commits.gate.get().offset.is_some();
         let is_forgetful = config.cluster.config_save_behavior == ClusterConfigSave::BestEffort;
         sync.flaw = match sync.flaw {
             _ if sync.state == SyncState::Off && config.replication.target_sync_replicas == 0 => {

@@ -386,10 +386,12 @@ fn a_replica_of_another_make_voids_the_promise() {
     await_field(shard.primary, "durable_writes", "no");
     let reason = field_of(&say(shard.primary, "INFO replication").text(), "durable_writes_reason");
     assert!(reason.contains(&name), "{reason}");
+    await_field(shard.primary, "sync_state", "off");
 
     // It gets the stream all the same, without the notices.
-    shard.set("k", "v");
-    assert_eq!(say(shard.primary, "WAIT 2 0").integer(), 2);
+    let mut writer = wire(shard.primary);
+    assert_eq!(writer.say(&format!("SET {} v", shard.key("k"))).text(), "OK");
+    assert_eq!(writer.say("WAIT 2 0").integer(), 2);
     shard.cluster.await_same_data(shard.primary, peer.port);
 }
 

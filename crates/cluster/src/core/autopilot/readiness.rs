@@ -50,7 +50,9 @@ impl Cluster {
         let summary = self.summary();
         // A new replica reports no flaw until it has its shard's record, so the record counts too.
         let is_in_sync = |node: &&Node| {
-            self.reaches(node.id) && !node.reported.is_out_of_sync && !self.in_sync.bars(node)
+            self.reaches(node.id)
+                && !node.reported.is_out_of_sync
+                && !self.in_sync.bars(node, &self.nodes)
         };
         let has_copies = |primary: &Node| {
             is_in_sync(&primary)

@@ -6,6 +6,7 @@ use crate::LogLevel;
 use crate::bus::Body;
 use crate::core::Cluster;
 use crate::describe::Reader;
+use crate::in_sync::Eligibility;
 use tessera_resp::Value;
 use tessera_slot::{NodeId, Offset};
 
@@ -126,7 +127,8 @@ pub(super) fn failover(
     if mode == FailoverMode::Plain && (failed || cluster.link_to(id).is_none()) {
         return Err(CommandError::PrimaryDown);
     }
-    if mode == FailoverMode::Force && failed && cluster.in_sync.is_out_of_sync(cluster.id()) {
+    let is_barred = cluster.in_sync.eligibility(cluster.id()) == Eligibility::OutOfSync;
+    if mode == FailoverMode::Force && failed && is_barred {
         return Err(CommandError::OutOfSync);
     }
     let is_emptied = cluster.progress.is_incomplete() && cluster.progress.offset() == Offset(0);

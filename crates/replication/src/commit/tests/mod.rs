@@ -56,6 +56,7 @@ impl Primary {
             incarnation: Some(Incarnation(9)),
             stored: self.commit.told,
             dismissed: None,
+            is_ending: false,
             run: RunToken(9),
             peers: self.peers.clone(),
         };

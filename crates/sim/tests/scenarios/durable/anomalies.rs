@@ -64,7 +64,7 @@ pub(super) fn write(sim: &mut Simulation, host: HostId, value: &str) {
 }
 
 /// The key as a host shows it; `None` for an error, or no reply.
-fn read(sim: &mut Simulation, host: HostId) -> Option<String> {
+pub(super) fn read(sim: &mut Simulation, host: HostId) -> Option<String> {
     let reply = ask(sim, host, &format!("GET {KEY}"));
     Some(reply.strip_prefix('$')?.lines().nth(1).unwrap_or_default().to_owned())
 }

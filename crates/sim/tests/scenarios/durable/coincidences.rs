@@ -7,7 +7,7 @@ use super::anomalies::{
     FIRST, KEY, PRIMARY, SECOND, counts, drop_from_set, must_keep, tell, tell_by_epoch, write,
 };
 use super::{await_that, fail, state};
-use tessera_cluster::SyncState::{InSync, Leading, Starting, Waiting};
+use tessera_cluster::SyncState::{InSync, Leading, Waiting};
 use tessera_config::table::persistence::AppendFsync::Always;
 use tessera_sim::{HostId, SaveFault, Simulation};
 use tessera_slot::{Epoch, Slot, SlotSet};
@@ -84,16 +84,18 @@ fn a_primary_dies_while_its_mode_goes_off_and_on_again_before_a_commit() {
         sim.set_durable(PRIMARY, false);
         sim.set_disk_delay(PRIMARY, 20);
         sim.start(PRIMARY);
-        stop_when(sim, "it proposes an empty set", |sim| {
-            sim.cluster(PRIMARY).is_some_and(|node| node.sync_status().set.is_empty())
-        });
+        stop_when(sim, "it leads", |sim| state(sim, PRIMARY) == Some(Leading));
         sim.isolate(PRIMARY);
+        stop_when(sim, "it proposes an empty set", |sim| {
+            sim.log.iter().any(|(.., text)| text.contains("Ending durable writes"))
+        });
         sim.run_for(200);
-        assert_eq!(state(sim, PRIMARY), Some(Starting), "seed {}", sim.seed);
+        assert_eq!(state(sim, PRIMARY), Some(Leading), "seed {}", sim.seed);
 
-        sim.die_at_save(PRIMARY, SaveFault::After);
         sim.set_durable(PRIMARY, true);
-        stop_when(sim, "it dies", |sim| sim.cluster(PRIMARY).is_none());
+        sim.run_for(200);
+        check(sim, "the promise stays withdrawn", !super::is_promised(sim));
+        sim.kill(PRIMARY);
         must_keep(sim, "new");
     });
 }

@@ -10,6 +10,7 @@
 //! `sick_hosts.rs` has machines that stay sick, and `disks.rs` copied, old and damaged disks.
 //! `one_machine.rs` mixes those faults at random.
 //! `busy.rs` has heavy work without faults.
+//! `mixed.rs` has nodes that do not know durable writes.
 //! `controls.rs` shows that the checks can fail.
 //! `sweep.rs` runs many seeds on all cores.
 
@@ -22,6 +23,7 @@ mod disks;
 mod distance;
 mod handover;
 mod hold_time;
+mod mixed;
 mod nemesis;
 mod one_machine;
 mod operator;
