@@ -62,6 +62,11 @@ impl Durability {
         self.state != "off"
     }
 
+    /// Whether its shard is asynchronous although its directive asks for durable writes.
+    pub fn is_suspended(&self) -> bool {
+        !self.is_on() && !self.reason.is_empty() && self.reason != "off"
+    }
+
     /// The report for programs.
     pub(crate) fn json(&self) -> Value {
         json!({

@@ -99,6 +99,12 @@ pub struct NodeStatus {
 }
 
 impl NodeStatus {
+    /// Its directives for durable writes, unless they are off or its shard cannot follow them.
+    pub(crate) fn sync_settings_in_force(&self) -> Option<SyncSettings> {
+        let is_suspended = self.durability.as_ref().is_some_and(Durability::is_suspended);
+        self.sync_settings.filter(|settings| settings.target != 0 && !is_suspended)
+    }
+
     /// Takes the figures that change all the time from a newer reply to INFO.
     pub fn refresh(&mut self, info: &str) {
         let new = read(info, 0);
@@ -184,9 +190,10 @@ impl Survey {
         Voting::prevailing(&self.nodes)
     }
 
-    /// Whether durable writes are on in any shard.
+    /// Whether durable writes are on or suspended in any shard.
     pub fn is_durable(&self) -> bool {
-        self.nodes.iter().filter_map(|node| node.durability.as_ref()).any(Durability::is_on)
+        let mut reports = self.nodes.iter().filter_map(|node| node.durability.as_ref());
+        reports.any(|report| report.is_on() || report.is_suspended())
     }
 
     /// The ids of the nodes that shards wait for, by the id of each shard's primary. Only the

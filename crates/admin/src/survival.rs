@@ -81,7 +81,7 @@ pub fn forecasts(survey: &Survey) -> Vec<Forecast> {
 
 /// Whether the forecasts hold only for a sudden failure, since a primary may go on alone before it.
 pub fn allows_lone_primary(survey: &Survey) -> bool {
-    let is_durable = |node: &&NodeStatus| node.sync_settings.is_some_and(|it| it.target != 0);
+    let is_durable = |node: &&NodeStatus| node.sync_settings_in_force().is_some();
     let mut primaries =
         survey.nodes.iter().filter(|node| !node.slots.is_empty()).filter(is_durable);
     primaries.any(|node| required_replicas(node) == 0)
@@ -134,8 +134,7 @@ fn is_electable(replica: &NodeStatus, primary: Option<&NodeStatus>) -> bool {
 
 /// The number of in-sync replicas that a node needs to accept writes as a primary.
 fn required_replicas(node: &NodeStatus) -> usize {
-    let durable = node.sync_settings.filter(|settings| settings.target != 0);
-    durable.map_or(0, |settings| settings.minimum)
+    node.sync_settings_in_force().map_or(0, |settings| settings.minimum)
 }
 
 #[cfg(test)]

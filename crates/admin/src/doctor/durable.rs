@@ -59,7 +59,8 @@ fn waiting_shards(survey: &Survey, find: &mut Find<'_>) {
 fn broken_promises(survey: &Survey, find: &mut Find<'_>) {
     let mut by_reason: BTreeMap<&str, Vec<&NodeStatus>> = BTreeMap::new();
     for node in survey.nodes.iter().filter(|node| !node.slots.is_empty()) {
-        let report = node.durability.as_ref().filter(|report| report.is_on() && !report.holds);
+        let is_broken = |it: &&Durability| it.is_on() && !it.holds || it.is_suspended();
+        let report = node.durability.as_ref().filter(is_broken);
         if let Some(report) = report.filter(|report| report.waiting_for.is_empty()) {
             by_reason.entry(&report.reason).or_default().push(node);
         }
@@ -71,7 +72,7 @@ fn broken_promises(survey: &Survey, find: &mut Find<'_>) {
             true,
             format!("Writes to {primaries} are not durable: {reason}"),
             "Upgrade or remove a node that the reason names, or change a directive that it names. \
-             A new primary needs a moment.",
+             Until then a failover can lose writes. A new primary needs a moment.",
         );
     }
 }
@@ -201,6 +202,8 @@ mod tests {
             survey.nodes[2].durability = None;
             for at in 0..2 {
                 report(survey, at).holds = false;
+                report(survey, at).state = ["leading", "off"][at].to_owned();
+                settings(survey, at).minimum = at + 1;
                 report(survey, at).reason = "voter 2 is old".to_owned();
             }
         });

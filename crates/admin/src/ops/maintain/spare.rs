@@ -171,7 +171,7 @@ fn check_shard<'a>(
     };
     let needed = picture.details[&leader.id].min_replicas_to_write;
     require("min-replicas-to-write", needed, linked.len() - promoted)?;
-    if let Some(settings) = leader.sync_settings.filter(|settings| settings.target != 0) {
+    if let Some(settings) = leader.sync_settings_in_force() {
         // A full set admits another replica only after it has lost this one.
         let room = usize::try_from(settings.target - 1).unwrap_or(usize::MAX);
         require("min-sync-replicas", settings.minimum, (in_sync.len() - promoted).min(room))?;

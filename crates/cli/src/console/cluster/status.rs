@@ -184,6 +184,9 @@ pub(super) fn durable_rows(
         };
         rows.push(match primary.durability.as_ref().filter(|report| report.is_on()) {
             _ if !replies(primary) => without_figures("unknown"),
+            None if primary.durability.as_ref().is_some_and(|it| it.is_suspended()) => {
+                without_figures("no")
+            }
             None => without_figures("off"),
             Some(report) => [
                 number,
