@@ -8,6 +8,7 @@ mod common;
 mod bus_secret;
 mod client_filters;
 mod databases;
+mod durable;
 mod fix;
 mod key_misses;
 mod mixed;

@@ -14,9 +14,10 @@ use crate::common::wire::{Reply, Wire, field_of};
 use crate::common::{eventually, installed, valkey_server};
 
 /// Slots of three shards, as `redis-cli --cluster create` deals them.
-const THIRDS: [(u16, u16); 3] = [(0, 5460), (5461, 10_922), (10_923, 16_383)];
+pub(crate) const THIRDS: [(u16, u16); 3] = [(0, 5460), (5461, 10_922), (10_923, 16_383)];
 
-const CLUSTER: [&str; 4] = ["--cluster-enabled", "yes", "--cluster-node-timeout", "2000"];
+pub(crate) const CLUSTER: [&str; 4] =
+    ["--cluster-enabled", "yes", "--cluster-node-timeout", "2000"];
 
 fn peers() -> [PathBuf; 2] {
     [installed("redis-server"), valkey_server()]
@@ -24,7 +25,7 @@ fn peers() -> [PathBuf; 2] {
 
 /// Lets every server meet the first, and waits until all know all.
 #[track_caller]
-fn meet(servers: &[&Server]) {
+pub(crate) fn meet(servers: &[&Server]) {
     let first = servers[0];
     for server in &servers[1..] {
         let meet = format!("CLUSTER MEET 127.0.0.1 {}", server.port);
@@ -37,7 +38,7 @@ fn meet(servers: &[&Server]) {
 
 /// Waits until every one of these servers sees the cluster so.
 #[track_caller]
-fn await_seen(servers: &[&Server], what: &str, is_so: impl Fn(&[SeenNode]) -> bool) {
+pub(crate) fn await_seen(servers: &[&Server], what: &str, is_so: impl Fn(&[SeenNode]) -> bool) {
     for server in servers {
         eventually(what, || {
             let seen = seen_by(server.port)?;
@@ -50,7 +51,7 @@ fn await_seen(servers: &[&Server], what: &str, is_so: impl Fn(&[SeenNode]) -> bo
 /// Gives each server a third of the slots and an epoch of its own; waits until all is well
 /// everywhere.
 #[track_caller]
-fn deal_slots(primaries: [&Server; 3]) {
+pub(crate) fn deal_slots(primaries: [&Server; 3]) {
     for (at, (server, (first, last))) in primaries.iter().zip(THIRDS).enumerate() {
         let epoch = format!("CLUSTER SET-CONFIG-EPOCH {}", at + 1);
         // Nodes that have met already may have epochs: then this is refused, and not needed.
@@ -98,7 +99,7 @@ fn await_agreement(servers: &[&Server], primaries: [&Server; 3], replica: Option
 }
 
 #[track_caller]
-fn await_state_ok(servers: &[&Server]) {
+pub(crate) fn await_state_ok(servers: &[&Server]) {
     for server in servers {
         eventually("cluster_state:ok", || {
             let info = server.say("CLUSTER INFO").text();
@@ -110,7 +111,7 @@ fn await_state_ok(servers: &[&Server]) {
 
 /// Makes `replica` follow `primary` inside the cluster, and waits until it does.
 #[track_caller]
-fn replicate(replica: &Server, primary: &Server) {
+pub(crate) fn replicate(replica: &Server, primary: &Server) {
     let id = primary.say("CLUSTER MYID").text();
     eventually("CLUSTER REPLICATE is taken", || {
         match replica.say(&format!("CLUSTER REPLICATE {id}")) {
@@ -122,7 +123,7 @@ fn replicate(replica: &Server, primary: &Server) {
 }
 
 #[track_caller]
-fn await_link(replica: &Server, primary: &Server) {
+pub(crate) fn await_link(replica: &Server, primary: &Server) {
     eventually("the replica is linked", || {
         let info = replica.say("INFO replication").text();
         let is_so = field_of(&info, "master_link_status") == "up"
