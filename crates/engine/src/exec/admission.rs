@@ -198,17 +198,20 @@ pub(crate) fn check_mode(
         && engine.is_held_back(flags, iteration.now)
     {
         return Err(Refusal::Wait(Park::WritesPaused));
-    } else if mode.intersects(Mode::COMMIT_BEHIND)
-        && flags.intersects(PROPAGATED)
-        && (is_exec || !flags.contains(Flags::PUBSUB))
-        // An import keeps close to the commit by itself.
-        && !session.brings_slots()
-    {
+    } else if mode.intersects(Mode::COMMIT_BEHIND) && adds_to_backlog(flags, is_exec, session) {
         return Err(Refusal::Wait(Park::Backlog));
     } else {
         return Ok(());
     };
     Err(Fail::text(text).into())
+}
+
+/// Whether a command waits while the commit is behind. A message alone is not logged, and an import
+/// keeps close to the commit by itself.
+fn adds_to_backlog(flags: Flags, is_exec: bool, session: &Session) -> bool {
+    flags.intersects(PROPAGATED)
+        && (is_exec || !flags.contains(Flags::PUBSUB))
+        && !session.brings_slots()
 }
 
 /// Whether a command waits during a change of the role. Those that use no data do not.

@@ -290,7 +290,7 @@ impl Reign {
         (self.is_short || is_behind).then_some(Obstacle::Backlog)
     }
 
-    /// The commit offset is known after a look.
+    /// Takes the commit offset that a look has found.
     pub(super) fn note_committed(&mut self, local: &Local, committed: Offset) {
         self.backlog.look(local, committed);
     }

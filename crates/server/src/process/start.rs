@@ -134,7 +134,6 @@ fn start(name: CalledAs, args: &[Vec<u8>], defaults: Config) -> Result<()> {
     announce(&config, &warnings, file.as_deref());
     let pid_file = PidFile::write(&config);
 
-    let io_threads = usize::from(config.network.io_threads);
     let paths = Paths {
         executable: executable.display().to_string(),
         started_in,
@@ -154,21 +153,8 @@ fn start(name: CalledAs, args: &[Vec<u8>], defaults: Config) -> Result<()> {
     server.replication_tick();
     sentinel.into_iter().try_for_each(|core| start_sentinel(&server, core))?;
 
-    server.listeners.note_clients(&listeners);
-    let quit = Arc::new(Flag::default());
-    let mut threads = Threads::default();
-    server.listeners.note_administrators(&administration);
-    let io = make_io_threads(&server, io_threads, listeners)?;
-    let admin = IoThread::new(io_threads, Arc::clone(&server), administration)?;
-    let replicas =
-        server.replicas_thread().map(|it| IoThread::new(it, Arc::clone(&server), vec![]));
-    let (replicas, runtime) = (replicas.transpose()?, Control::runtime()?);
-    // All have their descriptors now, of which clients may take the rest.
-    spawn_io(io, &mut threads)?;
-    threads.spawn("admin".to_owned(), move || admin.run(|| ()))?;
-    if let Some(replicas) = replicas {
-        threads.spawn("replicas".to_owned(), move || replicas.run(|| ()))?;
-    }
+    let (quit, runtime) = (Arc::new(Flag::default()), Control::runtime()?);
+    let mut threads = start_event_loops(&server, listeners, administration)?;
     spawn_others(&server, &quit, &mut threads, runtime, (bus_files, bus_listeners))?;
     server.listeners.note(ListenerKind::Monitoring, &monitoring);
     server.monitoring.replace(Service::start(&server, monitoring)?);
@@ -189,14 +175,28 @@ fn start(name: CalledAs, args: &[Vec<u8>], defaults: Config) -> Result<()> {
     Ok(())
 }
 
-/// The first thread gets the listeners.
-fn make_io_threads(
+/// Starts the I/O threads, of which the first gets the listeners, and the threads for
+/// administrators and replicas.
+fn start_event_loops(
     server: &Arc<Server>,
-    count: usize,
     mut listeners: Vec<Listener>,
-) -> std::io::Result<Vec<IoThread>> {
-    let make = |index| IoThread::new(index, Arc::clone(server), std::mem::take(&mut listeners));
-    (0..count).map(make).collect()
+    administration: Vec<Listener>,
+) -> Result<Threads> {
+    server.listeners.note_clients(&listeners);
+    server.listeners.note_administrators(&administration);
+    let make = |index, listeners| IoThread::new(index, Arc::clone(server), listeners);
+    let io = (0..server.io_threads).map(|index| make(index, std::mem::take(&mut listeners)));
+    let io = io.collect::<std::io::Result<_>>()?;
+    let admin = make(server.io_threads, administration)?;
+    let replicas = server.replicas_thread().map(|index| make(index, Vec::new())).transpose()?;
+    // All have their descriptors now, of which clients may take the rest.
+    let mut threads = Threads::default();
+    spawn_io(io, &mut threads)?;
+    threads.spawn("admin".to_owned(), move || admin.run(|| ()))?;
+    if let Some(replicas) = replicas {
+        threads.spawn("replicas".to_owned(), move || replicas.run(|| ()))?;
+    }
+    Ok(threads)
 }
 
 /// Sets the process' allocator, page size, directory and limits.
@@ -303,7 +303,7 @@ fn make_server(config: &Config, core: Option<Cluster>, paths: Paths) -> Result<A
     crate::system::machine::renew_ceiling(&engine);
     crate::system::machine::limit_backlog(&engine, config);
     let mut mailboxes = Vec::new();
-    // One more for the thread that serves administrators, and in a cluster for imports and replicas.
+    // Further threads serve administrators, and in a cluster imports and replicas.
     for _ in 0..=io_threads + 2 * usize::from(core.is_some()) {
         mailboxes.push(Arc::new(Mailbox::new().context("Could not create an event descriptor")?));
     }

@@ -106,6 +106,19 @@ fn fix_hash_seed() {
     assert!(is_fixed, "an engine outside the simulator has chosen this process's hash seed");
 }
 
+fn config_of(options: DataOptions) -> Config {
+    let mut config = Config::default();
+    config.cluster.enabled = true;
+    config.replication.repl_backlog_size.0 = options.backlog;
+    config.persistence.appendonly = options.append_fsync.is_some();
+    config.persistence.appendfsync = options.append_fsync.unwrap_or(config.persistence.appendfsync);
+    if let Some(cache) = options.cache {
+        config.memory.maxmemory.0 = cache.maxmemory;
+        config.memory.maxmemory_policy = cache.policy;
+    }
+    config
+}
+
 impl Node {
     pub(crate) fn new(
         options: DataOptions,
@@ -114,18 +127,8 @@ impl Node {
         now: tessera_cluster::Now,
     ) -> Node {
         fix_hash_seed();
-        let mut config = Config::default();
-        config.cluster.enabled = true;
-        config.replication.repl_backlog_size.0 = options.backlog;
-        config.persistence.appendonly = options.append_fsync.is_some();
-        config.persistence.appendfsync =
-            options.append_fsync.unwrap_or(config.persistence.appendfsync);
-        if let Some(cache) = options.cache {
-            config.memory.maxmemory.0 = cache.maxmemory;
-            config.memory.maxmemory_policy = cache.policy;
-        }
         let engine = Arc::new(Engine::new(EngineOptions {
-            config,
+            config: config_of(options),
             threads: 1,
             seed,
             replication_id: id,

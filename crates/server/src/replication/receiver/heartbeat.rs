@@ -18,7 +18,7 @@ use std::time::Duration;
 use tessera_engine::Mode;
 use tessera_replication::{Commit, Usage};
 
-/// What the two threads share.
+/// The state that the two threads share.
 #[derive(Default)]
 pub(super) struct Heartbeat {
     /// The connection, while it brings a stream.

@@ -246,10 +246,15 @@ impl Receiver {
             (false, true) => HELD_WAIT,
             (false, false) => READ_WAIT,
         };
-        if !is_readable(connection, self.server.receiver.waker.get(), wait) {
-            self.note_level();
-            return;
+        if is_readable(connection, self.server.receiver.waker.get(), wait) {
+            self.read();
         }
+        self.note_level();
+    }
+
+    /// Reads once, and handles what has come.
+    fn read(&mut self) {
+        let Some(connection) = &self.connection else { return };
         let gauge = Arc::clone(&connection.gauge);
         gauge.begin();
         let mut buffer = std::mem::take(&mut self.buffer);
@@ -272,7 +277,6 @@ impl Receiver {
         }
         self.buffer = buffer;
         gauge.end();
-        self.note_level();
     }
 
     /// Whether nothing is being applied, and the primary is to keep the rest of its stream.

@@ -21,7 +21,7 @@ fn cluster(seed: u64, shape: Setup, least_in_sync: usize) -> Simulation {
     sim
 }
 
-/// What must not change: roles, in-sync sets, resyncs, and clients' errors.
+/// The figures that must not change: roles, in-sync sets, resyncs, and clients' errors.
 fn disturbances(sim: &Simulation) -> impl PartialEq + std::fmt::Debug + use<> {
     let counts = sim.counts();
     let status = |host| sim.cluster(host).map(|it| it.sync_status());
