@@ -103,6 +103,13 @@ pub(super) fn apply(sides: &mut [Side], moves: &[Move]) {
     }
 }
 
+/// The sides after the moves.
+pub(super) fn after(sides: &[Side], moves: &[Move]) -> Vec<Side> {
+    let mut sides = sides.to_vec();
+    apply(&mut sides, moves);
+    sides
+}
+
 /// The moves that lead from one state of the sides to another.
 pub(super) fn difference(before: &[Side], after: &[Side]) -> Vec<Move> {
     let mut owners = vec![0; SLOT_COUNT];

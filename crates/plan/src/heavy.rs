@@ -6,10 +6,8 @@
 use crate::balance::{Side, Terms, weigh};
 use tessera_slot::{SLOT_COUNT, Slot, SlotSet};
 
-/// A heavy slot weighs so many times the average slot...
+/// A heavy slot weighs at least so many times the average slot.
 const TIMES_AVERAGE: f64 = 4.0;
-/// ...and at least this part of the average side.
-const PART_OF_SIDE: f64 = 0.005;
 /// A slot displaces others only if its new level is at most this part of its old one.
 const WORTH_A_MOVE: f64 = 0.98;
 
@@ -17,10 +15,11 @@ const WORTH_A_MOVE: f64 = 0.98;
 pub(crate) struct Heavy(Vec<(Slot, usize)>);
 
 impl Heavy {
-    pub(crate) fn find(sides: &[Side], weights: &[f64]) -> Heavy {
+    /// Finds the heavy slots that also weigh more than this part of the average side.
+    pub(crate) fn find(sides: &[Side], weights: &[f64], part_of_side: f64) -> Heavy {
         let all: f64 = sides.iter().map(|side| weigh(&side.slots, weights)).sum();
         let least =
-            all * (TIMES_AVERAGE / SLOT_COUNT as f64).max(PART_OF_SIDE / sides.len() as f64);
+            all * (TIMES_AVERAGE / SLOT_COUNT as f64).max(part_of_side / sides.len() as f64);
         let mut heavy = Vec::new();
         for (at, side) in sides.iter().enumerate() {
             let slots = side.slots.iter().filter(|slot| weights[slot.index()] > least);

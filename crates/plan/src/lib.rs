@@ -2,11 +2,13 @@
 //!
 //! [`plan`] gives all steps towards a goal that names nodes, for the tools and the dashboard.
 //! [`shape::next_steps`] chooses the nodes itself, for autopilot. Both place copies by `layout.rs`
-//! and slots by `balance.rs`. `shares.rs` weighs the slots' bytes and load for that.
+//! and slots by `balance.rs`. `shares.rs` weighs the slots' bytes and load for that, and
+//! `division/` divides them in a resize.
 //!
 //! Deliberately not here: observing a cluster, and carrying steps out.
 
 mod balance;
+mod division;
 mod heavy;
 mod layout;
 mod memory;

@@ -1,18 +1,19 @@
 //! Divides the slots among shards by their bytes or their load.
 
 use crate::Memory;
-use crate::balance::{Move, Side, Terms, apply, difference, spread, spread_around, weigh};
+use crate::balance::{Move, Side, Terms, apply, difference, spread_around, weigh};
+use crate::division::{Scale, ample_bytes, divide};
 use crate::heavy::Heavy;
-use tessera_slot::{SLOT_COUNT, SlotSet};
+use tessera_slot::SlotSet;
 
 /// Each slot weighs this many bytes more, so that empty ones move with their neighbors.
 const EMPTY_SLOT: f64 = 64.0;
 /// Memory limits that differ by less than this factor count as equal.
 const SAME_LIMIT: f64 = 1.1;
-/// A resize divides the slots by number if no shard gets more than this factor of its bytes...
-const NEARLY_EVEN: f64 = 1.05;
-/// ...and if that moves at most this factor more.
-const NEARLY_AS_CHEAP: f64 = 1.5;
+/// Below this part of its limit, a shard has so much room that others may have fewer bytes.
+pub(crate) const CALM_FILL: f64 = 0.55;
+/// Balancing moves a slot alone from this part of the average shard on.
+const HEAVY_PART: f64 = 0.005;
 /// Fewer bytes than this make no difference.
 const NEGLIGIBLE: f64 = (1 << 20) as f64;
 /// A shard keeps its light slots if they are less than this part of its weight.
@@ -51,8 +52,7 @@ pub(crate) fn weights_by_bytes(bytes: &[u64]) -> Vec<f64> {
     bytes.iter().map(|bytes| *bytes as f64 + EMPTY_SLOT).collect()
 }
 
-/// The moves after which each shard that stays has bytes in proportion to its capacity. Even
-/// numbers of slots are preferred, since they also spread the load and the keys to come.
+/// The moves after which each shard that stays has bytes and slots in proportion to its capacity.
 pub(crate) fn resize(holders: &[Holder<'_>], bytes: &[u64]) -> Vec<Move> {
     let memories: Vec<Memory> = holders.iter().filter(|it| it.stays).map(|it| it.memory).collect();
     let mut parts = capacities(&memories).into_iter();
@@ -63,36 +63,8 @@ pub(crate) fn resize(holders: &[Holder<'_>], bytes: &[u64]) -> Vec<Move> {
     let before: Vec<Side> = holders.iter().map(&mut side).collect();
     let mut weights = weights_by_bytes(bytes);
     scale_full_caches(holders, &mut weights);
-
-    let heavy = Heavy::find(&before, &weights);
-    let (level, _) = heavy.levels(&before, &weights);
-    let terms = Terms { weights: &weights, bytes: &[], level, ceiling: level };
-    let mut placed = before.clone();
-    heavy.place(&mut placed, Terms { ceiling: level * NEARLY_EVEN.sqrt(), ..terms });
-    let pinned = heavy.slots();
-    let by_bytes = after(&placed, &spread_around(&placed, terms, &pinned));
-
-    let moved = |sides: &[Side]| -> f64 {
-        difference(&before, sides).iter().map(|it| weigh(&it.slots, &weights)).sum()
-    };
-    let most_moved = moved(&by_bytes) * NEARLY_AS_CHEAP + NEGLIGIBLE;
-    let is_as_good = |sides: &[Side]| {
-        let is_even = |(side, best): (&Side, &Side)| {
-            let share = weigh(&best.slots, &weights).max(level * side.part);
-            weigh(&side.slots, &weights) <= share * NEARLY_EVEN + NEGLIGIBLE
-        };
-        sides.iter().zip(&by_bytes).all(is_even) && moved(sides) <= most_moved
-    };
-    let ones = vec![1.0; SLOT_COUNT];
-    let mut chosen = after(&before, &spread(&before, &ones));
-    if !is_as_good(&chosen) {
-        chosen = after(&placed, &spread_around(&placed, Terms::even(&placed, &ones), &pinned));
-    }
-    if !is_as_good(&chosen) {
-        chosen = by_bytes;
-    }
-    leave_none_empty(&mut chosen, &weights);
-    difference(&before, &chosen)
+    let ample: Vec<f64> = holders.iter().map(|holder| ample_bytes(holder.memory)).collect();
+    divide(&before, Scale { weights: &weights, negligible: NEGLIGIBLE, ample: &ample })
 }
 
 /// Full caches have the same bytes whatever their slots, so each slot is taken to need as much as
@@ -116,7 +88,7 @@ pub(crate) fn relieve(
     bytes: &[u64],
     ceiling: impl FnOnce(f64, f64) -> f64,
 ) -> Vec<Move> {
-    let heavy = Heavy::find(before, weights);
+    let heavy = Heavy::find(before, weights, HEAVY_PART);
     let (level, highest) = heavy.levels(before, weights);
     let terms = Terms { weights, bytes, level, ceiling: ceiling(level, highest) };
     let mut sides = before.to_vec();
@@ -132,14 +104,8 @@ pub(crate) fn relieve(
     difference(before, &sides)
 }
 
-fn after(sides: &[Side], moves: &[Move]) -> Vec<Side> {
-    let mut sides = sides.to_vec();
-    apply(&mut sides, moves);
-    sides
-}
-
 /// A shard without slots would be dissolved, so it gets a light one.
-fn leave_none_empty(sides: &mut [Side], weights: &[f64]) {
+pub(crate) fn leave_none_empty(sides: &mut [Side], weights: &[f64]) {
     let mut counts: Vec<usize> = sides.iter().map(|side| side.slots.len()).collect();
     for to in 0..sides.len() {
         if sides[to].part == 0.0 || counts[to] > 0 {

@@ -6,6 +6,7 @@ use tessera_slot::{SLOT_COUNT, SlotSet};
 
 use super::Memory;
 use super::balance::{Move, Side, Terms, spread, surplus};
+use super::division::{Scale, ample_bytes, divide};
 use super::layout::{Layout, Overlap};
 use super::shares::capacities;
 
@@ -35,7 +36,7 @@ pub struct Member {
 }
 
 impl Member {
-    fn is_serving(&self) -> bool {
+    pub(crate) fn is_serving(&self) -> bool {
         self.replica_of.is_none() && !self.slots.is_empty()
     }
 }
@@ -144,6 +145,12 @@ fn moves(moves: Vec<Move>, nodes: &[usize]) -> impl Iterator<Item = Step> {
     })
 }
 
+/// The moves that give these nodes their shares of both the weights and the slots.
+fn resize(members: &[Member], nodes: &[usize], sides: &[Side], weights: &[f64]) -> Vec<Step> {
+    let ample: Vec<f64> = nodes.iter().map(|&node| ample_bytes(members[node].memory)).collect();
+    moves(divide(sides, Scale { weights, negligible: 0.0, ample: &ample }), nodes).collect()
+}
+
 fn create(members: &[Member], replicas: usize) -> Result<Vec<Step>, PlanError> {
     let deal = Layout::spread(members, 0..members.len(), replicas);
     if deal.primaries.is_empty() {
@@ -208,7 +215,7 @@ fn grow(
         Side { gives: !takes, takes, ..Side::new(members[node].slots.clone(), part) }
     };
     let sides: Vec<Side> = nodes.iter().zip(parts_by_memory(members, &nodes)).map(side).collect();
-    steps.extend(moves(spread(&sides, weights), &nodes));
+    steps.extend(resize(members, &nodes, &sides, weights));
     Ok(steps)
 }
 
@@ -231,7 +238,7 @@ fn shrink(members: &[Member], leaving: &[usize], weights: &[f64]) -> Result<Vec<
     };
     let parts = parts_by_memory(members, &heirs).into_iter().chain(std::iter::repeat(0.0));
     let sides: Vec<Side> = nodes.iter().zip(parts).map(side).collect();
-    let mut steps: Vec<Step> = moves(spread(&sides, weights), &nodes).collect();
+    let mut steps: Vec<Step> = resize(members, &nodes, &sides, weights);
     // Replicas that lose their primary go to where fewest are, in another zone if possible.
     let mut replica_of: Vec<Option<usize>> =
         members.iter().map(|member| member.replica_of).collect();
@@ -253,7 +260,12 @@ fn shrink(members: &[Member], leaving: &[usize], weights: &[f64]) -> Result<Vec<
 
 fn rebalance(members: &[Member], parts: &[(usize, f64)], weights: &[f64]) -> Vec<Step> {
     let nodes: Vec<usize> = parts.iter().map(|(node, _)| *node).collect();
-    moves(spread(&sides(members, parts), weights), &nodes).collect()
+    let sides = sides(members, parts);
+    // A primary without slots is a new shard, which needs its share of the keys to come.
+    match sides.iter().any(|side| side.takes && side.slots.is_empty()) {
+        true => resize(members, &nodes, &sides, weights),
+        false => moves(spread(&sides, weights), &nodes).collect(),
+    }
 }
 
 fn sides(members: &[Member], parts: &[(usize, f64)]) -> Vec<Side> {

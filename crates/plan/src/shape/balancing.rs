@@ -5,6 +5,7 @@
 
 use super::{Decision, Obstacle, Planner, Purpose, Shard, SlotMoves, Steps};
 use crate::balance::{Move, Side, weigh};
+use crate::shares::CALM_FILL;
 use crate::{Memory, SlotUsage, shares};
 
 /// A shard nears its limit from this part of it on...
@@ -12,8 +13,6 @@ const NEAR_LIMIT: f64 = 0.7;
 /// ...if it has used up this part of the average free memory, and is this far above the average.
 const PART_OF_FREE: f64 = 0.25;
 const LEAST_LEAD: f64 = 0.03;
-/// Below this part of its limit, a shard gives slots away only if that lowers the maximum.
-const CALM_FILL: f64 = 0.55;
 /// Moves must free at least this part of a shard's limit.
 const LEAST_FREED: f64 = 0.02;
 
