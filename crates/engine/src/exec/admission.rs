@@ -77,7 +77,7 @@ pub(crate) fn check(
         true => mode.intersection(Mode::PAUSED),
         false => mode,
     };
-    match &session.transaction {
+    let checked = match &session.transaction {
         Some(transaction) if command.role == Role::Exec => {
             check_mode(engine, command.keys, transaction.flags(), true, mode, iteration, session)
         }
@@ -85,7 +85,11 @@ pub(crate) fn check(
             let flags = engine.flags_of(command, args);
             check_mode(engine, command.keys, flags, false, mode, iteration, session)
         }
-    }
+    };
+    checked.map_err(|refusal| match refusal {
+        Refusal::Fail(fail) => engine.moved_instead(session, command, args).unwrap_or(fail).into(),
+        wait @ Refusal::Wait(_) => wait,
+    })
 }
 
 /// Whether a command may act on a password, or on the default user's lack of one.

@@ -691,7 +691,9 @@ impl Engine {
             global.get_or_insert_with(|| self.keyspace.enter(iteration.thread)),
             session,
         );
-        let redirects = fail.to_string().starts_with(crate::exec::to_primary::REDIRECT);
+        let text = fail.to_string();
+        let redirects =
+            text.starts_with(crate::exec::to_primary::REDIRECT) || text.starts_with("MOVED ");
         let fail = if redirects { fail } else { crate::exec::transaction::discarded(&fail) };
         Refusal::Fail(transaction.explain(fail))
     }

@@ -117,6 +117,49 @@ impl Engine {
         }
     }
 
+    /// MOVED for a command that this node's state would refuse, if another node serves its keys. As
+    /// in Redis, that state is then of no concern to the client. No slot is locked, since a stale
+    /// MOVED only costs a further one.
+    #[cold]
+    pub(crate) fn moved_instead(
+        &self,
+        session: &Session,
+        command: &Command,
+        args: Args<'_>,
+    ) -> Option<Fail> {
+        let is_for_this_node = session.is_proxied()
+            || session.remote.is_some()
+            || session.import.is_some()
+            || session.asking;
+        let routing = self.host().routing().filter(|_| !is_for_this_node)?;
+        let calls: Vec<(&Command, Args<'_>)> = match &session.transaction {
+            Some(transaction) if command.role == Role::Exec => transaction.commands().collect(),
+            _ => vec![(command, args)],
+        };
+        let (mut slot, mut writes) = (None, false);
+        for (command, args) in calls {
+            if command.flags.contains(Flags::ASKING)
+                || matches!(command.role, Role::Inspect | Role::Migrate)
+            {
+                return None;
+            }
+            writes |= self.flags_of(command, args).contains(Flags::WRITE);
+            for at in command.keys.positions(args).ok()? {
+                let own = Slot::of_key(args.get(at)?);
+                if *slot.get_or_insert(own) != own {
+                    return None;
+                }
+            }
+        }
+        let slot = slot?;
+        let is_served_here =
+            routing.is_mine(slot) || routing.is_of_my_shard(slot) && session.readonly && !writes;
+        if is_served_here || routing.refusal(slot, writes).is_some() {
+            return None;
+        }
+        routing.moved(slot, session.info.socket.way()).map(Fail::text)
+    }
+
     /// MOVED for a slot that another node serves, or a short wait for it.
     fn redirect_remote(
         &self,
