@@ -209,7 +209,7 @@ impl FailureDetection<'_> {
     }
 
     /// A failed node has replied. A replica or a primary without slots is back at once; a primary
-    /// with slots only if no other node has taken them over for a while.
+    /// with slots only if no other node has taken them over for a while, and if it would serve.
     fn clear_failure_if_due(&mut self, id: NodeId, since: Millis) {
         let Some(node) = self.nodes.get(id) else { return };
         let undo_after = match may_be_restarting(node, self.context.now()) {
@@ -217,8 +217,9 @@ impl FailureDetection<'_> {
             false => self.context.config().node_timeout.saturating_mul(UNDO_AFTER),
         };
         let waited = self.context.now().since(since) > undo_after;
+        let refuses = gives_way(node, self.context.now()) || node.reported.is_out_of_sync;
         let reason = match (node.serves_slots(), node.is_replica()) {
-            (true, _) if !waited => return,
+            (true, _) if !waited || refuses => return,
             (true, _) => "is reachable again and nobody is serving its slots after some time.",
             (false, true) => "replica is reachable again.",
             (false, false) => "primary without slots is reachable again.",
