@@ -246,6 +246,15 @@ impl LostData {
                 );
                 context.log(LogLevel::Warning, text);
             }
+            let is_silent = |node: &&Node| node.is_unheard() && !nodes.me().failover.is_durable;
+            for replica in nodes.replicas_of(nodes.my_id()).filter(is_silent) {
+                let text = format!(
+                    "Replica {} has not replied since my start. If it has writes that I lack, it \
+                     will lose them when it returns.",
+                    nodes.name_of(replica.id)
+                );
+                context.log(LogLevel::Warning, text);
+            }
             *self = LostData::No;
         }
     }

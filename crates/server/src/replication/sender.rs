@@ -334,8 +334,13 @@ fn request_snapshot(
 fn warn_of_loss(engine: &Engine, reason: CannotServe, offset: Offset, addr: &str) {
     let mine = match reason {
         CannotServe::BeyondSecondId { until } => until,
-        // The replica comes from another shard. If it had writes of this one, it sets them aside.
-        CannotServe::OtherLog if engine.mode().intersects(Mode::IN_SYNC) => return,
+        // The replica comes from another shard, whose offsets mean nothing here. The cluster core
+        // looks after the replicas of a primary that has restarted with less data.
+        CannotServe::OtherLog | CannotServe::Inactive
+            if engine.mode().intersects(Mode::CLUSTER) =>
+        {
+            return;
+        }
         _ => engine.log.offset(),
     };
     if offset > mine {

@@ -53,6 +53,24 @@ fn outside_a_cluster_the_primary_warns_of_what_its_replica_loses() {
     });
 }
 
+#[test]
+fn a_replica_that_moves_to_a_quieter_shard_raises_no_alarm() {
+    use crate::common::cluster::{Cluster, tag_in};
+    use crate::common::wire::Wire;
+
+    let mut cluster = Cluster::start(&["cluster-allow-replica-migration no"]);
+    let shards = cluster.shards();
+    let (busy, quiet, replica) = (shards[0].primary, shards[1].primary, shards[0].replicas[0]);
+    let say = |port, line: &str| Wire::connect(port).unwrap().say(line).text();
+    let write = format!("SET {} {}", tag_in(&shards[0].ranges), "x".repeat(10_000));
+    assert_eq!(say(busy, &write), "OK");
+    cluster.await_same_data(busy, replica);
+    assert_eq!(say(replica, &format!("CLUSTER REPLICATE {}", say(quiet, "CLUSTER MYID"))), "OK");
+    cluster.await_replica_of(replica, quiet);
+    let log = std::fs::read_to_string(cluster.log(quiet)).unwrap();
+    assert!(log.contains("belongs to another history") && !log.contains("DATA LOSS"), "{log}");
+}
+
 /// The steps of "Restoring a shard" in docs/guides/persistence.md.
 #[test]
 fn a_backup_is_restored_on_a_shard_whose_replica_has_newer_data() {
