@@ -3,8 +3,10 @@
 use nix::libc::{self, c_int};
 use rustix::fs::OFlags;
 use std::fs::File;
+use std::io;
 use std::num::NonZero;
 use std::os::fd::AsRawFd;
+use std::path::Path;
 
 /// The flag for opening a directory only to change into it, which needs no permission to read it.
 #[cfg(not(portable))]
@@ -19,6 +21,20 @@ pub fn evict_from_cache(file: &File, bytes: NonZero<u64>) {
     let _ = rustix::fs::fadvise(file, 0, Some(bytes), rustix::fs::Advice::DontNeed);
     #[cfg(portable)]
     let _ = (file, bytes);
+}
+
+/// Makes the names in a directory durable, as far as its file system can. Some network and FUSE
+/// file systems cannot sync a directory. Linux then reports EINVAL or EBADF, and macOS ENOTSUP.
+///
+/// # Errors
+/// If the directory cannot be opened, or the sync fails for another reason.
+pub fn sync_directory(path: &Path) -> io::Result<()> {
+    let is_unsupported = |error: &io::Error| {
+        matches!(error.raw_os_error(), Some(libc::EINVAL | libc::EBADF | libc::ENOTSUP))
+    };
+    File::open(path)?
+        .sync_all()
+        .or_else(|error| if is_unsupported(&error) { Ok(()) } else { Err(error) })
 }
 
 /// Takes a shared lock on one byte, which lasts until `file` is closed. On a file system without

@@ -127,7 +127,7 @@ impl Location {
     /// Makes the names in a folder durable.
     pub(crate) fn sync(&self) -> io::Result<()> {
         let Location::Local(path) = self else { return Ok(()) };
-        File::open(path)?.sync_all()
+        tessera_platform::file::sync_directory(path)
     }
 
     pub(crate) fn is_folder(&self) -> io::Result<bool> {

@@ -4,8 +4,7 @@
 
 use super::journal::Journal;
 use anyhow::{Context, Result, bail};
-use rustix::fs::{FlockOperation, flock};
-use std::fs::{File, OpenOptions};
+use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
@@ -43,16 +42,18 @@ impl NodesFile {
             .open(&lock_path)
             .with_context(|| format!("Can't open {} in order to lock it", lock_path.display()))?;
         // Redis locks the file itself. A copy of its configuration may name that file.
-        let try_lock = |file: &std::fs::File| flock(file, FlockOperation::NonBlockingLockExclusive);
-        let is_free = || std::fs::File::open(path).map_or(Ok(()), |file| try_lock(&file));
-        match try_lock(&lock).and_then(|()| is_free()) {
+        // A shared lock finds that out too, and NFS grants no other on a file opened for reading.
+        let is_free = || File::open(path).map_or(Ok(()), |file| file.try_lock_shared());
+        match lock.try_lock().and_then(|()| is_free()) {
             Ok(()) => {}
-            Err(rustix::io::Errno::WOULDBLOCK) => bail!(
+            Err(TryLockError::WouldBlock) => bail!(
                 "Sorry, the cluster configuration file {} is already used by a different Cluster node. Please \
                  make sure that different nodes use different cluster configuration files.",
                 path.display()
             ),
-            Err(error) => bail!("Impossible to lock {}: {error}", lock_path.display()),
+            Err(TryLockError::Error(error)) => {
+                bail!("Impossible to lock {}: {error}", lock_path.display())
+            }
         }
         let content = match crate::system::sources::read_text(path) {
             // Only names can be other than ASCII, and a name is no reason not to start.
@@ -142,7 +143,7 @@ impl NodesFile {
 
     fn sync_directory(&self) -> std::io::Result<()> {
         // The path is absolute, so it has a parent.
-        self.path.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())
+        self.path.parent().map_or(Ok(()), tessera_platform::file::sync_directory)
     }
 }
 
@@ -199,7 +200,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("nodes.conf");
         let redis = std::fs::File::create(&path).unwrap();
-        flock(&redis, FlockOperation::LockExclusive).unwrap();
+        redis.lock().unwrap();
         assert!(open(&path).is_err());
         drop(redis);
         assert!(open(&path).is_ok());

@@ -145,7 +145,7 @@ impl Journal {
         self.end = 0;
         self.size = 0;
         std::fs::rename(&temporary, &self.path)?;
-        self.path.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())?;
+        self.path.parent().map_or(Ok(()), tessera_platform::file::sync_directory)?;
         self.file = file;
         self.text = text.to_vec();
         self.end = content.len();

@@ -96,7 +96,7 @@ impl SettingsFile {
             file.write_all(&self.content)?;
             file.sync_all()?;
             std::fs::rename(&temporary, &self.path)?;
-            self.path.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())
+            self.path.parent().map_or(Ok(()), tessera_platform::file::sync_directory)
         };
         write().inspect_err(|_| drop(std::fs::remove_file(&temporary)))
     }

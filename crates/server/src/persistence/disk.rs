@@ -104,7 +104,7 @@ impl Disk for OsDisk {
 
     fn sync_dir(&self, dir: &str) -> Result<()> {
         tessera_store::assert_unlocked("a directory");
-        File::open(self.path(dir))?.sync_all()
+        tessera_platform::file::sync_directory(&self.path(dir))
     }
 }
 

@@ -21,6 +21,7 @@ use tessera_config::Config;
 use tessera_dataset::Versions;
 use tessera_engine::SetAsideStatus;
 use tessera_persist::DataFile;
+use tessera_platform::file::sync_directory;
 use tessera_slot::{Millis, SlotSet};
 
 const DIRECTORY: &str = "set-aside";
@@ -125,7 +126,7 @@ pub(super) fn move_files(server: &Server, reason: &str) -> Result<()> {
     for name in [&files.dbfilename, &files.appendfilename, &files.appenddirname] {
         match fs::rename(data.join(name), folder.join(name)) {
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
-            _ => sync(data)?,
+            _ => sync_directory(data)?,
         }
     }
     if set_aside.has_damaged_identity() {
@@ -135,11 +136,11 @@ pub(super) fn move_files(server: &Server, reason: &str) -> Result<()> {
             let copy = folder.join(format!("nodes.conf{suffix}"));
             match fs::copy(data.join(format!("{own}{suffix}")), &copy) {
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
-                copied => copied.and_then(|_| sync(&copy))?,
+                copied => copied.and_then(|_| File::open(&copy)?.sync_all())?,
             }
         }
     }
-    sync(&folder)?;
+    sync_directory(&folder)?;
     set_aside.has_damaged_identity.store(false, Release);
     set_aside.count(&config);
     tracing::warn!("The files of this node were set aside in {}.", folder.display());
@@ -158,13 +159,9 @@ fn new_folder(config: &Config, reason: &str) -> Result<PathBuf> {
     fs::create_dir(&folder)?;
     let written = fs::write(folder.join(REASON), format!("{reason}\n"));
     written.inspect_err(|_| drop(fs::remove_dir_all(&folder)))?;
-    sync(&parent)?;
-    sync(Path::new(&config.general.dir))?;
+    sync_directory(&parent)?;
+    sync_directory(Path::new(&config.general.dir))?;
     Ok(folder)
-}
-
-fn sync(path: &Path) -> Result<()> {
-    File::open(path)?.sync_all()
 }
 
 /// The snapshot of a copy.
@@ -201,7 +198,7 @@ impl FileOwner for Snapshot {
         let temporary = Path::new(&self.config.general.dir).join(Snapshot::temporary_name());
         let folder = new_folder(&self.config, reason)?;
         fs::rename(temporary, folder.join(SNAPSHOT))?;
-        sync(&folder)?;
+        sync_directory(&folder)?;
         tracing::warn!("The data of this node was set aside in {}.", folder.display());
         Ok(())
     }

@@ -540,7 +540,7 @@ pub(crate) fn replace(path: &Path, text: &[u8]) -> io::Result<()> {
         file.write_all(text)?;
         file.sync_all()?;
         std::fs::rename(&temporary, path)?;
-        path.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())
+        path.parent().map_or(Ok(()), tessera_platform::file::sync_directory)
     };
     write().inspect_err(|_| drop(std::fs::remove_file(&temporary)))
 }

@@ -1,9 +1,13 @@
 // A library for LD_PRELOAD. Files in the working directory set its faults, in milliseconds:
-// fsync-delay and fdatasync-delay at any time, and clock-error at the start.
+// fsync-delay and fdatasync-delay at any time, and clock-error at the start. While there is a file
+// named network-disk, locks and syncs of directories fail as they do on some network file systems.
 #define _GNU_SOURCE
 #include <dlfcn.h>
+#include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
+#include <sys/file.h>
+#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -31,7 +35,28 @@ static int call_late(const char *function, const char *setting, int file) {
     return next(file);
 }
 
-int fsync(int file) { return call_late("fsync", "fsync-delay", file); }
+static int is_on_network_disk(void) { return access("network-disk", F_OK) == 0; }
+
+int fsync(int file) {
+    struct stat status;
+    if (is_on_network_disk() && fstat(file, &status) == 0 && S_ISDIR(status.st_mode)) {
+        errno = EINVAL;
+        return -1;
+    }
+    return call_late("fsync", "fsync-delay", file);
+}
+
+// NFS turns this call into a POSIX lock, for which the file must be open in the matching mode.
+int flock(int file, int operation) {
+    int (*next)(int, int) = dlsym(RTLD_NEXT, "flock");
+    int mode = fcntl(file, F_GETFL) & O_ACCMODE;
+    int is_refused = operation & LOCK_EX ? mode == O_RDONLY : operation & LOCK_SH && mode == O_WRONLY;
+    if (is_refused && is_on_network_disk()) {
+        errno = EBADF;
+        return -1;
+    }
+    return next(file, operation);
+}
 
 int fdatasync(int file) { return call_late("fdatasync", "fdatasync-delay", file); }
 

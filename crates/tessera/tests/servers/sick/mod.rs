@@ -5,6 +5,7 @@
 mod files;
 mod hosts;
 mod identities;
+mod network_disk;
 
 use std::collections::BTreeMap;
 use std::fs::File;
