@@ -129,16 +129,19 @@ mod tests {
         let port = old[0].address().expect("it is bound").port();
         listeners.note(ListenerKind::Clients(Transport::Tcp), &old);
         let bind = |config| bind_tcp(config, port, Neighbours::Own);
-        assert!(bind(&one).is_err(), "it is taken");
+        // BSD lets one address bind beside the wildcard, so only equal ones conflict everywhere.
+        assert!(bind(&all).is_err(), "it is taken");
         listeners.share(Some(ListenerKind::Clients(Transport::Tls)), true);
-        assert!(bind(&one).is_err(), "that is another door");
+        assert!(bind(&all).is_err(), "that is another listener");
         listeners.share(Some(ListenerKind::Clients(Transport::Tcp)), true);
         let new = bind(&one).expect("they share it");
         listeners.note(ListenerKind::Clients(Transport::Tcp), &new);
         listeners.share(None, false);
         drop(old);
-        assert!(bind_tcp(&one, port, Neighbours::None).is_err(), "it is taken again");
+        assert!(bind(&one).is_err(), "it is taken again");
         assert!(TcpStream::connect(("127.0.0.1", port)).is_ok());
+        // macOS has no other loopback address, and would wait for a reply from it.
+        #[cfg(target_os = "linux")]
         assert!(TcpStream::connect(("127.0.0.2", port)).is_err());
     }
 }
