@@ -35,6 +35,11 @@ pub struct Durability {
 }
 
 impl Durability {
+    /// Whether its shard is down until a node with all acknowledged writes is back.
+    pub(crate) fn awaits_data(&self) -> bool {
+        !self.waiting_for.is_empty() && self.state != "leading"
+    }
+
     /// Reads INFO; `None`: the node does not know durable writes.
     pub fn read(info: &str) -> Option<Durability> {
         let text = |name| info_field(info, name).unwrap_or_default();

@@ -79,6 +79,8 @@ pub struct NodeStatus {
     pub zone: String,
     /// The nodes that it does not reach, by their addresses.
     pub unreached: Vec<String>,
+    /// The ids of the nodes that it reaches, and still counts as failed.
+    pub distrusted: Vec<String>,
     /// Why it refuses writes; `None`: it takes them. Only `status` and `doctor` ask.
     pub refusal: Option<String>,
     /// Its totals and its heaviest slots; `None`: it does not measure them, or has no slots. Only
@@ -112,6 +114,21 @@ impl NodeStatus {
         self.working = new.working;
         (self.offset, self.is_linked, self.durability) =
             (new.offset, new.is_linked, new.durability);
+    }
+
+    /// Takes its view of the others, at this time of its clock in Unix milliseconds.
+    fn note_links(&mut self, seen: &[SeenNode], now: i64) {
+        /// A node that is reached answers a ping within this many milliseconds.
+        const ANSWERS_WITHIN: i64 = 1000;
+        for other in seen.iter().filter(|other| other.port != 0 && !other.host.is_empty()) {
+            let is_late = other.ping_sent > 0 && now - other.ping_sent as i64 > ANSWERS_WITHIN;
+            let is_suspected = other.flags.iter().any(|flag| flag == "fail?");
+            if !other.linked || is_suspected || other.failing && is_late {
+                self.unreached.push(format!("{}:{}", other.host, other.port));
+            } else if other.failing {
+                self.distrusted.push(other.id.clone());
+            }
+        }
     }
 
     /// Whether it only votes, and refuses slots and replicas.
@@ -242,10 +259,8 @@ pub fn ask<Q: Query>(
     let now = sent + sent.elapsed().unwrap_or_default() / 2;
     let now = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64;
     let seen = parse_nodes(&ask(&["CLUSTER", "NODES"])?).unwrap_or_default();
-    let unreached = seen.iter().filter(|other| (!other.linked || other.failing) && other.port != 0);
-    let unreached = unreached.filter(|other| !other.host.is_empty());
-    let unreached = unreached.map(|other| format!("{}:{}", other.host, other.port)).collect();
     let mut status = read(&info, now);
+    status.note_links(&seen, now + status.clock);
     let cluster = session.ask(&["CLUSTER", "INFO"])?.text().unwrap_or_default();
     status.voting = Voting::read(&cluster);
     status.autopilot = Autopilot::ask(session, &cluster)?;
@@ -260,10 +275,7 @@ pub fn ask<Q: Query>(
         status.never_fails_over = own.flags.iter().any(|flag| flag == "nofailover");
         status.has_open_slots = !own.migrating.is_empty() || !own.importing.is_empty();
     }
-    Ok((
-        NodeStatus { place: format!("{host}:{port}"), host: host.to_owned(), unreached, ..status },
-        seen,
-    ))
+    Ok((NodeStatus { place: format!("{host}:{port}"), host: host.to_owned(), ..status }, seen))
 }
 
 /// A directive's value; `None`: the node does not report it.

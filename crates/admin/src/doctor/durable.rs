@@ -7,7 +7,6 @@ use crate::durability::Durability;
 use crate::survey::{NodeStatus, Survey};
 
 pub(super) fn examine(survey: &Survey, find: &mut Find<'_>) {
-    waiting_shards(survey, find);
     broken_promises(survey, find);
     directives(survey, find);
     for (primary, replicas) in survey.shards() {
@@ -20,7 +19,7 @@ pub(super) fn examine(survey: &Survey, find: &mut Find<'_>) {
     }
 }
 
-fn waiting_shards(survey: &Survey, find: &mut Find<'_>) {
+pub(super) fn waiting_shards(survey: &Survey, find: &mut Find<'_>) {
     for (primary, awaited) in survey.waiting_shards(|_| true) {
         let node = survey.nodes.iter().find(|node| node.id == primary);
         let report = node.and_then(|node| node.durability.as_ref());
@@ -42,7 +41,24 @@ fn waiting_shards(survey: &Survey, find: &mut Find<'_>) {
         let shard = survey.nodes.iter().filter(|node| node.primary_id() == primary);
         let most = shard.max_by_key(|node| (node.offset, node.replica_of.is_none()));
         let most = places(most.into_iter());
+        let is_back = |id: &&String| {
+            let node = survey.nodes.iter().find(|node| node.id == **id);
+            node.and_then(|node| node.durability.as_ref()).is_some_and(Durability::awaits_data)
+        };
+        let are_all_back = awaited.iter().all(is_back);
         let (primary, awaited) = (survey.place_of(primary), survey.places_of(awaited));
+        if are_all_back {
+            find(
+                true,
+                format!(
+                    "The shard of {primary} waits, because {awaited} restarted and may lack \
+                     acknowledged writes. Of its nodes, {most} has the most data"
+                ),
+                "Start one of them with its complete files. If there are none, CLUSTER FAILOVER \
+                 TAKEOVER on the node with the most data accepts the loss.",
+            );
+            continue;
+        }
         find(
             true,
             format!(

@@ -217,6 +217,10 @@ fn replicas(survey: &Survey, find: &mut Find<'_>) {
         find(false, format!("No replica follows {alone}"), advice);
     }
     for (primary, replicas) in survey.shards() {
+        // Such a primary lets no replica connect, and has a finding already.
+        if outage::is_out_of_service(survey, &primary.id) {
+            continue;
+        }
         for replica in replicas {
             if !replica.is_linked && transfers::is_resyncing(primary, replica) {
                 find(

@@ -1,9 +1,10 @@
-//! The findings about nodes that cannot be asked, and about a lost majority.
+//! The findings about the causes of an outage, which come before those about its effects.
 
 use tessera_slot::SlotSet;
 
-use super::{Find, handover, places, without_replica};
+use super::{Find, durable, handover, places, without_replica};
 use crate::autopilot::State;
+use crate::durability::Durability;
 use crate::recovery::best_copy;
 use crate::survey::{Missing, NodeStatus, Survey};
 use crate::view::show_slots;
@@ -21,12 +22,40 @@ pub(super) fn examine(survey: &Survey, find: &mut Find<'_>) {
         }
     }
     majority(survey, find);
+    durable::waiting_shards(survey, find);
+    failed_primaries(survey, find);
 }
 
-/// Whether a node that replies has lost its link to this one too.
+/// Whether a node that replies has lost its link to this one too, or counts it as failed.
 pub(super) fn is_down(survey: &Survey, node: &Missing) -> bool {
     let has_no_address = node.host.is_empty() || node.place.ends_with(":0");
-    has_no_address || survey.nodes.iter().any(|other| other.unreached.contains(&node.place))
+    let has_lost = |other: &NodeStatus| {
+        other.unreached.contains(&node.place) || other.distrusted.contains(&node.id)
+    };
+    has_no_address || survey.nodes.iter().any(has_lost)
+}
+
+/// Whether the primary with this id replies, but its shard waits or others count it as failed.
+pub(super) fn is_out_of_service(survey: &Survey, id: &String) -> bool {
+    let waits = |node: &NodeStatus| node.durability.as_ref().is_some_and(Durability::awaits_data);
+    let primary = survey.nodes.iter().find(|node| node.id == *id && !node.slots.is_empty());
+    primary.is_some_and(|it| waits(it) || survey.nodes.iter().any(|it| it.distrusted.contains(id)))
+}
+
+/// The primaries that have declared themselves failed, or were failed until a moment ago. A shard
+/// that waits has a finding of its own.
+fn failed_primaries(survey: &Survey, find: &mut Find<'_>) {
+    let waiting = survey.waiting_shards(|_| true);
+    let failed = survey.nodes.iter().filter(|node| is_out_of_service(survey, &node.id));
+    let failed = places(failed.filter(|node| !waiting.contains_key(node.id.as_str())));
+    if !failed.is_empty() {
+        find(
+            true,
+            format!("Other nodes reach {failed}, but do not count on these primaries yet"),
+            "After a restart a replica takes over, or the primary serves again, within two node \
+             timeouts. If neither happens, the primary's log says what it waits for.",
+        );
+    }
 }
 
 /// Whether autopilot has its shape, and no missing node has slots or a vote.
@@ -144,6 +173,15 @@ mod tests {
         assert!(findings[1].what.ends_with("are 10.0.0.3:7000, 10.0.0.4:7000"), "{findings:?}");
         assert!(findings[1].advice.contains("CLUSTER FAILOVER TAKEOVER"));
         assert!(!format!("{findings:?}").contains("del-node"));
+    }
+
+    #[test]
+    fn a_primary_that_is_reached_but_counts_as_failed_is_one_finding() {
+        let mut survey = healthy();
+        survey.nodes[1..].iter_mut().for_each(|node| node.distrusted.push("0".to_owned()));
+        survey.nodes[3].is_linked = false;
+        let findings = examine(&survey);
+        assert!(matches!(&findings[..], [only] if only.what.contains("reach 10.0.0.0:7000, but")));
     }
 
     #[test]

@@ -305,6 +305,7 @@ mod tests {
             failing: false,
             handshake: false,
             pong_received: 0,
+            ping_sent: 0,
             epoch: 0,
             linked: true,
             ranges: node.slots.ranges().map(|one| (one.start.number(), one.end.number())).collect(),

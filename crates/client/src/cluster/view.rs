@@ -29,6 +29,8 @@ pub struct SeenNode {
     pub handshake: bool,
     /// When its last pong came, in Unix milliseconds of the node that was asked.
     pub pong_received: u64,
+    /// When the ping that it has yet to answer was sent, by the same clock; 0 if there is none.
+    pub ping_sent: u64,
     /// Its configuration epoch.
     pub epoch: u64,
     /// Whether the node that was asked is connected to it.
@@ -66,7 +68,8 @@ fn parse_node(line: &str) -> Option<SeenNode> {
     let (host, port) = address.rsplit_once(':')?;
     let flags: Vec<&str> = fields.next()?.split(',').collect();
     let primary = Some(fields.next()?).filter(|id| *id != "-").map(str::to_owned);
-    let pong_received = fields.nth(1)?.parse().unwrap_or(0);
+    let ping_sent = fields.next()?.parse().unwrap_or(0);
+    let pong_received = fields.next()?.parse().unwrap_or(0);
     let epoch = fields.next()?.parse().ok()?;
     let linked = fields.next()? == "connected";
     let has = |flag: &str| flags.contains(&flag);
@@ -83,6 +86,7 @@ fn parse_node(line: &str) -> Option<SeenNode> {
         primary,
         failing: has("fail") || has("fail?"),
         handshake: has("handshake"),
+        ping_sent,
         pong_received,
         epoch,
         linked: linked || has("myself"),
