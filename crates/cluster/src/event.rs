@@ -173,6 +173,9 @@ pub enum Event {
     SettingsApplied(Revision),
     /// The reply to [`Cluster::data_request`](crate::Cluster::data_request).
     Data(DataStatus),
+    /// The nodes of [`Cluster::ports_to_probe`](crate::Cluster::ports_to_probe) whose client ports
+    /// have accepted no connection.
+    ClosedPorts(Vec<NodeId>),
     /// Directives were changed at run time.
     ConfigChanged(Box<ClusterConfig>),
     /// A test wants links with a node to end (DEBUG CLUSTERLINK KILL).

@@ -54,6 +54,8 @@ pub struct Engine {
     pub clients: Clients,
     /// The memory of what the proxy port and its links forward.
     pub forwarding: crate::Forwarding,
+    /// A link of the proxy port has failed or stalled, and the control thread has yet to see that.
+    pub has_bad_link: AtomicBool,
     /// When the server started, Unix ms.
     pub started: Millis,
     /// The name of this run of the server, as INFO shows it.
@@ -174,6 +176,7 @@ impl Engine {
                 list_packed_threshold: AtomicUsize::new(0),
                 skip_checksums: AtomicBool::new(false),
             },
+            has_bad_link: AtomicBool::new(false),
             is_of_redis: AtomicBool::new(false),
             module_dialect: Mutex::default(),
             old_values: Arc::default(),

@@ -12,6 +12,7 @@ use crate::task::LATE;
 use crate::{Effect, LinkId};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::atomic::Ordering::Relaxed;
 use tessera_cluster::{ClusterState, FailReason, RoutingView, ViewRole};
 use tessera_config::Config;
 use tessera_engine::Engine;
@@ -521,6 +522,7 @@ impl Hub {
             self.renew_waits();
         }
         if !handshake.is_done() {
+            engine.has_bad_link.fetch_or(matches!(why, Unreachable::Down(_)), Relaxed);
             self.effects.extend(match &why {
                 Unreachable::Refused(why) => {
                     Some(Effect::Warn(format!("Node {node} refuses a link: {why}")))
@@ -589,6 +591,10 @@ impl Hub {
         self.links.next_look = now.plus(LOOK_EVERY);
         self.links.failures.retain(|_, (_, until)| now < *until);
         let Some(view) = self.view.clone().filter(|_| !was_stopped) else { return };
+        let may_block = |link: &Link| matches!(link.lane, Lane::Own { .. } | Lane::Search(_));
+        if self.links.by_id.values().any(|it| !may_block(it) && it.is_silent_for(HANDSHAKE, now)) {
+            engine.has_bad_link.store(true, Relaxed);
+        }
         let is_silent = |link: &Link| {
             let node = view.node(link.node).filter(|node| !node.failed);
             let serves = node.is_some_and(|node| node.role == ViewRole::Primary);

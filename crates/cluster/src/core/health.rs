@@ -115,9 +115,11 @@ impl Cluster {
         }
     }
 
-    /// The slots whose primaries do not reply.
+    /// The slots whose primaries do not reply, on the bus or on their client ports.
     fn missed_slots(&self) -> usize {
-        let is_missed = |node: &&Node| !self.nodes.reaches(node.id, &self.context);
+        let is_missed = |node: &&Node| {
+            !self.nodes.reaches(node.id, &self.context) || self.closed_ports.contains(&node.id)
+        };
         self.nodes.others().filter(is_missed).map(|node| node.slots.len()).sum()
     }
 

@@ -7,6 +7,7 @@
 //! this one see the whole node.
 
 mod autopilot;
+mod client_ports;
 mod command;
 mod compact;
 mod consequences;
@@ -100,6 +101,8 @@ pub struct Cluster {
     fitness: Fitness,
     /// Since when this node has not reached all primaries.
     misses_slots_since: Option<Millis>,
+    /// The nodes whose client ports did not accept the last probe.
+    closed_ports: Vec<NodeId>,
     /// When a node that does not know this one last said that all slots are served.
     served_without_me_at: Option<Millis>,
     published: Published,
@@ -160,6 +163,7 @@ impl Cluster {
             only_copy: loaded.only_copy,
             fitness: Fitness::default(),
             misses_slots_since: None,
+            closed_ports: Vec::new(),
             served_without_me_at: None,
             published: Published::default(),
             search: Search::default(),
@@ -230,6 +234,7 @@ impl Cluster {
             }
             Event::ConfigChanged(config) => self.reconfigure(*config),
             Event::Data(status) => self.take_data_status(status),
+            Event::ClosedPorts(nodes) => self.take_closed_ports(nodes),
             Event::Resolved { host, addresses } => self.try_addresses(host, &addresses),
             Event::RandomPings(on) => self.last_random_ping = on.then_some(now.mono),
             Event::CloseLinks { node, to, from } => self.close_links(node, to, from),

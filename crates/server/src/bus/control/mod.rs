@@ -1,6 +1,7 @@
 //! The control thread: a small async runtime with the bus' sockets and the timers of replication.
 
 mod autopilot;
+mod probes;
 mod saving;
 mod settings;
 
@@ -15,6 +16,7 @@ use crate::net::outgoing::Route;
 use crate::server::Server;
 use crate::system::logging::limited;
 use crate::system::time;
+use probes::Probes;
 use saving::{Saving, last_save};
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -59,6 +61,7 @@ pub(crate) struct Control {
     applier: Option<Arc<Applier>>,
     ping: PingSchedule,
     planned: PlannedMoves,
+    probes: Probes,
     second_at: Millis,
     /// When to check next which retained slots are empty.
     empty_slots_at: Millis,
@@ -115,6 +118,7 @@ impl Control {
             applier: applier.clone(),
             ping: PingSchedule::new(now, period),
             planned: PlannedMoves::default(),
+            probes: Probes::default(),
             second_at: now,
             empty_slots_at: now,
             certificates_at: now,
@@ -333,6 +337,7 @@ impl Control {
         if self.tick_at.is_none_or(|at| now >= at) {
             self.tick_at = None;
             self.serve_autopilot(cluster);
+            self.probes.step(&self.server.engine, cluster, now);
             // Before the look: whatever comes between them, the core has not seen a later time.
             self.seen = Some(time::monotonic());
             cluster.event(Event::Tick);

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use super::files::increment;
 use super::{FIRST_HOSTS, Hosts, THREE_COPIES, TWO_COPIES};
 use crate::common::eventually;
+use crate::common::wire::Wire;
 use crate::network::{Block, Direction};
 use crate::voters::await_text;
 
@@ -88,6 +89,35 @@ fn a_proxy_port_is_unready_while_others_reach_a_primary_that_it_does_not() {
     hosts.await_unready(spare, "cannot reach some primaries");
     eventually("the others are ready", || hosts.readiness(primary).and(hosts.readiness(replica)));
     hosts.network.lift(spare);
+    hosts.await_settled();
+}
+
+#[test]
+fn a_proxy_port_is_unready_while_the_client_port_of_a_primary_is_closed_to_it() {
+    let mut hosts = Hosts::start(3, TWO_COPIES);
+    let [primary, replica, spare] = hosts.roles();
+    hosts.network.close_client_port(primary, &[replica, spare]);
+    // The primary goes on alone. No client uses the spare, which must find out all the same.
+    hosts.write(&[primary]);
+    hosts.await_unready(spare, "cannot reach some primaries");
+    assert!(hosts.readiness(replica).is_err());
+    assert_eq!(hosts.readiness(primary), Ok(()));
+    hosts.network.lift(primary);
+    hosts.await_settled();
+}
+
+#[test]
+fn a_proxy_port_finds_a_closed_client_port_by_its_own_links() {
+    let hosts = Hosts::start(3, TWO_COPIES);
+    let [primary, replica, spare] = hosts.roles();
+    let mut client =
+        Wire::connect_to((hosts.network.ip(spare), 7100).into(), Duration::from_secs(30)).unwrap();
+    assert_eq!(client.say("GET k0").text(), "value-0");
+    hosts.network.close_client_port(primary, &[spare]);
+    client.send(b"GET k0\r\n").unwrap();
+    hosts.await_unready(spare, "cannot reach some primaries");
+    assert_eq!(hosts.readiness(primary).and(hosts.readiness(replica)), Ok(()));
+    hosts.network.lift(primary);
     hosts.await_settled();
 }
 
