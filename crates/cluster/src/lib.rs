@@ -81,6 +81,7 @@ pub use nodes_conf::NodesConfError;
 pub use settings::{
     ChangeError, Edit, OWN_TICKET, Revision, SettingsFileError, SettingsKey, SettingsSave,
 };
+pub use tessera_plan::shape::Hindrance;
 pub use tessera_plan::{Memory, SlotUsage};
 pub use versioned::Unreadable;
 pub use view::{ClusterState, FailReason, NodeView, RoutingView, ViewRole};

@@ -1,6 +1,7 @@
 //! Autopilot's exchange with the driver, which knows the keys and moves them.
 
 use serde::{Deserialize, Serialize};
+use tessera_plan::shape::Hindrance;
 use tessera_plan::{Memory, SlotUsage};
 use tessera_slot::{NodeId, Slot, SlotSet};
 
@@ -59,8 +60,8 @@ pub struct DataStatus {
     pub is_migrating: bool,
     /// An operator has moved whole slots within [`OPERATOR_PAUSE`](crate::OPERATOR_PAUSE).
     pub is_operated: bool,
-    /// The node is shutting down, or its disk fails.
-    pub is_failing: bool,
+    /// The node is shutting down, its disk fails, or some search index is not built.
+    pub hindrance: Option<Hindrance>,
     /// The transfers from this node whose receivers do not keep up.
     pub slow_transfers: Vec<SlowTransfer>,
     /// The name of the requested migration if it has ended, and why it has failed.

@@ -1,9 +1,10 @@
 //! The ping extension of autopilot: a [`Message`] in the [`versioned`] encoding.
 
-use super::{SlowTransfer, Summary};
+use super::{AutopilotState, SlowTransfer, Summary};
 use crate::bus::Extension;
 use crate::versioned::{self, Fields, Unreadable};
 use serde::{Deserialize, Serialize};
+use tessera_plan::shape::Hindrance;
 use tessera_slot::{NodeId, Slot};
 
 /// The tag of [`Report::slow_transfers`].
@@ -18,6 +19,20 @@ const ACTIVITY: u32 = 4;
 const USAGE: u32 = 5;
 /// The tag of [`Poll::usage_age`].
 const USAGE_AGE: u32 = 6;
+/// The tag of [`Report::hindrance`], which is sent as its index in [`HINDRANCES`].
+const HINDRANCE: u32 = 7;
+/// The tag of [`Summary::is_replicated`].
+const IS_REPLICATED: u32 = 8;
+
+/// New entries go at the end. A reader takes one that it does not know for the first.
+const HINDRANCES: [Hindrance; 6] = [
+    Hindrance::Indexing,
+    Hindrance::FewReplicas,
+    Hindrance::SlowDisk,
+    Hindrance::WrongClock,
+    Hindrance::DiskError,
+    Hindrance::Stopping,
+];
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Message {
@@ -48,6 +63,13 @@ impl Message {
         if let Some(age) = self.poll.as_ref().and_then(|poll| poll.usage_age) {
             fields.push(USAGE_AGE, &age);
         }
+        if let Some(why) = self.report.as_ref().and_then(|report| report.hindrance) {
+            let index = HINDRANCES.iter().position(|known| *known == why);
+            fields.push(HINDRANCE, &index.expect("each hindrance is listed"));
+        }
+        if let Some(summary) = self.poll.as_ref().and_then(|poll| poll.summary.as_ref()) {
+            fields.push(IS_REPLICATED, &summary.is_replicated);
+        }
         Extension::Autopilot(versioned::encode_with_fields(self, &fields))
     }
 
@@ -58,10 +80,16 @@ impl Message {
             report.unix_time = fields.get(UNIX_TIME);
             report.activity = fields.get(ACTIVITY);
             report.usage = fields.get(USAGE);
+            let listed = |index: usize| *HINDRANCES.get(index).unwrap_or(&HINDRANCES[0]);
+            report.hindrance = fields.get(HINDRANCE).map(listed);
         }
         if let Some(poll) = &mut message.poll {
             poll.cluster_time = fields.get(CLUSTER_TIME);
             poll.usage_age = fields.get(USAGE_AGE);
+            if let Some(summary) = &mut poll.summary {
+                let is_idle = summary.state == AutopilotState::Idle;
+                summary.is_replicated = fields.get(IS_REPLICATED).unwrap_or(is_idle);
+            }
         }
         Ok(message)
     }
@@ -224,6 +252,9 @@ pub(crate) struct Report {
     /// The bytes and the load of each slot that has any, if they were asked for. A tagged field.
     #[serde(skip)]
     pub(crate) usage: Option<Vec<(Slot, u64, u64)>>,
+    /// A tagged field.
+    #[serde(skip)]
+    pub(crate) hindrance: Option<Hindrance>,
 }
 
 /// The part of a report on which balancing rests.
@@ -268,5 +299,16 @@ mod tests {
         let read = |bytes| Message::decode(bytes).unwrap().report.unwrap().slow_transfers;
         assert_eq!(read(&bytes), [slow]);
         assert_eq!(read(&old_body), []);
+    }
+
+    #[test]
+    fn each_hindrance_arrives() {
+        for hindrance in HINDRANCES.map(Some).into_iter().chain([None]) {
+            let report = Some(Report { hindrance, ..Report::default() });
+            let standing = Standing::default();
+            let message = Message { standing, regard: Regard::Member, poll: None, report };
+            let read = Message::find(&[message.to_extension()]).unwrap().unwrap();
+            assert_eq!(read.report.unwrap().hindrance, hindrance);
+        }
     }
 }

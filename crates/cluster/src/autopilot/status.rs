@@ -45,6 +45,9 @@ pub(crate) struct Summary {
     pub(crate) replicas: usize,
     pub(crate) spares: Vec<NodeId>,
     pub(crate) drained: Vec<NodeId>,
+    /// Each shard has had all its copies in sync since the last member joined. A tagged field.
+    #[serde(skip)]
+    pub(crate) is_replicated: bool,
 }
 
 /// The reply to CLUSTER AUTOPILOT STATUS.

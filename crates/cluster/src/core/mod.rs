@@ -332,7 +332,7 @@ impl Cluster {
             }
         }
         self.publish_duty();
-        self.doubt_key_count();
+        self.doubt_data_status();
         if self.context.take_wanted(Step::State) {
             self.update_state();
         }

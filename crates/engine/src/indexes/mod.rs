@@ -119,6 +119,12 @@ impl Search {
         rebuilt.filter_map(|instance| instance.progress()).map(|it| (it * 100.0) as u32).min()
     }
 
+    /// Whether queries of some index would have to wait for its build, or would fail.
+    pub(crate) fn is_building(&self) -> bool {
+        self.rebuild_progress().is_some()
+            || self.current.load().instances.values().any(|it| it.progress().is_some())
+    }
+
     /// The turn, unless another coordinator has it.
     pub fn take_turn_to_gather(&self) -> Option<GatherTurn<'_>> {
         (!self.is_gathering.swap(true, Relaxed)).then(|| GatherTurn(&self.is_gathering))

@@ -5,7 +5,7 @@ use super::transfers::Transfer;
 use crate::{Engine, Mode};
 use std::sync::Arc;
 use tessera_cluster::{
-    DataRequest, DataStatus, Export, Memory, OPERATOR_PAUSE, SlotUsage, SlowTransfer,
+    DataRequest, DataStatus, Export, Hindrance, Memory, OPERATOR_PAUSE, SlotUsage, SlowTransfer,
 };
 use tessera_slot::{NodeId, Slot, SlotSet, TransferKind, TransferState};
 
@@ -58,7 +58,7 @@ impl PlannedMoves {
                 || transfers.iter().any(|transfer| transfer.kind == TransferKind::Backup),
             is_migrating: migrations.active_count() > 0 || !migrations.dropping().is_empty(),
             is_operated: migrations.all().iter().any(is_operators),
-            is_failing: engine.mode().intersects(Mode::DISK_ERROR),
+            hindrance: hindrance(engine),
             slow_transfers: transfers.iter().filter_map(slow_transfer).collect(),
             ended,
         })
@@ -87,6 +87,13 @@ impl PlannedMoves {
             Err(why) => return Some(Err(why)),
         }
         None
+    }
+}
+
+fn hindrance(engine: &Engine) -> Option<Hindrance> {
+    match engine.mode().intersects(Mode::DISK_ERROR) {
+        true => Some(Hindrance::DiskError),
+        false => engine.search.is_building().then_some(Hindrance::Indexing),
     }
 }
 

@@ -151,6 +151,10 @@ impl Planner<'_> {
         }
     }
 
+    pub(super) fn may_take(&self, shard: &Shard) -> bool {
+        self.is_settled(shard) && self.can_serve(shard.primary)
+    }
+
     pub(super) fn balance(&self, decision: &mut Decision, moves: &mut SlotMoves) -> Steps {
         // A resize that is measuring or waiting has the schedule.
         if matches!(moves.purpose(), Some(Purpose::Resize(_))) || moves.wanted_age(0).is_some() {
@@ -186,7 +190,7 @@ impl Planner<'_> {
         moves.measured_after = None;
         let totals = self.totals();
         let side = |shard: &&Shard| {
-            let (gives, takes) = (self.may_give(shard, pressure), self.is_settled(shard));
+            let (gives, takes) = (self.may_give(shard, pressure), self.may_take(shard));
             Side { gives, takes, ..Side::new(self.members[shard.primary].slots.clone(), 1.0) }
         };
         let sides = shards.iter().map(side).collect();

@@ -95,6 +95,7 @@ impl Planner<'_> {
                 let condition = &self.conditions[spare];
                 !condition.has_failed_to_sync
                     && condition.is_eligible
+                    && !self.needs_repair(spare)
                     && self.can_copy(spare, shard.primary)
             });
             let rank = |&spare: &usize| {
@@ -135,7 +136,8 @@ impl Planner<'_> {
         }
         if let Some(&spare) = spares.iter().find(|&&spare| !self.can_copy(spare, primary)) {
             let bytes = self.conditions[primary].memory.data;
-            return Obstacle::NoRoom { node: self.place(spare), bytes };
+            let hindered = self.hindered(spare).filter(|_| !self.can_keep_data(spare));
+            return hindered.unwrap_or(Obstacle::NoRoom { node: self.place(spare), bytes });
         }
         let mut nodes = self.shard_of(primary).into_iter().flat_map(|shard| &shard.nodes);
         match nodes.find(|&&node| self.conditions[node].is_draining) {
@@ -175,10 +177,15 @@ impl Planner<'_> {
             let candidates = self.staying(shard).into_iter().filter(|&it| self.can_take_over(it));
             let node = candidates.min_by_key(|&node| {
                 (
+                    !self.can_serve(node),
                     self.neighbours(node, &without(&primaries, from)),
                     !self.conditions[node].is_stable,
                 )
             })?;
+            if let Some(obstacle) = self.hindered(node) {
+                decision.obstacles.push(obstacle);
+                return None;
+            }
             Some((self.purpose_of_leaving(from), vec![Action::TakeOver { node, from }]))
         })
     }
@@ -237,7 +244,7 @@ impl Planner<'_> {
             let condition = &self.conditions[node];
             (
                 !self.is_leaving(node),
-                condition.is_eligible,
+                condition.is_eligible && !self.needs_repair(node),
                 Reverse(self.neighbours(node, &staying)),
                 [condition.is_ready, !condition.is_out_of_sync, condition.is_stable],
                 Reverse(self.occupied.neighbours(node)),
@@ -267,6 +274,10 @@ impl Planner<'_> {
                 continue;
             }
             return match self.serving.iter().find(|shard| shard.absent.contains(&node)) {
+                Some(_) if !self.can_keep_data(node) => {
+                    decision.obstacles.extend(self.hindered(node));
+                    continue;
+                }
                 // It has missed a failover, and its former primary cannot tell it.
                 Some(&Shard { primary, .. }) => {
                     Some((Purpose::AddCopy, vec![Action::Replicate { node, primary }]))

@@ -15,6 +15,8 @@ pub struct Decision {
     pub spares: Vec<usize>,
     /// The dead nodes that can be forgotten as soon as no majority counts them.
     pub retiring: Vec<usize>,
+    /// All slots are served, and each shard has as many copies in sync as it should.
+    pub is_replicated: bool,
 }
 
 /// One step.
@@ -78,6 +80,36 @@ impl fmt::Display for Purpose {
     }
 }
 
+/// Why a node that runs could not serve clients as a primary. The gravest reason is last.
+#[allow(missing_docs, reason = "each variant's message says what it is")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
+pub enum Hindrance {
+    #[error("it is building its search indexes")]
+    Indexing,
+    #[error("its replicas do not keep up")]
+    FewReplicas,
+    #[error("its disk is too slow")]
+    SlowDisk,
+    #[error("its clock is wrong")]
+    WrongClock,
+    #[error("it cannot write its data files")]
+    DiskError,
+    #[error("it is shutting down")]
+    Stopping,
+}
+
+impl Hindrance {
+    /// Whether it usually ends without an operator.
+    pub fn is_passing(self) -> bool {
+        matches!(self, Hindrance::Indexing | Hindrance::FewReplicas)
+    }
+
+    /// Whether the node is of no use as a replica either.
+    pub fn bars_copies(self) -> bool {
+        matches!(self, Hindrance::DiskError | Hindrance::Stopping)
+    }
+}
+
 /// Why the cluster does not have its shape yet. Nodes are given by their addresses.
 #[allow(missing_docs, reason = "each variant's message says what it is")]
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -117,6 +149,8 @@ pub enum Obstacle {
     Measuring,
     #[error("Waiting for the backup of {0} to end before balancing the shards")]
     Backup(String),
+    #[error("Waiting for {0}, which cannot serve yet: {1}")]
+    Hindered(String, Hindrance),
     #[error("Waiting for {0} to be stable")]
     Unstable(String),
     #[error("Waiting for other voters to take the place of {0}")]

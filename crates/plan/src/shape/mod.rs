@@ -18,7 +18,7 @@ mod tests;
 use crate::layout::Site;
 use crate::{Member, Memory};
 pub use balancing::{Pressure, ShardUse, pressures};
-pub use decision::{Action, Decision, Obstacle, Purpose};
+pub use decision::{Action, Decision, Hindrance, Obstacle, Purpose};
 pub use moves::{SlotMoves, Usage};
 use placement::{Tally, Vacancies};
 use std::collections::BTreeMap;
@@ -73,6 +73,8 @@ pub struct Condition {
     pub is_ready: bool,
     /// Its configuration lets it be a primary.
     pub is_eligible: bool,
+    /// Why it could not serve clients now.
+    pub hindrance: Option<Hindrance>,
     /// It may lack durable writes.
     pub is_out_of_sync: bool,
     /// It is a primary without keys.
@@ -144,10 +146,22 @@ pub fn next_steps(
     assert_eq!(members.len(), conditions.len(), "each member has a condition");
     let planner = Planner::new(wanted, members, conditions);
     let spares = planner.live().filter(|&node| planner.is_spare(node)).collect();
-    let mut decision = Decision { spares, ..Decision::default() };
+    let is_replicated = planner.is_replicated();
+    let mut decision = Decision { spares, is_replicated, ..Decision::default() };
     moves.begin_round(now);
     planner.watch_pressures(moves);
     decision.steps = planner.choose(&mut decision, moves);
+    for action in decision.steps.iter().flat_map(|(_, actions)| actions) {
+        let is_fit = match action {
+            Action::Serve { primaries } => primaries.iter().all(|&node| planner.can_serve(node)),
+            Action::TakeOver { node, .. } | Action::Move { to: node, .. } => {
+                planner.can_serve(*node)
+            }
+            Action::Replicate { node, .. } => planner.can_keep_data(*node),
+            _ => true,
+        };
+        debug_assert!(is_fit, "{action:?} is for a node that cannot serve");
+    }
     decision
 }
 
@@ -248,6 +262,11 @@ impl<'a> Planner<'a> {
         })
     }
 
+    fn is_replicated(&self) -> bool {
+        let has_copies = |shard: &Shard| self.count_ready(&shard.nodes) >= self.copies();
+        self.wanted.is_formed && self.outage().is_none() && self.serving.iter().all(has_copies)
+    }
+
     fn live(&self) -> impl Iterator<Item = usize> + use<'a> {
         let members = self.members;
         (0..members.len()).filter(move |&node| !members[node].is_down)
@@ -342,8 +361,27 @@ impl<'a> Planner<'a> {
             && !replicas.iter().any(|&node| self.can_take_over(node))
     }
 
+    /// Whether a node may become a primary, or get slots, right now.
+    fn can_serve(&self, node: usize) -> bool {
+        self.conditions[node].hindrance.is_none()
+    }
+
+    /// Whether it is no use to wait until a node can serve.
+    fn needs_repair(&self, node: usize) -> bool {
+        self.conditions[node].hindrance.is_some_and(|why| !why.is_passing())
+    }
+
+    fn hindered(&self, node: usize) -> Option<Obstacle> {
+        self.conditions[node].hindrance.map(|why| Obstacle::Hindered(self.place(node), why))
+    }
+
+    fn can_keep_data(&self, node: usize) -> bool {
+        !self.conditions[node].hindrance.is_some_and(Hindrance::bars_copies)
+    }
+
     fn can_copy(&self, node: usize, primary: usize) -> bool {
-        self.conditions[node].memory.can_copy(self.conditions[primary].memory)
+        self.can_keep_data(node)
+            && self.conditions[node].memory.can_copy(self.conditions[primary].memory)
     }
 }
 

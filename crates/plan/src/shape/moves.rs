@@ -61,6 +61,8 @@ pub(super) struct Round {
     pub(super) actions: Vec<Action>,
     /// Some moves wait for a shard that is busy or incomplete.
     pub(super) is_waiting: bool,
+    /// A target cannot serve its slots now.
+    pub(super) hindered: Option<Obstacle>,
     /// A target lacks memory for its next move, or for all of them.
     pub(super) no_room: Option<Obstacle>,
     /// A target would lack memory at the end.
@@ -238,7 +240,12 @@ impl Planner<'_> {
                         || self.is_settled(target) && self.homes[target.primary].is_some()
                 }
             };
-            if !is_ready || is_taken[one.from] || is_taken[one.to] {
+            round.hindered = round.hindered.or_else(|| self.hindered(target.primary));
+            if !is_ready
+                || !self.can_serve(target.primary)
+                || is_taken[one.from]
+                || is_taken[one.to]
+            {
                 round.is_waiting = true;
                 continue;
             }

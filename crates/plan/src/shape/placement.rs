@@ -165,6 +165,7 @@ impl Planner<'_> {
             self.neighbours(node, siblings) < overlap
                 && !self.is_leaving(node)
                 && self.conditions[node].is_eligible
+                && !self.needs_repair(node)
                 && self.can_copy(node, primary)
         };
         // A shard without slots is dissolved when one of its nodes is needed.
@@ -224,7 +225,8 @@ impl Planner<'_> {
         let mut best = None;
         for &spare in spares {
             let condition = &self.conditions[spare];
-            let flaws = [condition.has_failed_to_sync, !condition.is_eligible];
+            let flaws =
+                [condition.has_failed_to_sync, !condition.is_eligible || !self.can_serve(spare)];
             let rank = (nodes.len(), flaws, self.neighbours(spare, nodes));
             let key = (rank, occupied.neighbours(spare), !condition.is_stable, spare);
             if best.is_none_or(|best| key < best) && self.suits(spare, vacancy) {

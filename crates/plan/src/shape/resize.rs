@@ -39,6 +39,10 @@ impl Planner<'_> {
             decision.obstacles.push(self.syncing(shard).unwrap_or_else(lacks_spare));
             return None;
         }
+        if let Some(obstacle) = new.iter().find_map(|shard| self.hindered(shard.primary)) {
+            decision.obstacles.push(obstacle);
+            return None;
+        }
         if !self.wanted.is_formed {
             let primaries = new.iter().map(|shard| shard.primary).collect();
             return Some((purpose, vec![Action::Serve { primaries }]));
@@ -73,10 +77,15 @@ impl Planner<'_> {
         let fullest = memories().max_by_key(|memory| memory.used).unwrap_or_default();
         let room = |spare: usize| self.conditions[spare].memory.room_to_relieve(fullest);
         let needed = count.saturating_sub(self.serving.len() + self.slotless.len()) * self.copies();
-        let has_enough = decision.spares.iter().filter(|&&it| room(it) >= share).count() >= needed;
+        let (usable, unusable): (Vec<usize>, Vec<usize>) =
+            decision.spares.iter().partition(|&&spare| self.can_keep_data(spare));
+        if usable.len() < needed {
+            decision.obstacles.extend(unusable.first().and_then(|&spare| self.hindered(spare)));
+        }
+        let has_enough = usable.iter().filter(|&&it| room(it) >= share).count() >= needed;
         let bytes = if has_enough { share } else { share / SMALLEST_SHARE };
         let (large, small): (Vec<usize>, Vec<usize>) =
-            decision.spares.iter().partition(|&&spare| room(spare) >= bytes);
+            usable.iter().partition(|&&spare| room(spare) >= bytes);
         if let Some(&spare) = small.first()
             && large.len() < needed
         {
@@ -96,7 +105,7 @@ impl Planner<'_> {
         let wanted = count.saturating_sub(self.serving.len());
         let is_free = |&node: &usize| !self.is_leaving(node) && !self.is_needed(node);
         let mut new = self.slotless.clone();
-        new.retain(|shard| shard.nodes.iter().all(is_free));
+        new.retain(|shard| shard.nodes.iter().all(is_free) && !self.needs_repair(shard.primary));
         new.sort_by_key(|shard| Reverse(shard.nodes.len()));
         let nodes = spares.len() + new.iter().map(|shard| shard.nodes.len()).sum::<usize>();
         let affordable = wanted.min(nodes / self.copies());
@@ -105,8 +114,15 @@ impl Planner<'_> {
         let mut unused = self.tally(spares.iter().copied());
         while new.len() < affordable {
             let eligible = spares.iter().copied().filter(|&it| self.conditions[it].is_eligible);
-            let rank = |&it: &usize| (primaries.neighbours(it), Reverse(unused.neighbours(it)));
+            let rank = |&it: &usize| {
+                let flaws = [self.needs_repair(it), !self.can_serve(it)];
+                (flaws, primaries.neighbours(it), Reverse(unused.neighbours(it)))
+            };
             let Some(primary) = eligible.min_by_key(rank) else { break };
+            if self.needs_repair(primary) {
+                decision.obstacles.extend(self.hindered(primary));
+                break;
+            }
             spares.retain(|&spare| spare != primary);
             primaries.set(primary, true);
             unused.set(primary, false);
@@ -236,6 +252,7 @@ impl Planner<'_> {
         if resizing_to != Some(count) {
             return Some(vec![Action::Resize(Some(count))]);
         }
+        decision.obstacles.extend(round.hindered);
         (!round.actions.is_empty()).then_some(round.actions)
     }
 }

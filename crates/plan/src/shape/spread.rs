@@ -22,7 +22,8 @@ impl Planner<'_> {
             Some(shard) if shard.nodes.contains(&new) => {
                 // If another node has left or is draining, the shard needs both.
                 let can_spare_old = self.staying(shard).len() >= self.copies();
-                let is_stuck = self.syncing(shard).is_none() && self.must_stay(shard, old);
+                let is_stuck = self.syncing(shard).is_none() && self.must_stay(shard, old)
+                    || self.needs_repair(new);
                 if can_spare_old && !is_stuck {
                     return None;
                 }
@@ -41,6 +42,7 @@ impl Planner<'_> {
         let (in_zone, on_host) = self.neighbours(spare, &shard.nodes);
         let (same_zone, same_host) = self.neighbours(spare, &[node]);
         self.conditions[spare].is_eligible
+            && !self.needs_repair(spare)
             && (in_zone - same_zone, on_host - same_host) <= self.neighbours(node, &shard.nodes)
             && self.can_copy(spare, shard.primary)
     }
@@ -146,7 +148,10 @@ impl Planner<'_> {
         }
         let is_fit = |node: usize| {
             let primary = self.members[node].replica_of.unwrap_or(node);
-            self.can_take_over(node) && condition(node).is_stable && condition(primary).is_stable
+            self.can_take_over(node)
+                && self.can_serve(node)
+                && condition(node).is_stable
+                && condition(primary).is_stable
         };
         let failovers = self.failovers_together(is_fit);
         if !failovers.is_empty() {
@@ -155,7 +160,8 @@ impl Planner<'_> {
         let (node, from) = self.next_failover(&counts, |node| self.can_take_over(node))?;
         let unstable =
             [node, from].into_iter().chain(self.live()).find(|&it| !condition(it).is_stable);
-        decision.obstacles.extend(unstable.map(|node| Obstacle::Unstable(self.place(node))));
+        let unstable = unstable.map(|node| Obstacle::Unstable(self.place(node)));
+        decision.obstacles.extend(self.hindered(node).or(unstable));
         None
     }
 

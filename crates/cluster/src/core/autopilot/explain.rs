@@ -6,7 +6,7 @@ use crate::autopilot::{Summary, VALID_FOR};
 use crate::core::Cluster;
 use crate::node::Support;
 use crate::{AutopilotState, AutopilotStatus, LogLevel, SlowTransfer, VoterRule, voters};
-use tessera_plan::shape::{Action, Decision, Obstacle};
+use tessera_plan::shape::{Action, Decision, Hindrance, Obstacle};
 use tessera_slot::NodeId;
 
 /// The summary is logged at most this often, in milliseconds.
@@ -20,7 +20,7 @@ impl Cluster {
         let summary = self.summary();
         let draining = &self.autopilot.record.draining;
         let not_ready = self.why_not_placed(&summary);
-        let Summary { state, text, leader, shards, replicas, spares, mut drained } = summary;
+        let Summary { state, text, leader, shards, replicas, spares, mut drained, .. } = summary;
         drained.retain(|id| draining.contains(id));
         AutopilotStatus {
             state,
@@ -168,6 +168,11 @@ impl Cluster {
                 ),
                 ..,
             ) => (AutopilotState::Working, obstacle.to_string()),
+            (Some(obstacle @ Obstacle::Hindered(_, Hindrance::Indexing)), ..)
+                if waited < SLOW_SYNC =>
+            {
+                (AutopilotState::Working, obstacle.to_string())
+            }
             (Some(obstacle), ..) => waiting(obstacle.to_string()),
             (None, Some(directive), _) => waiting(format!(
                 "Waiting for all nodes to have the same {directive}. Set it with `tessera cluster \
@@ -186,7 +191,17 @@ impl Cluster {
         };
         let ids = |nodes: &[usize]| nodes.iter().map(|&node| seen.ids[node]).collect();
         let spares = ids(&decision.spares);
-        Summary { state, text, leader: None, shards, replicas, spares, drained: ids(&drained) }
+        let drained = ids(&drained);
+        let is_replicated = decision.is_replicated && self.are_reports_newer_than_members();
+        Summary { state, text, leader: None, shards, replicas, spares, drained, is_replicated }
+    }
+
+    /// Whether all reports answer polls from after the last join. An earlier one may be that of the
+    /// process whose place the new member has taken.
+    fn are_reports_newer_than_members(&self) -> bool {
+        let reports = || self.autopilot.leader.iter().flat_map(|leader| leader.reports.values());
+        let joins = reports().filter_map(|it| it.poll.checked_sub(it.joined_ago?));
+        joins.max() <= reports().map(|report| report.poll).min()
     }
 
     /// The slow transfer that keeps the planner from its next step, if there is one.

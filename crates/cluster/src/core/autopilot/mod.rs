@@ -130,7 +130,7 @@ impl Cluster {
             self.autopilot.export = None;
         }
         if self.is_autopilot_on() {
-            let is_failing = self.autopilot.data.is_failing
+            let is_failing = self.autopilot.data.hindrance.is_some_and(|why| !why.is_passing())
                 || self.lost_data.awaits_files()
                 || self.fitness.is_unfit(&self.context);
             self.note_copies();

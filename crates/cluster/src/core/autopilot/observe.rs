@@ -218,6 +218,7 @@ fn live_condition(node: &Node, report: &Report, is_durable: bool) -> Condition {
         is_ready: report.is_ready && !has_changed,
         // A shard has durable writes only while its primary asks for them.
         is_eligible: report.is_eligible && (report.is_durable || !is_durable),
+        hindrance: report.hindrance,
         is_out_of_sync: node.reported.is_out_of_sync,
         is_empty: report.is_empty,
         is_busy: report.is_busy || has_changed,

@@ -6,7 +6,7 @@ use crate::bus::Body;
 use crate::core::Cluster;
 use crate::node::{Node, ShardId};
 use crate::register::Ballot;
-use crate::{Export, LogLevel, PrimaryLink};
+use crate::{Export, Hindrance, LogLevel, PrimaryLink};
 use tessera_slot::{NodeId, Slot, SlotRange, SlotSet};
 
 /// The error says why a step is not taken.
@@ -67,6 +67,7 @@ impl Cluster {
         let is_spare = self.is_empty_primary() && self.is_shard_empty();
         require(me.slots.is_empty() && !me.announced.is_arbiter, "the node cannot be a replica")?;
         require(is_spare || stays_in_shard, "the node is not empty")?;
+        require(!self.hindrance().is_some_and(Hindrance::bars_copies), "the node is unfit")?;
         self.become_replica_of(id);
         if !stays_in_shard {
             self.progress.set_link(PrimaryLink::Down { since: None }, self.context.now());
@@ -78,10 +79,10 @@ impl Cluster {
     fn take_over_on_order(&mut self, from: NodeId) -> Outcome {
         self.live_primary(from)?;
         require(self.nodes.me().is_replica_of(from), "the node has another primary")?;
-        let is_failing = self.autopilot.data.is_failing || self.fitness.is_unfit(&self.context);
-        require(self.is_eligible() && !is_failing, "the node is unfit")?;
+        let is_fit = self.hindrance().is_none() && !self.fitness.is_unfit(&self.context);
         let is_in_sync = self.unreadiness().is_none() && !self.in_sync.is_out_of_sync(self.id());
         require(is_in_sync, "the node is not in sync")?;
+        require(self.is_eligible() && is_fit, "the node is unfit")?;
         self.context.log(LogLevel::Notice, "Manual failover request of autopilot accepted.");
         self.manual.begin(&mut self.context);
         self.send_to(from, Body::MfStart);

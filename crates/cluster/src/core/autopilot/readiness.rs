@@ -6,7 +6,6 @@
 use crate::AutopilotState;
 use crate::autopilot::Summary;
 use crate::core::Cluster;
-use crate::node::Node;
 
 /// A silent voter is replaced after two node timeouts, if any node can do as well. A new node waits
 /// for that for three, and this many milliseconds more.
@@ -42,26 +41,15 @@ impl Cluster {
         }
     }
 
-    /// Notes it once the leader has nothing to do, or every shard has its replicas in sync.
+    /// Notes it once a leader that knows this node says that every shard has its copies. This node
+    /// cannot tell by itself, since a replica in a resync looks like any other on the bus.
     pub(super) fn note_copies(&mut self) {
         if self.autopilot.has_seen_all_copies || self.nodes.size() == 0 {
             return;
         }
-        let summary = self.summary();
-        // A new replica reports no flaw until it has its shard's record, so the record counts too.
-        let is_in_sync = |node: &&Node| {
-            self.reaches(node.id)
-                && !node.reported.is_out_of_sync
-                && !self.in_sync.bars(node, &self.nodes)
-        };
-        let has_copies = |primary: &Node| {
-            is_in_sync(&primary)
-                && self.nodes.replicas_of(primary.id).filter(is_in_sync).count() >= summary.replicas
-        };
-        let knows_me = summary.spares.contains(&self.id());
-        self.autopilot.has_seen_all_copies = knows_me && summary.state == AutopilotState::Idle
-            || self.are_slots_served()
-                && self.nodes.iter().filter(|node| node.serves_slots()).all(has_copies);
+        let (summary, me) = (self.summary(), self.nodes.me());
+        let is_known = summary.spares.contains(&me.id) || me.is_replica() || me.serves_slots();
+        self.autopilot.has_seen_all_copies = is_known && summary.is_replicated;
     }
 
     fn awaits_voters(&self) -> bool {

@@ -4,8 +4,8 @@ use crate::autopilot::message::{Activity, Report};
 use crate::core::Cluster;
 use crate::node::Node;
 use crate::ownership::entry::Owner;
-use crate::{DataRequest, DataStatus, OPERATOR_PAUSE};
-use tessera_slot::{Millis, SLOT_COUNT};
+use crate::{DataRequest, DataStatus, Hindrance, OPERATOR_PAUSE};
+use tessera_slot::{Impairment, Millis, SLOT_COUNT};
 
 impl Cluster {
     /// Autopilot's wishes; `None` if it is off. The reply is [`Event::Data`](crate::Event::Data).
@@ -39,8 +39,12 @@ impl Cluster {
         autopilot.data = status;
     }
 
-    /// Forgets the count of the keys if it may change.
-    pub(in crate::core) fn doubt_key_count(&mut self) {
+    /// Forgets what the driver has said of the data, as far as that may change.
+    pub(in crate::core) fn doubt_data_status(&mut self) {
+        // A resync replaces the indexes, and the driver says nothing while it loads.
+        if self.nodes.me().is_replica() && !self.progress.is_up() {
+            self.autopilot.data.hindrance.get_or_insert(Hindrance::Indexing);
+        }
         if self.autopilot.data.has_keys.is_some() && !self.gets_no_keys() {
             self.autopilot.data.has_keys = None;
         }
@@ -79,6 +83,18 @@ impl Cluster {
         !config.replica_no_failover
             && config.autopilot.is_some_and(|it| it.is_sync_eligible)
             && !self.fitness.has_wrong_clock(&self.context)
+    }
+
+    /// Why this node could not serve clients as a primary, even if it is in sync.
+    pub(super) fn hindrance(&self) -> Option<Hindrance> {
+        let impairment =
+            self.fitness.impairment(&self.context).map(|impairment| match impairment {
+                Impairment::DiskError => Hindrance::DiskError,
+                Impairment::SlowDisk => Hindrance::SlowDisk,
+                Impairment::FewReplicas | Impairment::Restarted => Hindrance::FewReplicas,
+                Impairment::WrongClock => Hindrance::WrongClock,
+            });
+        self.autopilot.data.hindrance.max(impairment)
     }
 
     /// Why this node does not fill its role: a primary must lead, and a replica must keep up.
@@ -158,6 +174,7 @@ impl Cluster {
             is_stable: autopilot.history.is_stable(now),
             is_ready: self.unreadiness().is_none(),
             is_eligible: self.is_eligible(),
+            hindrance: self.hindrance(),
             is_durable: self.context.config().is_durable,
             is_empty: self.is_empty_primary(),
             is_busy: self.is_changing(),

@@ -2,7 +2,7 @@ use super::*;
 use crate::autopilot::{Summary, next_name};
 use crate::core::testing::{effects, start};
 use crate::testing::{config, id};
-use crate::{AutopilotConfig, AutopilotState, ClusterConfig, Effect};
+use crate::{AutopilotConfig, ClusterConfig, DataStatus, Effect, Event, Hindrance, PrimaryLink};
 use tessera_slot::SlotSet;
 
 /// Replica 4, with more variables in its nodes.conf.
@@ -67,16 +67,27 @@ fn a_drain_passes_to_the_next_name_of_a_forgotten_node() {
 }
 
 #[test]
-fn all_copies_count_as_seen_only_once_an_idle_leader_knows_this_node() {
+fn all_copies_count_as_seen_only_once_the_leader_says_so() {
     let mut cluster = replica("");
-    for (state, spares, is_seen) in [
-        (AutopilotState::Idle, Vec::new(), false),
-        (AutopilotState::Waiting, vec![id(4)], false),
-        (AutopilotState::Idle, vec![id(4)], true),
-    ] {
-        let summary = Summary { state, spares, replicas: 1, ..Summary::default() };
+    for is_replicated in [false, true] {
+        let summary = Summary { is_replicated, replicas: 1, ..Summary::default() };
         cluster.autopilot.heard = Some((summary, cluster.context.now()));
         cluster.note_copies();
-        assert_eq!(cluster.autopilot.has_seen_all_copies, is_seen, "{state:?}");
+        assert_eq!(cluster.autopilot.has_seen_all_copies, is_replicated);
     }
+}
+
+#[test]
+fn a_replica_counts_as_indexing_until_the_driver_has_looked_at_its_new_data() {
+    let mut cluster = replica("");
+    let now = cluster.context.clocks();
+    let mut hindrance_after = |event| {
+        cluster.handle(now, event);
+        cluster.report(1).unwrap().hindrance
+    };
+    let looked = || Event::Data(DataStatus::default());
+    assert_eq!(hindrance_after(looked()), Some(Hindrance::Indexing));
+    let link = Event::PrimaryLink(PrimaryLink::Up { heard: now.mono });
+    assert_eq!(hindrance_after(link), Some(Hindrance::Indexing));
+    assert_eq!(hindrance_after(looked()), None);
 }

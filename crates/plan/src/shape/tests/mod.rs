@@ -1,3 +1,4 @@
+mod hindered;
 mod large;
 mod uneven;
 

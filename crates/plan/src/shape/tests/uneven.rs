@@ -7,7 +7,7 @@ const MB: u64 = 1 << 20;
 
 impl Model {
     /// Three shards without replicas, and a spare. Each node has 100 MB.
-    fn with_usage() -> Model {
+    pub(super) fn with_usage() -> Model {
         let mut model = Model::formed(&[0, 1, 2, 3], 3, 0);
         model.conditions.iter_mut().for_each(|it| it.memory.limit = 100 * MB);
         model.usage = vec![SlotUsage::default(); SLOT_COUNT];
@@ -15,7 +15,7 @@ impl Model {
     }
 
     /// Puts tenants into scattered slots of a shard.
-    fn add_tenants(&mut self, shard: usize, tenants: &[SlotUsage]) {
+    pub(super) fn add_tenants(&mut self, shard: usize, tenants: &[SlotUsage]) {
         let slots = self.members[self.shards()[shard].primary].slots.clone();
         for (slot, tenant) in slots.iter().step_by(13).zip(tenants) {
             self.usage[slot.index()] = *tenant;
@@ -38,12 +38,12 @@ impl Model {
         all
     }
 
-    fn megabytes(&mut self) -> Vec<u64> {
+    pub(super) fn megabytes(&mut self) -> Vec<u64> {
         self.figures(|it| it.memory.data / MB)
     }
 
     /// Runs with balancing on, and returns the number of rounds that had steps.
-    fn balance_for(&mut self, seconds: usize) -> usize {
+    pub(super) fn balance_for(&mut self, seconds: usize) -> usize {
         self.wanted.balances = true;
         let mut rounds = 0;
         for _ in 0..seconds {

@@ -2,7 +2,7 @@
 
 use super::{ClusterHandle, Control};
 use crate::system::cgroup;
-use tessera_cluster::Event;
+use tessera_cluster::{Event, Hindrance};
 
 impl Control {
     pub(super) fn serve_autopilot(&mut self, cluster: &ClusterHandle) {
@@ -19,7 +19,9 @@ impl Control {
             self.server.persistence.saves.note_imported(&engine.config());
             self.server.persistence.saves.tick(&self.server);
         }
-        status.is_failing |= self.server.stop.is_asked();
+        if self.server.stop.is_asked() {
+            status.hindrance = Some(Hindrance::Stopping);
+        }
         if status.memory.limit == 0 {
             status.memory.limit = machine_memory();
         }

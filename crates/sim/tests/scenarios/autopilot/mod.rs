@@ -1,6 +1,7 @@
 //! Autopilot: founding a cluster, and keeping its shape. `durable/autopilot.rs` has random runs.
 
 mod founding;
+mod healing;
 mod large;
 mod later_release;
 mod shape;

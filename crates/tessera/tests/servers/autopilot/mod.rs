@@ -4,6 +4,7 @@ mod balance;
 mod hosts;
 mod resize;
 pub(crate) mod restart;
+mod roles;
 mod up;
 
 use std::path::Path;
