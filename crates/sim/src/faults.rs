@@ -99,7 +99,7 @@ impl Simulation {
             14 => {
                 let error = self.rng.below(20_000_000) as i64 - 10_000_000;
                 self.note(host, format!("Fault: the wall clock is off by {error} ms"));
-                self.hosts[host].clock_error = error;
+                self.set_clock_error(host, error);
             }
             15 => self.slow_disk(host),
             16 | 17 => self.firewall(host),

@@ -59,6 +59,8 @@ pub(crate) struct Host {
     pub(crate) troubled_at: u64,
     /// The error of the wall clock, in milliseconds.
     pub(crate) clock_error: i64,
+    /// It has had a slow disk or a wrong clock.
+    pub(crate) was_made_unfit: bool,
     /// The configuration asks for durable writes.
     pub(crate) is_durable: bool,
     /// The node sends full packets only, as Redis and Valkey do.

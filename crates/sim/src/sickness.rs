@@ -10,6 +10,9 @@ use tessera_slot::Offset;
 const SLOW_SYNC: u64 = 4000;
 /// The error of a wrong clock, in milliseconds.
 const CLOCK_ERROR: i64 = 2 * 3_600_000;
+/// A clock may count as wrong from this error on, in milliseconds. The nodes allow a minute, but
+/// the drift of a long run adds to it.
+const NOTICEABLE_ERROR: u64 = 30_000;
 
 /// A way in which a machine is sick.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -50,10 +53,28 @@ impl Simulation {
                         self.silence(other, host, Plane::Data);
                     }
                 }
-                Sickness::SlowDisk => self.hosts[host].sync_delay = SLOW_SYNC,
-                Sickness::WrongClock => self.hosts[host].clock_error = CLOCK_ERROR,
+                Sickness::SlowDisk => {
+                    self.hosts[host].sync_delay = SLOW_SYNC;
+                    self.hosts[host].was_made_unfit = true;
+                }
+                Sickness::WrongClock => self.set_clock_error(host, CLOCK_ERROR),
             }
         }
+    }
+
+    pub(crate) fn set_clock_error(&mut self, host: HostId, millis: i64) {
+        self.hosts[host].clock_error = millis;
+        self.hosts[host].was_made_unfit |= self.has_wrong_clock(host);
+    }
+
+    /// Whether a fault has made a host's wall clock wrong, and nobody has corrected it.
+    pub fn has_wrong_clock(&self, host: HostId) -> bool {
+        self.hosts[host].clock_error.unsigned_abs() > NOTICEABLE_ERROR
+    }
+
+    /// Whether a fault of this run has ever given a host a slow disk or a wrong clock.
+    pub fn has_made_a_host_unfit(&self) -> bool {
+        self.hosts.iter().any(|host| host.was_made_unfit)
     }
 
     /// Sets all wall clocks right.

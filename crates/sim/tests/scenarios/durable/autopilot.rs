@@ -11,7 +11,6 @@ use tessera_cluster::SlotUsage;
 use tessera_config::table::persistence::AppendFsync;
 use tessera_resp::Value;
 use tessera_sim::{DataOptions, HostId, Rng, Setup, Simulation, Workload};
-use tessera_slot::Impairment;
 
 /// The operator's changes in a run...
 const CHANGES: usize = 3;
@@ -139,11 +138,19 @@ impl Run {
             || self.is_durable && shards.iter().any(has_lost_data)
     }
 
-    /// Whether too few hosts may have a primary until the operator corrects their clocks.
+    /// Whether the shape needs a host whose clock a fault has made wrong: as a further primary, or
+    /// as the target of slots in a shard whose primary no failover replaces.
     fn lacks_right_clocks(&self, sim: &Simulation) -> bool {
-        let impairments = hosts(sim).filter_map(|host| sim.cluster(host)?.sync_status().impairment);
-        let wrong = impairments.filter(|it| *it == Impairment::WrongClock).count();
-        sim.host_count() < self.shape.shards + wrong + usize::from(self.has_drained)
+        let wrong: Vec<HostId> = hosts(sim).filter(|&host| sim.has_wrong_clock(host)).collect();
+        let stays_primary = |&host: &HostId| {
+            let Some(node) = sim.cluster(host) else { return false };
+            let in_sync = node.sync_status().set;
+            let can_succeed =
+                |it| !wrong.contains(&it) && sim.id(it).is_some_and(|id| in_sync.contains(&id));
+            !node.claims().slots.is_empty() && !hosts(sim).any(can_succeed)
+        };
+        sim.host_count() < self.shape.shards + wrong.len() + usize::from(self.has_drained)
+            || wrong.iter().any(stays_primary)
     }
 
     /// Whether a destroyed node still has slots. An asynchronous replica takes over only if it has
@@ -176,8 +183,13 @@ impl Run {
             }
             fail(sim, &format!("the cluster does not reach {:?}: {flaw}", self.shape));
         }
-        if sim.log.iter().any(|(.., text)| text.contains("This node is impaired")) {
+        if sim.has_made_a_host_unfit() {
             sim.idle_for(SICK_FOR);
+        } else if sim.log.iter().any(|(.., text)| text.contains("This node is impaired")) {
+            fail(
+                sim,
+                "a node has called itself impaired, although all disks and clocks were sound",
+            );
         }
         if self.is_skewed {
             must_balance(sim, self.shape);
