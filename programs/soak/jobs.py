@@ -45,7 +45,7 @@ def is_ready(node: Address) -> bool:
         probe.close()
 
 
-def connect(cluster: Deployment, preference: int) -> redis.Redis:
+def connect(cluster: Deployment, preference: int, timeout: float) -> redis.Redis:
     class Balanced(redis.SSLConnection):
         """Does the work of the load balancer that docs/guides/production.md recommends."""
 
@@ -60,7 +60,9 @@ def connect(cluster: Deployment, preference: int) -> redis.Redis:
     login = cluster.login
     # Otherwise each new connection would spend tens of milliseconds on the system's certificates.
     os.environ["SSL_CERT_FILE"] = login.authority
-    client = redis.Redis(ssl=True, ssl_ca_certs=login.authority, password=login.password)
+    client = redis.Redis(
+        ssl=True, ssl_ca_certs=login.authority, password=login.password, socket_timeout=timeout
+    )
     client.connection_pool.connection_class = Balanced
     return client
 
@@ -68,8 +70,9 @@ def connect(cluster: Deployment, preference: int) -> redis.Redis:
 class JobQueue:
     """The jobs of one step."""
 
-    def __init__(self, cluster: Deployment, report: Report) -> None:
+    def __init__(self, cluster: Deployment, report: Report, timeout: float) -> None:
         self.report = report
+        self.timeout = timeout
         self.prefix = report.step.name
         self.numbers = itertools.count()
         self.acknowledged: list[str] = []
@@ -79,12 +82,11 @@ class JobQueue:
         self.producers = [self._start(self._produce, cluster, index) for index in range(CLIENTS)]
         self.workers = [self._start(self._work, cluster, index) for index in range(CLIENTS)]
 
-    @staticmethod
     def _start(
-        loop: Callable[[redis.Redis, str], None], cluster: Deployment, index: int
+        self, loop: Callable[[redis.Redis, str], None], cluster: Deployment, index: int
     ) -> threading.Thread:
         def run() -> None:
-            with connect(cluster, index) as client:
+            with connect(cluster, index, self.timeout) as client:
                 loop(client, QUEUES[index % len(QUEUES)])
 
         thread = threading.Thread(target=run, daemon=True)

@@ -5,7 +5,9 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 MB = 1_000_000
-STEPS = ["backup", "restart", "sicken", "replace", "grow", "shrink", "skew", "restore"]
+STEPS = ["backup", "bulk", "restart", "sicken", "replace", "grow", "shrink", "skew", "restore"]
+# The other steps are planned, so no client may notice more than a delay.
+FAULTS = ("sicken", "replace")
 PREREQUISITES = {"shrink": "grow", "restore": "backup"}
 
 
@@ -24,6 +26,8 @@ class Options:
     down_seconds: int = 10
     sick_seconds: int = 60
     skew_seconds: int = 60
+    vectors: int = 1000
+    slow_seconds: int = 5
     step_limit: int = 600
     is_cache: bool = False
     # Whether greedy clients run during all steps, and not only in their own.
@@ -48,6 +52,8 @@ SMALL = Options(
     down_seconds=1,
     sick_seconds=8,
     skew_seconds=50,
+    vectors=100,
+    slow_seconds=4,
     step_limit=180,
     # The code of a debug build takes the memory that is meant for their buffers.
     is_always_greedy=False,
@@ -69,6 +75,8 @@ NUMBERS = {
     "down_seconds": "how long a restarted node stays down",
     "sick_seconds": "how long a host stays sick after its primaries have moved",
     "skew_seconds": "how long the new tenants take to write their data",
+    "vectors": "vectors that each of eight loaders adds in one pipeline",
+    "slow_seconds": "how long the slow read and the slow write take",
     "step_limit": "seconds after which a step has failed to end",
 }
 

@@ -1,5 +1,6 @@
 """What each step has measured, and the rules that it has broken."""
 
+import ssl
 import threading
 import time
 from collections import Counter, defaultdict
@@ -64,8 +65,11 @@ class Report:
 
     def client_error(self, client: str, error: Exception) -> None:
         with self.lock:
-            self.step.errors[f"{client}: {type(error).__name__} {str(error)[:60]}"] += 1
             self._note(f"{client}: {error!r}")
+            # A node that stops withdraws commands by closing their connections, as documented.
+            if self.step.name == "restart" and isinstance(error, ConnectionError | ssl.SSLEOFError):
+                return
+            self.step.errors[f"{client}: {type(error).__name__} {str(error)[:60]}"] += 1
 
     def waited(self, since: float, written_bytes: int = 0) -> None:
         """Records the end of a client's write, including all its attempts."""

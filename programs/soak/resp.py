@@ -1,6 +1,7 @@
 """A small RESP2 client over TLS, which costs little CPU time and hides no error."""
 
 import binascii
+import select
 import socket
 import ssl
 from collections.abc import Sequence
@@ -58,6 +59,12 @@ class Connection:
         self.socket.sendall(b"".join(map(encode, commands)))
         return [self._read() for _ in commands]
 
+    def is_closed(self) -> bool:
+        """Whether the node has closed this idle connection, which a client's pool would check."""
+        poller = select.poll()
+        poller.register(self.socket, select.POLLIN)
+        return bool(poller.poll(0))
+
     def _read(self) -> Any:
         line = self.input.readline()
         if not line.endswith(b"\r\n"):
@@ -89,7 +96,10 @@ class Connections:
         self.open: dict[Address, Connection] = {}
 
     def pipeline(self, address: Address, commands: Sequence[Command]) -> list[Any]:
-        connection = self.open.pop(address, None) or Connection(address, self.login, self.timeout)
+        connection = self.open.pop(address, None)
+        if not connection or connection.is_closed():
+            connection = Connection(address, self.login, self.timeout)
+        connection.socket.settimeout(self.timeout)
         replies = connection.pipeline(commands)
         self.open[address] = connection
         return replies

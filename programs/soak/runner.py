@@ -12,20 +12,22 @@ from greedy import GreedyClients
 from jobs import JobQueue
 from monitor import DEBUG_CODE_BYTES, chart_limit, rule_limit
 from network import Network
-from options import Options, parse_options
+from options import FAULTS, Options, parse_options
 from report import HEADER, Report
 from resp import ErrorReply
 from services import Verifier, start_minio
 from steps import Steps
-from writers import Writers
+from writers import TIMEOUT_SECONDS, Writers
 
 
 def end_step(steps: Steps) -> None:
     steps.monitor.end_step()
     report = steps.report
     step = report.step
-    if step.name == "restart" and step.full_resyncs:
-        report.fail("full resync", f"the rolling restart caused {step.full_resyncs}")
+    if step.name in ("bulk", "restart") and step.full_resyncs:
+        report.fail("full resync", f"the step has caused {step.full_resyncs}")
+    if step.name not in FAULTS and step.errors:
+        report.fail("client error", f"a planned step has caused {step.errors.total()}")
     # If the logs' wording changed, the checks of transfers would otherwise pass unnoticed.
     transfers = dict.fromkeys(["grow", "shrink", "skew"], step.slot_moves)
     transfers["replace"] = step.full_resyncs
@@ -54,9 +56,13 @@ def run(steps: Steps, options: Options) -> None:
             continue
         report.begin_step(name)
         deadline = Deadline(options.step_limit)
-        queue = JobQueue(steps.cluster, report)
+        # A bulk load may delay other clients for as long as it lasts.
+        timeout = options.step_limit if name == "bulk" else TIMEOUT_SECONDS
+        writers.set_timeout(timeout)
+        steps.documents.timeout = timeout
+        queue = JobQueue(steps.cluster, report, timeout)
         getattr(steps, name)(deadline)
-        queue.finish(deadline, is_planned=name not in ("sicken", "replace"))
+        queue.finish(deadline, is_planned=name not in FAULTS)
         if not report.step.written_bytes:
             report.fail("no load", "no write was acknowledged")
         steps.documents.check(steps.cluster, deadline)

@@ -8,6 +8,7 @@ import time
 from collections import Counter
 from pathlib import Path
 
+from bulk import BulkLoad, no_failover
 from dataset import SET_SLOT, Dataset, data_memory
 from deadline import Deadline
 from deployment import REPLICAS, Deployment
@@ -85,6 +86,11 @@ class Steps:
         for node, count in transfers.items():
             if count > 1:
                 self.report.fail("second attempt", f"the backup of {node} began {count} times")
+
+    def bulk(self, deadline: Deadline) -> None:
+        with no_failover(self.cluster, self.report):
+            BulkLoad(self.cluster, self.options, self.report, deadline).run()
+            self.cluster.await_shape(self.options.shards, deadline)
 
     def restart(self, deadline: Deadline) -> None:
         script = Path("restart-node")

@@ -89,6 +89,10 @@ class Writers:
         for thread in self.threads:
             thread.start()
 
+    def set_timeout(self, seconds: float) -> None:
+        for thread in self.threads:
+            thread.connections.timeout = seconds
+
     def stop(self, deadline: Deadline) -> None:
         for thread in self.threads:
             thread.is_stopping = True
