@@ -1,11 +1,15 @@
 //! Connections that this server opens to others. They start from `bind-source-addr`.
 
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use socket2::{Domain, Socket, Type};
 use std::io;
 use std::net::{IpAddr, SocketAddr, TcpStream};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tessera_config::Config;
+
+/// How often a connection attempt looks whether it is still wanted.
+const LOOK_EVERY: Timespec = Timespec { tv_sec: 0, tv_nsec: 20_000_000 };
 
 /// The two ends of a connection that is to be opened.
 #[derive(Clone, Copy, Debug)]
@@ -34,6 +38,33 @@ impl Route {
     pub(crate) fn connect_within(self, timeout: Duration) -> io::Result<TcpStream> {
         let socket = self.socket()?;
         socket.connect_timeout(&self.peer.into(), timeout)?;
+        Ok(socket.into())
+    }
+
+    /// As [`Route::connect_within`], but gives up as soon as the connection is no longer wanted.
+    pub(crate) fn connect_while(
+        self,
+        timeout: Duration,
+        is_wanted: impl Fn() -> bool,
+    ) -> io::Result<TcpStream> {
+        let (socket, begun) = (self.begin()?, Instant::now());
+        loop {
+            match poll(&mut [PollFd::new(&socket, PollFlags::OUT)], Some(&LOOK_EVERY)) {
+                Ok(1..) => break,
+                Ok(0) | Err(Errno::INTR) => {}
+                Err(error) => return Err(error.into()),
+            }
+            if !is_wanted() {
+                return Err(io::ErrorKind::Interrupted.into());
+            }
+            if begun.elapsed() >= timeout {
+                return Err(io::ErrorKind::TimedOut.into());
+            }
+        }
+        if let Some(error) = socket.take_error()? {
+            return Err(error);
+        }
+        socket.set_nonblocking(false)?;
         Ok(socket.into())
     }
 

@@ -419,6 +419,7 @@ impl Receiver {
                 self.connection = Some(Connection { link, socket, gauge });
                 FollowEvent::Connected
             }
+            Err(error) if error.kind() == ErrorKind::Interrupted => FollowEvent::Closed,
             Err(error) => {
                 if let Some(left_out) =
                     self.failed_connections.admit(crate::system::time::monotonic())
@@ -441,7 +442,10 @@ impl Receiver {
         }
         let mut found = (host.as_str(), *port).to_socket_addrs()?;
         let addr = found.next().ok_or(ErrorKind::NotFound)?;
-        let socket = Route::to(addr, &self.server.engine.config()).connect_within(TIMEOUT)?;
+        // A primary that drops packets must not keep this node from following its successor.
+        let is_wanted = || self.server.receiver.state.lock().version == self.version;
+        let route = Route::to(addr, &self.server.engine.config());
+        let socket = route.connect_while(TIMEOUT, is_wanted)?;
         socket.set_nodelay(true)?;
         socket.set_read_timeout(Some(READ_WAIT))?;
         socket.set_write_timeout(Some(TIMEOUT))?;
