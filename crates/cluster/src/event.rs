@@ -158,6 +158,8 @@ pub enum Event {
     WritesPaused {
         /// The offset of the last write before the pause.
         offset: Offset,
+        /// The current time of the commit's clock, which the successor echoes.
+        stamp: Millis,
     },
     /// The reply to [`Effect::CheckSlot`](crate::Effect::CheckSlot).
     SlotChecked(SlotCheck),

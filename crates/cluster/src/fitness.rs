@@ -1,8 +1,8 @@
 //! Whether this node should be a primary, and to whom it offers its role if it should not.
 //!
 //! One rule covers disk errors, slow disks, bad links and wrong clocks. An impaired primary names
-//! an in-sync replica in its pings, and that replica stands for election unless it is unfit itself.
-//! Other nodes relay the offer if the link between the two is down.
+//! an in-sync replica in its pings, and that replica takes over unless it is unfit itself
+//! (`core/succession.rs`). Other nodes relay the offer if the link between the two is down.
 //!
 //! A node that has given its role away stays unfit for a time that doubles. So a fault that moves
 //! with the role, or that all nodes have, causes no series of failovers. A restart is no such

@@ -20,6 +20,7 @@ mod attention;
 mod autopilot;
 mod backoff;
 pub mod bus;
+mod catch_up;
 mod client_address;
 mod config;
 mod context;

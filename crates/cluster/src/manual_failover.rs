@@ -18,7 +18,7 @@ pub(crate) enum ManualFailover {
     None,
     /// A primary whose replica must wait, because it may still need a higher epoch for new slots.
     Postponed { replica: NodeId, end: Millis },
-    /// A primary whose replica asks to replace it.
+    /// A primary that pauses writes, so that a replica can replace it.
     Yielding { replica: NodeId, end: Millis, paused: bool },
     /// A replica that waits until it has all that its primary wrote.
     CatchingUp { end: Millis, target: Option<Offset> },
@@ -101,12 +101,22 @@ impl ManualFailover {
         if !nodes.get(sender).is_some_and(|node| node.is_replica_of(nodes.my_id())) {
             return;
         }
-        // An earlier pause goes on. A batch resumes writes last, which would end the new pause too.
-        let end = end_after(1, context);
-        *self = ManualFailover::Yielding { replica: sender, end, paused: false };
-        context.push(Effect::PauseWrites { until: end_after(PAUSE_LIMITS, context) });
+        self.yield_to(sender, context);
         let name = nodes.name_of(sender);
         context.log(LogLevel::Notice, format!("Manual failover requested by replica {name}."));
+    }
+
+    /// Pauses writes for a replica that is to take over. An earlier pause goes on.
+    pub(crate) fn yield_to(&mut self, replica: NodeId, context: &mut Context) {
+        *self = ManualFailover::Yielding { replica, end: end_after(1, context), paused: false };
+        context.push(Effect::PauseWrites { until: end_after(PAUSE_LIMITS, context) });
+    }
+
+    /// Lets a pause last at least until this time. The driver keeps its own limit.
+    pub(crate) fn prolong(&mut self, until: Millis) {
+        if let ManualFailover::Yielding { end, .. } = self {
+            *end = until.max(*end);
+        }
     }
 
     /// The driver has paused writes: the offset is final, the replica may know it.

@@ -35,8 +35,12 @@ impl Outbox {
             Effect::Log { .. }
             | Effect::SaveSettings(_)
             | Effect::Promote
-            | Effect::PauseWrites { .. }
             | Effect::Published { .. } => &mut self.before,
+            Effect::PauseWrites { .. } => {
+                // The end of a pause from earlier in this call would end this one.
+                self.last.retain(|earlier| *earlier != Effect::ResumeWrites);
+                &mut self.before
+            }
             // Replies wait before a new primary serves. Any other duty needs the new role.
             Effect::InSync(SyncDuty { role: SyncRole::Starting, .. }) => {
                 // A duty from earlier in this call would come after this one.

@@ -19,6 +19,8 @@ pub(crate) struct Published {
     /// The shard whose data this node has. A node that changes its shard has that of the old one
     /// until it is in sync with its new primary.
     data_of: Option<ShardId>,
+    /// A primary, and the replica that this node replicates in its place.
+    source: Option<(NodeId, NodeId)>,
 }
 
 impl Published {
@@ -30,6 +32,11 @@ impl Published {
     /// This replica is in sync with its primary.
     pub(crate) fn note_in_sync(&mut self, nodes: &Nodes) {
         self.data_of = Some(nodes.me().shard);
+    }
+
+    /// Names a replica to be replicated in place of its primary. True if that is a change.
+    pub(crate) fn set_source(&mut self, source: Option<(NodeId, NodeId)>) -> bool {
+        std::mem::replace(&mut self.source, source) != source
     }
 
     pub(crate) fn publish(
@@ -73,6 +80,7 @@ impl Published {
             }
             return;
         };
+        let primary = self.source.filter(|(of, _)| *of == primary).map_or(primary, |(_, id)| id);
         let Some(node) = nodes.get(primary) else { return };
         let is_duplicate = nodes.me().failover.exclusion == Some(Exclusion::Duplicate);
         let host = if is_duplicate { None } else { node.address.ip };
@@ -176,6 +184,7 @@ fn build_view(
         },
         failed: node.has_failed(),
         is_arbiter: node.announced.is_arbiter,
+        has_slow_disk: node.status.has_slow_disk,
         is_stock: node.dialect.durable_writes == crate::node::Support::No,
         config_epoch: if node.slots.is_empty() { Epoch(0) } else { node.config_epoch },
     });

@@ -7,7 +7,7 @@ use crate::bus::Extension;
 use crate::in_sync::{CommitMark, Ending, Loads};
 use crate::node::ShardId;
 use std::fmt::{self, Write};
-use tessera_slot::{Incarnation, NodeId, RunToken};
+use tessera_slot::{Incarnation, Inheritance, LogName, Millis, NodeId, Offset, RunToken};
 
 /// The most commit marks, or endings, in a ping: those of the sender's and the receiver's shard.
 const MOST_MARKS: usize = 2;
@@ -33,12 +33,18 @@ pub(crate) struct Status {
     pub(crate) is_unfit: bool,
     /// It is unfit only because it has recently given its role away.
     pub(crate) is_resting: bool,
+    /// Its disk is slow, so it may hold replies long after it was replaced.
+    pub(crate) has_slow_disk: bool,
     /// It has loaded its files, and is not yet linked with its shard.
     pub(crate) has_restarted: bool,
     /// The replica that is to replace this primary.
     pub(crate) offer: Option<NodeId>,
     /// The receiver's primary, if that has named the receiver in an offer to the sender.
     pub(crate) relayed_offer: Option<NodeId>,
+    /// It has paused writes for a failover, at this time of its commit's clock.
+    pub(crate) stamp: Option<Millis>,
+    /// It leads, and has committed the log that it inherited.
+    pub(crate) inheritance: Option<Inheritance>,
     /// The terms of its shard that began with a node's files.
     pub(crate) loads: Loads,
     /// The slots whose primaries its proxy port cannot reach; `None`: it has no such port.
@@ -81,6 +87,7 @@ impl Status {
             (self.is_stopping, "stopping "),
             (self.is_unfit, "unfit "),
             (self.is_resting, "resting "),
+            (self.has_slow_disk, "slow-disk "),
             (self.has_restarted, "restarted "),
             (self.are_slots_served, "served "),
             (self.is_suspended, "suspended "),
@@ -91,6 +98,13 @@ impl Status {
         }
         if let Some(primary) = self.relayed_offer {
             write!(out, "relay={primary} ")?;
+        }
+        if let Some(Millis(stamp)) = self.stamp {
+            write!(out, "stamp={stamp} ")?;
+        }
+        if let Some(Inheritance { log: LogName(log), end, echo }) = self.inheritance {
+            let echo = echo.map(|(RunToken(run), Millis(stamp))| format!("/{run}/{stamp}"));
+            write!(out, "inherited={log:016x}/{end}{} ", echo.unwrap_or_default())?;
         }
         if !self.loads.is_empty() {
             write!(out, "loads={} ", self.loads.to_text())?;
@@ -129,10 +143,13 @@ impl Status {
                 "stopping" => status.is_stopping = true,
                 "unfit" => status.is_unfit = true,
                 "resting" => status.is_resting = true,
+                "slow-disk" => status.has_slow_disk = true,
                 "restarted" => status.has_restarted = true,
                 "served" => status.are_slots_served = true,
                 "offer" => status.offer = value.parse().ok(),
                 "relay" => status.relayed_offer = value.parse().ok(),
+                "stamp" => status.stamp = value.parse().ok().map(Millis),
+                "inherited" => status.inheritance = inheritance(value),
                 "loads" => status.loads = Loads::parse(value).unwrap_or_default(),
                 "missed" => status.missed_slots = value.parse().ok(),
                 "recoveries" => status.recoveries = recoveries(value),
@@ -160,6 +177,15 @@ impl Status {
     }
 }
 
+fn inheritance(text: &str) -> Option<Inheritance> {
+    let mut fields = text.split('/');
+    let log = LogName(u64::from_str_radix(fields.next()?, 16).ok()?);
+    let mut number = || fields.next()?.parse().ok();
+    let end = Offset(number()?);
+    let echo = number().map(RunToken).zip(number().map(Millis));
+    Some(Inheritance { log, end, echo })
+}
+
 fn recoveries(text: &str) -> Option<(NodeId, u64)> {
     let (register, count) = text.split_once('/')?;
     Some((register.parse().ok()?, count.parse().ok()?))
@@ -170,7 +196,6 @@ mod tests {
     use super::*;
     use crate::register::Ballot;
     use crate::testing::id;
-    use tessera_slot::Offset;
 
     #[test]
     fn a_status_is_read_as_it_was_written() {
@@ -180,9 +205,16 @@ mod tests {
             is_stopping: true,
             is_unfit: true,
             is_resting: true,
+            has_slow_disk: true,
             has_restarted: true,
             offer: Some(id(1)),
             relayed_offer: Some(id(5)),
+            stamp: Some(Millis(11)),
+            inheritance: Some(Inheritance {
+                log: LogName(0xab),
+                end: Offset(12),
+                echo: Some((RunToken(13), Millis(14))),
+            }),
             loads: Loads::parse("1/7/0,3/8/9").unwrap(),
             missed_slots: Some(0),
             recoveries: Some((id(2), 1)),

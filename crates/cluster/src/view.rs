@@ -58,6 +58,8 @@ pub struct NodeView {
     pub failed: bool,
     /// Whether it is known to be Redis, Valkey or Tessera 0.1.0.
     pub is_stock: bool,
+    /// Whether it says that its disk is too slow to commit writes.
+    pub has_slow_disk: bool,
     /// Whether it refuses slots and replicas.
     pub is_arbiter: bool,
     /// The config epoch by which it owns its slots; 0 if it has none.
@@ -280,6 +282,7 @@ mod tests {
             role,
             failed: false,
             is_stock: false,
+            has_slow_disk: false,
             is_arbiter: false,
             config_epoch: Epoch(0),
         };

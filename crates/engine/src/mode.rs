@@ -93,6 +93,17 @@ impl Mode {
         .union(Mode::SETTLING)
         .union(Mode::STOPPING);
 
+    /// Whether commands wait for a failover. They do not once the cluster core of a durable shard
+    /// has stood still, as on a disk that hangs: it may never end the pause.
+    pub fn awaits_failover(self) -> bool {
+        self.intersects(Mode::WRITES_PAUSED) && !self.contains(Mode::IN_SYNC.union(Mode::SETTLING))
+    }
+
+    /// Whether writes wait for the commit. During a failover they wait for that instead.
+    pub fn awaits_commit(self) -> bool {
+        self.intersects(Mode::COMMIT_BEHIND) && !self.intersects(Mode::WRITES_PAUSED)
+    }
+
     /// The error for a write, if a primary in this mode lacks replicas for it.
     pub(crate) fn lack_of_replicas(self) -> Option<&'static str> {
         let errors = [

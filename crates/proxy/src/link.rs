@@ -25,6 +25,11 @@ use tessera_slot::{Millis, NodeId, Slot};
 
 /// The times of links, in milliseconds. A link is stalled after so long.
 const STALLED: u64 = 250;
+/// A primary that was replaced has so long to reply. It holds the replies until its successor has
+/// said which writes have survived.
+const REPLACED: u64 = 2500;
+/// The same if its disk is slow. It hears nothing while it saves the news of its successor.
+const REPLACED_WITH_SLOW_DISK: u64 = 15_000;
 /// A link's round trip adds to these times, up to so much.
 const MOST_DISTANCE: u64 = 500;
 /// A script waits behind another one for so long, before it takes a further link.
@@ -109,6 +114,8 @@ struct Link {
     pending: VecDeque<Option<(TaskId, u64)>>,
     /// When bytes last came, or a reply began to be owed.
     heard: Millis,
+    /// When its node was last seen to be a primary, while it still owes a reply from then.
+    served_at: Option<Millis>,
     /// The tasks that wait until it takes requests.
     waiting: Vec<TaskId>,
     /// The clients for which the node keeps a session, and whether it knows their interests.
@@ -299,6 +306,7 @@ impl Hub {
             output: Vec::new(),
             pending: VecDeque::new(),
             heard: self.now,
+            served_at: None,
             waiting: Vec::new(),
             sessions: BTreeMap::new(),
         };
@@ -595,15 +603,27 @@ impl Hub {
         if self.links.by_id.values().any(|it| !may_block(it) && it.is_silent_for(HANDSHAKE, now)) {
             engine.has_bad_link.store(true, Relaxed);
         }
+        let role = |id| view.node(id).filter(|node| !node.failed).map(|node| node.role);
+        for link in self.links.by_id.values_mut() {
+            link.served_at = match role(link.node) {
+                Some(ViewRole::Primary) => Some(now),
+                Some(_) if !link.pending.is_empty() => link.served_at,
+                _ => None,
+            };
+        }
         let is_silent = |link: &Link| {
-            let node = view.node(link.node).filter(|node| !node.failed);
-            let serves = node.is_some_and(|node| node.role == ViewRole::Primary);
+            let serves = role(link.node) == Some(ViewRole::Primary);
+            let is_slow = view.node(link.node).is_some_and(|node| node.has_slow_disk);
+            let grace = if is_slow { REPLACED_WITH_SLOW_DISK } else { REPLACED };
+            let was_replaced = link.served_at.is_some_and(|at| now.since(at) < grace);
             link.is_silent_for(
                 match link.lane {
                     _ if !link.handshake.is_done() => HANDSHAKE,
                     Lane::Own { .. } | Lane::Search(_) if serves => u64::MAX,
                     Lane::Search(_) if link.node == view.myself().id => u64::MAX,
                     _ if serves || link.node == view.myself().id => timeout,
+                    Lane::Search(_) => 4 * STALLED,
+                    _ if was_replaced => timeout,
                     _ => 4 * STALLED,
                 },
                 now,

@@ -29,8 +29,8 @@ mod session;
 mod stream;
 
 pub use commit::{
-    Acknowledgement, Commit, CommitConfig, FileProgress, Gate, Held, HeldReplies, Local, Notice,
-    Obstacle, Release, Usage,
+    Acknowledgement, Commit, CommitConfig, FileProgress, FormerGate, Gate, Held, HeldReplies,
+    Local, Notice, Obstacle, Release, Usage,
 };
 pub use follower::{CoreState, FollowEffect, FollowEvent, Follower, ReplicaData};
 pub use link::{

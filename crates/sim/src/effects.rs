@@ -5,7 +5,7 @@ use crate::net::{self, HostId};
 use crate::process::SaveFault;
 use crate::simulation::{Happening, Simulation};
 use tessera_cluster::{Batch, ClusterState, Effect, Event, LogLevel, PrimaryLink, RoutingView};
-use tessera_slot::{Offset, SlotSet};
+use tessera_slot::{Millis, Offset, SlotSet};
 
 /// The most events that the core takes between two saves.
 const EVENTS_PER_SAVE: usize = 64;
@@ -163,7 +163,7 @@ impl Simulation {
                 process.writes_paused = true;
                 let offset = Offset(process.offset);
                 let generation = self.hosts[host].generation;
-                let event = Event::WritesPaused { offset };
+                let event = Event::WritesPaused { offset, stamp: Millis(0) };
                 self.schedule(self.now + 1, host, generation, Happening::Event(event));
             }
             Effect::ResumeWrites if !has_data => {

@@ -38,7 +38,7 @@ mod steps;
 
 pub use checks::{require_checks, waive_checks};
 pub use data::oracle::{Counts, Cutover, Rule, Violation};
-pub use data::{Bug, CacheFigures, CacheOptions, DataOptions, Workload};
+pub use data::{Bug, CacheFigures, CacheOptions, Call, DataOptions, Workload};
 pub use disks::DiskImage;
 pub use domains::Outage;
 pub use marks::{Mark, Marks};

@@ -1,6 +1,6 @@
 //! Durable writes: what the cluster core and the commit of writes tell each other.
 
-use crate::{NodeId, Offset};
+use crate::{Millis, NodeId, Offset};
 
 /// Names one copy of a shard's data. A node takes a new one when it loses acknowledged writes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -135,6 +135,21 @@ pub struct CommitHealth {
     pub successors: Vec<NodeId>,
 }
 
+/// Names a replication log, by the first 16 digits of its replication ID.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct LogName(pub u64);
+
+/// A new primary's report that it has committed the log with which it was promoted.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Inheritance {
+    /// The log of the former primary.
+    pub log: LogName,
+    /// The writes up to here have survived, and no later ones.
+    pub end: Offset,
+    /// The former primary's process, and a time of its commit's clock from before the promotion.
+    pub echo: Option<(RunToken, Millis)>,
+}
+
 /// The cluster core's orders for the commit of writes.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SyncDuty {
@@ -175,6 +190,8 @@ pub enum SyncRequest {
         /// Every member has the log up to here, and no durable write lies beyond.
         offset: Offset,
     },
+    /// This primary has committed the log that it inherited, which ends at this offset.
+    Inherited(LogName, Offset),
     /// This node's health has changed.
     Health(CommitHealth),
 }

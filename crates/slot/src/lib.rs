@@ -20,8 +20,8 @@ pub use crc16::crc16;
 use crc16::hash_tag;
 pub use ids::{Epoch, Millis, NodeId, Offset, ParseNodeIdError};
 pub use in_sync::{
-    CommitHealth, DataCopy, Impairment, InSyncSet, Incarnation, Presence, RunToken, ShardPeer,
-    Stored, SyncDuty, SyncRequest, SyncRole,
+    CommitHealth, DataCopy, Impairment, InSyncSet, Incarnation, Inheritance, LogName, Presence,
+    RunToken, ShardPeer, Stored, SyncDuty, SyncRequest, SyncRole,
 };
 pub use set::{SlotRange, SlotSet};
 pub use state::SlotState;

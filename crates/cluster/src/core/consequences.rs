@@ -240,6 +240,7 @@ impl Cluster {
     /// Takes role and slots of this node's primary, and tells everybody.
     pub(super) fn replace_primary(&mut self, elected_in: Option<Epoch>) {
         let Some(former) = self.ownership().replace_primary(elected_in) else { return };
+        self.note_promotion(former);
         self.voting.succeed(former, self.context.now());
         self.open.resume_unclaimed(&self.nodes);
         // A primary that was never heard may be a Redis, whose imported keys would pass for
@@ -367,6 +368,7 @@ impl Cluster {
     }
 
     pub(super) fn tick_manual_failover(&mut self) {
+        self.prolong_pause();
         let next = self.manual.tick(&mut self.context);
         self.act_on_manual_failover(next);
         if let ManualFailover::Postponed { replica, .. } = self.manual
@@ -387,8 +389,9 @@ impl Cluster {
         }
     }
 
-    pub(super) fn writes_paused(&mut self, offset: Offset) {
+    pub(super) fn writes_paused(&mut self, offset: Offset, stamp: Millis) {
         self.progress.set_offset(offset);
+        self.note_stamp(stamp);
         let next = self.manual.writes_paused();
         self.act_on_manual_failover(next);
     }

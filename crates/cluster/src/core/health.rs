@@ -1,7 +1,6 @@
 //! This node's health: its status in pings, the offer of its role, and damaged files.
 
 use super::Cluster;
-use crate::LogLevel;
 use crate::context::Step;
 use crate::in_sync::Loads;
 use crate::lost_data::gives_way;
@@ -35,7 +34,9 @@ impl Cluster {
                 && self.nodes.reaches(primary.id, &self.context)
         };
         Status {
-            offer: self.fitness.offer().filter(is_told),
+            offer: self.offer().filter(is_told),
+            stamp: self.stamp().filter(|_| is_of_shard),
+            inheritance: self.inheritance().filter(|_| is_of_shard),
             relayed_offer: primary.filter(has_offered).map(|primary| primary.id),
             loads: if is_of_shard { self.in_sync.loads().clone() } else { Loads::default() },
             marks: self.in_sync.marks_for(receiver),
@@ -50,7 +51,7 @@ impl Cluster {
         !self.nodes.reaches(replica, &self.context)
     }
 
-    fn announce_to_shard(&mut self) {
+    pub(super) fn announce_to_shard(&mut self) {
         let shard = self.nodes.me().shard;
         self.broadcast_pong(|node| node.shard == shard && node.has_durable_writes());
     }
@@ -61,8 +62,14 @@ impl Cluster {
     }
 
     pub(super) fn take_health(&mut self, health: CommitHealth) {
+        let has_slow_disk = health.impairment == Some(Impairment::SlowDisk);
         self.fitness.health = health;
         self.tick_fitness();
+        let said = &mut self.nodes.me_mut().status.has_slow_disk;
+        // Any node's proxy port may be waiting for this one's replies.
+        if !std::mem::replace(said, has_slow_disk) && has_slow_disk {
+            self.broadcast_pong(Node::has_durable_writes);
+        }
     }
 
     pub(super) fn tick_health(&mut self) {
@@ -76,13 +83,18 @@ impl Cluster {
     fn tick_fitness(&mut self) {
         let members = self.in_sync.committed_replicas();
         let asked = self.fitness.tick(&members, &self.nodes, &mut self.context);
+        // A replica accepts a relayed offer only after the node timeout. No pause lasts that long.
+        if let Some(replica) = asked.filter(|replica| !self.needs_relay(*replica)) {
+            self.pause_for_offer(replica);
+        }
+        self.review_pause(&members);
         let is_unfit = self.fitness.is_unfit(&self.context);
         let is_resting = self.fitness.is_resting(&self.context);
         let status = &mut self.nodes.me_mut().status;
         if (status.is_unfit, status.is_resting) != (is_unfit, is_resting) {
             (status.is_unfit, status.is_resting) = (is_unfit, is_resting);
             self.announce_to_shard();
-        } else if let Some(replica) = asked {
+        } else if let Some(replica) = asked.and(self.offer()) {
             self.ping(replica);
         }
         if asked.is_some_and(|replica| self.needs_relay(replica)) {
@@ -90,7 +102,7 @@ impl Cluster {
         }
     }
 
-    /// Stands for election if this node's primary asks for that, and relays an offer to another.
+    /// Accepts an offer of this node's primary, and relays an offer to another.
     pub(super) fn take_offer(&mut self, sender: NodeId) {
         let Some(status) = self.nodes.get(sender).map(|node| &node.status) else { return };
         let primary = match status.offer {
@@ -107,11 +119,11 @@ impl Cluster {
         let skips_rest = me.status.is_resting && primary.is_some_and(|it| it.status.has_restarted);
         let is_fit =
             (!self.fitness.is_unfit(&self.context) || skips_rest) && !me.status.is_stopping;
-        if is_fit && me.may_stand() && self.in_sync.is_member(me.id) {
-            let text = "Forced failover primary request accepted: my primary is impaired.";
-            self.context.log(LogLevel::Notice, text);
-            let next = self.manual.begin_forced(&mut self.context);
-            self.act_on_manual_failover(next);
+        if let Some(primary) = primary.filter(|_| is_fit)
+            && me.may_stand()
+            && self.in_sync.is_member(me.id)
+        {
+            self.accept_offer(primary.id);
         }
     }
 

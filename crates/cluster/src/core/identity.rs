@@ -159,6 +159,9 @@ impl Cluster {
         if (before.run, before.is_stopping) != (node.status.run, node.status.is_stopping) {
             self.context.want(Step::InSync);
         }
+        if before.has_slow_disk != node.status.has_slow_disk {
+            self.context.want(Step::View);
+        }
     }
 
     /// Keeps the nodes that a recovery has left behind apart from its survivors. False if the ping

@@ -184,6 +184,7 @@ impl Cluster {
             SyncRequest::Ended { reign, offset } => {
                 self.in_sync.end_at(reign, offset, self.nodes.me(), &mut self.context);
             }
+            SyncRequest::Inherited(log, end) => return self.report_inheritance(log, end),
             SyncRequest::Health(health) => return self.take_health(health),
         }
         self.context.want(Step::InSync);

@@ -21,6 +21,7 @@ mod inspect;
 mod receive;
 mod send;
 mod settings;
+mod succession;
 #[cfg(test)]
 mod testing;
 mod tick;
@@ -64,6 +65,7 @@ use handover::Handovers;
 pub use handover::{CannotTake, Release, ReleaseProgress, SlotCheck, SlotContent};
 pub use inspect::{Claims, Member, Snapshot};
 use std::net::SocketAddr;
+use succession::Succession;
 use tessera_slot::{Millis, NodeId, Slot};
 
 /// A cluster node.
@@ -99,6 +101,7 @@ pub struct Cluster {
     orphans: OrphanedKeys,
     only_copy: OnlyCopy,
     fitness: Fitness,
+    succession: Succession,
     /// Since when this node has not reached all primaries.
     misses_slots_since: Option<Millis>,
     /// The nodes whose client ports did not accept the last probe.
@@ -157,6 +160,7 @@ impl Cluster {
             progress: Progress::none(),
             election: Election::default(),
             manual: ManualFailover::default(),
+            succession: Succession::default(),
             voting: loaded.voting,
             lost_data: LostData::default(),
             orphans: loaded.orphans,
@@ -223,7 +227,7 @@ impl Cluster {
             Event::Synchronised { open_slots, claimants, retained } => {
                 self.take_primary_state(&open_slots, &claimants, retained.as_deref());
             }
-            Event::WritesPaused { offset } => self.writes_paused(offset),
+            Event::WritesPaused { offset, stamp } => self.writes_paused(offset, stamp),
             Event::SlotChecked(check) => self.take_check(check),
             Event::ChangeSettings { ticket, edits } => {
                 self.settings.request(ticket, edits, &mut self.context)
@@ -320,6 +324,7 @@ impl Cluster {
             self.run_settings();
         }
         self.settings.publish(&mut self.context);
+        self.catch_up();
         // A ballot and an election each take a step when the other has.
         loop {
             if self.context.take_wanted(Step::InSync) {

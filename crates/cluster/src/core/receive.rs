@@ -266,6 +266,7 @@ impl Cluster {
             self.take_announcement(sender, &extensions);
             self.take_settings(sender, &extensions);
             self.take_registers(sender, &extensions, status.as_ref());
+            self.take_inheritance(sender);
             self.take_messages(sender, kind, &extensions);
             if is_readable {
                 self.note_standing(sender, &extensions, message.as_ref());

@@ -507,12 +507,11 @@ impl InSync {
         }
     }
 
-    /// A reign has ended without this primary's will. Its held replies must fail, also if the shard
-    /// replicates asynchronously from now on.
+    /// A reign has ended without this primary's will. Its held replies must not leave as usual,
+    /// also if the shard replicates asynchronously from now on.
     fn publish_deposition(&mut self, context: &mut Context) {
         if self.committed.is_none() && matches!(self.published.role, SyncRole::Leading(_)) {
-            context
-                .log(LogLevel::Warning, "I do not lead my shard any more. Replies that wait fail.");
+            context.log(LogLevel::Warning, "I do not lead my shard any more.");
             self.publish_role(SyncRole::Starting, context);
         }
     }

@@ -218,7 +218,10 @@ fn take(
         }
         Step::Down { .. } => {}
         Step::Command(line) => drop(node.command(&line)),
-        Step::Paused(offset) => node.handle(Event::WritesPaused { offset: Offset(offset) }),
+        Step::Paused(offset) => node.handle(Event::WritesPaused {
+            offset: Offset(offset),
+            stamp: tessera_slot::Millis(offset),
+        }),
         Step::Offset(offset) => node.handle(Event::ReplicationOffset(Offset(offset))),
         Step::Primary(up) => {
             let down = PrimaryLink::Down { since: None };

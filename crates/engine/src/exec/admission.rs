@@ -176,14 +176,8 @@ pub(crate) fn check_mode(
         && !flags.contains(Flags::STALE)
     {
         "MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'."
-    } else if mode.intersects(Mode::DISK_ERROR) && flags.intersects(REFUSED_WITHOUT_DISK) {
-        return Err(Fail::text(engine.host().disk_error()).into());
-    } else if flags.intersects(PROPAGATED)
-        && mode.intersects(Mode::WRITES_PAUSED.union(Mode::AWAITS_DISK))
-        // A read that is under way when the successor takes over would fail.
-        || flags.contains(Flags::READONLY) && mode.contains(Mode::WRITES_PAUSED.union(Mode::IN_SYNC))
-    {
-        return Err(Refusal::Wait(Park::WritesPaused));
+    } else if let Some(refusal) = refusal_by_pause_or_disk(engine, flags, mode) {
+        return Err(refusal);
     } else if flags.contains(Flags::WRITE)
         && mode.intersects(Mode::READ_ONLY)
         && (!mode.intersects(Mode::CLUSTER) || matches!(keys, Keys::None) && !is_exec)
@@ -216,6 +210,24 @@ fn adds_to_backlog(flags: Flags, is_exec: bool, session: &Session) -> bool {
     flags.intersects(PROPAGATED)
         && (is_exec || !flags.contains(Flags::PUBSUB))
         && !session.brings_slots()
+}
+
+/// The part of [`check_mode`] for failovers and the disk. In a durable shard the failover comes
+/// first, since the successor will serve what the disk refuses.
+fn refusal_by_pause_or_disk(engine: &Engine, flags: Flags, mode: Mode) -> Option<Refusal> {
+    // A read that is under way when the successor takes over could fail.
+    let uses_data = flags.intersects(PROPAGATED.union(Flags::READONLY));
+    if uses_data && mode.contains(Mode::WRITES_PAUSED.union(Mode::IN_SYNC)) {
+        return Some(match mode.awaits_failover() {
+            true => Refusal::Wait(Park::WritesPaused),
+            false => Fail::text("CLUSTERDOWN The cluster is down").into(),
+        });
+    }
+    if mode.intersects(Mode::DISK_ERROR) && flags.intersects(REFUSED_WITHOUT_DISK) {
+        return Some(Fail::text(engine.host().disk_error()).into());
+    }
+    let waits = mode.intersects(Mode::WRITES_PAUSED.union(Mode::AWAITS_DISK));
+    (waits && flags.intersects(PROPAGATED)).then_some(Refusal::Wait(Park::WritesPaused))
 }
 
 /// Whether a command waits during a change of the role. Those that use no data do not.

@@ -23,7 +23,7 @@ const MOST_IMPORTED: u64 = 1 << 20;
 /// Which replies may leave.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Gate {
-    /// Replies that were made under a lower number can never be committed.
+    /// Replies that were made under a lower number fail, unless `former` is theirs.
     pub generation: u64,
     /// The log is committed up to here; `None`: no reply may leave.
     pub offset: Option<Offset>,
@@ -33,6 +33,21 @@ pub struct Gate {
     pub longest_hold: u64,
     /// When the commit last advanced, or only waited for work that was under way.
     pub moved_at: Millis,
+    /// The gate for the replies that this node held when it was replaced.
+    pub former: Option<FormerGate>,
+}
+
+/// Which replies of a reign that has ended may leave.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct FormerGate {
+    /// Their generation.
+    pub generation: u64,
+    /// The successor has committed their log up to here; `None`: it has not said so yet.
+    pub offset: Option<Offset>,
+    /// No other node had served the shard until this time.
+    pub lease: Millis,
+    /// They wait for the successor until this time.
+    pub until: Millis,
 }
 
 impl Gate {
@@ -43,6 +58,7 @@ impl Gate {
         lease: Millis(u64::MAX),
         longest_hold: u64::MAX,
         moved_at: Millis(0),
+        former: None,
     };
 
     /// Whether something that has waited here since this time must fail.
@@ -74,13 +90,25 @@ struct Hold {
 
 impl Hold {
     fn may_leave(&self, gate: &Gate, since: u64) -> bool {
-        self.generation == gate.generation
-            && gate.offset >= Some(self.offset)
-            && (self.kind == Held::Message || gate.lease.0 > since / 1000)
+        let passes = |offset, lease: Millis| {
+            offset >= Some(self.offset) && (self.kind == Held::Message || lease.0 > since / 1000)
+        };
+        match self.generation == gate.generation {
+            true => passes(gate.offset, gate.lease),
+            false => self.former(gate).is_some_and(|it| passes(it.offset, it.lease)),
+        }
+    }
+
+    fn former(&self, gate: &Gate) -> Option<FormerGate> {
+        gate.former.filter(|it| it.generation == self.generation && it.generation < gate.generation)
     }
 
     fn has_failed(&self, gate: &Gate, now: u64) -> bool {
         let since = self.since.unwrap_or(now);
+        if let Some(former) = self.former(gate) {
+            let is_decided = former.offset.is_some() || now / 1000 >= former.until.0;
+            return is_decided && !self.may_leave(gate, since);
+        }
         let is_late = gate.has_expired(Millis(since / 1000), Millis(now / 1000));
         self.generation != gate.generation || is_late && !self.may_leave(gate, since)
     }
@@ -249,7 +277,7 @@ mod tests {
             offset: Some(Offset(offset)),
             lease: Millis(lease),
             longest_hold: 100,
-            moved_at: Millis(0),
+            ..Gate::OPEN
         }
     }
 

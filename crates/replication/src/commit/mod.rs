@@ -12,6 +12,7 @@
 //! another reason than work, which a replica reports by itself (`effort.rs`).
 //!
 //! A node that cannot commit says so. A primary then names the members that could replace it.
+//! The replies that it holds then wait for its successor (`succession.rs`).
 //!
 //! Times are those of a clock that goes on while the machine sleeps. Not here: who is in the set,
 //! and who leads the shard (`tessera_cluster`).
@@ -25,16 +26,18 @@ mod notice;
 mod patience;
 mod probation;
 mod reign;
+mod succession;
 #[cfg(test)]
 mod tests;
 
 use disk::DiskWatch;
 use effort::Effort;
 pub use effort::Usage;
-pub use held::{Gate, Held, HeldReplies, Release};
+pub use held::{FormerGate, Gate, Held, HeldReplies, Release};
 pub use notice::{Acknowledgement, Notice};
 use reign::{Reign, Shard};
 use std::mem::discriminant;
+use succession::Succession;
 use tessera_slot::{
     CommitHealth, DataCopy, Impairment, Millis, NodeId, Offset, Stored, SyncDuty, SyncRequest,
     SyncRole,
@@ -173,6 +176,7 @@ pub struct Commit {
     readers_at: Option<Millis>,
     /// The last reign whose end the core was told.
     ended_reign: Option<u64>,
+    succession: Succession,
 }
 
 impl Commit {
@@ -201,6 +205,7 @@ impl Commit {
             reported: (now, Offset(0)),
             readers_at: None,
             ended_reign: None,
+            succession: Succession::default(),
         }
     }
 
@@ -243,7 +248,11 @@ impl Commit {
                     Starting | Waiting => matches!(now, Following(_)),
                     Off | Following(_) => false,
                 };
-                if has_ended || discriminant(before) != discriminant(now) {
+                let has_changed = discriminant(before) != discriminant(now);
+                if has_ended {
+                    self.await_successor(local);
+                }
+                if has_ended || has_changed {
                     self.generation += u64::from(has_ended);
                     (self.offset, self.base) = (self.offset.min(local.end), local.end);
                 }
@@ -251,6 +260,9 @@ impl Commit {
                     Leading(set) => Some(Reign::new(set, self.granted, local)),
                     Off | Starting | Waiting | Following(_) => None,
                 };
+                if self.leads() {
+                    self.succession.begin_reign(self.base);
+                }
             }
         }
         if self.duty.incarnation != duty.incarnation {
@@ -271,6 +283,9 @@ impl Commit {
         (self.offset, self.base) = (Offset(0), end);
         self.reported.1 = Offset(0);
         self.disk.forget_backlog();
+        if self.leads() {
+            self.succession.forget_log();
+        }
         self.reign.iter_mut().for_each(Reign::forget_acknowledgements);
         self.validate();
     }
@@ -299,6 +314,11 @@ impl Commit {
     /// after every other change, when the file has grown, and at least every 100 ms.
     pub fn look(&mut self, local: &Local, requests: &mut Vec<SyncRequest>) {
         let local = &self.in_force(local);
+        self.advance(local, requests);
+        requests.extend(self.look_at_succession(local));
+    }
+
+    fn advance(&mut self, local: &Local, requests: &mut Vec<SyncRequest>) {
         let needed = self.offset.max(self.base);
         let (is_stopping, awaits_disk) = (self.is_stopping, self.disk.is_behind(local));
         let shard = Shard { peers: &self.duty.peers, is_stopping, awaits_disk };
@@ -419,7 +439,9 @@ impl Commit {
 
     /// Which replies may leave.
     pub fn gate(&self, local: &Local) -> Gate {
-        let open = Gate { generation: self.generation, moved_at: self.moved_at, ..Gate::OPEN };
+        let (generation, moved_at, former) =
+            (self.generation, self.moved_at, self.succession.former);
+        let open = Gate { generation, moved_at, former, ..Gate::OPEN };
         let committed = (self.offset >= self.base).then_some(self.offset);
         let longest_hold = local.config.longest_hold();
         match (&self.duty.role, &self.reign) {
@@ -430,6 +452,7 @@ impl Commit {
             },
             (SyncRole::Following(_), _) => Gate { offset: committed, longest_hold, ..open },
             (_, Some(reign)) if reign.serves(local.now) => {
+                let longest_hold = longest_hold + self.succession.extra_hold(local.now);
                 Gate { offset: committed, lease: reign.lease(), longest_hold, ..open }
             }
             (SyncRole::Waiting, _) => Gate { offset: None, longest_hold: 0, ..open },

@@ -11,6 +11,8 @@ pub struct SyncConditions {
     pub is_arbiter: bool,
     /// The replica may mean another node that had this address.
     pub may_be_mistaken: bool,
+    /// Both are replicas in a shard with durable writes, and the other is about to take over.
+    pub lends_log: bool,
     /// It is a replica, and its own link is down.
     pub is_own_link_down: bool,
     /// It has restarted, and a replica may have data that it has lost.
@@ -26,6 +28,8 @@ impl SyncConditions {
             SyncPermission::Arbiter
         } else if self.may_be_mistaken {
             SyncPermission::Mistaken
+        } else if self.lends_log {
+            SyncPermission::ResumeOnly
         } else if self.is_own_link_down || self.withholds_data {
             SyncPermission::OwnLinkDown
         } else {

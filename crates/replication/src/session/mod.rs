@@ -40,6 +40,8 @@ pub enum TakeOverError {
 pub enum SyncPermission {
     /// It is a primary, or a replica whose own link is up.
     Granted,
+    /// It is a replica, and lends the end of its log to another one of its shard.
+    ResumeOnly,
     /// It is a replica whose own link is down: it does not know its replication log.
     OwnLinkDown,
     /// It is handing over to a replica.
@@ -299,6 +301,8 @@ pub struct ReplicaSession {
     acked_payload: bool,
     /// Where the primary that hands over wants to go on.
     handed_over: Option<(ReplId, Offset)>,
+    /// The last PSYNC had [`SyncPermission::ResumeOnly`].
+    resumes_only: bool,
 }
 
 impl ReplicaSession {
@@ -317,6 +321,7 @@ impl ReplicaSession {
             newline_at: now,
             acked_payload: false,
             handed_over: None,
+            resumes_only: false,
         }
     }
 
@@ -470,7 +475,11 @@ impl ReplicaSession {
         };
         let fails_over = more.first().is_some_and(|word| word.eq_ignore_ascii_case(b"failover"));
         // Whoever takes over needs no link of its own.
-        if !fails_over && !permit(permission, self.announced.port != 0, effects) {
+        self.resumes_only = permission == SyncPermission::ResumeOnly;
+        if !fails_over
+            && !self.resumes_only
+            && !permit(permission, self.announced.port != 0, effects)
+        {
             return;
         }
         let Some(first_wanted) = replconf::parse_integer(first_wanted) else {
@@ -518,6 +527,11 @@ impl ReplicaSession {
     }
 
     fn start_full_sync(&mut self, now: Millis, effects: &mut Vec<SessionEffect>) {
+        if std::mem::take(&mut self.resumes_only) {
+            self.state = SessionState::Configuring;
+            permit(SyncPermission::ResumeOnly, true, effects);
+            return;
+        }
         self.state = SessionState::WaitSnapshot;
         self.newline_at = now.plus(NEWLINE_PERIOD);
         effects.push(SessionEffect::StartFullSync {
@@ -602,6 +616,9 @@ impl ReplicaSession {
 fn permit(permission: SyncPermission, is_server: bool, effects: &mut Vec<SessionEffect>) -> bool {
     let why_not = match permission {
         SyncPermission::Granted => return true,
+        SyncPermission::ResumeOnly => {
+            "Can't SYNC: I give my master's replicas only a partial resync"
+        }
         SyncPermission::OwnLinkDown => "Can't SYNC while not connected with my master",
         SyncPermission::FailingOver => "Can't SYNC while failing over",
         SyncPermission::LacksType(name) => {

@@ -286,3 +286,17 @@ fn a_primary_that_hands_over_is_resumed_once_this_node_has_taken_over() {
     let refused = Trace::new().psync("? -1 FAILOVER");
     assert_eq!(reply(refused), "-ERR PSYNC FAILOVER replid must match my replid.");
 }
+
+#[test]
+fn a_replica_that_lends_its_log_gives_no_full_resync() {
+    let id = "a".repeat(40);
+    let lend = |trace: &mut Trace, args: [&[u8]; 2]| {
+        trace.on(SessionEvent::Psync(&args, SyncPermission::ResumeOnly))
+    };
+    let mut trace = Trace::new();
+    assert!(reply(lend(&mut trace, [b"?", b"-1"])).starts_with("-NOMASTERLINK"));
+    let resumes = lend(&mut trace, [id.as_bytes(), b"8"]);
+    assert!(matches!(resumes[..], [SessionEffect::TryResume { offset: Offset(7), .. }]));
+    assert!(reply(trace.on(SessionEvent::NotResumable)).starts_with("-NOMASTERLINK"));
+    assert!(matches!(trace.psync("? -1")[..], [SessionEffect::StartFullSync { .. }]));
+}

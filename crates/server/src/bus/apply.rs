@@ -26,16 +26,13 @@ use std::sync::atomic::Ordering::{Acquire, Release};
 use tessera_cluster::{Effect, Event, Now, RoutingView};
 use tessera_engine::{ClientInfo, DelayedReply, Deletion, EffectHost, Mode, SlotMigration};
 use tessera_log::ReplId;
-use tessera_replication::Commit;
 use tessera_resp::Value;
 use tessera_slot::{Millis, NodeId, Offset, SlotSet, SlotState, SyncDuty, SyncRole};
 
 /// A deletion of at most this many keys is finished before the next task.
 const FEW_KEYS: usize = 10_000;
 
-/// How long a manual failover waits for the commit of the last writes, in milliseconds.
-const LAST_COMMIT: u64 = 2500;
-/// The first part of that, in which it looks each millisecond.
+/// For so many milliseconds, a failover looks each millisecond for the commit of the last writes.
 const PROMPT_COMMIT: u64 = 20;
 
 /// One thing to do.
@@ -89,8 +86,8 @@ fn needs_exclusive(effect: &Effect) -> bool {
 struct Pause {
     /// When writes go on by themselves, by the monotonic clock.
     until: Millis,
-    /// The log's end, while the core has not been told it, and when it is told at the latest.
-    unreported: Option<(Offset, Millis)>,
+    /// The log's end, while the core has not been told it.
+    unreported: Option<Offset>,
     /// The imports that have failed meanwhile. Their deletion waits, since the successor would miss
     /// it, and this node would then need a full synchronisation.
     failed: Vec<Arc<SlotMigration>>,
@@ -292,19 +289,19 @@ impl Applier {
         }
     }
 
-    /// Tells the core that writes are paused, once the last durable ones are committed. Their
-    /// replies would fail when a successor takes over. True if nothing is left to tell.
+    /// Tells the core that writes are paused, once the commit allows that. True if nothing is
+    /// left to tell.
     fn report_pause(&self) -> bool {
-        let Some((offset, latest)) = self.pause.lock().as_ref().and_then(|it| it.unreported) else {
+        let Some(offset) = self.pause.lock().as_ref().and_then(|it| it.unreported) else {
             return true;
         };
-        let is_due = |commit: &mut Commit| commit.leads() && commit.offset() < offset;
-        if self.server.commits.with(is_due) && time::monotonic() < latest {
+        let stamp = time::boot();
+        if !self.server.commits.with(|commit| commit.may_report_pause(offset, stamp)) {
             return false;
         }
         let unreported = self.pause.lock().as_mut().and_then(|pause| pause.unreported.take());
-        if let Some((offset, _)) = unreported {
-            self.cluster.event(Event::WritesPaused { offset });
+        if let Some(offset) = unreported {
+            self.cluster.event(Event::WritesPaused { offset, stamp });
         }
         true
     }
@@ -365,7 +362,11 @@ impl EffectHost for Driver<'_, '_> {
     }
 
     fn set_duty(&mut self, duty: SyncDuty) {
-        self.applier.server.change_commit(usize::MAX, |commit, local| commit.set_duty(duty, local));
+        let identity = self.applier.server.engine.log.identity();
+        self.applier.server.change_commit(usize::MAX, |commit, local| {
+            commit.note_identity(identity);
+            commit.set_duty(duty, local);
+        });
     }
 
     fn set_log_closed(&mut self, is_closed: bool) {
@@ -373,10 +374,10 @@ impl EffectHost for Driver<'_, '_> {
     }
 
     fn begin_pause(&mut self, end: Offset, until: Millis) {
-        let unreported = Some((end, time::monotonic().plus(LAST_COMMIT)));
+        self.applier.server.change_commit(usize::MAX, |commit, local| commit.note_pause(local.now));
         let mut pause = self.applier.pause.lock();
         let failed = pause.take().unwrap_or_default().failed;
-        *pause = Some(Pause { until, unreported, failed });
+        *pause = Some(Pause { until, unreported: Some(end), failed });
         drop(pause);
         // Mostly it takes one round trip. Later tasks must not wait for more.
         for _ in (0..PROMPT_COMMIT).take_while(|_| !self.applier.report_pause()) {

@@ -263,6 +263,11 @@ impl ClusterHandle {
         self.core.lock().may_be_mistaken_by(replica)
     }
 
+    /// Whether a node is another replica of this shard, which may fetch the end of the log.
+    pub(crate) fn may_lend_log_to(&self, replica: NodeId) -> bool {
+        self.core.lock().may_lend_log_to(replica)
+    }
+
     /// Lets the core take an event; the control thread does what follows.
     pub(crate) fn event(&self, event: Event) {
         self.event_of(|| event);

@@ -332,13 +332,14 @@ impl IoThread {
             let engine = &self.server.engine;
             let goes_on = match park {
                 Park::WritesPaused => {
-                    !engine.mode().intersects(Mode::WRITES_PAUSED.union(Mode::AWAITS_DISK))
+                    !engine.mode().awaits_failover()
+                        && !engine.mode().intersects(Mode::AWAITS_DISK)
                         && engine.pause_end(self.clock.now).is_none()
                 }
                 Park::Memory { since } => {
                     since != self.clock.now && conn.ends_memory_wait(self.clock.steady)
                 }
-                Park::Backlog => !engine.mode().intersects(Mode::COMMIT_BEHIND),
+                Park::Backlog => !engine.mode().awaits_commit(),
                 Park::Crowded => !engine.push.pubsub.is_crowded(),
                 // A client that waits behind a slow script goes on, to get a BUSY error.
                 Park::Locked(busy) if tessera_engine::is_busy(engine, busy) => true,

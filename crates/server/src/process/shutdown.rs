@@ -18,7 +18,8 @@ use crate::server::Server;
 use crate::system::time;
 use parking_lot::{Condvar, Mutex};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::{Relaxed, Release};
 use std::time::Duration;
 use tessera_cluster::{Event, SyncState};
 use tessera_config::special::ShutdownOptions;
@@ -415,7 +416,7 @@ fn fail_over_to_replica(server: &Server, cluster: &ClusterHandle) -> bool {
         (!cluster.is_barred(id) && (in_sync.is_empty() || in_sync.contains(&id))).then_some(id)
     });
     let Some(heir) = heir.map(|id| id.to_string()) else { return false };
-    // Replies that are still held would fail when the replica takes over.
+    // A replica of release 0.4.0 does not report the outcome of replies that are still held.
     let end = engine.log.offset();
     let is_committed = |commit: &mut Commit| !commit.leads() || commit.offset() >= end;
     wait_until(server, COMMIT_TIMEOUT, || server.commits.with(is_committed));
@@ -425,13 +426,17 @@ fn fail_over_to_replica(server: &Server, cluster: &ClusterHandle) -> bool {
     // All replicas hear it, and the one with this name obeys.
     let global = engine.enter_exclusive();
     engine.log.append_control(&["CLUSTER", "FAILOVER", "FORCE", "REPLICAID", &heir]);
+    // A later ping could miss the heir. Whoever had it would need a full resync.
+    server.log_closed.store(true, Release);
     drop(global);
+    server.change_commit(usize::MAX, |commit, local| commit.note_pause(local.now));
     server.wake_senders(usize::MAX);
     let timeout = u64::from(engine.config().cluster.manual_failover_timeout);
     let deadline = time::monotonic().plus(timeout);
     while cluster.serves_slots() {
         if time::monotonic() >= deadline || server.stop.current().is_none() {
             engine.announce_end(Departure::Shutdown);
+            server.log_closed.store(false, Release);
             return false;
         }
         std::thread::sleep(LOOK_EVERY);
@@ -439,7 +444,9 @@ fn fail_over_to_replica(server: &Server, cluster: &ClusterHandle) -> bool {
     engine.announce_end(Departure::Shutdown);
     // Clients whose writes wait are told who serves them now.
     engine.set_mode(Mode::WRITES_PAUSED, false);
+    server.log_closed.store(false, Release);
     server.wake_waiting();
+    wait_until(server, REPLY_TIMEOUT, || !server.commits.awaits_successor());
     leave_in_sync_set(server);
     linger(server, has_listeners);
     true

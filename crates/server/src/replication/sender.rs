@@ -160,10 +160,11 @@ fn permission(server: &Server, sender: &mut ReplicaSender) -> SyncPermission {
         is_arbiter: cluster.is_some() && server.engine.config().cluster.arbiter,
         may_be_mistaken: named
             .is_some_and(|(cluster, replica)| cluster.may_be_mistaken_by(replica)),
+        lends_log: named.is_some_and(|(cluster, replica)| cluster.may_lend_log_to(replica)),
         is_own_link_down: !server.receiver.is_link_usable(),
         withholds_data: cluster.is_some_and(|cluster| cluster.withholds_data()),
     };
-    if conditions.permission() != SyncPermission::Granted {
+    if !matches!(conditions.permission(), SyncPermission::Granted | SyncPermission::ResumeOnly) {
         return conditions.permission();
     }
     if let Err(name) = sender.missing.admit(&server.engine, &sender.inner.session) {
@@ -171,7 +172,7 @@ fn permission(server: &Server, sender: &mut ReplicaSender) -> SyncPermission {
         return SyncPermission::LacksType(name);
     }
     sender.inner.resumable_from = sender.missing.resumable_from();
-    SyncPermission::Granted
+    conditions.permission()
 }
 
 /// `repl-timeout` in milliseconds.

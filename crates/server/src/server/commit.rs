@@ -127,6 +127,11 @@ impl Commits {
         self.state.lock().sync.impairment == Some(Impairment::SlowDisk)
     }
 
+    /// Whether replies wait for the report of this node's successor.
+    pub(crate) fn awaits_successor(&self) -> bool {
+        self.sum(|it| &it.held) > 0 && self.with(|commit| commit.awaits_successor())
+    }
+
     /// Once a second or so: takes the mean of the waits since the last call.
     pub(crate) fn sample(&self) {
         let now = (self.sum(|it| &it.waits), self.sum(|it| &it.waited));
@@ -210,7 +215,7 @@ impl Server {
             self.persistence.aof.wake();
         }
         if gate != before {
-            let has_ended = gate.generation != before.generation;
+            let has_ended = (gate.generation, gate.former) != (before.generation, before.former);
             self.wake_threads(own, |feeds| has_ended || feeds && has_readers);
         }
         if was_behind && obstacle != Some(Obstacle::Backlog) {

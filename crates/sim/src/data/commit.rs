@@ -15,8 +15,6 @@ use tessera_slot::SlotSet;
 
 /// `sync-replica-timeout`, in milliseconds.
 const REPLICA_TIMEOUT: u64 = 1000;
-/// How long a manual failover waits for the commit of the last writes, in milliseconds.
-pub(super) const LAST_COMMIT: u64 = 2500;
 
 impl Node {
     fn local(&self, ctx: &Ctx<'_>) -> Local {
@@ -75,7 +73,10 @@ impl Node {
     /// Ends a step: moves the commit on, and sends what may leave now.
     pub(crate) fn settle(&mut self, ctx: &mut Ctx<'_>) {
         self.deliver_replies(ctx);
-        self.change_commit(ctx, |_, _| {});
+        let heard = self.host.noted().core.as_ref().and_then(|core| core.heard_inheritance());
+        self.change_commit(ctx, |commit, local| {
+            heard.into_iter().for_each(|news| commit.note_inheritance(news, local));
+        });
         if self.commit.is_on() {
             self.look_at_parked(ctx);
             self.deliver_replies(ctx);
@@ -91,12 +92,11 @@ impl Node {
         for request in std::mem::take(&mut self.requests) {
             self.host.with_core(|core, now| core.handle(now, Event::InSync(request)));
         }
-        let commit = &self.commit;
-        let is_due = |&mut (offset, until): &mut _| {
-            !commit.leads() || commit.offset() >= offset || ctx.now.mono >= until
-        };
-        if let Some((offset, _)) = self.pausing.take_if(is_due) {
-            self.host.with_core(|core, now| core.handle(now, Event::WritesPaused { offset }));
+        let stamp = ctx.now.mono;
+        if let Some(offset) = self.pausing.take_if(|end| self.commit.may_report_pause(*end, stamp))
+        {
+            let event = Event::WritesPaused { offset, stamp };
+            self.host.with_core(|core, now| core.handle(now, event));
         }
     }
 }

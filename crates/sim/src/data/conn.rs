@@ -340,10 +340,10 @@ impl Node {
                     }
                 }
                 Park::Locked(_) | Park::Memory { .. } => self.unpark(link, Reply::default(), ctx),
-                Park::WritesPaused if !self.engine.mode().intersects(Mode::WRITES_PAUSED) => {
+                Park::WritesPaused if !self.engine.mode().awaits_failover() => {
                     self.unpark(link, Reply::default(), ctx);
                 }
-                Park::Backlog if !self.engine.mode().intersects(Mode::COMMIT_BEHIND) => {
+                Park::Backlog if !self.engine.mode().awaits_commit() => {
                     self.unpark(link, Reply::default(), ctx);
                 }
                 _ => {}

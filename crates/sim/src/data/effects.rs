@@ -1,7 +1,6 @@
 //! The driver's part in the cluster core's effects, which the engine applies as in the server.
 
 use super::Ctx;
-use super::commit::LAST_COMMIT;
 use super::digest::Digest;
 use super::node::Node;
 use std::net::IpAddr;
@@ -99,6 +98,7 @@ impl EffectHost for Driver<'_, '_> {
     }
 
     fn set_duty(&mut self, duty: SyncDuty) {
+        self.node.commit.note_identity(self.node.engine.log.identity());
         self.node.change_commit(self.ctx, |commit, local| commit.set_duty(duty, local));
     }
 
@@ -108,7 +108,8 @@ impl EffectHost for Driver<'_, '_> {
 
     fn begin_pause(&mut self, end: Offset, until: Millis) {
         self.node.resume_at = Some(until);
-        self.node.pausing = Some((end, self.ctx.now.mono.plus(LAST_COMMIT)));
+        self.node.pausing = Some(end);
+        self.node.commit.note_pause(self.ctx.now.mono);
     }
 
     fn end_pause(&mut self) {

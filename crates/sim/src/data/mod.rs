@@ -22,6 +22,7 @@
 //! | `cache.rs` | `maxmemory`, and clients that do not read |
 //! | `file.rs` | the append-only file |
 //! | `client.rs`, `workload.rs` | simulated clients, and their requests |
+//! | `calls.rs` | the clients of a script, which wait for their replies |
 //! | `transactors.rs` | the clients of transactions that span shards |
 //! | `oracle/` | what clients were promised, compared with what they saw |
 //!
@@ -32,6 +33,7 @@
 //! MIGRATE.
 
 mod cache;
+mod calls;
 mod client;
 mod commit;
 mod conn;
@@ -59,6 +61,7 @@ use crate::rng::Rng;
 use crate::simulation::{Happening, Simulation};
 use crate::steps::Parties;
 pub use cache::{CacheFigures, CacheOptions};
+pub use calls::Call;
 use client::Clients;
 pub(crate) use file::DataFile;
 pub(crate) use node::Node;

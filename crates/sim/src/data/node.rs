@@ -76,8 +76,8 @@ pub(crate) struct Node {
     pub(crate) commit: Commit,
     pub(crate) gate: Gate,
     pub(crate) requests: Vec<SyncRequest>,
-    /// The core is to hear that writes are paused at this offset, at this time at the latest.
-    pub(crate) pausing: Option<(Offset, Millis)>,
+    /// The core is to hear that writes are paused at this offset.
+    pub(crate) pausing: Option<Offset>,
     pub(super) load: Load,
     pings: PingSchedule,
     /// When the core last had its turn. If that is long ago, nobody is served until it has: the

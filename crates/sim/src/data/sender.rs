@@ -55,6 +55,7 @@ impl Node {
         let named = noted.core.as_ref().zip(replica);
         SyncConditions {
             may_be_mistaken: named.is_some_and(|(core, replica)| core.may_be_mistaken_by(replica)),
+            lends_log: named.is_some_and(|(core, replica)| core.may_lend_log_to(replica)),
             is_own_link_down: self.receiver.as_ref().is_some_and(|it| !it.is_up(ctx.now.mono)),
             withholds_data: ctx.withholds,
             ..SyncConditions::default()

@@ -61,8 +61,10 @@ fn replicas_that_fall_silent_under_load_are_late_as_soon_as_idle_ones() {
     assert!(!primary.fails_reply_of(since));
     primary.pass(2500);
     assert_eq!(primary.obstacle(), Some(Obstacle::FewReplicas));
-    assert!(primary.fails_reply_of(since));
     assert_eq!(primary.health.impairment, Some(Impairment::FewReplicas));
+    assert!(!primary.fails_reply_of(since), "a successor may yet commit the write");
+    primary.pass(5000);
+    assert!(primary.fails_reply_of(since));
 }
 
 #[test]

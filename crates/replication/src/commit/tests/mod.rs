@@ -1,6 +1,8 @@
 mod load;
 
 use super::*;
+mod succession;
+
 use tessera_slot::{DataCopy, InSyncSet, Incarnation, Presence, RunToken, ShardPeer};
 
 const CONFIG: CommitConfig = CommitConfig {

@@ -26,7 +26,7 @@ use tessera_cluster::{Effect, Event, LinkDownReason, LinkId, PrimaryLink};
 use tessera_config::Config;
 use tessera_engine::{Mode, PlannedMoves};
 use tessera_replication::PingSchedule;
-use tessera_slot::{Millis, Offset};
+use tessera_slot::{Inheritance, Millis, Offset};
 use tessera_tls::Contexts;
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
@@ -57,6 +57,8 @@ pub(crate) struct Control {
     settings: Option<SettingsFile>,
     /// The state of replication that was last reported.
     reported: (Option<Offset>, Option<PrimaryLink>),
+    /// The last report of a new primary that the commit was told.
+    inheritance: Option<Inheritance>,
     /// Applies changes to this node's data and role; `None` outside cluster mode.
     applier: Option<Arc<Applier>>,
     ping: PingSchedule,
@@ -115,6 +117,7 @@ impl Control {
             settings,
             saving: Saving::new(file),
             reported: (None, None),
+            inheritance: None,
             applier: applier.clone(),
             ping: PingSchedule::new(now, period),
             planned: PlannedMoves::default(),
@@ -194,6 +197,11 @@ impl Control {
     fn pass_on(&mut self, cluster: &ClusterHandle, events: impl IntoIterator<Item = Event>) {
         let taken = events.into_iter().filter_map(|event| self.screen(cluster, event));
         cluster.events(taken.collect());
+        let heard = cluster.core.lock().heard_inheritance();
+        if let Some(news) = heard.filter(|_| heard != self.inheritance) {
+            self.inheritance = heard;
+            self.server.change_commit(usize::MAX, |it, local| it.note_inheritance(news, local));
+        }
     }
 
     /// Drops the packets that a test wants to be lost, and forgets a link that has ended.

@@ -35,6 +35,7 @@ fn control_from(mut config: Config, nodes_conf: Option<&str>) -> Control {
         saving: Saving::new(None),
         settings: None,
         reported: (None, None),
+        inheritance: None,
         applier: Some(Arc::new(applier)),
         ping: PingSchedule::new(Millis(0), 1000),
         second_at: Millis(0),

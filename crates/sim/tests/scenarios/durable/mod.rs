@@ -11,6 +11,7 @@
 //! `one_machine.rs` mixes those faults at random.
 //! `busy.rs` has heavy work without faults.
 //! `mixed.rs` has nodes that do not know durable writes.
+//! `succession.rs` has the resyncs and the held replies of a primary that hands its role over.
 //! `controls.rs` shows that the checks can fail.
 //! `sweep.rs` runs many seeds on all cores.
 
@@ -31,6 +32,7 @@ mod random;
 mod relay;
 mod search;
 mod sick_hosts;
+mod succession;
 mod sweep;
 mod tally;
 mod transactions;

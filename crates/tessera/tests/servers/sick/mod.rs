@@ -3,6 +3,7 @@
 //! It has one shard, and one node on each of three hosts. Further hosts are for copies.
 
 mod files;
+mod handovers;
 mod hosts;
 mod identities;
 mod network_disk;

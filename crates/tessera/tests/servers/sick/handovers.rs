@@ -1,0 +1,125 @@
+//! A primary hands its role over while workers pop jobs. No job is lost, and no copy needs a full
+//! resync.
+
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use tessera_client::info_field;
+
+use super::{FIRST_HOSTS, Hosts, THREE_COPIES};
+use crate::common::wire::{Reply, Wire, command};
+use crate::common::{TEST_TIMEOUT, eventually};
+use crate::network::PORT;
+
+const PROXY_PORT: u16 = 7100;
+
+/// Three copies with the default node timeout, which a slow sync does not reach.
+fn start() -> Hosts {
+    Hosts::start(3, &format!("{THREE_COPIES} --cluster-node-timeout 15000"))
+}
+
+impl Hosts {
+    fn full_resyncs(&self) -> u64 {
+        let count = |host: &u8| {
+            let text = self.ask_any(&[*host], "INFO stats").text();
+            info_field(&text, "sync_full").unwrap().parse::<u64>().unwrap()
+        };
+        self.nodes.keys().map(count).sum()
+    }
+
+    /// Sends a command, whose reply is read later.
+    fn send(&self, host: u8, port: u16, line: &str) -> Wire {
+        let address = SocketAddr::from((self.network.ip(host), port));
+        let mut wire = Wire::connect_to(address, TEST_TIMEOUT).unwrap();
+        wire.send(&command(&line.split(' ').collect::<Vec<_>>())).unwrap();
+        wire
+    }
+
+    #[track_caller]
+    fn await_info(&self, host: u8, field: &str, value: &str) {
+        eventually(field, || {
+            Some(self.info(host, field)).filter(|it| it == value).ok_or(String::new())
+        });
+    }
+}
+
+#[track_caller]
+fn job_of(worker: &mut Wire) -> String {
+    worker.read_reply().unwrap().array()[1].text()
+}
+
+#[test]
+fn a_slow_disk_costs_no_resync_and_no_job() {
+    let mut hosts = start();
+    let [primary, replica, third] = hosts.roles();
+    hosts.ask_any(&[primary], "LPUSH jobs a b c");
+    let resyncs = hosts.full_resyncs();
+    hosts.set_fault(primary, "fdatasync-delay", 4000);
+    let ports = [(primary, PORT), (primary, PROXY_PORT), (third, PROXY_PORT)];
+    let mut workers = ports.map(|(host, port)| hosts.send(host, port, "BRPOP jobs 0"));
+    // This client keeps the log growing without waiting for replies.
+    let mut writer = hosts.send(primary, PORT, "INCR count");
+    let is_over = AtomicBool::new(false);
+    let sent = std::thread::scope(|scope| {
+        let sender = scope.spawn(|| {
+            let more = (1..5000).take_while(|_| !is_over.load(Relaxed)).map(|_| {
+                writer.send(&command(&["INCR", "count"])).unwrap();
+                std::thread::sleep(std::time::Duration::from_millis(2));
+            });
+            1 + more.count()
+        });
+        hosts.write(&[replica, third]);
+        is_over.store(true, Relaxed);
+        sender.join().unwrap()
+    });
+    hosts.set_fault(primary, "fdatasync-delay", 0);
+
+    let mut jobs = workers.each_mut().map(job_of);
+    jobs.sort();
+    assert_eq!(jobs, ["a", "b", "c"]);
+    let replies: Vec<Reply> = (0..sent).map(|_| writer.read_reply().unwrap()).collect();
+    let counted = replies.iter().take_while(|it| matches!(it, Reply::Integer(_))).count();
+    assert_eq!(replies[counted..].iter().find(|it| !it.is_error("MOVED")), None);
+    assert_eq!(hosts.ask_any(&[replica, third], "GET count").text(), counted.to_string());
+    hosts.await_info(primary, "sync_state", "in-sync");
+    hosts.assert_serves_all(&FIRST_HOSTS);
+    assert_eq!(hosts.full_resyncs(), resyncs);
+}
+
+#[test]
+fn a_successor_fetches_the_pop_that_it_lacks_from_the_other_replica() {
+    let mut hosts = start();
+    let [primary, replica, third] = hosts.roles();
+    hosts.ask_any(&[primary], "LPUSH jobs a");
+    hosts.ask_any(&[third], "CONFIG SET sync-eligible no");
+    hosts.await_info(third, "sync_state", "out-of-sync");
+    let resyncs = hosts.full_resyncs();
+    hosts.network.close_client_port(primary, &[replica]);
+    let mut worker = hosts.send(primary, PORT, "CLIENT KILL TYPE replica");
+    worker.send(&command(&["BRPOP", "jobs", "0"])).unwrap();
+    assert_eq!(worker.read_reply().unwrap().integer(), 2);
+
+    assert_eq!(job_of(&mut worker), "a");
+    hosts.write(&[replica]);
+    assert!(hosts.log(replica).contains("Fetching the log"));
+    assert_eq!(hosts.ask_any(&[replica], "LLEN jobs").integer(), 0);
+    hosts.await_info(third, "master_link_status", "up");
+    assert_eq!(hosts.full_resyncs(), resyncs);
+}
+
+#[test]
+fn a_failover_at_shutdown_delivers_the_pop_that_waits_for_the_disk() {
+    let mut hosts = start();
+    let [primary, replica, third] = hosts.roles();
+    hosts.ask_any(&[primary], "LPUSH jobs a");
+    hosts.set_fault(primary, "fdatasync-delay", 4000);
+    let mut worker = hosts.send(primary, PORT, "BRPOP jobs 0");
+    hosts.await_info(primary, "sync_held_replies", "1");
+    let _operator = hosts.send(primary, PORT, "SHUTDOWN FAILOVER");
+    hosts.await_log(primary, "Perform auto failover");
+    hosts.set_fault(primary, "fdatasync-delay", 0);
+
+    assert_eq!(job_of(&mut worker), "a");
+    hosts.write(&[replica, third]);
+    assert_eq!(hosts.ask_any(&[replica, third], "LLEN jobs").integer(), 0);
+}
