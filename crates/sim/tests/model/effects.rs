@@ -46,6 +46,11 @@ impl Model {
             }
             Step::Follow { primary, offset } => self.follow(state, node, primary, offset),
             Step::Commit { offset } => self.commit(state, node, offset)?,
+            Step::Fetch { sibling, offset } => self.continue_log(state, node, sibling, offset),
+            Step::HearStaleStamp { primary } => {
+                state.node_mut(node).stale_stamps = state.node(node).stale_stamps.with(primary);
+            }
+            Step::Release { successor } => self.release(state, node, successor)?,
             Step::LeasesEnd => end_leases(state, node),
             Step::Restart { log } => self.restart(state, node, log),
             Step::LoseData => {
@@ -105,7 +110,12 @@ impl Model {
                 let carried = self.counted_replicas(state, node, &primary);
                 Primary { committed: 0, carried, ..primary }
             }
-            _ => Primary { inherited: state.node(node).log, ..Primary::default() },
+            _ => {
+                let own = state.node_mut(node);
+                let name = if self.successions { ballot } else { 0 };
+                let inherited_name = std::mem::replace(&mut own.name, name);
+                Primary { inherited: own.log, inherited_name, ..Primary::default() }
+            }
         };
         step_down(state, node);
         state.node_mut(node).primary = Some(primary);
@@ -127,10 +137,15 @@ impl Model {
         }
     }
 
-    fn follow(&self, state: &mut State, node: u8, primary: u8, offset: Log) {
-        // A replica gets only the writes beyond its own offset.
+    /// A replica gets only the writes beyond its own offset, and takes its source's name.
+    fn continue_log(&self, state: &mut State, node: u8, source: u8, offset: Log) {
         let own = state.node(node).log;
         state.node_mut(node).log = offset.iter().skip(own.iter().count()).fold(own, Log::with);
+        state.node_mut(node).name = state.node(source).name;
+    }
+
+    fn follow(&self, state: &mut State, node: u8, primary: u8, offset: Log) {
+        self.continue_log(state, node, primary, offset);
         let copy = state.copy_of(node);
         let acknowledged = &mut primary_mut(state, primary).acknowledged[copy as usize];
         *acknowledged = offset.max(*acknowledged);
@@ -152,15 +167,7 @@ impl Model {
             return Ok(());
         }
         let told = offset.union(primary.inherited);
-        if told.is_prefix_of(state.told) {
-            return Ok(());
-        }
-        if !state.told.is_prefix_of(told) {
-            return Err(Violation::Conflict);
-        }
-        state.told = told;
-        state.told_in = state.told_in.max(state.record_of(node).ballot);
-        Ok(())
+        tell(state, node, told)
     }
 
     fn restart(&self, state: &mut State, node: u8, log: Log) {
@@ -176,6 +183,19 @@ impl Model {
             restarted.leased_to = Set::EMPTY;
         }
     }
+}
+
+/// Replies of a primary show this log to clients.
+pub(crate) fn tell(state: &mut State, node: u8, told: Log) -> Result<(), Violation> {
+    if told.is_prefix_of(state.told) {
+        return Ok(());
+    }
+    if !state.told.is_prefix_of(told) {
+        return Err(Violation::Conflict);
+    }
+    state.told = told;
+    state.told_in = state.told_in.max(state.record_of(node).ballot);
+    Ok(())
 }
 
 fn primary_mut(state: &mut State, node: u8) -> &mut Primary {

@@ -25,9 +25,10 @@ mod protocol;
 mod rules;
 mod search;
 mod state;
+mod succession;
 mod voters;
 
-use effects::Violation::{DependsOnSickNode, LostWrite, StaleRead};
+use effects::Violation::{self, Conflict, DependsOnSickNode, LostWrite, StaleRead};
 use rules::{Model, Rule};
 use search::search;
 use state::{Log, Record, Set, State, copy};
@@ -45,6 +46,7 @@ const BASE: Model = Model {
     writes: 1,
     losses: 0,
     leases: false,
+    successions: false,
     sick: None,
     without: None,
 };
@@ -62,6 +64,8 @@ const BOTH_CHANGES: Model =
 const JOINT: Model = Model { joining: Set(0b10), elections: 2, member_changes: 0, ..BOTH_CHANGES };
 const LEASES: Model = Model { nodes: 3, members: 3, leases: true, ..BASE };
 const SPARE_WITH_LEASES: Model = Model { leases: true, ..SPARE };
+const SUCCESSION: Model = Model { successions: true, ..BASE };
+const SIBLINGS: Model = Model { successions: true, ..TWO_REPLICAS };
 const SICK_PRIMARY: Model =
     Model { nodes: 3, members: 3, elections: 1, member_changes: 2, sick: Some(0), ..BASE };
 
@@ -192,11 +196,28 @@ fn a_sick_primary_leaves_a_member_that_can_replace_it() {
     });
 }
 
+#[test]
+fn a_former_primary_releases_the_replies_that_its_successor_has_committed() {
+    assert_safe_and_reaches(SUCCESSION, |state| {
+        let is_held = state.node(0).primary.is_some_and(|it| it.commit_offset == Log::EMPTY);
+        is_held && state.told != Log::EMPTY && SUCCESSION.has_reported(state, 1, 0)
+    });
+}
+
+#[test]
+#[ignore = "full tier: long"]
+fn a_successor_commits_a_write_that_it_has_fetched_from_its_sibling() {
+    assert_safe_and_reaches(SIBLINGS, |state| {
+        let is_fetched = state.node(0).primary.is_some_and(|it| it.acknowledged[1] == Log::EMPTY);
+        is_fetched && state.told != Log::EMPTY && SIBLINGS.has_reported(state, 1, 0)
+    });
+}
+
 /// Each of these models is safe with all rules, as the tests above show.
 #[test]
 #[ignore = "full tier: long"]
 fn every_rule_is_needed() {
-    for (rule, model, expected) in [
+    assert_needed(&[
         (Rule::OnlyMembersStand, REJOIN, LostWrite),
         (Rule::MemberAtPromotion, REJOIN, LostWrite),
         (Rule::MergeReplies, MAJORITY, LostWrite),
@@ -224,7 +245,23 @@ fn every_rule_is_needed() {
         (Rule::WaitAfterRestart, LEASES, StaleRead),
         (Rule::WaitForEveryPrimary, LEASES, StaleRead),
         (Rule::KeepMinimum, SICK_PRIMARY, DependsOnSickNode),
-    ] {
+    ]);
+}
+
+#[test]
+#[ignore = "full tier: long"]
+fn every_rule_of_a_succession_is_needed() {
+    assert_needed(&[
+        (Rule::FetchFromPrefix, SIBLINGS, Conflict),
+        (Rule::ReportAfterCommit, SIBLINGS, LostWrite),
+        (Rule::ReportOfOwnLog, SIBLINGS, Conflict),
+        (Rule::ReleaseUpToEnd, SUCCESSION, LostWrite),
+        (Rule::StampBeforePromotion, SUCCESSION, StaleRead),
+    ]);
+}
+
+fn assert_needed(controls: &[(Rule, Model, Violation)]) {
+    for &(rule, model, expected) in controls {
         let Err(found) = search(&Model { without: Some(rule), ..model }, |_| ()) else {
             panic!("the model is safe without {rule:?}");
         };

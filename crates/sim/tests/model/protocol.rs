@@ -26,6 +26,12 @@ pub(crate) enum Step {
     Follow { primary: u8, offset: Log },
     /// The primary raises its commit offset, and replies leave.
     Commit { offset: Log },
+    /// The replica takes another replica's log up to an offset, and acknowledges it to nobody.
+    Fetch { sibling: u8, offset: Log },
+    /// The node hears a stamp of a primary that lacks an acknowledged write.
+    HearStaleStamp { primary: u8 },
+    /// The primary takes a successor's report, and its held replies leave.
+    Release { successor: u8 },
     /// The leases that the node has given run out.
     LeasesEnd,
     /// The node restarts or is deposed. It keeps at least what it has acknowledged.
@@ -52,6 +58,9 @@ impl Model {
         self.election_steps(state, node, steps);
         self.replica_steps(state, node, steps);
         self.faults(state, node, steps);
+        if self.successions {
+            self.succession_steps(state, node, steps);
+        }
         if let Some(primary) = &state.node(node).primary {
             self.data_steps(state, node, primary, steps);
             self.confirmations(state, node, primary, steps);

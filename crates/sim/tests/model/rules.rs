@@ -59,6 +59,16 @@ pub(crate) enum Rule {
     WaitForEveryPrimary,
     /// A primary goes below `min-sync-replicas` only by removing a node that a quorum has lost.
     KeepMinimum,
+    /// A replica fetches from another one only if its own log is a prefix of that one's.
+    FetchFromPrefix,
+    /// A successor reports the log that it has inherited only when that is committed.
+    ReportAfterCommit,
+    /// A former primary takes only a report about a log with the name of its own.
+    ReportOfOwnLog,
+    /// A former primary releases no reply beyond the reported end.
+    ReleaseUpToEnd,
+    /// A successor echoes only a stamp that it has heard before its promotion.
+    StampBeforePromotion,
 }
 
 /// The bounds of a search. Node 0 is the first primary.
@@ -86,6 +96,8 @@ pub(crate) struct Model {
     pub(crate) losses: u8,
     /// Whether there are leases and reads under them.
     pub(crate) leases: bool,
+    /// Whether replicas fetch from each other, and former primaries release their held replies.
+    pub(crate) successions: bool,
     /// The one node that is sick and may never return, if `min-sync-replicas` is 1.
     pub(crate) sick: Option<u8>,
     /// The rule that is left out.

@@ -122,6 +122,8 @@ pub(crate) struct Primary {
     pub(crate) carried: Set,
     /// The log with which it was promoted.
     pub(crate) inherited: Log,
+    /// The name of that log.
+    pub(crate) inherited_name: u8,
     pub(crate) commit_offset: Log,
     /// The offset that each copy has acknowledged.
     pub(crate) acknowledged: [Log; 2 * NODES],
@@ -142,6 +144,10 @@ impl Primary {
 pub(crate) struct Node {
     pub(crate) incarnation: u8,
     pub(crate) log: Log,
+    /// The name of its log, which is the ballot in which its last primary was promoted.
+    pub(crate) name: u8,
+    /// The primaries whose stamps it would echo, although they lacked an acknowledged write then.
+    pub(crate) stale_stamps: Set,
     /// The last record that it has written; at first the shard's first record.
     pub(crate) record: RecordIndex,
     /// The nodes that may hold a lease from it, as far as it knows.
