@@ -1,7 +1,7 @@
 mod load;
+mod succession;
 
 use super::*;
-mod succession;
 
 use tessera_slot::{DataCopy, InSyncSet, Incarnation, Presence, RunToken, ShardPeer};
 

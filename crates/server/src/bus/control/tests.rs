@@ -24,6 +24,7 @@ fn control_from(mut config: Config, nodes_conf: Option<&str>) -> Control {
     let server = Server::without_threads(config, Some(Arc::clone(&cluster)));
     let applier = Applier::new(Arc::clone(&server), cluster);
     Control {
+        probes: Probes::default(),
         checked_by: server.engine.config(),
         server,
         thread: 0,
