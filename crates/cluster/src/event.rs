@@ -161,6 +161,8 @@ pub enum Event {
         /// The current time of the commit's clock, which the successor echoes.
         stamp: Millis,
     },
+    /// A change of this node's role or primary is waiting for a client's long command.
+    RoleDelayed,
     /// The reply to [`Effect::CheckSlot`](crate::Effect::CheckSlot).
     SlotChecked(SlotCheck),
     /// A client wants to change shared settings, all or none. Answered by

@@ -228,6 +228,7 @@ impl Cluster {
                 self.take_primary_state(&open_slots, &claimants, retained.as_deref());
             }
             Event::WritesPaused { offset, stamp } => self.writes_paused(offset, stamp),
+            Event::RoleDelayed => self.note_role_delayed(),
             Event::SlotChecked(check) => self.take_check(check),
             Event::ChangeSettings { ticket, edits } => {
                 self.settings.request(ticket, edits, &mut self.context)

@@ -21,12 +21,21 @@ const PAUSES_WITHIN: u64 = 60_000;
 /// After this process has stood still, its pause lasts at least this long, in milliseconds. The
 /// news of the successor may be waiting.
 const PAUSE_AFTER_SLEEP: u64 = 200;
+/// An offer waits at most this long for its pause, in milliseconds. A long command delays that.
+const PAUSE_WITHIN: u64 = 1000;
+/// A replica that has been slow to follow its primary gets this long to catch up before it accepts
+/// an offer, in milliseconds.
+const FOLLOWS_WITHIN: u64 = 1500;
 
 /// This node's part in the changes of its shard's primary.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Succession {
     /// The replica for whose offer this primary has paused writes.
     heir: Option<NodeId>,
+    /// Until when the offer to it waits for the pause.
+    awaits_pause_until: Option<Millis>,
+    /// Until when this replica declines offers.
+    declines_until: Millis,
     /// The number of recent pauses for offers, and the time of the first.
     pauses: (u32, Millis),
     /// The stamp of the last pause.
@@ -65,6 +74,7 @@ impl Cluster {
             true => (0, now),
             false => (count, first),
         };
+        self.succession.awaits_pause_until = Some(now.plus(PAUSE_WITHIN));
         if self.manual.replica() == Some(replica) {
             self.succession.heir = Some(replica);
         } else if count < MOST_PAUSES && !self.open.by_epoch.awaits_former_owner(&self.nodes) {
@@ -82,14 +92,24 @@ impl Cluster {
     /// The offer in this node's pings. It stands for as long as writes are paused for it.
     pub(super) fn offer(&self) -> Option<NodeId> {
         match self.heir() {
-            Some(heir) => self.manual.has_paused_writes().then_some(heir),
+            Some(heir) => {
+                let is_overdue = self.succession.awaits_pause_until.is_none();
+                (self.manual.has_paused_writes() || is_overdue).then_some(heir)
+            }
             None => self.fitness.offer(),
         }
     }
 
-    /// Ends the pause for a replica that cannot take over any more.
+    /// Makes an offer whose pause is overdue, and ends the pause for a replica that cannot take
+    /// over any more.
     pub(super) fn review_pause(&mut self, members: &[NodeId]) {
         self.succession.heir = self.heir();
+        let now = self.context.now();
+        if self.succession.awaits_pause_until.take_if(|until| now >= *until).is_some()
+            && let Some(heir) = self.succession.heir.filter(|_| !self.manual.has_paused_writes())
+        {
+            self.ping(heir);
+        }
         let me = self.nodes.me();
         let has_dropped_out = |node: &Node| {
             node.is_replica_of(me.id) && !(node.can_replace(me) && members.contains(&node.id))
@@ -125,9 +145,17 @@ impl Cluster {
 
     // ---- the successor
 
+    /// A long command keeps this replica from following its primary. It could neither catch up nor
+    /// serve, and the primary may well be waiting only for it.
+    pub(super) fn note_role_delayed(&mut self) {
+        self.succession.declines_until = self.context.now().plus(FOLLOWS_WITHIN);
+    }
+
     /// Accepts the offer of this node's primary, unless it has done so.
     pub(super) fn accept_offer(&mut self, primary: NodeId) {
-        if self.succession.catch_up.is_none() {
+        if self.succession.catch_up.is_none()
+            && self.context.now() >= self.succession.declines_until
+        {
             let text = "Forced failover primary request accepted: my primary is impaired.";
             self.context.log(LogLevel::Notice, text);
             self.succession.catch_up =

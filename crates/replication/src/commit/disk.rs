@@ -13,7 +13,7 @@ const UNPROVEN_FOR: u64 = 120_000;
 /// A longer gap between two looks means that this process has stood still, in milliseconds.
 const LONGEST_GAP: u64 = 1000;
 /// A sound disk stores at least this many bytes in a millisecond. Large writes get that much time.
-const LEAST_RATE: u64 = 32_000;
+pub(super) const LEAST_RATE: u64 = 32_000;
 
 /// Writes that are not stored yet.
 #[derive(Clone, Copy, Debug)]

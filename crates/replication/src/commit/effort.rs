@@ -2,8 +2,10 @@
 //!
 //! A busy replica says so several times a second, from a thread that runs no commands. Its primary
 //! then waits for it (`patience.rs`). It is busy while its commands get the processor, or while
-//! bytes move at a rate that is not far below its best one.
+//! bytes move at a rate that is not far below its best one, or while its disk has more to store
+//! than it can have finished.
 
+use super::disk::LEAST_RATE;
 use tessera_slot::Millis;
 
 /// A process with less than this part of one processor is starved, or its thread hangs.
@@ -39,12 +41,20 @@ pub(super) struct Effort {
     /// The moving average of its rate, and the highest such average, in bytes per millisecond.
     mean_rate: u64,
     best_rate: u64,
+    /// When it last stored something, or had nothing to store.
+    stored_at: Millis,
 }
 
 impl Effort {
     /// Whether the replica has been busy since the last call. `stored` counts the bytes that it has
-    /// stored.
-    pub(super) fn is_busy(&mut self, now: Millis, usage: Usage, stored: u64) -> bool {
+    /// stored, and `unstored` those that wait for its disk.
+    pub(super) fn is_busy(
+        &mut self,
+        now: Millis,
+        usage: Usage,
+        stored: u64,
+        unstored: u64,
+    ) -> bool {
         let Some(last) = self.last.replace(Sample { at: now, usage, stored }) else { return false };
         let passed = now.since(last.at).max(1);
         let arrived = usage.unapplied.saturating_sub(last.usage.unapplied);
@@ -54,8 +64,12 @@ impl Effort {
         let sound_rate = (self.best_rate / FAR_SLOWER).clamp(SOUND_RATES.0, SOUND_RATES.1);
         let computes =
             usage.is_applying && LEAST_CPU * usage.cpu.saturating_sub(last.usage.cpu) >= passed;
+        if stored != last.stored || unstored == 0 {
+            self.stored_at = last.at;
+        }
+        let is_storing = now.since(self.stored_at) < unstored / LEAST_RATE;
         // One burst after a stall is no rate.
-        computes || rate.min(self.mean_rate) >= sound_rate
+        computes || is_storing || rate.min(self.mean_rate) >= sound_rate
     }
 }
 
@@ -67,13 +81,13 @@ mod tests {
     /// time, the bytes that have only arrived, and the stored bytes.
     fn verdicts(periods: &[[u64; 4]]) -> Vec<bool> {
         let (mut effort, mut usage, mut all_stored) = (Effort::default(), Usage::default(), 0);
-        effort.is_busy(Millis(0), usage, 0);
+        effort.is_busy(Millis(0), usage, 0, 0);
         let verdict = |(number, [applying, cpu, arrived, stored]): (u64, &[u64; 4])| {
             usage.is_applying = *applying == 1;
             usage.cpu += cpu;
             usage.unapplied += arrived;
             all_stored += stored;
-            effort.is_busy(Millis(100 * number), usage, all_stored)
+            effort.is_busy(Millis(100 * number), usage, all_stored, 0)
         };
         (1..).zip(periods).map(verdict).collect()
     }
@@ -87,6 +101,14 @@ mod tests {
     #[test]
     fn a_large_value_that_is_arriving_is_work() {
         assert_eq!(verdicts(&[[0, 0, 50_000, 0], [0, 0, 0, 0]]), [true, false]);
+    }
+
+    #[test]
+    fn a_disk_gets_time_for_a_large_value() {
+        let mut effort = Effort::default();
+        let mut is_busy = |at, unstored| effort.is_busy(Millis(at), Usage::default(), 0, unstored);
+        let looks = [(0, 0), (100, 0), (9000, 320_000_000), (11_000, 320_000_000)];
+        assert_eq!(looks.map(|(at, bytes)| is_busy(at, bytes)), [false, false, true, false]);
     }
 
     #[test]

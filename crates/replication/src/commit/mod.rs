@@ -537,12 +537,13 @@ impl Commit {
     /// Whether this replica must tell its primary that it is busy. To be called every
     /// [`Commit::BUSY_EVERY`] milliseconds, also during a long command.
     pub fn is_busy(&mut self, usage: Usage, local: &Local) -> bool {
-        let (level, file) = (self.level(), local.file);
+        let promised = self.stored_offset(local).0;
         // The stream also waits for a file that is far behind, although no commit does.
-        let unpromised = file.filter(|_| level == Stored::Memory).map_or(0, |file| file.written.0);
-        let stored = self.stored_offset(local).0 + unpromised;
+        let written = local.file.filter(|_| self.level() == Stored::Memory).map(|it| it.written.0);
+        let stored = promised + written.unwrap_or(0);
+        let unstored = local.end.0.saturating_sub(written.unwrap_or(promised));
         let is_busy = matches!(self.duty.role, SyncRole::Following(_))
-            && (self.effort.is_busy(local.now, usage, stored) || self.disk.is_loaded(local.now));
+            && self.effort.is_busy(local.now, usage, stored, unstored);
         self.note_moving(is_busy, local.now);
         is_busy
     }

@@ -22,6 +22,7 @@ use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::{Acquire, Release};
 use tessera_cluster::{Effect, Event, Now, RoutingView};
 use tessera_engine::{ClientInfo, DelayedReply, Deletion, EffectHost, Mode, SlotMigration};
@@ -51,6 +52,20 @@ pub(super) enum Task {
     CleanUp(Arc<SlotMigration>),
     /// All that the core wanted at this time is done.
     Beat(Millis),
+}
+
+impl Task {
+    /// Whether this node may serve the wrong commands until the task is done.
+    fn is_decisive(&self) -> bool {
+        !matches!(
+            self,
+            Task::Effect(Effect::PauseWrites { .. } | Effect::ResumeWrites | Effect::DropKeys(_))
+                | Task::Reply(..)
+                | Task::DelayedReply(..)
+                | Task::CleanUp(_)
+                | Task::Beat(_)
+        )
+    }
 }
 
 /// Whether an effect concerns this node's data, role or answers; all others are the control
@@ -101,14 +116,16 @@ pub(super) struct Applier {
     /// unfinished tasks, including the running one.
     tasks: Mutex<VecDeque<Task>>,
     wanted: Condvar,
+    /// The number of unfinished tasks that decide which commands this node serves.
+    decisive: AtomicUsize,
     /// The mutex is a leaf.
     pause: Mutex<Option<Pause>>,
 }
 
 impl Applier {
     pub(super) fn new(server: Arc<Server>, cluster: Arc<ClusterHandle>) -> Applier {
-        let (tasks, wanted, pause) = Default::default();
-        Applier { server, cluster, tasks, wanted, pause }
+        let (tasks, wanted, decisive, pause) = Default::default();
+        Applier { server, cluster, tasks, wanted, decisive, pause }
     }
 
     /// Carries a task out on the control thread, whose shard of the global lock is `thread`, or
@@ -116,9 +133,15 @@ impl Applier {
     pub(super) fn take(&self, thread: usize, task: Task) {
         let is_loading = self.server.persistence.loading.is_under_way();
         // The count is read first. When it is zero, the slots that are being deleted are known.
-        if !is_loading && self.cluster.applying.load(Acquire) == 0 && !self.takes_long(&task) {
+        let is_next = match task {
+            // A pause or a deletion may wait for a long command, and the node serves meanwhile.
+            Task::Beat(_) => self.decisive.load(Acquire) == 0,
+            _ => self.cluster.applying.load(Acquire) == 0,
+        };
+        if !is_loading && is_next && !self.takes_long(&task) {
             return self.carry_out(thread, task);
         }
+        self.decisive.fetch_add(usize::from(task.is_decisive()), Release);
         let mut tasks = self.tasks.lock();
         tasks.push_back(task);
         self.cluster.applying.fetch_add(1, Release);
@@ -171,7 +194,7 @@ impl Applier {
                 _ => self.end_deletion(thread, deletion),
             };
         };
-        let engine = &self.server.engine;
+        let (engine, is_decisive) = (&self.server.engine, task.is_decisive());
         match task {
             Task::Effect(effect @ Effect::DropKeys(_)) => {
                 let mut driver = Driver { applier: self, thread, deletion: Some(deletion) };
@@ -195,6 +218,7 @@ impl Applier {
                 self.carry_out(thread, task);
             }
         }
+        self.decisive.fetch_sub(usize::from(is_decisive), Release);
         self.cluster.applying.fetch_sub(1, Release);
         // The control thread handles anything that waited for this task or arrived meanwhile.
         self.cluster.look();

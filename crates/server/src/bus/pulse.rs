@@ -22,7 +22,7 @@ impl Pulse {
     /// `seen` may be long past: the process may have been stopped since, and the core does not
     /// know yet.
     pub(crate) fn beat(&self, seen: Millis) {
-        self.last.store(seen.0, Ordering::Release);
+        self.last.fetch_max(seen.0, Ordering::Release);
     }
 
     /// Whether a beat was missed since this was asked last.

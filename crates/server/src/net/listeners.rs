@@ -138,7 +138,7 @@ mod tests {
         listeners.note(ListenerKind::Clients(Transport::Tcp), &new);
         listeners.share(None, false);
         drop(old);
-        assert!(bind(&one).is_err(), "it is taken again");
+        assert!(bind_tcp(&one, port, Neighbours::None).is_err(), "it is taken again");
         assert!(TcpStream::connect(("127.0.0.1", port)).is_ok());
         // macOS has no other loopback address, and would wait for a reply from it.
         #[cfg(target_os = "linux")]

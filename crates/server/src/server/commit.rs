@@ -151,10 +151,15 @@ impl Server {
         self.change_commit(usize::MAX, |_, _| {});
     }
 
+    /// Whether an I/O thread is in a long command.
+    pub(crate) fn runs_long_command(&self, now: Millis) -> bool {
+        self.mailboxes.iter().take(self.io_threads).any(|it| it.busy_for(now) >= LONG_COMMAND)
+    }
+
     /// As [`Server::look_at_commit`], at each tick. A thread in a long command neither accepts
     /// replicas, nor passes on the writes that it has made before.
     pub(crate) fn tick_commit(&self, now: Millis) {
-        if !self.mailboxes.iter().take(self.io_threads).any(|it| it.busy_for(now) >= LONG_COMMAND) {
+        if !self.runs_long_command(now) {
             return self.look_at_commit();
         }
         self.wake_senders(usize::MAX);

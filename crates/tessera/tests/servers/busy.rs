@@ -14,7 +14,7 @@ const CONFIG: &[&str] =
 const SLOW: Duration = Duration::from_millis(4500);
 
 struct Shard {
-    _cluster: Cluster,
+    cluster: Cluster,
     primary: u16,
     replicas: Vec<u16>,
     tag: String,
@@ -24,21 +24,31 @@ fn wire(port: u16) -> Wire {
     Wire::connect_within(port, Duration::from_secs(300)).expect("the node answers")
 }
 
+/// Waits until a node's I/O thread is in a slow command.
+fn await_busy(port: u16) {
+    eventually("the node does not reply", || {
+        let wire = Wire::connect_within(port, Duration::from_millis(500));
+        let reply = wire.and_then(|mut wire| wire.try_ask(&["PING"]));
+        reply.map_or(Ok(()), |reply| Err(reply.text()))
+    });
+}
+
 #[track_caller]
 fn succeeds(reply: Reply) -> Reply {
     assert!(!matches!(reply, Reply::Error(_)), "{reply:?}");
     reply
 }
 
-/// Repeats `work` with a growing size until it is slow. Its time is proportional to the size.
-fn until_slow(mut work: impl FnMut(usize)) {
+/// Repeats `work` with a growing size until it is slow, and returns that size. Its time is
+/// proportional to the size.
+fn until_slow(mut work: impl FnMut(usize)) -> usize {
     let mut size = 1;
     loop {
         let begun = Instant::now();
         work(size);
         let part = begun.elapsed().div_duration_f64(SLOW);
         if part >= 1.0 {
-            return;
+            return size;
         }
         size = (size as f64 * (1.2 / part).min(30.0)).ceil() as usize;
     }
@@ -49,12 +59,17 @@ impl Shard {
         let mut cluster = Cluster::start_as(TESSERA.as_ref(), 2, CONFIG);
         let first = cluster.shards().swap_remove(0);
         let (primary, tag) = (first.primary, tag_in(&first.ranges));
+        let shard = Shard { cluster, primary, replicas: first.replicas, tag };
+        shard.await_replicas();
+        shard
+    }
+
+    fn await_replicas(&self) {
         eventually("both replicas are in sync", || {
             let fields = ["sync_replicas", "durable_writes"];
-            let values = fields.map(|field| wire(primary).info("replication", field));
+            let values = fields.map(|field| wire(self.primary).info("replication", field));
             (values == ["2", "yes"]).then_some(()).ok_or(format!("{values:?}"))
         });
-        Shard { _cluster: cluster, primary, replicas: first.replicas, tag }
     }
 
     fn key(&self, name: &str) -> String {
@@ -144,6 +159,53 @@ fn slow_reads_on_all_replicas_only_delay_the_writers() {
             });
         });
     });
+}
+
+#[test]
+fn a_failover_that_waits_for_a_slow_read_causes_no_error() {
+    let shard = Shard::start();
+    let [read, _] = shard.slow_commands();
+    let times = until_slow(|times| Shard::repeat(&mut wire(shard.primary), &read, times));
+    // The voters keep their timeout.
+    succeeds(wire(shard.primary).say("CONFIG SET cluster-node-timeout 2000"));
+    let mut other = wire(shard.primary);
+    std::thread::scope(|scope| {
+        scope.spawn(|| Shard::repeat(&mut wire(shard.primary), &read, times));
+        await_busy(shard.primary);
+        succeeds(wire(shard.replicas[0]).say("CLUSTER FAILOVER"));
+        let reply = other.say(&format!("SET {} 1", shard.key("k")));
+        assert!(!reply.is_error("") || reply.is_error("MOVED"), "{reply:?}");
+    });
+}
+
+#[test]
+fn a_replica_in_a_slow_read_does_not_take_over_from_the_primary_that_waits_for_it() {
+    let mut shard = Shard::start();
+    let ([read, _], [busy, idle]) = (shard.slow_commands(), [shard.replicas[0], shard.replicas[1]]);
+    let read_slowly = |times| {
+        let mut wire = wire(busy);
+        succeeds(wire.say("READONLY"));
+        Shard::repeat(&mut wire, &read, times);
+    };
+    let (times, set) = (until_slow(read_slowly), format!("SET {} 1", shard.key("k")));
+    // The busy replica is to be a member when its primary hangs.
+    succeeds(wire(shard.primary).say("CONFIG SET sync-replica-timeout 600000"));
+    shard.await_replicas();
+    std::thread::scope(|scope| {
+        scope.spawn(|| read_slowly(2 * times));
+        await_busy(busy);
+        shard.cluster.nodes.pause(shard.primary).expect("it runs");
+        succeeds(wire(idle).say("CLUSTER FAILOVER FORCE"));
+        eventually("the idle replica has run a write", || {
+            let reply = wire(idle).say(&set);
+            (!reply.is_error("MOVED")).then_some(()).ok_or(reply.text())
+        });
+    });
+    eventually("a write is acknowledged", || {
+        let replies = [idle, busy].map(|port| wire(port).say(&set));
+        replies.iter().any(|it| !it.is_error("")).then_some(()).ok_or(format!("{replies:?}"))
+    });
+    assert_eq!([idle, busy].map(|port| wire(port).info("stats", "sync_full")), ["0", "0"]);
 }
 
 #[test]

@@ -345,6 +345,10 @@ impl Control {
         if self.tick_at.is_none_or(|at| now >= at) {
             self.tick_at = None;
             self.serve_autopilot(cluster);
+            let is_changing = self.server.engine.mode().intersects(Mode::CHANGING_ROLE);
+            if is_changing && self.server.runs_long_command(now) {
+                cluster.event(Event::RoleDelayed);
+            }
             self.probes.step(&self.server.engine, cluster, now);
             // Before the look: whatever comes between them, the core has not seen a later time.
             self.seen = Some(time::monotonic());
