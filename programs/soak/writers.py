@@ -68,11 +68,23 @@ class Writer(threading.Thread):
             self._recover(cell, reply)
         return False
 
+    def _has_moved(self, slot: int, former: Address) -> bool:
+        """Whether this client's map was stale, and the node that is away could not say MOVED."""
+        for node in self.cluster.nodes:
+            with suppress(OSError, ErrorReply):
+                if node != former:
+                    self.owners = self.connections.owners(node)
+                    return self.owners[slot] != former
+        return False
+
     def _recover(self, cell: Cell, error: Exception) -> None:
         """Reports an error, and asks another node who owns the slots now."""
         owner = self.owners[cell.slot]
         if str(error).startswith("OOM"):
             self.report.fail("OOM reply", f"{owner} has refused a write")
+        is_away = isinstance(error, ConnectionRefusedError) or str(error).startswith("LOADING")
+        if is_away and self._has_moved(cell.slot, owner):
+            return
         self.report.client_error("writer", error)
         time.sleep(0.05)
         other = random.choice([node for node in self.cluster.nodes if node != owner])
