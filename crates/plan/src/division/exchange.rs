@@ -8,10 +8,12 @@ use crate::balance::{Side, weigh};
 use std::collections::BTreeSet;
 use tessera_slot::{SLOT_COUNT, Slot, SlotSet};
 
-/// The exchange ends once it has added so many ranges to the table of slots, for each side...
-const RANGES_PER_SIDE: usize = 3;
-/// ...or after so many rounds, in which each side gives or takes one run.
+/// The exchange ends after so many rounds, in which each side gives or takes one run.
 const MOST_ROUNDS: usize = 8;
+/// Once it has added so many ranges to the table of slots, for each side...
+const RANGES_PER_SIDE: usize = 3;
+/// ...it only relieves sides that have this part of a share too much weight, but lack fewer slots.
+const FAR_OFF: f64 = 0.1;
 /// A run must lower the error by this much, as when two sides differ by 6 % of a share...
 const LEAST_GAIN: f64 = 0.001;
 /// ...by this much more for each range that it splits...
@@ -58,6 +60,10 @@ impl Account {
         let Amount { weight, slots } = self.surplus;
         let shortage = (weight - self.short_from).max(0.0);
         (weight * weight + slots * slots + SHORTAGE_COST * shortage * shortage) / self.share
+    }
+
+    fn needs_relief(self) -> bool {
+        self.surplus.weight > FAR_OFF * self.share && self.surplus.slots > -FAR_OFF * self.share
     }
 
     /// A measure of how much an exchange between two sides could gain.
@@ -109,6 +115,10 @@ pub(super) fn even_out(before: &[Side], sides: &mut [Side], scale: Scale<'_>, pi
         turns.sort_by(|&a, &b| error(b).total_cmp(&error(a)));
         let mut changed = BTreeSet::new();
         for side in turns {
+            let is_spent = ranges.iter().sum::<usize>() >= most_ranges;
+            if is_spent && !exchange.accounts[side].needs_relief() {
+                continue;
+            }
             let Some(run) = exchange.best_run_of(side, &staying, sides) else { continue };
             for &slot in &run.slots {
                 sides[run.from].slots.remove(slot);
@@ -118,9 +128,6 @@ pub(super) fn even_out(before: &[Side], sides: &mut [Side], scale: Scale<'_>, pi
                 exchange.accounts[at] = exchange.accounts[at].with(sign, run.amount);
                 ranges[at] = sides[at].slots.ranges().count();
                 changed.insert(at);
-            }
-            if ranges.iter().sum::<usize>() >= most_ranges {
-                return;
             }
         }
         turns = Vec::from_iter(changed);
