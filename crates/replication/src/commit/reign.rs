@@ -27,7 +27,7 @@ const JOIN_TIMEOUT: u64 = 500;
 const NOTICE_EVERY: u64 = 100;
 /// A longer gap between two looks means that this process has stood still, in milliseconds.
 const LONGEST_GAP: u64 = 400;
-/// Writes are refused when a removal has waited for the witnesses this long, in milliseconds.
+/// New writes wait when a removal has waited for the witnesses this long, in milliseconds.
 const WITNESS_TIMEOUT: u64 = 1000;
 /// A member that has shut down stays in an idle shard's set this long, in milliseconds. If the
 /// whole cluster is being stopped, any of its copies can then start it again.
@@ -270,24 +270,32 @@ impl Reign {
 
     /// `moved_at`: as in [`super::Gate`].
     pub(super) fn obstacle(&self, local: &Local, moved_at: Millis) -> Option<Obstacle> {
-        let is_late = self.pending_since.is_some_and(|at| local.now.since(at) >= WITNESS_TIMEOUT);
-        let is_removing = self.counted.len() > self.requested.replicas.len();
         let members = self.confirmed.0.min(self.requested.replicas.len());
         let may_recover = self.keeps_late && self.stuck_for < HOLD_MARGIN;
         if members < local.config.least_replicas || self.is_short && !may_recover {
             return Some(Obstacle::FewReplicas);
         }
-        if is_late && is_removing {
-            return Some(Obstacle::NoWitnesses);
-        }
         // Behind a commit that has stopped, writes run and fail rather than wait forever.
         let moves =
             |since: Millis| local.now.since(since.max(moved_at)) < local.config.longest_hold();
+        if let Some(asked_at) = self.overdue_removal(local) {
+            // The witnesses may only be busy, so new writes wait as long as replies do.
+            let since = self.backlog.since().map_or(asked_at, |it| it.min(asked_at));
+            return Some(if moves(since) { Obstacle::Backlog } else { Obstacle::NoWitnesses });
+        }
         // A stopped member leaves only for a write that has run.
         let is_behind = self.backlog.is_full(local)
             && self.backlog.since().is_some_and(moves)
             && !self.keeps_stopped_member();
         (self.is_short || is_behind).then_some(Obstacle::Backlog)
+    }
+
+    /// When a removal was requested that holds the commit back, and should have been confirmed.
+    fn overdue_removal(&self, local: &Local) -> Option<Millis> {
+        let keeps_up = |copy| self.peer(copy).is_some() && self.keeps_up(copy, local);
+        let hinders = |copy| !self.requested.replicas.contains(copy) && !keeps_up(copy);
+        let is_overdue = |at: &Millis| local.now.since(*at) >= WITNESS_TIMEOUT;
+        self.pending_since.filter(is_overdue).filter(|_| self.counted.iter().any(hinders))
     }
 
     /// Takes the commit offset that a look has found.

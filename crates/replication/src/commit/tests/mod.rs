@@ -181,11 +181,28 @@ fn a_silent_replica_counts_until_the_witnesses_have_stored_its_removal() {
     assert_eq!(primary.pass(1900), []);
     assert_eq!(primary.pass(100), [request(1, &[])]);
     primary.pass(1000);
+    assert_eq!(primary.commit.obstacle(&primary.local), Some(Obstacle::Backlog));
+    primary.pass(1100);
     assert_eq!(primary.committed(), Some(100));
     assert_eq!(primary.commit.obstacle(&primary.local), Some(Obstacle::NoWitnesses));
     primary.confirm(1, &[]);
     primary.look();
     assert_eq!(primary.committed(), Some(200));
+}
+
+#[test]
+fn slow_witnesses_hinder_no_write_while_the_replica_that_leaves_keeps_up() {
+    let mut primary = Primary::leading(&[1]);
+    primary.ack(1, 100);
+    primary.local.config.most_replicas = 0;
+    assert_eq!(primary.look(), [request(1, &[])]);
+    for end in 101..200 {
+        primary.local.end = Offset(end);
+        primary.pass(100);
+        primary.ack(1, end);
+        assert_eq!(primary.commit.obstacle(&primary.local), None);
+    }
+    assert_eq!(primary.committed(), Some(199));
 }
 
 #[test]
