@@ -1,5 +1,7 @@
 //! Nodes that speak TLS with each other: replicas, the cluster bus, other servers as peers.
 
+use std::io::Read;
+use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -140,6 +142,21 @@ fn a_replica_over_tls_has_all_data_in_every_way_of_getting_it() {
     });
     assert_eq!(third.server.wire().info("replication", "master_link_status"), "down");
     assert_eq!(third.server.say("GET last").text(), "one");
+}
+
+#[test]
+fn a_handshake_with_a_silent_primary_does_not_keep_a_replica_from_the_next() {
+    let (temp, certificates) = certificates();
+    let [primary, replica] = [(); 2].map(|()| Node::start(None, &certificates, temp.path(), &[]));
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let line = format!("REPLICAOF 127.0.0.1 {}", silent.local_addr().unwrap().port());
+    assert_eq!(replica.server.say(&line).text(), "OK");
+    let (mut socket, _) = silent.accept().unwrap();
+    socket.read_exact(&mut [0]).unwrap();
+    replica.follow(&primary);
+    replica.await_link();
+    let log = replica.server.log_text();
+    assert!(!log.contains("No TLS connection"), "the handshake has timed out: {log}");
 }
 
 #[test]

@@ -405,14 +405,8 @@ impl Receiver {
     }
 
     fn connect(&mut self) -> FollowEvent<'static> {
-        match self.open().and_then(|link| Ok((Arc::new(link.socket().try_clone()?), link))) {
+        match self.open() {
             Ok((socket, link)) => {
-                let mut state = self.server.receiver.state.lock();
-                if state.version != self.version {
-                    return FollowEvent::Closed;
-                }
-                state.socket = Some(Arc::clone(&socket));
-                drop(state);
                 tracing::info!("PRIMARY <-> REPLICA sync started");
                 let gauge = self.server.receiver.gauges.begin(Arc::clone(&socket));
                 let link = Arc::new(Mutex::new(link));
@@ -434,8 +428,8 @@ impl Receiver {
         }
     }
 
-    /// Opens a connection to the primary.
-    fn open(&self) -> io::Result<Link> {
+    /// Opens a connection to the primary. An order to follow another node shuts its socket down.
+    fn open(&self) -> io::Result<(Arc<TcpStream>, Link)> {
         let Primary { host, port, .. } = &self.primary;
         if host.is_empty() {
             return Err(ErrorKind::AddrNotAvailable.into());
@@ -449,12 +443,23 @@ impl Receiver {
         socket.set_nodelay(true)?;
         socket.set_read_timeout(Some(READ_WAIT))?;
         socket.set_write_timeout(Some(TIMEOUT))?;
-        if !self.server.engine.config().tls.replication {
-            return Ok(Link::plain(socket));
+        let shared = Arc::new(socket.try_clone()?);
+        match &mut *self.handle().state.lock() {
+            state if state.version == self.version => state.socket = Some(Arc::clone(&shared)),
+            _ => return Err(ErrorKind::Interrupted.into()),
         }
-        Link::encrypted(socket, &self.server.tls, TIMEOUT).inspect_err(|error| {
+        if !self.server.engine.config().tls.replication {
+            return Ok((shared, Link::plain(socket)));
+        }
+        let link = Link::encrypted(socket, &self.server.tls, TIMEOUT).map_err(|error| {
+            self.handle().state.lock().socket = None;
+            if !is_wanted() {
+                return ErrorKind::Interrupted.into();
+            }
             limited!(warn, "No TLS connection with primary {host}:{port}: {error}");
-        })
+            error
+        })?;
+        Ok((shared, link))
     }
 
     fn resume(&mut self, id: ReplId) {
