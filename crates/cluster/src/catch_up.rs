@@ -8,8 +8,9 @@
 //! FromPrimary ──► Asking ──► FromSibling ──► Standing
 //! ```
 //!
-//! Each stage has a time limit, and the sick primary gets little. Safety does not depend on any of
-//! this, since a member has every committed write.
+//! Each stage has a time limit, and the sick primary gets little. The replica's own work does not
+//! count, since it could serve no sooner. Safety does not depend on any of this, since a member has
+//! every committed write.
 
 use crate::LogLevel;
 use crate::context::Context;
@@ -47,6 +48,8 @@ pub(crate) enum Due {
     AskSiblings,
     /// The election begins.
     Stand,
+    /// This node is in a long command. It starts again if the offer is repeated.
+    Withdraw,
 }
 
 /// A replica on its way to accepting an offer.
@@ -83,8 +86,15 @@ impl CatchUp {
         }
     }
 
-    /// Takes the step that is due. `offset` is the end of this node's log.
-    pub(crate) fn proceed(&mut self, offset: Offset, nodes: &Nodes, context: &mut Context) -> Due {
+    /// Takes the step that is due. `offset` is the end of this node's log, and `is_busy` says that
+    /// it has more of the stream to apply.
+    pub(crate) fn proceed(
+        &mut self,
+        offset: Offset,
+        is_busy: bool,
+        nodes: &Nodes,
+        context: &mut Context,
+    ) -> Due {
         let now = context.now();
         if std::mem::replace(&mut self.offset, offset) < offset {
             self.advanced_at = now;
@@ -97,6 +107,11 @@ impl CatchUp {
         match self.stage {
             Stage::Standing(_) => Due::Nothing,
             _ if end.is_some_and(|end| offset >= end) => self.stand(),
+            Stage::FromPrimary if is_busy && is_stalled => Due::Withdraw,
+            // Without a pause the stream has no end, so any progress will do.
+            Stage::FromPrimary if is_busy && (end.is_some() || self.advanced_at <= self.since) => {
+                Due::Nothing
+            }
             Stage::FromPrimary if end.is_some() && !is_over && !is_stalled => Due::Nothing,
             Stage::FromPrimary if self.siblings(nodes, context).next().is_none() => self.stand(),
             Stage::FromPrimary => {
@@ -175,22 +190,36 @@ mod tests {
             let (mut catch_up, nodes, mut context) = behind(true);
             for offset in 11..15 {
                 pass(&mut context, LONGEST / 5);
-                assert_eq!(catch_up.proceed(Offset(offset), &nodes, &mut context), Due::Nothing);
+                assert_eq!(
+                    catch_up.proceed(Offset(offset), false, &nodes, &mut context),
+                    Due::Nothing
+                );
             }
             pass(&mut context, LONGEST / 5);
-            assert_eq!(catch_up.proceed(Offset(last), &nodes, &mut context), due);
+            assert_eq!(catch_up.proceed(Offset(last), false, &nodes, &mut context), due);
         }
+    }
+
+    #[test]
+    fn a_busy_replica_waits_for_the_whole_log_and_withdraws_in_a_long_command() {
+        let (mut catch_up, nodes, mut context) = behind(true);
+        for offset in 11..30 {
+            pass(&mut context, LONGEST / 5);
+            assert_eq!(catch_up.proceed(Offset(offset), true, &nodes, &mut context), Due::Nothing);
+        }
+        pass(&mut context, STALLED);
+        assert_eq!(catch_up.proceed(Offset(29), true, &nodes, &mut context), Due::Withdraw);
     }
 
     #[test]
     fn a_replica_without_a_link_turns_to_its_sibling_at_once() {
         for (offset, wait) in [(50, 0), (10, LONGEST)] {
             let (mut catch_up, nodes, mut context) = behind(false);
-            assert_eq!(catch_up.proceed(Offset(10), &nodes, &mut context), Due::AskSiblings);
-            assert_eq!(catch_up.proceed(Offset(10), &nodes, &mut context), Due::Nothing);
-            assert_eq!(catch_up.proceed(Offset(10), &nodes, &mut context), Due::Nothing);
+            assert_eq!(catch_up.proceed(Offset(10), false, &nodes, &mut context), Due::AskSiblings);
+            assert_eq!(catch_up.proceed(Offset(10), false, &nodes, &mut context), Due::Nothing);
+            assert_eq!(catch_up.proceed(Offset(10), false, &nodes, &mut context), Due::Nothing);
             pass(&mut context, wait);
-            assert_eq!(catch_up.proceed(Offset(offset), &nodes, &mut context), Due::Stand);
+            assert_eq!(catch_up.proceed(Offset(offset), false, &nodes, &mut context), Due::Stand);
             assert_eq!(catch_up.source(), Some(id(5)));
         }
     }

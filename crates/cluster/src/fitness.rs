@@ -194,7 +194,8 @@ mod tests {
             replica.links.outbound = Some(LinkId::Outgoing(byte.into()));
             replica.status = Status { run: Some(RunToken(1)), ..Status::default() };
         }
-        let health = CommitHealth { impairment: Some(impairment), successors: MEMBERS.to_vec() };
+        let (impairment, successors) = (Some(impairment), MEMBERS.to_vec());
+        let health = CommitHealth { impairment, successors, is_busy: false };
         (Fitness { health, ..Fitness::default() }, nodes, context())
     }
 

@@ -133,6 +133,8 @@ pub struct CommitHealth {
     pub impairment: Option<Impairment>,
     /// The members to which this primary wants to offer its role.
     pub successors: Vec<NodeId>,
+    /// This replica is working through its primary's stream.
+    pub is_busy: bool,
 }
 
 /// Names a replication log, by the first 16 digits of its replication ID.

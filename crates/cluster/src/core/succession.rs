@@ -156,8 +156,6 @@ impl Cluster {
         if self.succession.catch_up.is_none()
             && self.context.now() >= self.succession.declines_until
         {
-            let text = "Forced failover primary request accepted: my primary is impaired.";
-            self.context.log(LogLevel::Notice, text);
             self.succession.catch_up =
                 Some(CatchUp::new(primary, self.progress, self.context.now()));
         }
@@ -169,11 +167,15 @@ impl Cluster {
         let state = &mut self.succession.catch_up;
         state.take_if(|it| !me.is_replica_of(it.primary) || it.is_standing() != has_election);
         if let Some(catch_up) = state {
-            let primary = catch_up.primary;
-            match catch_up.proceed(self.progress.offset(), &self.nodes, &mut self.context) {
+            let (primary, is_busy) = (catch_up.primary, self.fitness.health.is_busy);
+            let offset = self.progress.offset();
+            match catch_up.proceed(offset, is_busy, &self.nodes, &mut self.context) {
                 Due::Nothing => {}
+                Due::Withdraw => *state = None,
                 Due::AskSiblings => self.ping_all(|node| node.is_replica_of(primary)),
                 Due::Stand => {
+                    let text = "Forced failover primary request accepted: my primary is impaired.";
+                    self.context.log(LogLevel::Notice, text);
                     let next = self.manual.begin_forced(&mut self.context);
                     self.act_on_manual_failover(next);
                 }

@@ -164,6 +164,8 @@ pub struct Commit {
     is_stopping: bool,
     disk: DiskWatch,
     effort: Effort,
+    /// When this replica was last busy.
+    busy_at: Option<Millis>,
     /// [`Gate::moved_at`].
     moved_at: Millis,
     /// At the last look, durable writes were off and `appendfsync always` was in effect.
@@ -200,6 +202,7 @@ impl Commit {
             is_stopping: false,
             disk: DiskWatch::default(),
             effort: Effort::default(),
+            busy_at: None,
             moved_at: now,
             health: CommitHealth::default(),
             reported: (now, Offset(0)),
@@ -357,7 +360,8 @@ impl Commit {
 
     /// The report of this node's health, if that has changed.
     fn request_for_health(&mut self, local: &Local) -> Option<SyncRequest> {
-        let mut health = CommitHealth::default();
+        let is_busy = self.busy_at.is_some_and(|at| local.now.since(at) <= 3 * Commit::BUSY_EVERY);
+        let mut health = CommitHealth { is_busy, ..CommitHealth::default() };
         if self.is_on() {
             self.disk.look(local, local.file.map(|_| self.stored_offset(local)));
             health.impairment = self.disk.impairment(local.now);
@@ -545,6 +549,7 @@ impl Commit {
         let is_busy = matches!(self.duty.role, SyncRole::Following(_))
             && self.effort.is_busy(local.now, usage, stored, unstored);
         self.note_moving(is_busy, local.now);
+        self.busy_at = is_busy.then_some(local.now).or(self.busy_at);
         is_busy
     }
 

@@ -384,7 +384,10 @@ fn the_set_does_not_shrink_below_its_minimum_on_the_primarys_word() {
 
     assert_eq!(primary.pass(2000), []);
     let impairment = Some(Impairment::FewReplicas);
-    assert_eq!(primary.health, CommitHealth { impairment, successors: vec![copy(2).node] });
+    assert_eq!(
+        primary.health,
+        CommitHealth { impairment, successors: vec![copy(2).node], is_busy: false }
+    );
 
     primary.see(2, Presence::Absent);
     assert_eq!(primary.look(), [request(2, &[])]);
@@ -487,7 +490,7 @@ fn a_restarted_primary_offers_its_role_if_no_member_can_resume() {
     let mut primary = Primary::restarted();
     assert_eq!([primary.needs_resync(1), primary.needs_resync(2), primary.pass(500)].concat(), []);
     let (impairment, successors) = (Some(Impairment::Restarted), vec![copy(1).node, copy(2).node]);
-    assert_eq!(primary.health, CommitHealth { impairment, successors });
+    assert_eq!(primary.health, CommitHealth { impairment, successors, is_busy: false });
 
     // A replica that cannot take over gets its resync.
     primary.see(1, Presence::Running);
@@ -521,7 +524,10 @@ fn a_primary_with_a_slow_disk_and_bad_links_names_all_members() {
     primary.local.end = Offset(200);
     primary.pass(8000);
     let successors = vec![copy(1).node, copy(2).node];
-    assert_eq!(primary.health, CommitHealth { impairment: Some(Impairment::SlowDisk), successors });
+    assert_eq!(
+        primary.health,
+        CommitHealth { impairment: Some(Impairment::SlowDisk), successors, is_busy: false }
+    );
 }
 
 #[test]
@@ -536,11 +542,14 @@ fn a_primary_with_a_slow_disk_names_only_members_that_keep_up() {
     assert_eq!(primary.health, CommitHealth::default());
     primary.pass_with(100, &[2]);
     let impairment = Some(Impairment::SlowDisk);
-    assert_eq!(primary.health, CommitHealth { impairment, successors: vec![copy(2).node] });
+    assert_eq!(
+        primary.health,
+        CommitHealth { impairment, successors: vec![copy(2).node], is_busy: false }
+    );
 
     primary.local.file = file(Offset(200));
     primary.pass_with(100, &[1, 2]);
-    assert_eq!(primary.health, CommitHealth { impairment, successors: Vec::new() });
+    assert_eq!(primary.health, CommitHealth { impairment, successors: Vec::new(), is_busy: false });
     primary.pass_with(15_000, &[1, 2]);
     assert_eq!(primary.health.impairment, impairment, "no write has been stored in time");
     primary.local.end = Offset(300);

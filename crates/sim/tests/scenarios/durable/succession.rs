@@ -195,6 +195,19 @@ fn the_successor_waits_for_a_write_that_it_lacks(seed: u64) {
     shard.must_end_cleanly(successor);
 }
 
+test_seeds!(the_successor_finishes_a_long_command_first, 8);
+fn the_successor_finishes_a_long_command_first(seed: u64) {
+    let mut shard = Shard::quiet(2 * seed);
+    shard.sim.sicken(PRIMARY, Sickness::SlowDisk);
+    shard.pop();
+    shard.sim.run_for(2400);
+    let millis = 2500 + 1000 * (seed % 8);
+    REPLICAS.into_iter().for_each(|replica| shard.sim.hold_stream(replica, millis));
+    shard.pop();
+    let successor = shard.await_successor();
+    shard.must_end_cleanly(successor);
+}
+
 test_seeds!(the_successor_fetches_the_end_of_the_log_from_its_sibling, 4);
 fn the_successor_fetches_the_end_of_the_log_from_its_sibling(seed: u64) {
     let mut shard = Shard::quiet(seed);
