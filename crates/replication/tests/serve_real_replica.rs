@@ -185,7 +185,7 @@ impl Primary {
                 return vec![started, SessionEvent::PayloadReady(framing)];
             }
             SessionEffect::StartStream => self.streaming = true,
-            SessionEffect::AckRequested | SessionEffect::Acknowledged(..) => {
+            SessionEffect::AckRequested | SessionEffect::Acknowledged(..) | SessionEffect::Busy => {
                 panic!("Redis sends no {effect:?}")
             }
             SessionEffect::Close(fault) => panic!("{fault}"),
