@@ -3,7 +3,7 @@
 use crate::{ChangeError, LinkId, Revision, RoutingView, SettingsSave, SlotCheck};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use tessera_slot::{Millis, NodeId, Slot, SlotRange, SlotSet, SlotState, SyncDuty};
+use tessera_slot::{NodeId, Slot, SlotRange, SlotSet, SlotState, SyncDuty};
 
 /// The content of nodes.conf.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -174,8 +174,8 @@ pub enum Effect {
     Routing(Arc<RoutingView>),
     /// Stop accepting writes (clients wait) and then send `WritesPaused` with the final offset.
     PauseWrites {
-        /// When to resume at the latest, by the monotonic clock.
-        until: Millis,
+        /// Resume at the latest this many milliseconds after the last write has ended.
+        longest: u64,
     },
     /// Accept writes again: a manual failover has ended.
     ResumeWrites,

@@ -86,6 +86,11 @@ impl Fitness {
         self.offer.filter(|offer| offer.is_announced).map(|offer| offer.to)
     }
 
+    /// Lets the replica's time for accepting the offer begin again.
+    pub(crate) fn renew_offer(&mut self, now: Millis) {
+        self.offer.iter_mut().for_each(|offer| offer.since = now);
+    }
+
     /// Looks at the offer. `members` are the replicas of the in-sync set that this node leads.
     /// Returns the replica that must be pinged, since the offer to it has just begun.
     pub(crate) fn tick(

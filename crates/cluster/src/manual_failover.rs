@@ -78,13 +78,13 @@ impl ManualFailover {
     /// CLUSTER FAILOVER: waits for the primary, which the caller asks to pause.
     pub(crate) fn begin(&mut self, context: &mut Context) {
         self.reset(context);
-        *self = ManualFailover::CatchingUp { end: end_after(1, context), target: None };
+        *self = ManualFailover::CatchingUp { end: end_from_now(context), target: None };
     }
 
     /// CLUSTER FAILOVER FORCE: stands without the primary's consent.
     pub(crate) fn begin_forced(&mut self, context: &mut Context) -> Next {
         self.reset(context);
-        *self = ManualFailover::Ready { end: end_after(1, context) };
+        *self = ManualFailover::Ready { end: end_from_now(context) };
         Next::Stand
     }
 
@@ -92,7 +92,7 @@ impl ManualFailover {
     pub(crate) fn postpone(&mut self, nodes: &Nodes, context: &mut Context, sender: NodeId) {
         if nodes.get(sender).is_some_and(|node| node.is_replica_of(nodes.my_id())) {
             self.reset(context);
-            *self = ManualFailover::Postponed { replica: sender, end: end_after(1, context) };
+            *self = ManualFailover::Postponed { replica: sender, end: end_from_now(context) };
         }
     }
 
@@ -108,8 +108,9 @@ impl ManualFailover {
 
     /// Pauses writes for a replica that is to take over. An earlier pause goes on.
     pub(crate) fn yield_to(&mut self, replica: NodeId, context: &mut Context) {
-        *self = ManualFailover::Yielding { replica, end: end_after(1, context), paused: false };
-        context.push(Effect::PauseWrites { until: end_after(PAUSE_LIMITS, context) });
+        *self = ManualFailover::Yielding { replica, end: end_from_now(context), paused: false };
+        let longest = context.config().manual_failover_timeout.saturating_mul(PAUSE_LIMITS);
+        context.push(Effect::PauseWrites { longest });
     }
 
     /// Lets a pause last at least until this time. The driver keeps its own limit.
@@ -184,9 +185,9 @@ impl ManualFailover {
     }
 }
 
-/// The moment at which so many timeouts of a manual failover that begins now are over.
-fn end_after(timeouts: u64, context: &Context) -> Millis {
-    context.now().plus(context.config().manual_failover_timeout.saturating_mul(timeouts))
+/// The moment at which a manual failover that begins now times out.
+fn end_from_now(context: &Context) -> Millis {
+    context.now().plus(context.config().manual_failover_timeout)
 }
 
 #[cfg(test)]
@@ -219,8 +220,7 @@ mod tests {
         manual.take_start(&nodes, &mut context, id(3));
         assert_eq!(manual, ManualFailover::None, "not for another primary");
         manual.take_start(&nodes, &mut context, id(4));
-        let until = context.now().plus(10_000);
-        assert_eq!(effects(&mut context).0, [Effect::PauseWrites { until }]);
+        assert_eq!(effects(&mut context).0, [Effect::PauseWrites { longest: 10_000 }]);
         assert_eq!(manual.tick(&mut context), Next::Wait, "the offset is not final yet");
         assert_eq!(manual.writes_paused(), Next::Ping(id(4)));
         pass(&mut context, 5000);

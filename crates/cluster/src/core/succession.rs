@@ -21,8 +21,9 @@ const PAUSES_WITHIN: u64 = 60_000;
 /// After this process has stood still, its pause lasts at least this long, in milliseconds. The
 /// news of the successor may be waiting.
 const PAUSE_AFTER_SLEEP: u64 = 200;
-/// An offer waits at most this long for its pause, in milliseconds. A long command delays that.
-const PAUSE_WITHIN: u64 = 1000;
+/// An offer waits at most this long for its pause, which a long command delays, in milliseconds.
+/// Without the pause, that command's writes and the replies behind it would be lost.
+const PAUSE_WITHIN: u64 = 30_000;
 /// A replica that has been slow to follow its primary gets this long to catch up before it accepts
 /// an offer, in milliseconds.
 const FOLLOWS_WITHIN: u64 = 1500;
@@ -100,15 +101,20 @@ impl Cluster {
         }
     }
 
-    /// Makes an offer whose pause is overdue, and ends the pause for a replica that cannot take
-    /// over any more.
+    /// Keeps an offer open while it waits for its pause, and makes it when that is overdue. Ends
+    /// the pause for a replica that cannot take over any more.
     pub(super) fn review_pause(&mut self, members: &[NodeId]) {
         self.succession.heir = self.heir();
-        let now = self.context.now();
-        if self.succession.awaits_pause_until.take_if(|until| now >= *until).is_some()
-            && let Some(heir) = self.succession.heir.filter(|_| !self.manual.has_paused_writes())
+        if let Some(heir) = self.succession.heir.filter(|_| !self.manual.has_paused_writes())
+            && let Some(until) = self.succession.awaits_pause_until
         {
-            self.ping(heir);
+            let now = self.context.now();
+            self.manual.prolong(now.plus(self.context.config().manual_failover_timeout));
+            self.fitness.renew_offer(now);
+            if now >= until {
+                self.succession.awaits_pause_until = None;
+                self.ping(heir);
+            }
         }
         let me = self.nodes.me();
         let has_dropped_out = |node: &Node| {

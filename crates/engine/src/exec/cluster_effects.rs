@@ -67,7 +67,7 @@ pub fn apply_effect(engine: &Engine, host: &mut impl EffectHost, effect: Effect)
         }
         Effect::Promote => host.promote(),
         Effect::Routing(view) => route(engine, host, &view),
-        Effect::PauseWrites { until } => pause_writes(engine, host, until),
+        Effect::PauseWrites { longest } => pause_writes(engine, host, longest),
         Effect::ResumeWrites => resume_writes(engine, host),
         Effect::InSync(duty) => take_duty(engine, host, duty),
         Effect::RepeatMigrations(slots) => {
@@ -139,14 +139,14 @@ fn drop_all_keys(engine: &Engine, host: &mut impl EffectHost) {
     engine.keyspace.discards().flushed(flushed);
 }
 
-fn pause_writes(engine: &Engine, host: &mut impl EffectHost, until: Millis) {
-    let now = host.now();
+fn pause_writes(engine: &Engine, host: &mut impl EffectHost, longest: u64) {
     engine.announce_departure(Departure::Failover, &SlotSet::FULL);
-    engine.waits.pause.note_failover_end(now.unix.plus(until.since(now.mono)));
+    engine.waits.pause.note_failover_end(host.now().unix.plus(longest));
     engine.set_mode(Mode::WRITES_PAUSED, true);
     host.set_log_closed(true);
     // Taking the global lock exclusively waits for every write that is under way.
     drop(engine.enter_exclusive());
+    let until = host.now().mono.plus(longest);
     host.begin_pause(engine.log.offset(), until);
 }
 

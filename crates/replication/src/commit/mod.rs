@@ -344,6 +344,7 @@ impl Commit {
         if local.now.since(self.moved_at) >= MOVED_EVERY
             && (self.offset > before
                 || self.disk.is_loaded(local.now)
+                || self.succession.is_pausing
                 || !awaits_disk && reign.awaits_work(local))
         {
             self.moved_at = local.now;

@@ -51,6 +51,8 @@ pub(super) struct Succession {
     hindered_at: Option<Millis>,
     /// When writes were last paused for a failover.
     paused_at: Option<Millis>,
+    /// A pause waits for the commands that are running.
+    pub(super) is_pausing: bool,
 }
 
 impl Succession {
@@ -90,8 +92,14 @@ impl Commit {
         self.succession.identity = Some(identity);
     }
 
+    /// Whether a pause waits for the commands that are running. Held replies wait with it.
+    pub fn set_pausing(&mut self, is_pausing: bool) {
+        self.succession.is_pausing = is_pausing;
+    }
+
     /// Writes have been paused for a failover.
     pub fn note_pause(&mut self, now: Millis) {
+        self.succession.is_pausing = false;
         self.succession.paused_at = Some(now);
     }
 

@@ -395,6 +395,7 @@ impl EffectHost for Driver<'_, '_> {
 
     fn set_log_closed(&mut self, is_closed: bool) {
         self.applier.server.log_closed.store(is_closed, Release);
+        self.applier.server.commits.with(|commit| commit.set_pausing(is_closed));
     }
 
     fn begin_pause(&mut self, end: Offset, until: Millis) {

@@ -38,6 +38,17 @@ fn release(primary: &Primary, held: &mut HeldReplies) -> Release {
 }
 
 #[test]
+fn a_reply_waits_while_a_long_command_delays_the_pause() {
+    let (mut primary, mut held) = holding();
+    primary.commit.set_pausing(true);
+    primary.pass(30_000);
+    assert_eq!(release(&primary, &mut held), Release::Until(0));
+    primary.commit.set_pausing(false);
+    primary.pass(10_000);
+    assert_eq!(release(&primary, &mut held), Release::Failed);
+}
+
+#[test]
 fn a_reply_leaves_only_if_the_successor_has_its_write_and_a_later_stamp() {
     // In this order: the log, its end, the process and the stamp that are echoed, the outcome.
     let cases = [

@@ -145,12 +145,12 @@ fn a_failed_import_is_deleted_only_when_the_log_is_open_again() {
     let (slot, node) = (server.put(b"key"), NodeId::default());
     let slots = SlotSet::from_iter([slot]);
     let job = SlotMigration::new(node, Operation::Import, slots, (node, node), Millis(0));
-    applier.carry_out(0, Task::Effect(Effect::PauseWrites { until: Millis(1) }));
+    applier.carry_out(0, Task::Effect(Effect::PauseWrites { longest: 0 }));
     applier.take(0, Task::CleanUp(Arc::new(job)));
     applier.step(0, &mut None);
     assert_eq!(server.engine.keyspace.peek_len(slot), 1);
 
-    applier.tick(Millis(1));
+    applier.tick(time::monotonic());
     let last = server.cluster.as_ref().and_then(|cluster| cluster.take_work().pop_back());
     let Some(Work::CleanUp(job)) = last else { panic!("the deletion is forgotten") };
     applier.take(0, Task::CleanUp(job));

@@ -87,6 +87,31 @@ fn a_slow_disk_costs_no_resync_and_no_job() {
 }
 
 #[test]
+fn a_long_write_on_a_slow_disk_ends_before_the_handover() {
+    const SCRIPT: &str = "local begun = redis.call('TIME')[1] \
+        repeat until redis.call('TIME')[1] - begun > 9 \
+        return redis.call('INCR', KEYS[1])";
+    let mut hosts = start();
+    let [primary, replica, third] = hosts.roles();
+    hosts.ask_any(&[primary], "LPUSH jobs a");
+    let resyncs = hosts.full_resyncs();
+    let mut writer = hosts.send(primary, PORT, "PING");
+    writer.read_reply().unwrap();
+    hosts.set_fault(primary, "fdatasync-delay", 4000);
+    writer.send(&command(&["EVAL", SCRIPT, "1", "count"])).unwrap();
+    let mut worker = hosts.send(primary, PORT, "BRPOP jobs 0");
+    hosts.await_log(primary, "to take over");
+
+    assert_eq!(writer.read_reply().unwrap(), Reply::Integer(1));
+    assert_eq!(job_of(&mut worker), "a");
+    hosts.write(&[replica, third]);
+    hosts.set_fault(primary, "fdatasync-delay", 0);
+    assert_eq!(hosts.ask_any(&[replica, third], "GET count").text(), "1");
+    hosts.await_info(primary, "sync_state", "in-sync");
+    assert_eq!(hosts.full_resyncs(), resyncs);
+}
+
+#[test]
 fn a_successor_fetches_the_pop_that_it_lacks_from_the_other_replica() {
     let mut hosts = start();
     let [primary, replica, third] = hosts.roles();
