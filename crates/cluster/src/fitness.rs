@@ -26,6 +26,9 @@ const RECOVERS_WITHIN: u64 = 1000;
 pub(crate) const CLOCK_TOLERANCE: u64 = 60_000;
 /// The cluster's time counts this long after it was heard, in milliseconds.
 const CLOCK_VALID_FOR: u64 = 60_000;
+/// A cluster's time that has fallen far back counts once it has been heard for this long, in
+/// milliseconds. The polls that a long partition has held up arrive all at once.
+const SETBACK_LASTS: u64 = 2000;
 
 /// The replica that is to take over.
 #[derive(Clone, Copy, Debug)]
@@ -43,6 +46,8 @@ pub(crate) struct Fitness {
     pub(crate) health: CommitHealth,
     /// The Unix time of most hosts, and when it was that.
     cluster_time: Option<(Millis, Millis)>,
+    /// Since when the polls have had a much earlier time.
+    set_back_at: Option<Millis>,
     offer: Option<Offer>,
     /// When a replica was first in reach since the links went bad. A lossy link keeps breaking.
     reached_at: Option<Millis>,
@@ -56,7 +61,11 @@ pub(crate) struct Fitness {
 
 impl Fitness {
     pub(crate) fn note_cluster_time(&mut self, unix: Millis, now: Millis) {
-        self.cluster_time = Some((unix, now));
+        let expected = self.cluster_time.map(|(unix, at)| unix.plus(now.since(at)));
+        let is_set_back = expected.is_some_and(|it| it.since(unix) > CLOCK_TOLERANCE / 2);
+        if !is_set_back || now.since(*self.set_back_at.get_or_insert(now)) >= SETBACK_LASTS {
+            (self.cluster_time, self.set_back_at) = (Some((unix, now)), None);
+        }
     }
 
     pub(crate) fn has_wrong_clock(&self, context: &Context) -> bool {
@@ -272,6 +281,18 @@ mod tests {
             assert!(fitness.is_unfit(&context));
             pass(&mut context, 1);
             assert!(!fitness.is_unfit(&context));
+        }
+    }
+
+    #[test]
+    fn an_earlier_time_counts_only_if_it_is_more_than_a_delayed_poll() {
+        let (mut fitness, mut context) = (Fitness::default(), context());
+        let sent = context.clocks();
+        fitness.note_cluster_time(sent.unix, sent.mono);
+        for (wait, is_wrong) in [(CLOCK_TOLERANCE + 1, false), (1, false), (SETBACK_LASTS, true)] {
+            pass(&mut context, wait);
+            fitness.note_cluster_time(sent.unix, context.now());
+            assert_eq!(fitness.has_wrong_clock(&context), is_wrong);
         }
     }
 

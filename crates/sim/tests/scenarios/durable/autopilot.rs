@@ -18,8 +18,9 @@ const CHANGES: usize = 3;
 const FAULTS_FOR: u64 = 3000;
 /// A cluster that has its shape is watched for longer than a node takes to be stable.
 const WATCHED_FOR: u64 = 17_000;
-/// A primary that was impaired rests for 30 s, and its host gets no primary for another 30 s.
-const SICK_FOR: u64 = 60_000;
+/// A slow disk that gets no more writes counts as slow for 120 s. A primary that was impaired rests
+/// for 30 s, and its host gets no primary for another 30 s.
+const SICK_FOR: u64 = 180_000;
 /// Balancing for load waits longer after each round.
 const BALANCES_WITHIN: u64 = 300_000;
 
