@@ -198,3 +198,11 @@ pub enum Effect {
         topic: Option<LogTopic>,
     },
 }
+
+impl Effect {
+    /// Whether commands must wait during the whole batch that has this effect. Between its effects
+    /// they would run with a part of the old role, and could be committed under the new one.
+    pub fn changes_role(&self) -> bool {
+        matches!(self, Effect::Promote | Effect::Follow { .. } | Effect::DropAllKeys)
+    }
+}

@@ -36,7 +36,7 @@ impl Simulation {
     /// Carries out the effects of a batch, until the process stalls or a fault stops it.
     pub(crate) fn apply(&mut self, host: HostId, effects: Vec<Effect>) {
         let generation = self.hosts[host].generation;
-        if effects.iter().any(|effect| matches!(effect, Effect::Promote | Effect::Follow { .. })) {
+        if effects.iter().any(Effect::changes_role) {
             self.set_changing_role(host, true);
         }
         let mut effects = VecDeque::from(effects);

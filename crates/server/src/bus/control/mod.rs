@@ -440,8 +440,7 @@ impl Control {
 
     /// Carries out the effects of one step of the core. Commands see a change of the role as one.
     fn carry_out_batch(&mut self, cluster: &ClusterHandle, effects: Vec<Effect>) {
-        let changes_role =
-            effects.iter().any(|effect| matches!(effect, Effect::Promote | Effect::Follow { .. }));
+        let changes_role = effects.iter().any(Effect::changes_role);
         if changes_role {
             self.apply(Task::BeginRoleChange);
         }
