@@ -86,8 +86,13 @@ pub(crate) fn check(
             check_mode(engine, command.keys, flags, false, mode, iteration, session)
         }
     };
+    let moved = || engine.moved_instead(session, command, args);
     checked.map_err(|refusal| match refusal {
-        Refusal::Fail(fail) => engine.moved_instead(session, command, args).unwrap_or(fail).into(),
+        Refusal::Fail(fail) => moved().unwrap_or(fail).into(),
+        // The pause of a shutdown ends with the connection.
+        wait @ Refusal::Wait(Park::WritesPaused) if mode.intersects(Mode::WRITES_PAUSED) => {
+            moved().map_or(wait, Refusal::from)
+        }
         wait @ Refusal::Wait(_) => wait,
     })
 }

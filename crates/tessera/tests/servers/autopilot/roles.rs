@@ -57,6 +57,24 @@ fn a_node_that_refuses_writes_still_redirects_those_for_other_nodes() {
 }
 
 #[test]
+fn a_node_that_shuts_down_still_redirects_writes_for_other_nodes() {
+    let shape = "--cluster-shards 2 --cluster-replicas 1 --target-sync-replicas 0";
+    let fleet = Fleet::start(4, &format!("{shape} --shutdown-timeout 600"));
+    fleet.await_idle(2);
+    let primary = &fleet.nodes[fleet.owner("k")];
+    let foreign = (0..).map(|it| format!("k{it}")).find(|it| fleet.owner(it) != fleet.owner("k"));
+    let replicas: Vec<_> = fleet.nodes.iter().filter(|node| !is_primary(node)).collect();
+    for replica in replicas {
+        replica.signal(rustix::process::Signal::STOP);
+        crate::common::await_halted(replica.pid());
+    }
+    primary.run_all(&["SET k v"]);
+    primary.signal(rustix::process::Signal::TERM);
+    primary.await_log("Waiting for replicas before");
+    assert!(primary.say(&format!("SET {} v", foreign.unwrap())).is_error("MOVED"));
+}
+
+#[test]
 fn after_a_crash_of_all_nodes_doctor_names_the_cause_and_no_ports() {
     let mut fleet = Fleet::start(4, &format!("--cluster-shards 2 --cluster-replicas 1 {DURABLE}"));
     fleet.await_idle(2);
