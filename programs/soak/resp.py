@@ -44,6 +44,7 @@ class Connection:
     """Raises OSError if the node is unreachable, or silent for `timeout` seconds."""
 
     def __init__(self, address: Address, login: Login, timeout: float) -> None:
+        self.address = address
         context = ssl.create_default_context(cafile=login.authority)
         plain = socket.create_connection(address, CONNECT_SECONDS)
         plain.settimeout(timeout)
@@ -68,7 +69,7 @@ class Connection:
     def _read(self) -> Any:
         line = self.input.readline()
         if not line.endswith(b"\r\n"):
-            raise ConnectionError("the connection was closed")
+            raise ConnectionError(f"{self.address} has closed the connection")
         kind, text = line[:1], line[1:-2]
         if kind == b"+":
             return text
@@ -83,7 +84,7 @@ class Connection:
             return [self._read() for _ in range(number)]
         value = self.input.read(number + 2)
         if len(value) < number + 2:
-            raise ConnectionError("the connection was closed")
+            raise ConnectionError(f"{self.address} has closed the connection")
         return value[:-2]
 
 

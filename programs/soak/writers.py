@@ -1,6 +1,7 @@
 """Cluster clients that overwrite cells at a fixed rate, and check each cell before they do."""
 
 import random
+import ssl
 import threading
 import time
 from contextlib import suppress
@@ -83,6 +84,9 @@ class Writer(threading.Thread):
         if str(error).startswith("OOM"):
             self.report.fail("OOM reply", f"{owner} has refused a write")
         is_away = isinstance(error, ConnectionRefusedError) or str(error).startswith("LOADING")
+        # The test has stopped this node, which closes the connections that it has.
+        is_closed = isinstance(error, ConnectionError | ssl.SSLEOFError)
+        is_away |= is_closed and owner not in self.cluster.nodes
         if is_away and self._has_moved(cell.slot, owner):
             return
         self.report.client_error("writer", error)
