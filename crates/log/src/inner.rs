@@ -168,11 +168,14 @@ impl Inner {
         self.allocated = self.chunks.iter().map(|chunk| chunk.recount() as u64).sum();
     }
 
+    pub(crate) fn backlog_size(&self) -> u64 {
+        if self.is_replicated { self.limit } else { self.limit.min(BACKLOG_WITHOUT_REPLICAS) }
+    }
+
     /// The oldest offset that the backlog needs, or a reader that must find its bytes in memory.
     pub(crate) fn pinned_from(&self) -> u64 {
         let readers = self.readers.iter().filter(|reader| !reader.may_spill);
-        let most = if self.is_replicated { u64::MAX } else { BACKLOG_WITHOUT_REPLICAS };
-        let backlog = self.end.saturating_sub(self.limit.min(most));
+        let backlog = self.end.saturating_sub(self.backlog_size());
         readers.map(|reader| reader.position.offset()).fold(backlog, u64::min)
     }
 

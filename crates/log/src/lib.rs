@@ -39,7 +39,7 @@ pub use append::{Appender, encode_command};
 pub use batch::WriteBatch;
 pub use identity::{CannotServe, Identity, ParseReplIdError, ReplId, SecondId};
 pub use log::Log;
-pub use omission::{Omission, ends_import, import_end_in, is_for_nodes};
+pub use omission::{Omission, ends_import, import_end_in, is_for_nodes, is_placeholder};
 pub use reader::{LogLost, Reader};
 pub use spill::{
     DiskSpace, MemoryDisk, MemoryUse, Spill, SpillDisk, SpillFile, SpillLimits, SpillQueue, Spiller,

@@ -295,11 +295,12 @@ impl Log {
 
     /// From now on this is a log of which the data at `offset` was loaded from a file, with the
     /// names that the file says, and with the stream in database `db`. The log was not kept before.
-    /// The global lock is held.
-    pub fn resume(&self, identity: Identity, offset: Offset, db: u32) {
+    /// `backlog` has its last bytes, as far as they are known. The global lock is held.
+    pub fn resume(&self, identity: Identity, offset: Offset, db: u32, backlog: &[u8]) {
         self.shared.change_alone(|inner| {
             inner.identity = identity;
-            self.replace(inner, offset.0);
+            self.replace(inner, offset.0 - backlog.len() as u64);
+            inner.put(backlog);
             inner.stream_db = db;
             self.set_active(inner, true);
         });
@@ -401,6 +402,11 @@ impl Log {
     /// How many bytes are kept for replicas that come back.
     pub fn backlog_limit(&self) -> u64 {
         self.shared.lock().limit
+    }
+
+    /// How many of those bytes are kept at present ([`Log::set_replicated`]).
+    pub fn backlog_size(&self) -> u64 {
+        self.shared.lock().backlog_size()
     }
 
     /// Says whether this node is a replica, or has had one lately. Otherwise only a part of a large

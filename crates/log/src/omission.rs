@@ -12,6 +12,8 @@ use std::ops::Range;
 
 /// The words of CLUSTER SYNCSLOTS FINISH that name an import and its result.
 const WORDS_OF_IMPORT_END: usize = 7;
+/// A text that grows by a byte may need another digit too, so PING misses some lengths.
+const PLACEHOLDERS: [&[u8]; 2] = [b"PING", b"EXISTS"];
 
 /// A command that the append-only file leaves out.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -39,10 +41,15 @@ pub fn ends_import<A: AsRef<[u8]>>(args: &[A]) -> bool {
     is_word(args, 0, "cluster") && is_word(args, 1, "syncslots") && is_word(args, 2, "finish")
 }
 
+/// Whether a command of a file stands for another one. The log's own PING has no argument.
+#[inline]
+pub fn is_placeholder(name: &[u8], words: usize) -> bool {
+    words == 2 && PLACEHOLDERS.iter().any(|it| name.eq_ignore_ascii_case(it))
+}
+
 /// The end of an import, if these arguments are its placeholder.
 pub fn import_end_in<'a>(args: &[&'a [u8]]) -> Option<Vec<&'a [u8]>> {
-    let is_placeholder = is_word(args, 0, "ping") || is_word(args, 0, "exists");
-    let note = args.get(1).filter(|_| is_placeholder)?.trim_ascii_end();
+    let note = args.get(1).filter(|_| is_placeholder(args[0], args.len()))?.trim_ascii_end();
     Some(note.split(|&byte| byte == b' ').collect::<Vec<_>>()).filter(|words| ends_import(words))
 }
 
@@ -59,8 +66,7 @@ impl Omission {
         let len = usize::try_from(self.range.end - self.range.start).ok()?;
         let mut text = self.note.clone();
         text.resize(len.max(text.len()), b' ');
-        // A text that grows by a byte may need another digit too, so PING misses some lengths.
-        [&b"PING"[..], b"EXISTS"].into_iter().find_map(|name| {
+        PLACEHOLDERS.into_iter().find_map(|name| {
             let mut texts = (self.note.len()..len).rev().map(|size| [name, &text[..size]]);
             let fitting = texts.find(|args| encoded_len(args) <= len)?;
             let mut command = Vec::with_capacity(len);

@@ -20,7 +20,7 @@ pub mod simulated;
 
 pub use aof::{
     Action, AofDir, AofFile, AofWriter, BaseKind, Batch, Checksum, Command, CommandCheck,
-    CommandReader, Event, Fault, FileKind, LogMark, Manifest, ManifestError, ManifestFile,
+    CommandReader, Event, Fault, FileKind, LogEnd, LogMark, Manifest, ManifestError, ManifestFile,
     OWN_CHANGES, OpenError, ReadError, Start, Tail, check_commands, correct_checksums,
 };
 pub use data_file::DataFile;

@@ -4,7 +4,8 @@ use proptest::prelude::*;
 use std::io::Read;
 use tessera_log::{Identity, ReplId, encode_command};
 use tessera_persist::{
-    Checksum, CommandReader, Event, ReadError, Start, Tail, check_commands, correct_checksums,
+    Checksum, CommandReader, Event, LogEnd, ReadError, Start, Tail, check_commands,
+    correct_checksums,
 };
 use tessera_slot::Offset;
 
@@ -405,4 +406,58 @@ fn an_edited_file_is_valid_up_to_the_checksum_before_the_edit_until_it_is_accept
     correct_checksums(&source[..], start, correct).expect("it is in memory");
     let parts = [&["#TS:1", "SET balance 9000"][..], CHECKED[1], CHECKED[2]];
     assert_eq!(edited, with_checksums(&parts));
+}
+
+/// The backlog of at most so many bytes that these files give.
+fn backlog(files: &[Vec<u8>], most: u64, piece: usize) -> Vec<u8> {
+    let (mut log_end, mut position) = (LogEnd::new(most), None);
+    for bytes in files {
+        let start = Start { position, ..Start::of(bytes.len() as u64) };
+        let mut reader = CommandReader::new(Pieces(bytes, piece), start);
+        *reader.log_end() = log_end;
+        while let Ok(Some(_)) = reader.next(3) {}
+        (log_end, position) = (std::mem::take(reader.log_end()), reader.tail().position);
+    }
+    position.map_or_else(Vec::new, |(_, end)| log_end.until(end))
+}
+
+#[test]
+fn commands_of_another_server_are_no_backlog() {
+    let mark = format!("#HISTORY:{}:500:-", id());
+    assert_eq!(backlog(&[file(&["SET a 1"])], 1000, 7), b"");
+    assert_eq!(backlog(&[file(&["SET a 1", &mark, "DEL a"])], 1000, 7), file(&["DEL a"]));
+}
+
+proptest! {
+    #[test]
+    fn the_backlog_is_the_end_of_the_log_after_its_last_placeholder(
+        steps in prop::collection::vec((0..8u8, 0..200usize), 0..30),
+        most in 0..2000u64,
+        piece in 1..300usize,
+        is_torn: bool,
+    ) {
+        let start = |offset| file(&[&format!("#HISTORY:{}:{offset}:0", id()), "SELECT 0"]);
+        let (mut files, mut log, mut exact_from) = (vec![start(0)], Vec::new(), 0);
+        for (kind, len) in steps {
+            let set = format!("SET k {}", "v".repeat(len));
+            let bytes = match kind {
+                0 => file(&["#TS:1"]),
+                1 => {
+                    files.push(start(log.len()));
+                    continue;
+                }
+                2 => file(&["PING placeholder"]),
+                3 => file(&["PING"]),
+                4 => file(&["MULTI", &set, "EXEC"]),
+                _ => file(&[&set]),
+            };
+            files.last_mut().unwrap().extend(&bytes);
+            log.extend(bytes.iter().filter(|_| kind != 0));
+            exact_from = if kind == 2 { log.len() } else { exact_from };
+        }
+        let torn = if is_torn { file(&["MULTI", "SET lost 1"]) } else { Vec::new() };
+        files.last_mut().unwrap().extend(&torn);
+        let len = (log.len() - exact_from).min((most as usize).saturating_sub(torn.len()));
+        prop_assert_eq!(backlog(&files, most, piece), &log[log.len() - len..]);
+    }
 }

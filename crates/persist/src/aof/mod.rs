@@ -23,5 +23,7 @@ pub use dir::{AofDir, AofFile, BaseKind, FileKind};
 pub use fault::{Action, Fault, OpenError};
 pub use manifest::{Manifest, ManifestError, ManifestFile};
 pub use mark::{LogMark, OWN_CHANGES};
-pub use reader::{Batch, Command, CommandReader, Event, ReadError, Start, Tail, correct_checksums};
+pub use reader::{
+    Batch, Command, CommandReader, Event, LogEnd, ReadError, Start, Tail, correct_checksums,
+};
 pub use writer::AofWriter;

@@ -22,7 +22,6 @@ use tessera_dataset::{Existing, Expired, LoadOptions, Loaded, ModuleDialect, Pro
 use tessera_engine::{ExpireCursor, Fail, Mode, StagedLibraries};
 use tessera_log::{Identity, ReplId};
 use tessera_persist::{AofWriter, Disk, LogMark};
-use tessera_slot::Offset;
 use tessera_store::WaitBudget;
 
 /// How long the first base of an empty server may take, so that the start waits for it.
@@ -212,9 +211,13 @@ impl Watch for Reloading<'_> {
 }
 
 /// The replication log goes on where the append-only file ends.
-fn go_on(server: &Arc<Server>, Replayed { mut dir, tail }: Replayed) -> Result<AofWriter<OsDisk>> {
+fn go_on(server: &Arc<Server>, replayed: Replayed) -> Result<AofWriter<OsDisk>> {
+    let Replayed { mut dir, tail, log_end } = replayed;
     match tail.position {
-        Some((identity, offset)) => resume_log(server, identity, offset, tail.db, true),
+        Some((identity, offset)) => {
+            let end = LogMark { identity, offset, db: tail.db };
+            resume_log(server, end, &log_end.until(offset), true);
+        }
         None => {
             // It was written by another server, which does not say.
             let global = server.engine.enter_exclusive();
@@ -232,11 +235,12 @@ fn go_on(server: &Arc<Server>, Replayed { mut dir, tail }: Replayed) -> Result<A
 /// others may have seen more of it than was saved. Nobody goes on from a log that does not tell all
 /// that this node has, since it was a replica with changes of its own. `is_exact`: no expired key
 /// was left out, so the node can resume as a replica if it has been replaced.
-fn resume_log(server: &Server, identity: Identity, offset: Offset, db: u32, is_exact: bool) {
+fn resume_log(server: &Server, end: LogMark, backlog: &[u8], is_exact: bool) {
+    let LogMark { identity, offset, db } = end;
     let log = &server.engine.log;
     let is_replica = is_replica(server);
     let global = server.engine.enter_exclusive();
-    log.resume(identity, offset, db);
+    log.resume(identity, offset, db, backlog);
     if !is_replica && server.engine.keys.replica.take_own_changes() {
         log.adopt(random_id(), offset, db);
     } else if !is_replica && is_exact {
@@ -351,7 +355,8 @@ fn load_snapshot(server: &Arc<Server>, disk: &OsDisk, name: &str, thread: usize)
         && let Ok(id) = ReplId::parse(&id)
     {
         let is_exact = options.expired == Expired::Keep || loaded.expired == 0;
-        resume_log(server, Identity::new(id), offset, loaded.stream_db as u32, is_exact);
+        let end = LogMark { identity: Identity::new(id), offset, db: loaded.stream_db as u32 };
+        resume_log(server, end, &[], is_exact);
         if loaded.expired > 0 && !is_replica(server) {
             // Before replicas go on: so they see all of it deleted, or synchronise in full.
             // A node of a cluster deletes nothing yet: a replica may have more data.

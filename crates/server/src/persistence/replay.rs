@@ -18,7 +18,7 @@ use tessera_dataset::{Expired, LoadOptions, ModuleDialect};
 use tessera_engine::{Args, Cause, Lookahead, NotApplied, Prepared};
 use tessera_log::{Identity, ReplId};
 use tessera_persist::{
-    AofDir, AofFile, Batch, CommandReader, Disk, Event, FileKind, ReadError, Start, Tail,
+    AofDir, AofFile, Batch, CommandReader, Disk, Event, FileKind, LogEnd, ReadError, Start, Tail,
 };
 use tessera_slot::Offset;
 
@@ -35,6 +35,7 @@ pub(super) struct Replayed {
     pub(super) dir: AofDir<OsDisk>,
     /// The state at the end of the last file.
     pub(super) tail: Tail,
+    pub(super) log_end: LogEnd,
 }
 
 /// Loads the append-only file; `None`: there is none. `thread` is a shard of the global lock.
@@ -86,7 +87,7 @@ pub(super) fn replay(server: &Arc<Server>, thread: usize) -> Result<Option<Repla
         started.elapsed().as_secs_f64(),
         replay.commands
     );
-    Ok(Some(Replayed { dir, tail }))
+    Ok(Some(Replayed { dir, tail, log_end: replay.log_end }))
 }
 
 /// A load of the append-only file.
@@ -101,6 +102,7 @@ struct Replay<'a> {
     complaints: u64,
     /// The dialect of the commands that Tessera has appended, which follow a log mark.
     own_dialect: ModuleDialect,
+    log_end: LogEnd,
 }
 
 impl<'a> Replay<'a> {
@@ -115,6 +117,7 @@ impl<'a> Replay<'a> {
             commands: 0,
             complaints: 0,
             own_dialect: ModuleDialect::Tessera,
+            log_end: LogEnd::new(server.engine.log.backlog_size()),
         }
     }
 
@@ -135,7 +138,10 @@ impl<'a> Replay<'a> {
         self.client.session.db = 0;
         let source = self.disk.read(&file.name, start.from)?;
         let mut reader = CommandReader::new(source, start);
-        match self.commands(&mut reader) {
+        std::mem::swap(reader.log_end(), &mut self.log_end);
+        let outcome = self.commands(&mut reader);
+        std::mem::swap(reader.log_end(), &mut self.log_end);
+        match outcome {
             Ok(()) => Ok(reader.tail()),
             Err(Fault::Read(ReadError::Truncated { valid_up_to, .. })) if file.is_last => {
                 self.cut_short(file, valid_up_to)?;

@@ -35,6 +35,8 @@ pub(crate) struct DataFile {
     base: Option<Vec<u8>>,
     start: Offset,
     bytes: Vec<u8>,
+    /// The bytes after the last placeholder begin here. They are the backlog after a restart.
+    backlog_from: usize,
     written: Mark,
     synced: Mark,
 }
@@ -44,6 +46,7 @@ impl DataFile {
     pub(crate) fn lose_unsynced(&mut self) {
         self.written = self.synced;
         self.bytes.truncate((self.synced.offset.0 - self.start.0) as usize);
+        self.backlog_from = self.backlog_from.min(self.bytes.len());
     }
 
     /// Takes what the log has beyond the file, with placeholders for what only replicas need.
@@ -62,6 +65,7 @@ impl DataFile {
                 if !command.windows(6).any(|word| word == b"FINISH") {
                     command.copy_from_slice(&omission.placeholder()?);
                 }
+                self.backlog_from = self.bytes.len();
             }
         }
         self.written = Mark { identity, offset: reader.offset() };
@@ -92,8 +96,8 @@ impl Node {
         if self.options.append_fsync.is_some() {
             self.engine.log.activate(ctx.random_id());
             let (written, bytes) = (self.mark(), Vec::new());
-            *ctx.file =
-                Some(DataFile { base, start: written.offset, bytes, written, synced: written });
+            let (start, synced) = (written.offset, written);
+            *ctx.file = Some(DataFile { base, start, bytes, backlog_from: 0, written, synced });
             self.begin_appending(ctx);
         }
     }
@@ -130,7 +134,7 @@ impl Node {
         // The server syncs what it goes on from.
         file.synced = file.written;
         let Mark { identity, offset } = file.written;
-        engine.log.resume(identity, offset, 0);
+        engine.log.resume(identity, offset, 0, &file.bytes[file.backlog_from..]);
         self.digest.compute(&engine);
         if ctx.may_lose_data {
             engine.set_mode(Mode::REPLICA.union(Mode::STALE).union(Mode::READ_ONLY), true);
@@ -234,6 +238,11 @@ impl Simulation {
         self.stalls_batches = stalls_batches;
         self.kill(host);
         (self.hosts[host].has_crashed, self.hosts[host].disk_delay) = (has_crashed, delay);
+    }
+
+    /// A stopped host's file gives no backlog, as just after a rewrite.
+    pub fn lose_backlog(&mut self, host: HostId) {
+        self.hosts[host].disk.data.iter_mut().for_each(|it| it.backlog_from = it.bytes.len());
     }
 
     /// The process dies, and its data files are lost. Its nodes.conf is kept.

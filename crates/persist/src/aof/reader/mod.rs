@@ -10,16 +10,18 @@
 
 mod batch;
 mod checksums;
+mod log_end;
 mod zeros;
 
 pub use batch::{Batch, Command};
 pub use checksums::correct_checksums;
+pub use log_end::LogEnd;
 
 use super::checksum::Checksum;
 use super::mark::{ANNOTATION_MAX, Annotation, LogMark, select_command};
 use batch::Placed;
 use std::io::{ErrorKind, Read};
-use tessera_log::Identity;
+use tessera_log::{Identity, is_placeholder};
 use tessera_resp::{Limits, ProtocolError, RequestParser, Span, Step};
 use tessera_slot::Offset;
 
@@ -156,6 +158,7 @@ pub struct CommandReader<R> {
     /// Whether the file has a mark, or anything else, before what comes.
     is_begun: bool,
     tail: Tail,
+    log_end: LogEnd,
     /// The checksum of the file up to `summed_to`, which lies in the buffer.
     checksum: Checksum,
     summed_to: u64,
@@ -199,6 +202,7 @@ impl<R: Read> CommandReader<R> {
             db: 0,
             is_begun: false,
             tail: Tail { position, ..Tail::of_rdb(start.from) },
+            log_end: LogEnd::default(),
             checksum: Checksum::default(),
             summed_to: start.from,
             checked_to: start.from,
@@ -206,6 +210,11 @@ impl<R: Read> CommandReader<R> {
             failed: None,
             is_over: false,
         }
+    }
+
+    /// The last bytes of the log, which may begin in the file before. None are kept at first.
+    pub fn log_end(&mut self) -> &mut LogEnd {
+        &mut self.log_end
     }
 
     /// The next step; `None` at the end of the file. A batch has at least one command, and up to
@@ -328,6 +337,15 @@ impl<R: Read> CommandReader<R> {
         let spans = command.args.of(&self.spans);
         let name = spans[0].of(bytes);
         let is = |word: &[u8]| name.eq_ignore_ascii_case(word);
+        // The margin is for annotations.
+        let is_near_end = self.left.saturating_sub(PORTION as u64) < self.log_end.most;
+        if let Some((_, delta)) = self.position.filter(|_| self.is_begun)
+            && is_near_end
+            && !matches!(self.atomic, AtomicState::Select(_))
+            && !is_placeholder(name, spans.len())
+        {
+            self.log_end.push(Offset(self.position().wrapping_add(delta)), bytes);
+        }
         if let AtomicState::Select(db) = self.atomic {
             let [select, number] = select_command(db);
             if spans.len() != 2 || !is(&select) || spans[1].of(bytes) != number {

@@ -104,22 +104,38 @@ fn an_old_snapshot_of_an_idle_primary_does_not_resync_all_its_replicas(seed: u64
     must_survive_the_loss_of(&mut sim, primary);
 }
 
-/// Restarts a primary with writes that no replica has got. It has no backlog to send them from.
-fn crash_ahead(sim: &mut Simulation, primary: HostId) {
+/// Restarts a primary with writes that no replica has got.
+fn crash_ahead(sim: &mut Simulation, primary: HostId, has_backlog: bool) {
     for replica in replicas_of(sim, primary) {
         sim.refuse(replica, primary);
     }
     sim.order(primary, "FUNCTION FLUSH");
     sim.run_for(100);
     sim.kill(primary);
+    if !has_backlog {
+        sim.lose_backlog(primary);
+    }
     sim.heal();
 }
 
-test_seeds!(a_primary_that_restarts_ahead_of_its_replicas_does_not_resync_them_all, 4);
-fn a_primary_that_restarts_ahead_of_its_replicas_does_not_resync_them_all(seed: u64) {
+test_seeds!(a_primary_that_restarts_ahead_of_its_replicas_costs_no_resync, 4);
+fn a_primary_that_restarts_ahead_of_its_replicas_costs_no_resync(seed: u64) {
+    let mut sim = production(seed, THREE_COPIES);
+    let (primary, resyncs) = (any_primary(&mut sim), sim.counts().full_syncs);
+    crash_ahead(&mut sim, primary, true);
+    sim.run_for(5000);
+    await_that(&mut sim, "the cluster is whole", is_whole);
+    if sim.counts().full_syncs != resyncs {
+        fail(&sim, "a copy has needed a full resync");
+    }
+    must_end_well(&mut sim);
+}
+
+test_seeds!(a_primary_that_restarts_without_a_backlog_does_not_resync_all_replicas, 4);
+fn a_primary_that_restarts_without_a_backlog_does_not_resync_all_replicas(seed: u64) {
     let mut sim = production(seed, THREE_COPIES);
     let primary = any_primary(&mut sim);
-    crash_ahead(&mut sim, primary);
+    crash_ahead(&mut sim, primary, false);
     must_survive_the_loss_of(&mut sim, primary);
 }
 
@@ -129,12 +145,12 @@ fn a_restarted_primary_hands_over_to_replicas_that_have_just_done_the_same(seed:
     let mut primary = any_primary(&mut sim);
     let members = sim.shard_members(primary);
     for _ in 0..2 {
-        crash_ahead(&mut sim, primary);
+        crash_ahead(&mut sim, primary, false);
         sim.run_for(5000);
         await_that(&mut sim, "the cluster is whole", is_whole);
         primary = *members.iter().find(|&&host| sim.takes_writes(host)).expect("one leads");
     }
-    crash_ahead(&mut sim, primary);
+    crash_ahead(&mut sim, primary, false);
     must_survive_the_loss_of(&mut sim, primary);
 }
 

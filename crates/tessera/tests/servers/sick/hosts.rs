@@ -32,9 +32,8 @@ fn three_copies_go_on_while_the_client_port_of_the_primary_stays_closed() {
     assert!(hosts.log(primary).contains("because too few in-sync replicas keep up"));
 }
 
-#[test]
-fn a_primary_that_restarts_ahead_of_its_replicas_does_not_become_the_only_copy() {
-    let mut hosts = Hosts::start(3, THREE_COPIES);
+/// Restarts the primary with a write that no replica has got, which its base has if it `rewrites`.
+fn restart_ahead(hosts: &mut Hosts, rewrites: bool) {
     let [primary, replica, third] = hosts.roles();
     hosts.network.close_client_port(primary, &[replica, third]);
     let mut client = TcpStream::connect(hosts.network.address(primary)).unwrap();
@@ -43,6 +42,14 @@ fn a_primary_that_restarts_ahead_of_its_replicas_does_not_become_the_only_copy()
         let bytes = std::fs::read(increment(&hosts.dir(primary))).map_err(|it| it.to_string())?;
         String::from_utf8_lossy(&bytes).contains("unsent").then_some(()).ok_or(String::new())
     });
+    if rewrites {
+        let begun = hosts.log(primary).len();
+        hosts.ask_any(&[primary], "BGREWRITEAOF");
+        eventually("the rewrite has ended", || {
+            let log = hosts.log(primary).split_off(begun);
+            log.contains("rewrite finished").then_some(()).ok_or(log)
+        });
+    }
     hosts.kill(primary);
     let begun = hosts.log(primary).len();
     hosts.boot(primary);
@@ -51,6 +58,25 @@ fn a_primary_that_restarts_ahead_of_its_replicas_does_not_become_the_only_copy()
     hosts.assert_serves_all(&FIRST_HOSTS);
     let log = &hosts.log(primary)[begun..];
     assert!(!log.contains(": none"), "the primary has removed both replicas: {log}");
+}
+
+#[test]
+fn a_primary_that_restarts_without_a_backlog_does_not_become_the_only_copy() {
+    restart_ahead(&mut Hosts::start(3, THREE_COPIES), true);
+}
+
+#[test]
+fn replicas_resume_from_the_file_of_a_primary_that_restarts_ahead_of_them() {
+    // Nothing but the restart may move the role.
+    let patience = "--cluster-node-timeout 60000 --sync-replica-timeout 60000";
+    let mut hosts = Hosts::start(3, &format!("{THREE_COPIES} {patience}"));
+    let [primary, replica, third] = hosts.roles();
+    let resyncs = [replica, third].map(|host| hosts.info(host, "sync_full"));
+    restart_ahead(&mut hosts, false);
+    hosts.await_settled();
+    assert_eq!(hosts.ask_any(&FIRST_HOSTS, "GET unsent").text(), "1");
+    assert_eq!(hosts.info(primary, "sync_full"), "0");
+    assert_eq!([replica, third].map(|host| hosts.info(host, "sync_full")), resyncs);
 }
 
 #[test]

@@ -120,7 +120,7 @@ impl Hosts {
 
     /// A field of INFO; empty if the node does not reply.
     fn info(&self, host: u8, field: &str) -> String {
-        let reply = self.network.ask(host, "INFO replication cluster_info");
+        let reply = self.network.ask(host, "INFO replication cluster_info stats");
         let text = reply.map(|reply| reply.text()).unwrap_or_default();
         info_field(&text, field).unwrap_or_default().to_owned()
     }
