@@ -185,6 +185,7 @@ fn build_view(
         failed: node.has_failed(),
         is_arbiter: node.announced.is_arbiter,
         has_slow_disk: node.status.has_slow_disk,
+        is_inheriting: node.status.is_inheriting,
         is_stock: node.dialect.durable_writes == crate::node::Support::No,
         config_epoch: if node.slots.is_empty() { Epoch(0) } else { node.config_epoch },
     });

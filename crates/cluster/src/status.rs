@@ -43,6 +43,8 @@ pub(crate) struct Status {
     pub(crate) relayed_offer: Option<NodeId>,
     /// It has paused writes for a failover, at this time of its commit's clock.
     pub(crate) stamp: Option<Millis>,
+    /// It has replaced a primary, and is about to report what it has inherited.
+    pub(crate) is_inheriting: bool,
     /// It leads, and has committed the log that it inherited.
     pub(crate) inheritance: Option<Inheritance>,
     /// The terms of its shard that began with a node's files.
@@ -91,6 +93,7 @@ impl Status {
             (self.has_restarted, "restarted "),
             (self.are_slots_served, "served "),
             (self.is_suspended, "suspended "),
+            (self.is_inheriting, "inheriting "),
         ];
         out.extend(flags.into_iter().filter_map(|(is_set, word)| is_set.then_some(word)));
         if let Some(replica) = self.offer {
@@ -149,6 +152,7 @@ impl Status {
                 "offer" => status.offer = value.parse().ok(),
                 "relay" => status.relayed_offer = value.parse().ok(),
                 "stamp" => status.stamp = value.parse().ok().map(Millis),
+                "inheriting" => status.is_inheriting = true,
                 "inherited" => status.inheritance = inheritance(value),
                 "loads" => status.loads = Loads::parse(value).unwrap_or_default(),
                 "missed" => status.missed_slots = value.parse().ok(),
@@ -210,6 +214,7 @@ mod tests {
             offer: Some(id(1)),
             relayed_offer: Some(id(5)),
             stamp: Some(Millis(11)),
+            is_inheriting: true,
             inheritance: Some(Inheritance {
                 log: LogName(0xab),
                 end: Offset(12),

@@ -60,6 +60,8 @@ pub struct NodeView {
     pub is_stock: bool,
     /// Whether it says that its disk is too slow to commit writes.
     pub has_slow_disk: bool,
+    /// Whether the primary that it has replaced still waits for its word on pending replies.
+    pub is_inheriting: bool,
     /// Whether it refuses slots and replicas.
     pub is_arbiter: bool,
     /// The config epoch by which it owns its slots; 0 if it has none.
@@ -283,6 +285,7 @@ mod tests {
             failed: false,
             is_stock: false,
             has_slow_disk: false,
+            is_inheriting: false,
             is_arbiter: false,
             config_epoch: Epoch(0),
         };

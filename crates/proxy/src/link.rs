@@ -25,8 +25,8 @@ use tessera_slot::{Millis, NodeId, Slot};
 
 /// The times of links, in milliseconds. A link is stalled after so long.
 const STALLED: u64 = 250;
-/// A primary that was replaced has so long to reply. It holds the replies until its successor has
-/// said which writes have survived.
+/// A primary that was replaced has so long to reply, once its successor has said which writes have
+/// survived. It holds the replies until then.
 const REPLACED: u64 = 2500;
 /// The same if its disk is slow. It hears nothing while it saves the news of its successor.
 const REPLACED_WITH_SLOW_DISK: u64 = 15_000;
@@ -604,10 +604,13 @@ impl Hub {
             engine.has_bad_link.store(true, Relaxed);
         }
         let role = |id| view.node(id).filter(|node| !node.failed).map(|node| node.role);
+        let is_inheriting = |id| view.node(id).is_some_and(|it| it.is_inheriting && !it.failed);
         for link in self.links.by_id.values_mut() {
             link.served_at = match role(link.node) {
                 Some(ViewRole::Primary) => Some(now),
-                Some(_) if !link.pending.is_empty() => link.served_at,
+                Some(ViewRole::Replica(of)) if !link.pending.is_empty() => {
+                    link.served_at.map(|at| if of.is_some_and(is_inheriting) { now } else { at })
+                }
                 _ => None,
             };
         }
@@ -623,6 +626,7 @@ impl Hub {
                     Lane::Search(_) if link.node == view.myself().id => u64::MAX,
                     _ if serves || link.node == view.myself().id => timeout,
                     Lane::Search(_) => 4 * STALLED,
+                    Lane::Own { .. } if was_replaced => u64::MAX,
                     _ if was_replaced => timeout,
                     _ => 4 * STALLED,
                 },

@@ -74,6 +74,7 @@ impl Cluster {
 
     pub(super) fn tick_health(&mut self) {
         self.tick_fitness();
+        self.review_inheriting();
         let missed = self.context.config().has_proxy_port.then(|| self.missed_slots());
         self.nodes.me_mut().status.missed_slots = missed;
         let since = self.misses_slots_since.unwrap_or(self.context.now());

@@ -159,7 +159,8 @@ impl Cluster {
         if (before.run, before.is_stopping) != (node.status.run, node.status.is_stopping) {
             self.context.want(Step::InSync);
         }
-        if before.has_slow_disk != node.status.has_slow_disk {
+        let in_view = |status: &Status| (status.has_slow_disk, status.is_inheriting);
+        if in_view(&before) != in_view(&node.status) {
             self.context.want(Step::View);
         }
     }

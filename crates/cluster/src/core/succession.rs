@@ -27,6 +27,9 @@ const PAUSE_WITHIN: u64 = 30_000;
 /// A replica that has been slow to follow its primary gets this long to catch up before it accepts
 /// an offer, in milliseconds.
 const FOLLOWS_WITHIN: u64 = 1500;
+/// A new primary promises its report for this long, apart from its own long commands, in
+/// milliseconds. Until it reports it acknowledges no write, so clients lose nothing by waiting.
+const INHERITS_WITHIN: u64 = 30_000;
 
 /// This node's part in the changes of its shard's primary.
 #[derive(Clone, Debug, Default)]
@@ -44,6 +47,8 @@ pub(super) struct Succession {
     catch_up: Option<CatchUp>,
     /// The former primary's stamp, as this node knew it at its promotion.
     echo: Option<(RunToken, Millis)>,
+    /// Until when this primary promises its report.
+    inherits_until: Millis,
     /// This primary's report.
     inheritance: Option<Inheritance>,
     /// The last report of another node.
@@ -55,6 +60,13 @@ impl Cluster {
     /// save, and a slow disk may delay the next batch for seconds.
     pub fn heard_inheritance(&self) -> Option<Inheritance> {
         self.succession.heard
+    }
+
+    /// Whether this node's primary can be reached, and promises its report.
+    pub fn expects_inheritance(&self) -> bool {
+        let primary = self.nodes.me().primary().and_then(|id| self.nodes.get(id));
+        primary
+            .is_some_and(|it| it.status.is_inheriting && self.nodes.reaches(it.id, &self.context))
     }
 
     /// Whether a node is a replica of this replica's primary, and may fetch the end of its log.
@@ -151,10 +163,12 @@ impl Cluster {
 
     // ---- the successor
 
-    /// A long command keeps this replica from following its primary. It could neither catch up nor
-    /// serve, and the primary may well be waiting only for it.
+    /// A long command keeps this node from its new role. A replica could neither catch up nor
+    /// serve, and its primary may well be waiting only for it.
     pub(super) fn note_role_delayed(&mut self) {
-        self.succession.declines_until = self.context.now().plus(FOLLOWS_WITHIN);
+        let now = self.context.now();
+        self.succession.declines_until = now.plus(FOLLOWS_WITHIN);
+        self.succession.inherits_until = now.plus(INHERITS_WITHIN);
     }
 
     /// Accepts the offer of this node's primary, unless it has done so.
@@ -198,6 +212,21 @@ impl Cluster {
         let status = self.nodes.get(former).map(|node| &node.status);
         self.succession.echo = status.and_then(|status| status.run.zip(status.stamp));
         self.succession.inheritance = None;
+        self.succession.inherits_until = self.context.now().plus(INHERITS_WITHIN);
+        self.nodes.me_mut().status.is_inheriting = self.in_sync.is_on();
+    }
+
+    /// Withdraws the promise of a report that has been made, or that will not come.
+    pub(super) fn review_inheriting(&mut self) {
+        let is_due = self.inheritance().is_none()
+            && self.nodes.me().is_primary()
+            && self.in_sync.is_on()
+            && self.context.now() < self.succession.inherits_until;
+        if !is_due && std::mem::take(&mut self.nodes.me_mut().status.is_inheriting) {
+            self.context.want(Step::View);
+            // Any node's proxy port may be waiting for the former primary's replies.
+            self.broadcast_pong(Node::has_durable_writes);
+        }
     }
 
     /// This primary has committed the log that it inherited.

@@ -116,6 +116,13 @@ impl Commit {
         self.succession.former.is_some_and(|former| former.offset.is_none())
     }
 
+    /// The successor has promised its report, which may wait for a long command.
+    pub fn expect_inheritance(&mut self, now: Millis) {
+        if let Some(former) = self.succession.former.as_mut().filter(|it| it.offset.is_none()) {
+            former.until = former.until.max(now.plus(REPORTS_WITHIN));
+        }
+    }
+
     /// Another node of the shard has committed the log that it inherited. This node may not know
     /// yet that it was replaced.
     pub fn note_inheritance(&mut self, inheritance: Inheritance, local: &Local) {

@@ -74,7 +74,11 @@ impl Node {
     pub(crate) fn settle(&mut self, ctx: &mut Ctx<'_>) {
         self.deliver_replies(ctx);
         let heard = self.host.noted().core.as_ref().and_then(|core| core.heard_inheritance());
+        let is_due = self.host.noted().core.as_ref().is_some_and(|core| core.expects_inheritance());
         self.change_commit(ctx, |commit, local| {
+            if is_due {
+                commit.expect_inheritance(local.now);
+            }
             heard.into_iter().for_each(|news| commit.note_inheritance(news, local));
         });
         if self.commit.is_on() {

@@ -30,6 +30,7 @@ fn owners(owners: &[(u8, u64, u16, u16)]) -> Owners {
             failed: false,
             is_stock: false,
             has_slow_disk: false,
+            is_inheriting: false,
             is_arbiter: false,
             config_epoch: Epoch(epoch),
         };

@@ -86,6 +86,19 @@ fn a_reply_fails_if_no_successor_reports() {
 }
 
 #[test]
+fn a_reply_waits_for_as_long_as_the_successor_promises_its_report() {
+    let (mut primary, mut held) = holding();
+    primary.set_role(SyncRole::Following(copy(1).node));
+    for _ in 0..60 {
+        primary.commit.expect_inheritance(primary.local.now);
+        primary.pass(1000);
+    }
+    assert_eq!(release(&primary, &mut held), Release::Until(0));
+    primary.pass(3000);
+    assert_eq!(release(&primary, &mut held), Release::Failed);
+}
+
+#[test]
 fn an_inherited_log_is_reported_once_when_it_is_committed() {
     let mut primary = promoted();
     let DataCopy { node, incarnation } = copy(1);

@@ -345,10 +345,7 @@ impl Control {
         if self.tick_at.is_none_or(|at| now >= at) {
             self.tick_at = None;
             self.serve_autopilot(cluster);
-            let is_changing = self.server.engine.mode().intersects(Mode::CHANGING_ROLE);
-            if is_changing && self.server.runs_long_command(now) {
-                cluster.event(Event::RoleDelayed);
-            }
+            self.look_at_succession(cluster, now);
             self.probes.step(&self.server.engine, cluster, now);
             // Before the look: whatever comes between them, the core has not seen a later time.
             self.seen = Some(time::monotonic());
@@ -359,6 +356,21 @@ impl Control {
             self.server.tick_commit(now);
         }
         self.save_at_leisure();
+    }
+
+    /// Reports a long command that delays this node's new role, or its successor's.
+    fn look_at_succession(&self, cluster: &ClusterHandle, now: Millis) {
+        let (server, engine) = (&self.server, &self.server.engine);
+        // A slow script lets its thread go on, but keeps its locks.
+        let runs_script = || engine.scripting.scripts.slow_script_since().is_some();
+        if engine.mode().intersects(Mode::CHANGING_ROLE)
+            && (server.runs_long_command(now) || runs_script())
+        {
+            cluster.event(Event::RoleDelayed);
+        }
+        if cluster.core.lock().expects_inheritance() {
+            server.change_commit(usize::MAX, |commit, local| commit.expect_inheritance(local.now));
+        }
     }
 
     /// Lets the core stop sparing empty slots, unless their keys are being loaded. DEBUG RELOAD

@@ -208,6 +208,22 @@ fn the_successor_finishes_a_long_command_first(seed: u64) {
     shard.must_end_cleanly(successor);
 }
 
+test_seeds!(replies_wait_for_a_successor_whose_only_replica_is_busy, 4);
+fn replies_wait_for_a_successor_whose_only_replica_is_busy(seed: u64) {
+    let mut shard = Shard::quiet(seed);
+    shard.sim.set_patience(30_000);
+    shard.sim.hold_stream(SECOND, 26_000);
+    shard.sim.sicken(PRIMARY, Sickness::SlowDisk);
+    shard.pop();
+    await_that(&mut shard.sim, "writes are paused", |sim| sim.has_paused_writes(PRIMARY));
+    // The old primary cannot stand in for the busy replica.
+    shard.silence(PRIMARY, FIRST);
+    shard.sim.run_for(20_000);
+    assert_eq!(shard.sim.reply_of(shard.pops[1]), None, "seed {seed}");
+    assert_eq!(shard.must_have_every_job(FIRST), [""; 0], "seed {seed}");
+    must_end_well(&mut shard.sim);
+}
+
 test_seeds!(the_successor_fetches_the_end_of_the_log_from_its_sibling, 4);
 fn the_successor_fetches_the_end_of_the_log_from_its_sibling(seed: u64) {
     let mut shard = Shard::quiet(seed);

@@ -112,6 +112,29 @@ fn a_long_write_on_a_slow_disk_ends_before_the_handover() {
 }
 
 #[test]
+fn pops_wait_for_a_successor_that_is_in_a_slow_read() {
+    // The handover takes 3 s, and a slow disk gives the replies 16 s more in any case.
+    const SCRIPT: &str = "local begun = redis.call('TIME')[1] \
+        repeat until redis.call('TIME')[1] - begun > 23";
+    let mut hosts = start();
+    let [primary, replica, third] = hosts.roles();
+    hosts.ask_any(&[primary], "LPUSH jobs a b");
+    hosts.ask_any(&[third], "CONFIG SET cluster-replica-no-failover yes");
+    let mut reader = hosts.send(replica, PORT, "READONLY");
+    reader.read_reply().unwrap();
+    reader.send(&command(&["EVAL_RO", SCRIPT, "1", "other"])).unwrap();
+    hosts.set_fault(primary, "fdatasync-delay", 4000);
+    let ports = [(primary, PORT), (third, PROXY_PORT)];
+    let mut workers = ports.map(|(host, port)| hosts.send(host, port, "BRPOP jobs 0"));
+    hosts.await_log(primary, "to take over");
+
+    let mut jobs = workers.each_mut().map(job_of);
+    jobs.sort();
+    assert_eq!(jobs, ["a", "b"]);
+    hosts.write(&[replica]);
+}
+
+#[test]
 fn a_successor_fetches_the_pop_that_it_lacks_from_the_other_replica() {
     let mut hosts = start();
     let [primary, replica, third] = hosts.roles();
