@@ -41,15 +41,18 @@ pub fn ends_import<A: AsRef<[u8]>>(args: &[A]) -> bool {
     is_word(args, 0, "cluster") && is_word(args, 1, "syncslots") && is_word(args, 2, "finish")
 }
 
-/// Whether a command of a file stands for another one. The log's own PING has no argument.
+/// Whether a command with one argument stands for another one. The log has PINGs of its own, with
+/// notes of transactions and indexes.
 #[inline]
-pub fn is_placeholder(name: &[u8], words: usize) -> bool {
-    words == 2 && PLACEHOLDERS.iter().any(|it| name.eq_ignore_ascii_case(it))
+pub fn is_placeholder(name: &[u8], text: &[u8]) -> bool {
+    PLACEHOLDERS.iter().any(|it| name.eq_ignore_ascii_case(it))
+        && (text.trim_ascii_start().is_empty() || import_end_in(&[name, text]).is_some())
 }
 
 /// The end of an import, if these arguments are its placeholder.
 pub fn import_end_in<'a>(args: &[&'a [u8]]) -> Option<Vec<&'a [u8]>> {
-    let note = args.get(1).filter(|_| is_placeholder(args[0], args.len()))?.trim_ascii_end();
+    let has_name = || PLACEHOLDERS.iter().any(|it| args[0].eq_ignore_ascii_case(it));
+    let note = args.get(1).filter(|_| has_name())?.trim_ascii_end();
     Some(note.split(|&byte| byte == b' ').collect::<Vec<_>>()).filter(|words| ends_import(words))
 }
 
@@ -99,7 +102,9 @@ mod tests {
         let text = text_of("CLUSTER SYNCSLOTS FINISH STATE failed NAME abc MESSAGE why");
         let words = import_end_in(&[b"PING", text.as_bytes()]).unwrap();
         assert_eq!(words.join(&b' '), b"CLUSTER SYNCSLOTS FINISH STATE failed NAME abc");
+        assert!(is_placeholder(b"PING", text.as_bytes()) && !is_placeholder(b"PING", b"a note"));
         let text = text_of("CLUSTER SETSLOT 7 STABLE");
+        assert!(is_placeholder(b"PING", text.as_bytes()));
         assert!(text.trim().is_empty() && import_end_in(&[b"PING", text.as_bytes()]).is_none());
     }
 }

@@ -446,8 +446,8 @@ proptest! {
                     files.push(start(log.len()));
                     continue;
                 }
-                2 => file(&["PING placeholder"]),
-                3 => file(&["PING"]),
+                2 => file(&["PING "]),
+                3 => file(&["PING", "PING note"]),
                 4 => file(&["MULTI", &set, "EXEC"]),
                 _ => file(&[&set]),
             };

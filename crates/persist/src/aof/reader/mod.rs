@@ -342,7 +342,7 @@ impl<R: Read> CommandReader<R> {
         if let Some((_, delta)) = self.position.filter(|_| self.is_begun)
             && is_near_end
             && !matches!(self.atomic, AtomicState::Select(_))
-            && !is_placeholder(name, spans.len())
+            && !(spans.len() == 2 && is_placeholder(name, spans[1].of(bytes)))
         {
             self.log_end.push(Offset(self.position().wrapping_add(delta)), bytes);
         }
