@@ -61,6 +61,12 @@ impl Gate {
         former: None,
     };
 
+    /// Whether no other node can have taken over. Otherwise a primary adds no PING to its log,
+    /// which would cost a full resync for each copy that has it.
+    pub fn is_leased(&self, now: Millis) -> bool {
+        self.offset.is_some() && self.lease > now
+    }
+
     /// Whether something that has waited here since this time must fail.
     pub fn has_expired(&self, since: Millis, now: Millis) -> bool {
         now.since(since.max(self.moved_at)) >= self.longest_hold

@@ -35,6 +35,8 @@ const FEW_KEYS: usize = 10_000;
 
 /// For so many milliseconds, a failover looks each millisecond for the commit of the last writes.
 const PROMPT_COMMIT: u64 = 20;
+/// A longer gap between two ticks means that the control thread has stood still, in milliseconds.
+const LONGEST_TICK: u64 = 500;
 
 /// One thing to do.
 pub(super) enum Task {
@@ -101,11 +103,23 @@ fn needs_exclusive(effect: &Effect) -> bool {
 struct Pause {
     /// When writes go on by themselves, by the monotonic clock.
     until: Millis,
+    /// The last tick.
+    seen_at: Millis,
     /// The log's end, while the core has not been told it.
     unreported: Option<Offset>,
     /// The imports that have failed meanwhile. Their deletion waits, since the successor would miss
     /// it, and this node would then need a full synchronisation.
     failed: Vec<Arc<SlotMigration>>,
+}
+
+impl Pause {
+    /// Time in which the control thread has stood still does not count. The news of the successor
+    /// may be waiting, and any write would then need a full resync.
+    fn is_over(&mut self, now: Millis) -> bool {
+        let gap = now.since(std::mem::replace(&mut self.seen_at, now));
+        self.until = self.until.plus(gap.saturating_sub(LONGEST_TICK));
+        now >= self.until
+    }
 }
 
 /// Carries tasks out.
@@ -281,7 +295,7 @@ impl Applier {
 
     /// Writes that a manual failover has paused go on when their time is over.
     pub(super) fn tick(&self, now: Millis) {
-        if self.pause.lock().as_ref().is_some_and(|pause| now >= pause.until) {
+        if self.pause.lock().as_mut().is_some_and(|pause| pause.is_over(now)) {
             // It takes no shard of the global lock.
             self.apply(usize::MAX, Effect::ResumeWrites);
         }
@@ -402,7 +416,7 @@ impl EffectHost for Driver<'_, '_> {
         self.applier.server.change_commit(usize::MAX, |commit, local| commit.note_pause(local.now));
         let mut pause = self.applier.pause.lock();
         let failed = pause.take().unwrap_or_default().failed;
-        *pause = Some(Pause { until, unreported: Some(end), failed });
+        *pause = Some(Pause { until, seen_at: time::monotonic(), unreported: Some(end), failed });
         drop(pause);
         // Mostly it takes one round trip. Later tasks must not wait for more.
         for _ in (0..PROMPT_COMMIT).take_while(|_| !self.applier.report_pause()) {

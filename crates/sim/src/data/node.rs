@@ -294,7 +294,8 @@ impl Node {
         if !self.pings.poll(ctx.now.mono) && !is_unproven {
             return;
         }
-        let has_replicas = log.reader_count() > usize::from(self.appender.is_some());
+        let has_replicas = log.reader_count() > usize::from(self.appender.is_some())
+            && (is_unproven || self.gate.is_leased(ctx.now.mono));
         if (has_replicas || is_unproven && self.commit.leads())
             && !self.is_replica()
             && !self.host.noted().log_closed

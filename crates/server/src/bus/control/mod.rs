@@ -314,7 +314,9 @@ impl Control {
                 self.server.deferred.renew_certificates();
             }
         }
-        let is_due = now >= self.ping.deadline() && self.server.has_feeders();
+        let is_due = now >= self.ping.deadline()
+            && self.server.has_feeders()
+            && self.server.commits.gate.get().is_leased(time::boot());
         if !(is_due || self.is_unproven()) || self.ping_replicas() {
             self.ping.poll(now);
         }
