@@ -28,8 +28,9 @@ const STALLED: u64 = 250;
 /// A primary that was replaced has so long to reply, once its successor has said which writes have
 /// survived. It holds the replies until then.
 const REPLACED: u64 = 2500;
-/// The same if its disk is slow. It hears nothing while it saves the news of its successor.
-const REPLACED_WITH_SLOW_DISK: u64 = 15_000;
+/// The same if its disk is slow. It is silent on the bus while it saves the news of its successor,
+/// so it may well be marked as failed.
+const REPLACED_WITH_SLOW_DISK: u64 = 30_000;
 /// A link's round trip adds to these times, up to so much.
 const MOST_DISTANCE: u64 = 500;
 /// A script waits behind another one for so long, before it takes a further link.
@@ -567,22 +568,24 @@ impl Hub {
         Some(link)
     }
 
-    /// The cluster has changed. A node that has failed is not waited for any longer.
+    /// The cluster has changed. A node that has failed is not waited for, unless its disk is slow.
     pub(crate) fn note_view(&mut self, engine: &Engine, before: Option<&RoutingView>) {
         self.must_listen_anew = true;
         let (Some(before), Some(view)) = (before, self.view.clone()) else { return };
         let is_lost = |view: &RoutingView, node| {
             let is_cut_off = view.state == ClusterState::Fail(FailReason::Minority);
-            node != view.myself().id && (is_cut_off || view.node(node).is_none_or(|it| it.failed))
+            let is_gone = view.node(node).is_none_or(|it| it.failed && !it.has_slow_disk);
+            node != view.myself().id && (is_cut_off || is_gone)
         };
         let has_failed = |link: &Link| is_lost(&view, link.node) && !is_lost(before, link.node);
         self.close_where(engine, has_failed, "it has failed");
         // A primary that was replaced while it was silent cannot wake its waiters.
-        let is_primary = |view: &RoutingView, node| {
-            view.node(node).is_some_and(|it| it.role == ViewRole::Primary)
+        let primary = |view: &RoutingView, node| {
+            view.node(node).filter(|it| it.role == ViewRole::Primary).map(|it| it.failed)
         };
-        let is_replaced =
-            |link: &Link| is_primary(before, link.node) && !is_primary(&view, link.node);
+        let is_replaced = |link: &Link| {
+            primary(before, link.node).is_some_and(|was| primary(&view, link.node) != Some(was))
+        };
         if self.links.by_id.values().any(is_replaced) {
             self.renew_waits();
         }
@@ -604,20 +607,21 @@ impl Hub {
             engine.has_bad_link.store(true, Relaxed);
         }
         let role = |id| view.node(id).filter(|node| !node.failed).map(|node| node.role);
+        let is_slow = |id| view.node(id).is_some_and(|node| node.has_slow_disk);
         let is_inheriting = |id| view.node(id).is_some_and(|it| it.is_inheriting && !it.failed);
         for link in self.links.by_id.values_mut() {
             link.served_at = match role(link.node) {
                 Some(ViewRole::Primary) => Some(now),
-                Some(ViewRole::Replica(of)) if !link.pending.is_empty() => {
+                _ if link.pending.is_empty() => None,
+                Some(ViewRole::Replica(of)) => {
                     link.served_at.map(|at| if of.is_some_and(is_inheriting) { now } else { at })
                 }
-                _ => None,
+                None => link.served_at.filter(|_| is_slow(link.node)),
             };
         }
         let is_silent = |link: &Link| {
             let serves = role(link.node) == Some(ViewRole::Primary);
-            let is_slow = view.node(link.node).is_some_and(|node| node.has_slow_disk);
-            let grace = if is_slow { REPLACED_WITH_SLOW_DISK } else { REPLACED };
+            let grace = if is_slow(link.node) { REPLACED_WITH_SLOW_DISK } else { REPLACED };
             let was_replaced = link.served_at.is_some_and(|at| now.since(at) < grace);
             link.is_silent_for(
                 match link.lane {

@@ -87,6 +87,32 @@ fn a_slow_disk_costs_no_resync_and_no_job() {
 }
 
 #[test]
+fn a_disk_that_blocks_the_primary_beyond_its_pause_costs_no_resync_and_no_job() {
+    // The short node timeout would lower `proxy-timeout` from its usual 30 s.
+    let settings = "--repl-ping-replica-period 1 --proxy-timeout 30000";
+    let mut hosts = Hosts::start(3, &format!("{THREE_COPIES} {settings}"));
+    let [primary, replica, third] = hosts.roles();
+    hosts.ask_any(&[primary], "LPUSH jobs a b");
+    let resyncs = hosts.full_resyncs();
+    let delay =
+        |millis| ["fsync-delay", "fdatasync-delay"].map(|it| hosts.set_fault(primary, it, millis));
+    delay(11_000);
+    let mut workers = [replica, third].map(|host| hosts.send(host, PROXY_PORT, "BRPOP jobs 0"));
+    eventually("the primary is marked as failed", || {
+        let nodes = hosts.ask_any(&[third], "CLUSTER NODES").text();
+        nodes.contains(",fail ").then_some(()).ok_or(nodes)
+    });
+    delay(0);
+
+    let mut jobs = workers.each_mut().map(job_of);
+    jobs.sort();
+    assert_eq!(jobs, ["a", "b"]);
+    hosts.write(&[replica, third]);
+    hosts.await_info(primary, "sync_state", "in-sync");
+    assert_eq!(hosts.full_resyncs(), resyncs);
+}
+
+#[test]
 fn a_long_write_on_a_slow_disk_ends_before_the_handover() {
     const SCRIPT: &str = "local begun = redis.call('TIME')[1] \
         repeat until redis.call('TIME')[1] - begun > 9 \
