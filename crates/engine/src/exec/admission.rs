@@ -86,15 +86,20 @@ pub(crate) fn check(
             check_mode(engine, command.keys, flags, false, mode, iteration, session)
         }
     };
-    let moved = || engine.moved_instead(session, command, args);
-    checked.map_err(|refusal| match refusal {
-        Refusal::Fail(fail) => moved().unwrap_or(fail).into(),
-        // The pause of a shutdown ends with the connection.
-        wait @ Refusal::Wait(Park::WritesPaused) if mode.intersects(Mode::WRITES_PAUSED) => {
-            moved().map_or(wait, Refusal::from)
-        }
-        wait @ Refusal::Wait(_) => wait,
+    checked.map_err(|refusal| match yields_to_redirect(&refusal, mode) {
+        true => engine.moved_instead(session, command, args).map_or(refusal, Refusal::from),
+        false => refusal,
     })
+}
+
+/// Whether a command for another node gets MOVED instead. Of the waits only this node's own pause
+/// does, since that of a shutdown ends with the connection.
+fn yields_to_redirect(refusal: &Refusal, mode: Mode) -> bool {
+    match refusal {
+        Refusal::Fail(_) => true,
+        Refusal::Wait(Park::WritesPaused) => mode.intersects(Mode::WRITES_PAUSED),
+        Refusal::Wait(_) => false,
+    }
 }
 
 /// Whether a command may act on a password, or on the default user's lack of one.
