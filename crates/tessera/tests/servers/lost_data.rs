@@ -100,6 +100,12 @@ fn a_backup_is_restored_on_a_shard_whose_replica_has_newer_data() {
     };
 
     // When the replica keeps its files, then it wins, and the log says what that means.
+    // After a rewrite its file has no backlog from which the backup could catch up.
+    eventually("a new rewrite begins", || {
+        let reply = replica.say("BGREWRITEAOF").text();
+        reply.contains("started").then_some(()).ok_or(reply)
+    });
+    replica.await_info("aof_rewrite_in_progress", "0");
     [&mut replica, &mut primary].into_iter().for_each(stop);
     put_backup(&primary);
     [&mut replica, &mut primary].into_iter().for_each(Server::restart);

@@ -67,11 +67,14 @@ fn a_primary_that_restarts_without_a_backlog_does_not_become_the_only_copy() {
 
 #[test]
 fn replicas_resume_from_the_file_of_a_primary_that_restarts_ahead_of_them() {
-    // Nothing but the restart may move the role.
     let patience = "--cluster-node-timeout 60000 --sync-replica-timeout 60000";
     let mut hosts = Hosts::start(3, &format!("{THREE_COPIES} {patience}"));
     let [primary, replica, third] = hosts.roles();
     let resyncs = [replica, third].map(|host| hosts.info(host, "sync_full"));
+    // A fast failover could come before the restart.
+    for host in [replica, third] {
+        hosts.ask_any(&[host], "CONFIG SET cluster-replica-no-failover yes");
+    }
     restart_ahead(&mut hosts, false);
     hosts.await_settled();
     assert_eq!(hosts.ask_any(&FIRST_HOSTS, "GET unsent").text(), "1");
