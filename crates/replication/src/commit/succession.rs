@@ -47,6 +47,8 @@ pub(super) struct Succession {
     /// The log that this reign has inherited, until that is reported.
     inherited: Option<(LogName, Offset)>,
     pub(super) former: Option<FormerGate>,
+    /// How long its replies wait after each promise of a report, in milliseconds.
+    patience: u64,
     /// When this node's disk or links last held a commit back.
     hindered_at: Option<Millis>,
     /// When writes were last paused for a failover.
@@ -119,7 +121,7 @@ impl Commit {
     /// The successor has promised its report, which may wait for a long command.
     pub fn expect_inheritance(&mut self, now: Millis) {
         if let Some(former) = self.succession.former.as_mut().filter(|it| it.offset.is_none()) {
-            former.until = former.until.max(now.plus(REPORTS_WITHIN));
+            former.until = former.until.max(now.plus(self.succession.patience));
         }
     }
 
@@ -149,6 +151,7 @@ impl Commit {
         };
         let is_slow = self.disk.is_behind(local) || self.disk.impairment(local.now).is_some();
         let wait = if is_slow { DURING_FAILOVER } else { REPORTS_WITHIN };
+        self.succession.patience = wait;
         self.succession.former = Some(FormerGate {
             generation: self.generation,
             offset: None,
