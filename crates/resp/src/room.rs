@@ -12,6 +12,12 @@ const SMALL: usize = 64 << 10;
 /// A buffer of so many bytes grows by a quarter, because it grows without being copied.
 const HUGE: usize = 8 << 20;
 
+/// The size to which a buffer grows. A smaller one than [`HUGE`] is copied, and the old block is
+/// not reserved meanwhile. Powers of two keep the last such copy to one and a half times `HUGE`.
+fn next_capacity(capacity: usize) -> usize {
+    if capacity < HUGE { (capacity + 1).next_power_of_two() } else { capacity + capacity / 4 }
+}
+
 /// The room that a refused reply leaves for its error.
 const ERROR: usize = 256;
 
@@ -194,7 +200,7 @@ impl Reply {
         };
         let mut wanted = reservation.bytes().saturating_sub(room.elsewhere);
         if wanted < needed {
-            wanted = needed.max(if len < HUGE { 2 * len } else { len + len / 4 });
+            wanted = needed.max(next_capacity(self.buf.capacity()));
             let resize = if room.is_forced { Reservation::insist } else { Reservation::resize };
             if let Err(shortage) = resize(reservation, room.elsewhere + wanted) {
                 room.refused = Some((shortage, bytes));
@@ -242,6 +248,22 @@ mod tests {
         assert!(budget.reserved(Consumer::Replies) < 1000);
         assert_eq!(write(&mut reply, 60 << 10, true), None);
         assert_eq!(reply.buf.len(), 5 + (60 << 10) * 1033);
+    }
+
+    #[test]
+    fn a_growing_reply_and_its_copy_take_little_more_than_its_bytes() {
+        for element in [10, 1000, 31_457, 60_000, 500_000] {
+            let (_budget, mut reply) = budget_and_reply();
+            let (element, mut peak) = (vec![b'x'; element], 0);
+            reply.begin_refusable();
+            while reply.buf.len() < 12 * MIB {
+                let old = reply.buf.capacity();
+                reply.bulk(&element);
+                let new = reply.buf.capacity();
+                peak = peak.max(if new > old && old < HUGE { old + new } else { new });
+            }
+            assert!(peak < 16 * MIB, "{peak} with elements of {}", element.len());
+        }
     }
 
     #[test]
