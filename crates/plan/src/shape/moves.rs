@@ -50,7 +50,10 @@ struct Schedule {
     shards: Vec<NodeId>,
     /// Whether each of them keeps some slots.
     stays: Vec<bool>,
+    /// Finished moves stay, since a target that fails may give the slots back.
     moves: Vec<Move>,
+    /// The number of their slots that the sources had at the last look.
+    left: usize,
     bytes: Vec<u64>,
     progress_at: u64,
 }
@@ -155,6 +158,7 @@ impl Planner<'_> {
             purpose,
             shards: shards.iter().map(|shard| self.conditions[shard.primary].shard).collect(),
             stays: counts.into_iter().map(|count| count > 0).collect(),
+            left: chosen.iter().map(|one| one.slots.len()).sum(),
             moves: chosen,
             bytes,
             progress_at: moves.now,
@@ -204,26 +208,25 @@ impl Planner<'_> {
         let mut round = Round::default();
         let Some(schedule) = &mut moves.schedule else { return round };
         let found = self.resolve(schedule, shards);
-        for one in &mut schedule.moves {
-            let held =
-                found[one.from].map_or(&SlotSet::EMPTY, |it| &self.members[it.primary].slots);
-            let left = one.slots.combined(held, |planned, held| planned & held);
-            if left != *one.slots {
-                *one.slots = left;
-                schedule.progress_at = moves.now;
-            }
+        let remaining = Vec::from_iter(schedule.moves.iter().filter_map(|one| {
+            let held = &self.members[found[one.from]?.primary].slots;
+            let slots = one.slots.combined(held, |planned, held| planned & held);
+            (!slots.is_empty()).then(|| Move { slots: Box::new(slots), ..*one })
+        }));
+        let left = remaining.iter().map(|one| one.slots.len()).sum();
+        if std::mem::replace(&mut schedule.left, left) != left {
+            schedule.progress_at = moves.now;
         }
-        schedule.moves.retain(|one| !one.slots.is_empty());
         let mut is_taken: Vec<bool> =
             found.iter().map(|shard| shard.is_none_or(|it| !self.is_quiet(it))).collect();
         let mut growth = vec![0_i128; found.len()];
-        for one in &schedule.moves {
+        for one in &remaining {
             let bytes: i128 =
                 one.slots.iter().map(|it| i128::from(schedule.bytes[it.index()])).sum();
             growth[one.from] -= bytes;
             growth[one.to] += bytes;
         }
-        for one in &schedule.moves {
+        for one in &remaining {
             let Some((source, target)) = found[one.from].zip(found[one.to]) else { continue };
             let memory = self.conditions[source.primary].memory;
             let (room, node) = self.least_of(target, |it| it.room_to_relieve(memory));

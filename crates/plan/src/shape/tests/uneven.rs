@@ -79,6 +79,24 @@ fn growth_spreads_the_tenants_of_one_full_shard() {
 }
 
 #[test]
+fn slots_that_a_target_gives_back_move_again() {
+    let mut model = Model::with_usage();
+    model.wanted.shards = Some(4);
+    let (from, to, slots) = loop {
+        let action = model.decide().steps.expect("it grows").1.remove(0);
+        model.perform(action.clone());
+        if let Action::Move { from, to, .. } = action {
+            break (from, to, model.members[to].slots.iter().take(500).collect());
+        }
+    };
+    model.decide();
+    model.take(Step::Move { from: to, to: from, slots: Box::new(slots) });
+    assert_eq!(model.settle(), []);
+    let counts = Vec::from_iter(model.members.iter().map(|member| member.slots.len()));
+    assert_eq!(counts, [4096; 4]);
+}
+
+#[test]
 fn growth_ends_without_moving_tenants_that_cannot_be_split() {
     let mut model = Model::with_usage();
     (0..3).for_each(|shard| model.add_tenants(shard, &[sized(60)]));
