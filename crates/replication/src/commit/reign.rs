@@ -57,6 +57,11 @@ impl Shard<'_> {
         peer.map_or(Presence::Absent, |peer| peer.presence)
     }
 
+    /// A node that the cluster has forgotten can still connect, but is about to drop its data.
+    fn may_join(self, node: NodeId) -> bool {
+        self.peers.iter().any(|peer| peer.node == node && peer.presence != Presence::Stopping)
+    }
+
     fn has_outlived_primary(self, node: NodeId) -> bool {
         self.peers.iter().any(|peer| peer.node == node && peer.has_outlived_primary)
     }
@@ -599,7 +604,7 @@ impl Reign {
         for (&node, peer) in &mut self.peers {
             let is_fit = peer.ack.is_eligible
                 && peer.lost_at.is_none()
-                && shard.presence(node) != Presence::Stopping
+                && shard.may_join(node)
                 && (self.is_short || !self.probation.bars(node, local.now))
                 && is_recent(peer.advanced_at, JOIN_TIMEOUT.min(timeout))
                 && members.iter().all(|copy| copy.node != node);

@@ -21,7 +21,7 @@ fn copy(byte: u8) -> DataCopy {
 struct Primary {
     commit: Commit,
     local: Local,
-    /// The nodes of its shard, as the core sees them. The others are absent.
+    /// The nodes of its shard, as the core sees them. At first, nodes 1 to 3 are absent.
     peers: Vec<ShardPeer>,
     /// The health that it has reported last.
     health: CommitHealth,
@@ -36,10 +36,16 @@ impl Primary {
             has_disk_error: false,
             config: CONFIG,
         };
+        let absent = |replica| ShardPeer {
+            node: copy(replica).node,
+            presence: Presence::Absent,
+            run: None,
+            has_outlived_primary: false,
+        };
         let mut primary = Primary {
             commit: Commit::new(Millis(0)),
             local,
-            peers: Vec::new(),
+            peers: (1..=3).map(absent).collect(),
             health: CommitHealth::default(),
         };
         primary.confirm(0, replicas);
@@ -203,6 +209,16 @@ fn slow_witnesses_hinder_no_write_while_the_replica_that_leaves_keeps_up() {
         assert_eq!(primary.commit.obstacle(&primary.local), None);
     }
     assert_eq!(primary.committed(), Some(199));
+}
+
+#[test]
+fn a_node_that_the_cluster_does_not_know_neither_joins_nor_slows_the_commit() {
+    let mut primary = Primary::leading(&[]);
+    assert_eq!(primary.pass_with(1000, &[7]), []);
+    primary.local.end = Offset(1000);
+    assert_eq!((primary.ack(7, 110), primary.committed()), (Vec::new(), Some(1000)));
+    primary.see(7, Presence::Running);
+    assert_eq!(primary.ack(7, 1000), [request(1, &[7])]);
 }
 
 #[test]
