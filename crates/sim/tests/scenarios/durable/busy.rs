@@ -58,6 +58,10 @@ fn work(sim: &mut Simulation) {
         }
         // Slow reads on the replicas, whose keys the stream needs.
         2 => {
+            // One that alone lacked a write would be far slower than its peer.
+            await_that(sim, "a write is on its way to all replicas", |sim| {
+                replicas.iter().all(|&it| sim.offset(it) < sim.offset(primary))
+            });
             for &replica in &replicas {
                 sim.run_slow_command(replica, millis);
                 sim.hold_stream(replica, millis);
