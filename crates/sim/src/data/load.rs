@@ -43,6 +43,18 @@ impl Load {
 }
 
 impl Node {
+    /// Reads this many bytes of the log. The primary's notices among them take no time.
+    fn read_log(&mut self, bytes: u64, ctx: &mut Ctx<'_>) {
+        let position = |node: &Node| {
+            let receiver = node.receiver.as_ref().filter(|it| it.has_unread())?;
+            Some(node.offset().0 + receiver.unapplied())
+        };
+        let Some(goal) = position(self).map(|it| it + bytes) else { return };
+        while let Some(reached) = position(self).filter(|it| *it < goal) {
+            self.read_stream((goal - reached) as usize, ctx);
+        }
+    }
+
     /// Lets the work advance.
     pub(super) fn tick_load(&mut self, ctx: &mut Ctx<'_>) {
         let now = ctx.now.mono;
@@ -52,9 +64,10 @@ impl Node {
         } else if self.load.runs_command() {
             self.commit.note_long_command(now);
         }
-        if !self.load.holds_stream(now) {
-            let most = self.load.apply_rate.map_or(usize::MAX, |rate| (rate * passed) as usize);
-            self.read_stream(most, ctx);
+        match self.load.apply_rate {
+            _ if self.load.holds_stream(now) => {}
+            Some(rate) => self.read_log(rate * passed, ctx),
+            None => self.read_stream(usize::MAX, ctx),
         }
         let Some(receiver) = self.receiver.as_ref().filter(|it| it.is_up(now)) else { return };
         let is_applying = self.load.holds_stream(now) || receiver.has_unread();
