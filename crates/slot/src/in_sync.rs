@@ -85,6 +85,8 @@ pub struct ShardPeer {
     pub run: Option<RunToken>,
     /// The primary has restarted, and this replica has not. It could take over.
     pub has_outlived_primary: bool,
+    /// It reports an [`Impairment`], so it would be offered no role.
+    pub is_impaired: bool,
 }
 
 /// Why a node is a poor primary.

@@ -233,7 +233,8 @@ impl InSync {
             let has_outlived_primary = self.leads_after_restart
                 && !node.status.has_restarted
                 && node.can_replace(nodes.me());
-            self.peers.push(ShardPeer { node: node.id, presence, run, has_outlived_primary });
+            let (node, is_impaired) = (node.id, node.status.is_unfit && !node.status.is_resting);
+            self.peers.push(ShardPeer { node, presence, run, has_outlived_primary, is_impaired });
         }
     }
 

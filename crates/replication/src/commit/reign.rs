@@ -62,6 +62,10 @@ impl Shard<'_> {
         self.peers.iter().any(|peer| peer.node == node && peer.presence != Presence::Stopping)
     }
 
+    fn is_impaired(self, node: NodeId) -> bool {
+        self.peers.iter().any(|peer| peer.node == node && peer.is_impaired)
+    }
+
     fn has_outlived_primary(self, node: NodeId) -> bool {
         self.peers.iter().any(|peer| peer.node == node && peer.has_outlived_primary)
     }
@@ -509,7 +513,7 @@ impl Reign {
         }
     }
 
-    /// Keeps at most `room` members, the prompt ones first, and adds the `admitted` one.
+    /// Keeps at most `room` members, the prompt and sound ones first, and adds the `admitted` one.
     fn change_members(
         &mut self,
         local: &Local,
@@ -529,6 +533,7 @@ impl Reign {
                 Verdict::Late | Verdict::Stopped | Verdict::Out => {}
             }
         }
+        members.sort_by_key(|copy| shard.is_impaired(copy.node));
         members.append(&mut others);
         members.truncate(room);
         members.extend(admitted);
@@ -589,7 +594,8 @@ impl Reign {
         }
     }
 
-    /// Lets at most `room` replicas catch up. Gives one that has.
+    /// Lets at most `room` replicas catch up, and a sound one for each impaired member, which could
+    /// not take over. Gives one that has caught up.
     fn admit(
         &mut self,
         local: &Local,
@@ -601,6 +607,10 @@ impl Reign {
             |at: Option<Millis>, limit| at.is_some_and(|at| local.now.since(at) < limit);
         let timeout = local.config.timeout;
         let (members, mut admitted) = (&self.requested.replicas, None);
+        let yields = |copy: &&DataCopy| {
+            shard.is_impaired(copy.node) && self.judge(copy, local, shard) == Verdict::Prompt
+        };
+        let mut yielding = members.iter().filter(yields).count();
         for (&node, peer) in &mut self.peers {
             let is_fit = peer.ack.is_eligible
                 && peer.lost_at.is_none()
@@ -608,11 +618,13 @@ impl Reign {
                 && (self.is_short || !self.probation.bars(node, local.now))
                 && is_recent(peer.advanced_at, JOIN_TIMEOUT.min(timeout))
                 && members.iter().all(|copy| copy.node != node);
-            if !is_fit || room == 0 {
+            let places =
+                if room > 0 || shard.is_impaired(node) { &mut room } else { &mut yielding };
+            if !is_fit || *places == 0 {
                 peer.joining = None;
                 continue;
             }
-            room -= 1;
+            *places -= 1;
             // Only a primary that serves sends stamps.
             let has_arrived = peer.ack.offset >= needed && is_recent(peer.ack.stamp, timeout / 2);
             if has_arrived && admitted.is_none() {

@@ -41,6 +41,7 @@ impl Primary {
             presence: Presence::Absent,
             run: None,
             has_outlived_primary: false,
+            is_impaired: false,
         };
         let mut primary = Primary {
             commit: Commit::new(Millis(0)),
@@ -101,7 +102,8 @@ impl Primary {
         let node = copy(replica).node;
         self.peers.retain(|peer| peer.node != node);
         let run = Some(RunToken(replica.into()));
-        self.peers.push(ShardPeer { node, presence, run, has_outlived_primary: false });
+        let (has_outlived_primary, is_impaired) = (false, false);
+        self.peers.push(ShardPeer { node, presence, run, has_outlived_primary, is_impaired });
         self.set_role(self.commit.duty.role.clone());
     }
 
@@ -408,6 +410,21 @@ fn the_set_does_not_shrink_below_its_minimum_on_the_primarys_word() {
     primary.see(2, Presence::Absent);
     assert_eq!(primary.look(), [request(2, &[])]);
     assert_eq!(primary.health, CommitHealth::default());
+}
+
+#[test]
+fn an_impaired_member_of_a_full_set_is_swapped_only_for_a_sound_replica() {
+    let mut primary = Primary::with_minimum(1, &[1]);
+    primary.local.config.most_replicas = 1;
+    primary.see(2, Presence::Running);
+    assert_eq!(primary.pass_with(500, &[1, 2]), []);
+    for (impaired, expected) in [(&[1, 2][..], vec![]), (&[1], vec![request(1, &[2])])] {
+        for peer in &mut primary.peers {
+            peer.is_impaired = impaired.iter().any(|it| copy(*it).node == peer.node);
+        }
+        primary.confirm(0, &[1]);
+        assert_eq!(primary.pass_with(500, &[1, 2]), expected);
+    }
 }
 
 #[test]
