@@ -629,7 +629,8 @@ impl Hub {
                     Lane::Own { .. } | Lane::Search(_) if serves => u64::MAX,
                     Lane::Search(_) if link.node == view.myself().id => u64::MAX,
                     _ if serves || link.node == view.myself().id => timeout,
-                    Lane::Search(_) => 4 * STALLED,
+                    // These requests can be repeated, and keys in doubt wait for them.
+                    Lane::Search(_) | Lane::Recovery => 4 * STALLED,
                     Lane::Own { .. } if was_replaced => u64::MAX,
                     _ if was_replaced => timeout,
                     _ => 4 * STALLED,

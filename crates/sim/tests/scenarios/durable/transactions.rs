@@ -96,6 +96,13 @@ fn more_seeds_under_faults() {
     assert!(tally.batched > 10 * tally.runs);
 }
 
+/// In this run a decider's primary is replaced while it holds its reply to a part in doubt.
+#[test]
+fn keys_in_doubt_do_not_wait_for_a_replaced_primary() {
+    let (_, is_kept) = suffer(1_700_805, Work::MOVES);
+    assert!(is_kept);
+}
+
 /// A whole cluster whose clients have worked for a while.
 fn begin_busy(seed: u64) -> Simulation {
     let options =
