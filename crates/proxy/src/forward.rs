@@ -8,11 +8,12 @@
 use crate::link::Unreachable;
 use crate::room::Room;
 use crate::search::{Place, Search};
-use crate::task::{Failure, LATE, Lost, Task, Ticket, is_script, lost_link};
+use crate::task::{Failure, LATE, Lost, Task, Ticket, lost_link};
 use crate::transaction::batch;
 use crate::{everywhere, foreign, transaction};
 use std::borrow::Cow;
 use tessera_config::table::proxy::ProxyOrder;
+use tessera_engine::Flags;
 use tessera_engine::wire::{Call, Detour, Response, Verb};
 use tessera_memory::Shortage;
 use tessera_slot::{NodeId, Slot};
@@ -141,7 +142,8 @@ impl<'c> Pipeline<'c> {
         };
         let mut detours = Vec::new();
         for group in &mut groups {
-            let lane = self.task.lane(group.node, is_script(&self.calls[group.calls[0]]));
+            let first = self.calls[group.calls[0]].entry().map(|(command, _)| command);
+            let lane = self.task.lane(group.node, first.is_some_and(|it| it.role.is_script()));
             match self.task.link(group.node, lane).await {
                 Ok(link) => {
                     let asking = self.search.asking(group.node);
@@ -150,6 +152,9 @@ impl<'c> Pipeline<'c> {
                     conditions.lacks_memory =
                         !self.room.is_reserved() && !self.task.hub().risks_large_reply(link);
                     group.ticket = Some(self.task.ask_under(link, &asking, verb, &conditions));
+                    if first.is_some_and(|it| it.flags.contains(Flags::BLOCKING | Flags::WRITE)) {
+                        self.task.hub().links.note_pop(link);
+                    }
                 }
                 Err(Unreachable::Foreign) => {
                     detours.extend(Box::pin(self.run_foreign(group)).await)

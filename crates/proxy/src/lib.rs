@@ -16,7 +16,7 @@
 //! | `forward.rs` | commands of one shard |
 //! | `room.rs` | memory for the large replies of reads |
 //! | `transaction/` | commands of several shards |
-//! | `blocking.rs`, `pop_queue.rs` | blocking commands |
+//! | `blocking.rs`, `pop_queue.rs`, `retired.rs` | blocking commands |
 //! | `exec.rs` | WATCH and EXEC |
 //! | `everywhere.rs`, `info.rs`, `scan.rs`, `slow_log.rs`, `wait.rs` | cluster-wide commands |
 //! | `query/` | search commands |
@@ -44,6 +44,7 @@ mod pop_queue;
 mod query;
 mod recovery;
 mod reply;
+mod retired;
 mod room;
 mod round_trip;
 mod scan;

@@ -7,6 +7,7 @@
 use crate::handshake::Handshake;
 use crate::hub::{Hub, TaskId};
 use crate::reply::{self, Scanner};
+use crate::retired::Retired;
 use crate::round_trip::RoundTrip;
 use crate::task::LATE;
 use crate::{Effect, LinkId};
@@ -102,6 +103,32 @@ pub(crate) enum Arrived {
     Unsent,
 }
 
+/// One frame from a node.
+pub(crate) enum Incoming {
+    /// The fate of the oldest request.
+    Reply(Arrived),
+    /// The node runs no further requests.
+    Stopping,
+    /// News for these clients.
+    Note(Vec<u64>, Note),
+}
+
+impl Incoming {
+    /// Decodes a whole reply on a link that is not plain.
+    #[inline]
+    pub(crate) fn parse(bytes: &[u8]) -> Option<Incoming> {
+        Some(Incoming::Reply(match reply::error_text(bytes) {
+            Some(text) if text == wire::STOPPING => return Some(Incoming::Stopping),
+            Some(text) if text.starts_with("UNCOMMITTED") => Arrived::Lost,
+            Some(text) => Arrived::Response(Response::Detour(Detour::Refused(text))),
+            None => match reply::string(bytes).and_then(wire::decode)? {
+                Frame::Response(response) => Arrived::Response(response),
+                Frame::Note(clients, note) => return Some(Incoming::Note(clients, note)),
+            },
+        }))
+    }
+}
+
 #[derive(Debug)]
 struct Link {
     node: NodeId,
@@ -113,6 +140,8 @@ struct Link {
     output: Vec<u8>,
     /// The task that waits for each reply. There is about one for each client.
     pending: VecDeque<Option<(TaskId, u64)>>,
+    /// The tickets among those that are for blocking pops.
+    pops: BTreeSet<u64>,
     /// When bytes last came, or a reply began to be owed.
     heard: Millis,
     /// When its node was last seen to be a primary, while it still owes a reply from then.
@@ -152,6 +181,7 @@ impl Link {
 pub(crate) struct Links {
     by_id: BTreeMap<LinkId, Link>,
     by_lane: BTreeMap<(NodeId, Lane), LinkId>,
+    pub(crate) retired: BTreeMap<LinkId, Retired>,
     last: u64,
     /// The links with output.
     dirty: Vec<LinkId>,
@@ -182,7 +212,14 @@ impl Links {
     }
 
     pub(crate) fn next_look(&self) -> Option<Millis> {
-        (!self.by_id.is_empty()).then_some(self.next_look)
+        (!self.by_id.is_empty() || !self.retired.is_empty()).then_some(self.next_look)
+    }
+
+    /// The last request on a link is a blocking pop, whose reply is awaited even if the node fails.
+    pub(crate) fn note_pop(&mut self, id: LinkId) {
+        if let Some(link) = self.by_id.get_mut(&id) {
+            link.pops.extend(link.pending.back().copied().flatten().map(|(_, ticket)| ticket));
+        }
     }
 
     /// The milliseconds that a link's quickest responses take.
@@ -306,6 +343,7 @@ impl Hub {
             scanner: Scanner::default(),
             output: Vec::new(),
             pending: VecDeque::new(),
+            pops: BTreeSet::new(),
             heard: self.now,
             served_at: None,
             waiting: Vec::new(),
@@ -406,7 +444,9 @@ impl Hub {
     }
 
     pub(crate) fn received(&mut self, engine: &Engine, id: LinkId, bytes: &[u8]) {
-        let Some(link) = self.links.by_id.get_mut(&id) else { return };
+        let Some(link) = self.links.by_id.get_mut(&id) else {
+            return self.received_on_retired(id, bytes);
+        };
         link.heard = self.now;
         let (mut input, waiting) =
             (std::mem::take(&mut link.input), std::mem::take(&mut link.waiting));
@@ -461,27 +501,27 @@ impl Hub {
         }
         let taken_before = taken_by_thread();
         let nonsense = || Unreachable::Down("it has sent a reply that was not due".to_owned());
-        let arrived = match reply::error_text(bytes) {
-            _ if link.lane.is_plain() => Arrived::Reply(bytes.to_vec()),
-            Some(text) if text == wire::STOPPING => {
+        let incoming = match link.lane.is_plain() {
+            true => Incoming::Reply(Arrived::Reply(bytes.to_vec())),
+            false => Incoming::parse(bytes).ok_or_else(nonsense)?,
+        };
+        let arrived = match incoming {
+            Incoming::Reply(arrived) => arrived,
+            Incoming::Stopping => {
                 let pending = std::mem::take(&mut link.pending);
                 pending.into_iter().flatten().for_each(|it| self.deliver(it, Arrived::Unsent));
                 return Err(Unreachable::Down("it is shutting down".to_owned()));
             }
-            Some(text) if text.starts_with("UNCOMMITTED") => Arrived::Lost,
-            Some(text) => Arrived::Response(Response::Detour(Detour::Refused(text))),
-            None => match reply::string(bytes).and_then(wire::decode).ok_or_else(nonsense)? {
-                Frame::Response(response) => Arrived::Response(response),
-                Frame::Note(clients, note) => {
-                    self.take_notes(engine, clients, &note);
-                    return Ok(());
-                }
-            },
+            Incoming::Note(clients, note) => {
+                self.take_notes(engine, clients, &note);
+                return Ok(());
+            }
         };
         self.links.slow -= usize::from(link.is_slow());
         link.round_trip.note_response(self.now);
         self.links.slow += usize::from(link.is_slow());
         if let Some(ticket) = link.pending.pop_front().ok_or_else(nonsense)? {
+            link.pops.remove(&ticket.1);
             self.charge_for(ticket, taken_by_thread() - taken_before);
             self.deliver(ticket, arrived);
         }
@@ -516,7 +556,21 @@ impl Hub {
         self.end_link(engine, id, why);
     }
 
+    /// Stops waiting for a link's node. The connection stays open for the replies to its pops.
+    fn give_up(&mut self, engine: &Engine, id: LinkId, why: Unreachable) {
+        let Some(link) = self.links.by_id.get_mut(&id).filter(|it| !it.pops.is_empty()) else {
+            return self.close(engine, id, why);
+        };
+        let pending = link.pending.iter_mut().map(|it| it.take_if(|it| link.pops.contains(&it.1)));
+        let retired = Retired::new(link.input.clone(), pending.collect(), link.heard);
+        self.links.memory += retired.memory();
+        self.links.retired.insert(id, retired);
+        self.flush_links();
+        self.end_link(engine, id, why);
+    }
+
     pub(crate) fn lose_link(&mut self, engine: &Engine, id: LinkId, why: &str) {
+        self.end_retired(id);
         self.end_link(engine, id, Unreachable::Down(why.to_owned()));
     }
 
@@ -578,7 +632,7 @@ impl Hub {
             node != view.myself().id && (is_cut_off || is_gone)
         };
         let has_failed = |link: &Link| is_lost(&view, link.node) && !is_lost(before, link.node);
-        self.close_where(engine, has_failed, "it has failed");
+        self.give_up_where(engine, has_failed, "it has failed");
         // A primary that was replaced while it was silent cannot wake its waiters.
         let primary = |view: &RoutingView, node| {
             view.node(node).filter(|it| it.role == ViewRole::Primary).map(|it| it.failed)
@@ -638,7 +692,8 @@ impl Hub {
                 now,
             )
         };
-        self.close_where(engine, is_silent, "it does not reply");
+        self.give_up_where(engine, is_silent, "it does not reply");
+        self.look_at_retired();
         let watching: BTreeSet<LinkId> = match self.links.by_lane.keys().any(|it| it.1.is_plain()) {
             true => {
                 self.clients.values().flat_map(|it| it.watches.values()).map(|it| it.link).collect()
@@ -654,10 +709,10 @@ impl Hub {
         unused.into_iter().for_each(|id| self.close_own(id));
     }
 
-    fn close_where(&mut self, engine: &Engine, is_over: impl Fn(&Link) -> bool, why: &str) {
+    fn give_up_where(&mut self, engine: &Engine, is_over: impl Fn(&Link) -> bool, why: &str) {
         let over = self.links.by_id.iter().filter(|(_, link)| is_over(link));
         for id in over.map(|(id, _)| *id).collect::<Vec<_>>() {
-            self.close(engine, id, Unreachable::Down(why.to_owned()));
+            self.give_up(engine, id, Unreachable::Down(why.to_owned()));
         }
     }
 }

@@ -63,6 +63,8 @@ pub struct Session {
     pub depends: Option<tessera_slot::Offset>,
     /// The reply contains messages that tell of writes.
     pub has_messages_in_reply: bool,
+    /// The reply is that of a blocking command which has changed data. Taken with `depends`.
+    pub has_popped: bool,
     /// The large strings of the present reply.
     pub shared: SharedReply,
     /// The commands since MULTI.
@@ -151,6 +153,7 @@ impl Session {
             last_write: tessera_slot::Offset(0),
             depends: None,
             has_messages_in_reply: false,
+            has_popped: false,
             shared: SharedReply::default(),
             transaction: None,
             failed_in_exec: Vec::new(),

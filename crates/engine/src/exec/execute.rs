@@ -119,7 +119,7 @@ impl Engine {
             }
             session.settle_reply(reply, start);
         } else if outcome != Outcome::Wait(Park::Elsewhere) {
-            session.depends = None;
+            (session.depends, session.has_popped) = (None, false);
         }
         if !matches!(outcome, Outcome::Wait(park) if park.runs_again()) {
             let is_asking = |command: &Command| command.role == Role::Asking;
@@ -282,6 +282,7 @@ impl Engine {
         }
         if mode.intersects(Mode::DURABLE.union(Mode::IN_SYNC)) {
             self.note_dependence(&mut db.locks, session, command.flags, called.has_changed);
+            session.has_popped = called.has_changed && command.flags.contains(Flags::BLOCKING);
         }
         if iteration.config.cluster.slot_stats_enabled.is_on() {
             let lens =

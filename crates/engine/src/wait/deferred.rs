@@ -333,7 +333,7 @@ impl Cx<'_> {
             return Ok(());
         }
         let offset = self.session.last_write;
-        let delayed = DelayedReply { bytes: Vec::new(), offset, depends: None, close: false };
+        let delayed = DelayedReply { offset, ..DelayedReply::default() };
         // Redirections name hosts as the configuration wants it, from the reply on.
         let concerns_cluster =
             self.config.cluster.enabled && matches!(task, Task::SetConfig { .. });

@@ -3,6 +3,9 @@
 //! The connection's output is one sequence of bytes. A *hold* is a range of it that depends on the
 //! replication log. Nothing behind a hold leaves before it. If its commit does not come, each of
 //! its replies becomes an error.
+//!
+//! The reply to a blocking pop has the only copy of its element, so an error would lose that. It
+//! waits for minutes, through any change of role, until the fate of its write is known.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -20,11 +23,17 @@ const MOST_LOG: u64 = 16 << 20;
 /// The same bytes of the log for a slot import. The shard's other writes are committed behind them.
 const MOST_IMPORTED: u64 = 1 << 20;
 
+/// A pop whose outcome is open waits at least this long, in microseconds. A node whose disk hangs
+/// may never learn it, and must not keep its workers forever.
+const POP_PATIENCE: u64 = 300_000_000;
+
 /// Which replies may leave.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Gate {
     /// Replies that were made under a lower number fail, unless `former` is theirs.
     pub generation: u64,
+    /// The log has only grown since this generation, so its offsets have kept their meaning.
+    pub same_log_since: u64,
     /// The log is committed up to here; `None`: no reply may leave.
     pub offset: Option<Offset>,
     /// No other node has served the shard until this time.
@@ -54,6 +63,7 @@ impl Gate {
     /// The gate at which nothing waits.
     pub const OPEN: Gate = Gate {
         generation: 0,
+        same_log_since: 0,
         offset: Some(Offset(u64::MAX)),
         lease: Millis(u64::MAX),
         longest_hold: u64::MAX,
@@ -78,8 +88,18 @@ impl Gate {
 pub enum Held {
     /// The reply to a command. It is empty under CLIENT REPLY OFF.
     Reply,
+    /// The reply to a blocking command that has changed data.
+    Pop,
     /// A message that the client has not asked for.
     Message,
+}
+
+impl Held {
+    /// The kind of a command's reply.
+    #[inline]
+    pub fn of_reply(has_popped: bool) -> Held {
+        if has_popped { Held::Pop } else { Held::Reply }
+    }
 }
 
 #[derive(Debug)]
@@ -95,10 +115,20 @@ struct Hold {
 }
 
 impl Hold {
-    fn may_leave(&self, gate: &Gate, since: u64) -> bool {
+    /// Whether this node's commit offset can still release it, whatever has become of its reign.
+    /// A message that failed would end the connection, so it shares the patience of later pops.
+    fn is_patient(&self, gate: &Gate, has_pops: bool) -> bool {
+        has_pops && self.kind != Held::Reply && self.generation >= gate.same_log_since
+    }
+
+    /// Only a read needs a lease. A committed write precedes all that a successor has served.
+    fn may_leave(&self, gate: &Gate, since: u64, has_pops: bool) -> bool {
         let passes = |offset, lease: Millis| {
-            offset >= Some(self.offset) && (self.kind == Held::Message || lease.0 > since / 1000)
+            offset >= Some(self.offset) && (self.kind != Held::Reply || lease.0 > since / 1000)
         };
+        if self.is_patient(gate, has_pops) && passes(gate.offset, gate.lease) {
+            return true;
+        }
         match self.generation == gate.generation {
             true => passes(gate.offset, gate.lease),
             false => self.former(gate).is_some_and(|it| passes(it.offset, it.lease)),
@@ -109,14 +139,16 @@ impl Hold {
         gate.former.filter(|it| it.generation == self.generation && it.generation < gate.generation)
     }
 
-    fn has_failed(&self, gate: &Gate, now: u64) -> bool {
+    fn has_failed(&self, gate: &Gate, now: u64, has_pops: bool) -> bool {
         let since = self.since.unwrap_or(now);
-        if let Some(former) = self.former(gate) {
-            let is_decided = former.offset.is_some() || now / 1000 >= former.until.0;
-            return is_decided && !self.may_leave(gate, since);
-        }
-        let is_late = gate.has_expired(Millis(since / 1000), Millis(now / 1000));
-        self.generation != gate.generation || is_late && !self.may_leave(gate, since)
+        let is_over = match self.former(gate) {
+            Some(former) if former.offset.is_some() => true,
+            _ if self.is_patient(gate, has_pops) && now < since + POP_PATIENCE => false,
+            Some(former) => now / 1000 >= former.until.0,
+            None if self.generation != gate.generation => true,
+            None => gate.has_expired(Millis(since / 1000), Millis(now / 1000)),
+        };
+        is_over && !self.may_leave(gate, since, has_pops)
     }
 }
 
@@ -136,6 +168,8 @@ pub enum Release {
 pub struct HeldReplies {
     holds: VecDeque<Hold>,
     count: u64,
+    /// The number of holds that are pops.
+    pops: usize,
     /// The connection brings slots.
     is_import: bool,
 }
@@ -150,6 +184,7 @@ impl HeldReplies {
         }
         assert_eq!(self.count == 0, self.holds.is_empty(), "the count is that of the holds");
         assert!(self.count >= self.holds.len() as u64, "a hold has no reply");
+        assert!(self.pops <= self.holds.len(), "a pop has no hold");
         let mut newest = self.holds.iter().rev();
         if let Some(last) = newest.next()
             && let Some(before) = newest.next()
@@ -198,8 +233,18 @@ impl HeldReplies {
             last.offset = last.offset.max(offset);
             return;
         }
+        self.pops += usize::from(kind == Held::Pop);
         self.holds.push_back(Hold { bytes, count: 1, kind, offset, generation, since: None });
         self.validate();
+    }
+
+    /// Removes the first hold if `is_due` says so, which is told whether any pop waits.
+    #[inline]
+    fn take_first_if(&mut self, is_due: impl FnOnce(&Hold, bool) -> bool) -> Option<Hold> {
+        let hold = self.holds.pop_front_if(|hold| is_due(hold, self.pops > 0))?;
+        self.count -= hold.count;
+        self.pops -= usize::from(hold.kind == Held::Pop);
+        Some(hold)
     }
 
     /// The bytes of the last [`HeldReplies::hold`] have so many replies beyond the first.
@@ -213,22 +258,23 @@ impl HeldReplies {
     /// ran: a lease that covers it shows that no other node had served by then. `waited` gets the
     /// wait of each hold that did not pass at its first look.
     pub fn release(&mut self, gate: &Gate, now: u64, mut waited: impl FnMut(u64)) -> Release {
-        while let Some(hold) = self.holds.front() {
-            if !hold.may_leave(gate, hold.since.unwrap_or(now)) {
-                break;
-            }
+        let may_leave = |hold: &Hold, pops| hold.may_leave(gate, hold.since.unwrap_or(now), pops);
+        while let Some(hold) = self.take_first_if(may_leave) {
             hold.since.into_iter().for_each(|since| waited(now.saturating_sub(since)));
-            self.count -= hold.count;
-            self.holds.pop_front();
         }
         let new = self.holds.iter_mut().rev().take_while(|hold| hold.since.is_none());
         new.for_each(|hold| hold.since = Some(now));
         self.validate();
         match self.holds.front() {
             None => Release::All,
-            Some(hold) if hold.has_failed(&self.own(gate), now) => Release::Failed,
+            Some(hold) if hold.has_failed(&self.own(gate), now, self.pops > 0) => Release::Failed,
             Some(hold) => Release::Until(hold.bytes.start),
         }
+    }
+
+    /// The position of the first byte that waits.
+    pub fn start(&self) -> Option<u64> {
+        self.holds.front().map(|hold| hold.bytes.start)
     }
 
     /// Replaces the replies of the failed holds by errors. `output` has the bytes from position
@@ -238,8 +284,7 @@ impl HeldReplies {
         let gate = &self.own(gate);
         let old = std::mem::take(output);
         let (mut copied, mut errors, mut must_close) = (0, 0, false);
-        while let Some(hold) = self.holds.pop_front_if(|hold| hold.has_failed(gate, now)) {
-            self.count -= hold.count;
+        while let Some(hold) = self.take_first_if(|hold, pops| hold.has_failed(gate, now, pops)) {
             output.extend_from_slice(&old[copied..(hold.bytes.start - first) as usize]);
             copied = (hold.bytes.end - first) as usize;
             if hold.kind == Held::Message {
@@ -315,6 +360,25 @@ mod tests {
         held.hold(Held::Reply, 0..5, Offset(10), 0);
         let later = Gate { generation: 1, ..Gate::OPEN };
         assert_eq!(held.release(&later, 0, drop), Release::Failed);
+    }
+
+    #[test]
+    fn a_pop_and_the_messages_before_it_wait_until_their_log_is_committed_or_replaced() {
+        let late = POP_PATIENCE - 1;
+        let follows = |offset| Gate { generation: 2, ..gate(offset, 0) };
+        for (outcome, at, expected) in [
+            (follows(10), late, Release::All),
+            (Gate { same_log_since: 2, ..follows(10) }, late, Release::Failed),
+            (follows(8), POP_PATIENCE, Release::Failed),
+        ] {
+            let mut held = HeldReplies::default();
+            held.hold(Held::Message, 0..5, Offset(9), 0);
+            held.hold(Held::Pop, 5..9, Offset(10), 0);
+            for (gate, now) in [(gate(0, 0), 0), (gate(0, 0), late), (follows(8), late)] {
+                assert_eq!(held.release(&gate, now, drop), Release::Until(0));
+            }
+            assert_eq!(held.release(&outcome, at, drop), expected);
+        }
     }
 
     #[test]

@@ -149,6 +149,8 @@ pub struct Commit {
     early_resyncs: Vec<NodeId>,
     /// Raised whenever replies that wait can never be committed.
     generation: u64,
+    /// [`Gate::same_log_since`].
+    same_log_since: u64,
     /// The commit offset.
     offset: Offset,
     /// No reply leaves before the log is committed up to here. Slots do not know older writes.
@@ -192,6 +194,7 @@ impl Commit {
             reign: None,
             early_resyncs: Vec::new(),
             generation: 0,
+            same_log_since: 0,
             offset: Offset(0),
             base: Offset(0),
             granted: Granted { last: None, earlier: now.plus(LEASE + 1) },
@@ -259,6 +262,10 @@ impl Commit {
                     self.generation += u64::from(has_ended);
                     (self.offset, self.base) = (self.offset.min(local.end), local.end);
                 }
+                if *now == Off {
+                    // The open gate says nothing about the log, which a resync may yet replace.
+                    self.same_log_since = self.generation;
+                }
                 self.reign = match now {
                     Leading(set) => Some(Reign::new(set, self.granted, local)),
                     Off | Starting | Waiting | Following(_) => None,
@@ -283,6 +290,7 @@ impl Commit {
     /// The data and the replication log were replaced. The new log ends at `end`.
     pub fn replace_log(&mut self, end: Offset) {
         self.generation += 1;
+        self.same_log_since = self.generation;
         (self.offset, self.base) = (Offset(0), end);
         self.reported.1 = Offset(0);
         self.disk.forget_backlog();
@@ -333,7 +341,8 @@ impl Commit {
         let own = self.own_offset(local);
         let Some(reign) = &mut self.reign else { return };
         if reign.take_shortfall(local) {
-            // Waiting writes would be acknowledged with fewer copies than the operator wants.
+            // Waiting writes would be acknowledged with fewer copies than the operator wants. They
+            // still take effect, so pops deliver their elements.
             self.generation += 1;
         }
         let before = self.offset;
@@ -444,9 +453,9 @@ impl Commit {
 
     /// Which replies may leave.
     pub fn gate(&self, local: &Local) -> Gate {
-        let (generation, moved_at, former) =
-            (self.generation, self.moved_at, self.succession.former);
-        let open = Gate { generation, moved_at, former, ..Gate::OPEN };
+        let Commit { generation, same_log_since, moved_at, .. } = *self;
+        let former = self.succession.former;
+        let open = Gate { generation, same_log_since, moved_at, former, ..Gate::OPEN };
         let committed = (self.offset >= self.base).then_some(self.offset);
         let longest_hold = local.config.longest_hold();
         match (&self.duty.role, &self.reign) {

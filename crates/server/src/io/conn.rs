@@ -455,7 +455,8 @@ impl Conn {
             // A parked command keeps its dependence until its reply comes.
             self.ran_in = Some(generation);
         } else if let Some(offset) = self.session.depends.take() {
-            self.output.hold(Held::Reply, start, (generation, offset), holding);
+            let kind = Held::of_reply(std::mem::take(&mut self.session.has_popped));
+            self.output.hold(kind, start, (generation, offset), holding);
             self.output.held.count_more(count - 1);
             if std::mem::take(&mut self.session.has_messages_in_reply) {
                 // One error cannot stand for them. An empty hold that fails ends the connection.

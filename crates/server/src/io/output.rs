@@ -185,15 +185,17 @@ impl Output {
         std::mem::replace(&mut self.released, released) != released || released == Release::Failed
     }
 
-    /// The position up to which the holds let output leave; `None`: the connection must end.
+    /// The position up to which the holds let output leave, and whether the connection ends there.
     #[inline(never)]
-    fn release(&mut self, holding: &mut Holding) -> Option<u64> {
+    fn release(&mut self, holding: &mut Holding) -> (u64, bool) {
         loop {
             self.is_moved_by(holding);
-            match self.released {
-                Release::All => return Some(u64::MAX),
-                Release::Until(position) => return Some(position),
-                Release::Failed => self.fail(holding)?,
+            let position = self.held.start().unwrap_or(u64::MAX);
+            if self.released != Release::Failed {
+                return (position, false);
+            }
+            if self.fail(holding).is_none() {
+                return (position, true);
             }
         }
     }
@@ -229,10 +231,22 @@ impl Output {
         spare: &mut Spare,
     ) -> Result<Sending, Errno> {
         spare.sent.largest = spare.sent.largest.max(self.pending());
-        let released =
-            if self.held.is_empty() { Some(u64::MAX) } else { self.release(&mut spare.holding) };
-        let Some(released) = released else { return Ok(Sending::Failed) };
+        let (released, must_end) =
+            if self.held.is_empty() { (u64::MAX, false) } else { self.release(&mut spare.holding) };
         let until = self.gate.map_or(released, |gate| gate.min(released));
+        let sending = self.send_until(until, socket, info, spare)?;
+        Ok(if must_end { Sending::Failed } else { sending })
+    }
+
+    /// Sends the bytes before a position.
+    #[inline]
+    fn send_until(
+        &mut self,
+        until: u64,
+        socket: &mut ClientSocket,
+        info: &ClientInfo,
+        spare: &mut Spare,
+    ) -> Result<Sending, Errno> {
         loop {
             let piece = self.queue.front().unwrap_or(&self.reply.buf);
             if self.sent == piece.len() {
@@ -571,6 +585,21 @@ mod tests {
             matches!(lines[..], [error, "+PONG"] if error.starts_with("-UNCOMMITTED ")),
             "{lines:?}"
         );
+    }
+
+    #[test]
+    fn a_pop_leaves_before_a_failed_message_ends_the_connection() {
+        let mut peer = a_peer();
+        peer.commit(0, 5);
+        for (kind, text) in [(Held::Pop, "+job\r\n"), (Held::Message, "+event\r\n")] {
+            let start = peer.output.reply.buf.len();
+            peer.write(text);
+            peer.output.hold(kind, start, (0, Offset(10)), &mut peer.spare.holding);
+        }
+        peer.write("+PONG\r\n");
+        assert_eq!(peer.send(), Sending::Held);
+        peer.commit(1, 10);
+        assert_eq!((peer.send(), peer.received().as_str()), (Sending::Failed, "+job\r\n"));
     }
 
     #[test]

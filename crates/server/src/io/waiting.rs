@@ -209,6 +209,7 @@ impl IoThread {
             conn.session.last_write = reply.offset;
             if waits_for_commit {
                 conn.session.depends = conn.session.depends.max(reply.depends);
+                conn.session.has_popped = reply.has_popped && reply.depends.is_some();
             }
             if reply.close {
                 conn.state = State::Closing;

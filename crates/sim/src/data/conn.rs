@@ -293,7 +293,8 @@ impl Node {
         }
         if !matches!(outcome, Outcome::Wait(_)) {
             let depends = conn.session.depends.take();
-            conn.hold(Held::Reply, start..reply.buf.len(), depends, &self.gate);
+            let kind = Held::of_reply(std::mem::take(&mut conn.session.has_popped));
+            conn.hold(kind, start..reply.buf.len(), depends, &self.gate);
         }
         self.conns.insert(link, conn);
         outcome
@@ -371,7 +372,8 @@ impl Node {
     fn unblock(&mut self, link: LinkId, delayed: DelayedReply, ctx: &mut Ctx<'_>) {
         let reply = Reply { buf: delayed.bytes, ..Reply::default() };
         if let Some(conn) = self.conns.get_mut(&link) {
-            conn.hold(Held::Reply, 0..reply.buf.len(), delayed.depends, &self.gate);
+            let kind = Held::of_reply(delayed.has_popped);
+            conn.hold(kind, 0..reply.buf.len(), delayed.depends, &self.gate);
         }
         if delayed.close {
             self.send_reply(link, reply, ctx);

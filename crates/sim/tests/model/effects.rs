@@ -3,6 +3,7 @@
 use crate::protocol::Step;
 use crate::rules::{Model, Rule};
 use crate::state::{Candidacy, Log, Primary, Record, RecordIndex, Set, State, copy};
+use crate::succession::deliver;
 
 /// A broken promise.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,6 +52,7 @@ impl Model {
                 state.node_mut(node).stale_stamps = state.node(node).stale_stamps.with(primary);
             }
             Step::Release { successor } => self.release(state, node, successor)?,
+            Step::Deliver { primary } => deliver(state, node, primary)?,
             Step::LeasesEnd => end_leases(state, node),
             Step::Restart { log } => self.restart(state, node, log),
             Step::LoseData => {

@@ -256,6 +256,7 @@ fn every_rule_of_a_succession_is_needed() {
         (Rule::ReportAfterCommit, SIBLINGS, LostWrite),
         (Rule::ReportOfOwnLog, SIBLINGS, Conflict),
         (Rule::ReleaseUpToEnd, SUCCESSION, LostWrite),
+        (Rule::DeliverFromSameLog, SIBLINGS, Conflict),
         (Rule::StampBeforePromotion, SUCCESSION, StaleRead),
     ]);
 }

@@ -32,6 +32,8 @@ pub(crate) enum Step {
     HearStaleStamp { primary: u8 },
     /// The primary takes a successor's report, and its held replies leave.
     Release { successor: u8 },
+    /// The replica takes a primary's commit offset, and the pops of its own former reign leave.
+    Deliver { primary: u8 },
     /// The leases that the node has given run out.
     LeasesEnd,
     /// The node restarts or is deposed. It keeps at least what it has acknowledged.

@@ -67,6 +67,8 @@ pub(crate) enum Rule {
     ReportOfOwnLog,
     /// A former primary releases no reply beyond the reported end.
     ReleaseUpToEnd,
+    /// A former primary delivers its pops at a notice only if no resync has replaced its log.
+    DeliverFromSameLog,
     /// A successor echoes only a stamp that it has heard before its promotion.
     StampBeforePromotion,
 }

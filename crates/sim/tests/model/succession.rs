@@ -16,6 +16,9 @@ impl Model {
             if own.primary.is_some() && self.has_reported(state, other, node) {
                 steps.push(Step::Release { successor: other });
             }
+            if own.primary.is_none() && self.takes_notice(state, node, other) {
+                steps.push(Step::Deliver { primary: other });
+            }
             let may_echo = own.primary.is_none() || !self.keeps(Rule::StampBeforePromotion);
             if may_echo && theirs.primary.is_some() && !theirs.log.includes(state.told) {
                 steps.push(Step::HearStaleStamp { primary: other });
@@ -29,6 +32,14 @@ impl Model {
                 steps.extend(offsets.map(|offset| Step::Fetch { sibling: other, offset }));
             }
         }
+    }
+
+    /// Whether a replica takes the commit offset of another node for one in its own log.
+    fn takes_notice(&self, state: &State, replica: u8, source: u8) -> bool {
+        let Some(primary) = &state.node(source).primary else { return false };
+        let has_resumed = state.node(replica).log.is_prefix_of(state.node(source).log);
+        primary.commit_offset >= primary.inherited
+            && (has_resumed || !self.keeps(Rule::DeliverFromSameLog))
     }
 
     /// Whether a primary has sent a report that a former one takes.
@@ -59,4 +70,10 @@ impl Model {
         }
         tell(state, node, told)
     }
+}
+
+/// A notice has only an offset too. Pops need no lease, so no stamp matters.
+pub(crate) fn deliver(state: &mut State, node: u8, primary: u8) -> Result<(), Violation> {
+    let end = state.node(primary).primary.map_or(0, |it| it.commit_offset.iter().count());
+    tell(state, node, state.node(node).log.iter().take(end).fold(Log::EMPTY, Log::with))
 }

@@ -107,6 +107,7 @@ pub(super) fn serve<'k>(
         serving.depend_on_all();
     }
     link.depends = serving.depends;
+    link.has_popped = std::mem::take(&mut session.has_popped);
     observe::report_timings(link, &session, caller.client, reply);
     if let Response::Detour(detour) | Response::Ran { detour: Some(detour), .. } = &mut response
         && *detour == Detour::Queued

@@ -59,7 +59,7 @@ impl Transaction {
             let job = Job::of_client(engine, session, call.clone(), protocol);
             let gaps = vec![Gap { at: 0, index, task: Task::Search(Box::new(job)) }];
             let offset = session.last_write;
-            let reply = DelayedReply { bytes: Vec::new(), offset, depends: None, close: false };
+            let reply = DelayedReply { offset, ..DelayedReply::default() };
             match engine.host().defer(&session.info, Deferred::new(reply, protocol, gaps)) {
                 Some(deferred) => {
                     self.note_early(deferred::carry_out(engine, iteration.thread, deferred).bytes)

@@ -131,8 +131,8 @@ fn reply_to_exec(
     let response = DelayedReply {
         bytes: reply.buf.split_off(start),
         offset: session.last_write,
-        depends: None,
         close: outcome == Outcome::Close,
+        ..DelayedReply::default()
     };
     let response = if gaps.is_empty() {
         engine.host().after_cluster(&session.info, response)

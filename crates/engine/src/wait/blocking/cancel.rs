@@ -81,7 +81,8 @@ impl Engine {
         }
         // A timeout tells that the keys were empty.
         let depends = self.message_dependence().filter(|_| matches!(ending, Ending::TimedOut));
-        Some(DelayedReply { bytes: reply.buf, offset: self.log.offset(), depends, close })
+        let offset = self.log.offset();
+        Some(DelayedReply { bytes: reply.buf, offset, depends, has_popped: false, close })
     }
 
     /// Gives a waiter an error reply, and counts the error's code.

@@ -102,7 +102,7 @@ pub trait Blocked: Send {
 }
 
 /// The reply for a client that was blocked.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct DelayedReply {
     /// The reply in the client's protocol.
     pub bytes: Vec<u8>,
@@ -110,6 +110,8 @@ pub struct DelayedReply {
     pub offset: Offset,
     /// The reply waits until the log is committed up to here, as with [`crate::Session::depends`].
     pub depends: Option<Offset>,
+    /// As [`crate::Session::has_popped`].
+    pub has_popped: bool,
     /// The connection is closed once the reply is out.
     pub close: bool,
 }

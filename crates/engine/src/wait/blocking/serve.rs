@@ -295,7 +295,7 @@ impl Engine {
         }
         waiter.count_call(db.observers.stats, &reply);
         let (offset, depends) = (self.log.offset(), self.whole_dependence());
-        Some(DelayedReply { bytes: reply.buf, offset, depends, close: false })
+        Some(DelayedReply { bytes: reply.buf, offset, depends, has_popped: dirty, close: false })
     }
 
     /// Takes a waiter out of the queues whose slots are locked. True: it stands in others too.

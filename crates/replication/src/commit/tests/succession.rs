@@ -22,12 +22,16 @@ fn promoted() -> Primary {
 
 /// A promoted primary with a reply for offset 200, which no lease covers.
 fn holding() -> (Primary, HeldReplies) {
+    holding_a(Held::Reply)
+}
+
+fn holding_a(kind: Held) -> (Primary, HeldReplies) {
     let mut primary = promoted();
     primary.ack(1, 100);
     primary.pass(500);
     primary.local.end = Offset(200);
     let mut held = HeldReplies::default();
-    held.hold(Held::Reply, 0..5, Offset(200), primary.commit.generation);
+    held.hold(kind, 0..5, Offset(200), primary.commit.generation);
     assert_eq!(release(&primary, &mut held), Release::Until(0));
     primary.pass(100);
     (primary, held)
@@ -96,6 +100,39 @@ fn a_reply_waits_for_as_long_as_the_successor_promises_its_report() {
     assert_eq!(release(&primary, &mut held), Release::Until(0));
     primary.pass(3000);
     assert_eq!(release(&primary, &mut held), Release::Failed);
+}
+
+#[test]
+fn a_pop_needs_no_stamp_and_fails_only_if_the_successor_lacks_it() {
+    for (end, expected) in [(200, Release::All), (199, Release::Failed)] {
+        let (mut primary, mut held) = holding_a(Held::Pop);
+        primary.pass(60_000);
+        assert_eq!(release(&primary, &mut held), Release::Until(0));
+        let report = Inheritance { log: OWN_LOG, end: Offset(end), echo: None };
+        primary.commit.note_inheritance(report, &primary.local);
+        assert_eq!(release(&primary, &mut held), expected);
+    }
+}
+
+#[test]
+fn without_a_report_a_pop_waits_until_its_node_resumes_or_needs_a_resync() {
+    let successor = copy(1).node;
+    let notice = Notice { committed: Offset(300), stamp: Millis(1), is_moving: false };
+    for (ending, expected) in
+        [("resumes", Release::All), ("resyncs", Release::Failed), ("off", Release::Failed)]
+    {
+        let (mut primary, mut held) = holding_a(Held::Pop);
+        primary.set_role(SyncRole::Following(successor));
+        primary.pass(60_000);
+        assert_eq!(release(&primary, &mut held), Release::Until(0));
+        match ending {
+            "resyncs" => primary.commit.replace_log(Offset(300)),
+            "off" => primary.set_role(SyncRole::Off),
+            _ => {}
+        }
+        primary.commit.noticed(notice, successor, primary.local.now, Offset(300));
+        assert_eq!(release(&primary, &mut held), expected, "{ending}");
+    }
 }
 
 #[test]

@@ -262,11 +262,56 @@ fn only_the_pops_that_the_successor_lacks_fail(seed: u64) {
     must_end_well(&mut shard.sim);
 }
 
+test_seeds!(a_pop_outlasts_a_primary_that_is_marked_as_failed, 8);
+fn a_pop_outlasts_a_primary_that_is_marked_as_failed(seed: u64) {
+    let mut shard = Shard::quiet(seed);
+    REPLICAS.into_iter().for_each(|replica| shard.silence(replica, PRIMARY));
+    if seed % 4 >= 2 {
+        // No lease covers this pop, and the successor has no stamp either.
+        shard.sim.run_for(600);
+    }
+    shard.pop();
+    shard.sim.pause(PRIMARY);
+    let successor = shard.await_successor();
+    shard.sim.run_for(3000);
+    shard.sim.mend_network();
+    shard.sim.resume(PRIMARY);
+    shard.must_end_cleanly(successor);
+}
+
+test_seeds!(a_pop_outlasts_a_long_partition, 4);
+fn a_pop_outlasts_a_long_partition(seed: u64) {
+    let mut shard = Shard::quiet(2 * seed);
+    shard.sim.sicken(PRIMARY, Sickness::SlowDisk);
+    shard.sim.set_disk_delay(PRIMARY, 4000);
+    shard.pop();
+    shard.sim.isolate(PRIMARY);
+    let successor = shard.await_successor();
+    shard.sim.run_for(40_000);
+    shard.sim.mend_network();
+    assert_eq!(shard.must_have_every_job(successor), [""; 0], "seed {seed}");
+    must_end_well(&mut shard.sim);
+}
+
+test_seeds!(a_pop_that_takes_effect_below_the_minimum_delivers_its_job, 4);
+fn a_pop_that_takes_effect_below_the_minimum_delivers_its_job(seed: u64) {
+    let mut shard = Shard::quiet(seed);
+    REPLICAS.into_iter().for_each(|replica| shard.sim.pause(replica));
+    let write = shard.sim.call(PRIMARY, &format!("SET {}:other 1", shard.queue), false);
+    shard.pop();
+    assert_eq!(shard.must_have_every_job(PRIMARY), [""; 0], "seed {seed}");
+    let refusal = shard.sim.reply_of(write).unwrap_or_default();
+    assert!(refusal.starts_with("-UNCOMMITTED"), "seed {seed}: {refusal}");
+    REPLICAS.into_iter().for_each(|replica| shard.sim.resume(replica));
+    must_end_well(&mut shard.sim);
+}
+
 test_seeds!(a_primary_whose_disk_hangs_holds_no_writer_forever, 2);
 fn a_primary_whose_disk_hangs_holds_no_writer_forever(seed: u64) {
     let mut shard = Shard::quiet(2 * seed);
     shard.sim.sicken(PRIMARY, Sickness::SlowDisk);
-    shard.sim.set_disk_delay(PRIMARY, 600_000);
+    shard.sim.set_disk_delay(PRIMARY, 3_600_000);
+    let write = shard.sim.call(PRIMARY, &format!("SET {}:other 1", shard.queue), false);
     shard.pop();
     await_that(&mut shard.sim, "writes are paused", |sim| sim.has_paused_writes(PRIMARY));
     shard.pop();
@@ -274,9 +319,16 @@ fn a_primary_whose_disk_hangs_holds_no_writer_forever(seed: u64) {
     shard.sim.run_for(16_000);
     // Any client makes the node look at its pulse.
     ask(&mut shard.sim, PRIMARY, "PING");
+    shard.sim.run_for(100);
+    let reply = |sim: &Simulation, call| sim.reply_of(call).unwrap_or_default();
+    assert!(reply(&shard.sim, write).starts_with("-UNCOMMITTED"), "seed {seed}");
+    assert!(reply(&shard.sim, shard.pops[2]).starts_with("-CLUSTERDOWN"), "seed {seed}");
+    // The pop that has run waits five minutes for its disk.
+    assert_eq!(reply(&shard.sim, shard.pops[1]), "", "seed {seed}");
+    shard.sim.run_for(285_000);
+    ask(&mut shard.sim, PRIMARY, "PING");
     let replies = shard.await_replies();
     assert!(replies[1].starts_with("-UNCOMMITTED"), "{replies:?}");
-    assert!(replies[2].starts_with("-CLUSTERDOWN"), "{replies:?}");
 }
 
 test_seeds!(a_wrong_clock_costs_no_resync, 4);

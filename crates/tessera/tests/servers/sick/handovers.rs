@@ -3,13 +3,15 @@
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
 
+use rustix::process::Signal;
 use tessera_client::info_field;
 
 use super::{FIRST_HOSTS, Hosts, THREE_COPIES};
 use crate::common::wire::{Reply, Wire, command};
 use crate::common::{TEST_TIMEOUT, eventually};
-use crate::network::PORT;
+use crate::network::{PORT, signal};
 
 const PROXY_PORT: u16 = 7100;
 
@@ -64,7 +66,7 @@ fn a_slow_disk_costs_no_resync_and_no_job() {
         let sender = scope.spawn(|| {
             let more = (1..5000).take_while(|_| !is_over.load(Relaxed)).map(|_| {
                 writer.send(&command(&["INCR", "count"])).unwrap();
-                std::thread::sleep(std::time::Duration::from_millis(2));
+                std::thread::sleep(Duration::from_millis(2));
             });
             1 + more.count()
         });
@@ -110,6 +112,52 @@ fn a_disk_that_blocks_the_primary_beyond_its_pause_costs_no_resync_and_no_job() 
     hosts.write(&[replica, third]);
     hosts.await_info(primary, "sync_state", "in-sync");
     assert_eq!(hosts.full_resyncs(), resyncs);
+}
+
+/// Stops a primary once its replicas have its log, for longer than ordinary replies wait. Returns
+/// the hosts of those replicas, one of which has taken over.
+#[track_caller]
+fn stand_still(hosts: &mut Hosts, [primary, replica, third]: [u8; 3]) -> [u8; 2] {
+    let offset = hosts.info(primary, "master_repl_offset");
+    [replica, third].into_iter().for_each(|it| hosts.await_info(it, "master_repl_offset", &offset));
+    signal(&hosts.nodes[&primary].0, Signal::STOP);
+    std::thread::sleep(Duration::from_secs(9));
+    hosts.write(&[replica, third]);
+    hosts.set_fault(primary, "fdatasync-delay", 0);
+    signal(&hosts.nodes[&primary].0, Signal::CONT);
+    [replica, third]
+}
+
+#[test]
+fn a_blocked_worker_gets_its_job_from_a_primary_that_has_stood_still() {
+    let mut hosts = Hosts::start(3, THREE_COPIES);
+    let roles @ [primary, ..] = hosts.roles();
+    let mut worker = hosts.send(primary, PORT, "BRPOP jobs 0");
+    eventually("the worker waits", || {
+        let clients = hosts.ask_any(&[primary], "INFO clients").text();
+        (info_field(&clients, "blocked_clients") == Some("1")).then_some(()).ok_or(clients)
+    });
+    hosts.set_fault(primary, "fdatasync-delay", 4000);
+    let _producer = hosts.send(primary, PORT, "LPUSH jobs a");
+    hosts.await_info(primary, "sync_held_replies", "2");
+    let others = stand_still(&mut hosts, roles);
+
+    assert_eq!(job_of(&mut worker), "a");
+    assert_eq!(hosts.ask_any(&others, "LLEN jobs").integer(), 0);
+}
+
+#[test]
+fn a_proxy_port_waits_for_the_job_of_a_primary_that_is_marked_as_failed() {
+    let mut hosts = Hosts::start(3, &format!("{THREE_COPIES} --proxy-timeout 60000"));
+    let roles @ [primary, _, third] = hosts.roles();
+    hosts.ask_any(&[primary], "LPUSH jobs a");
+    hosts.set_fault(primary, "fdatasync-delay", 4000);
+    let mut worker = hosts.send(third, PROXY_PORT, "BRPOP jobs 0");
+    hosts.await_info(primary, "sync_held_replies", "1");
+    let others = stand_still(&mut hosts, roles);
+
+    assert_eq!(job_of(&mut worker), "a");
+    assert_eq!(hosts.ask_any(&others, "LLEN jobs").integer(), 0);
 }
 
 #[test]
