@@ -77,6 +77,7 @@ impl IoThread {
             let is_client = conn.info().kind() == ClientKind::Normal
                 && !conn.info().options.monitors.load(Relaxed)
                 && !conn.is_postponed
+                && conn.output.held.is_empty()
                 && !conn.claim.postpones_input()
                 && !matches!(conn.state, State::Waiting(_));
             let handshake = if conn.awaits_hello() { BEFORE_HANDSHAKE } else { HANDSHAKE };

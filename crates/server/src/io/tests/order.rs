@@ -1,7 +1,7 @@
 //! Replicas are sent a write before its client gets the reply, which may wait for its commit.
 
 use super::spreading::two_threads;
-use super::{client, received, replica, step, thread};
+use super::{HOUR, client, iterate_at, received, replica, step, thread};
 use std::io::Write;
 use std::time::Duration;
 use tessera_config::Config;
@@ -60,4 +60,26 @@ fn each_reply_of_a_pipeline_fails_if_its_commit_does_not_come() {
     let replies = String::from_utf8(received(&mut far).unwrap()).unwrap();
     let codes: Vec<&str> = replies.lines().filter_map(|line| line.split(' ').next()).collect();
     assert_eq!(codes, ["-UNCOMMITTED", "-UNCOMMITTED", "-UNCOMMITTED", "+PONG", "-UNCOMMITTED"]);
+}
+
+#[test]
+fn a_client_whose_pop_waits_for_its_commit_is_not_idle() {
+    let mut config = Config::default();
+    config.network.timeout = 10;
+    let mut thread = thread(config);
+    let gate = std::sync::Arc::clone(&thread.server.commits.gate);
+    thread.server.engine.log.activate(ReplId::from_random([1; 20]));
+    thread.server.engine.set_mode(Mode::DURABLE, true);
+    gate.set(Gate { offset: Some(Offset(0)), ..Gate::OPEN });
+    let _producer = client(&mut thread, b"LPUSH jobs a\r\n");
+    step(&mut thread);
+    let mut worker = client(&mut thread, b"BRPOP jobs 0\r\n");
+    step(&mut thread);
+    let (unix, steady) = (thread.clock.now.plus(HOUR), thread.clock.steady.plus(HOUR));
+    iterate_at(&mut thread, unix, steady);
+    assert_eq!(received(&mut worker).as_deref(), Some(&b""[..]));
+
+    gate.set(Gate { generation: 1, ..Gate::OPEN });
+    step(&mut thread);
+    assert_eq!(received(&mut worker).unwrap(), b"*2\r\n$4\r\njobs\r\n$1\r\na\r\n");
 }
