@@ -186,7 +186,7 @@ pub(crate) fn check_mode(
         && !flags.contains(Flags::STALE)
     {
         "MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'."
-    } else if let Some(refusal) = refusal_by_pause_or_disk(engine, flags, mode) {
+    } else if let Some(refusal) = refusal_by_pause_or_disk(engine, session, flags, mode) {
         return Err(refusal);
     } else if flags.contains(Flags::WRITE)
         && mode.intersects(Mode::READ_ONLY)
@@ -224,11 +224,17 @@ fn adds_to_backlog(flags: Flags, is_exec: bool, session: &Session) -> bool {
 
 /// The part of [`check_mode`] for failovers and the disk. In a durable shard the failover comes
 /// first, since the successor will serve what the disk refuses.
-fn refusal_by_pause_or_disk(engine: &Engine, flags: Flags, mode: Mode) -> Option<Refusal> {
+fn refusal_by_pause_or_disk(
+    engine: &Engine,
+    session: &Session,
+    flags: Flags,
+    mode: Mode,
+) -> Option<Refusal> {
     // A read that is under way when the successor takes over could fail.
     let uses_data = flags.intersects(PROPAGATED.union(Flags::READONLY));
     if uses_data && mode.contains(Mode::WRITES_PAUSED.union(Mode::IN_SYNC)) {
-        return Some(match mode.awaits_failover() {
+        // A coordinator tries again by itself, until its own timeout.
+        return Some(match mode.awaits_failover() || session.remote.is_some() {
             true => Refusal::Wait(Park::WritesPaused),
             false => Fail::text("CLUSTERDOWN The cluster is down").into(),
         });
