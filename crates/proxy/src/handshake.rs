@@ -21,6 +21,8 @@ enum Step {
     /// HELLO or SELECT, on a plain lane.
     Setting,
     PeerHello,
+    /// Any reply will do, also NOAUTH.
+    Probe,
 }
 
 #[derive(Debug)]
@@ -52,7 +54,8 @@ impl Handshake {
             self.awaited.push_back(step);
             encode_renamed(config, out, words);
         };
-        if self.node != self.me {
+        // CLUSTER MYID would wait for the node's disk.
+        if self.node != self.me && lane != Lane::Probe {
             let login = &config.replication;
             match (login.masteruser.as_bytes(), login.masterauth.reveal()) {
                 (_, None) => {}
@@ -70,6 +73,7 @@ impl Handshake {
                 send(Step::Setting, &[b"HELLO", if is_resp3 { b"3" } else { b"2" }]);
                 send(Step::Setting, &[b"SELECT", db.to_string().as_bytes()]);
             }
+            Lane::Probe => send(Step::Probe, &[b"PING"]),
             Lane::Commands | Lane::Scripts(_) | Lane::Recovery => self.offer_version(config, out),
         }
     }
@@ -100,7 +104,7 @@ impl Handshake {
                     return Err(stranger());
                 }
             }
-            (Step::Introduction, _) | (Step::Setting | Step::PeerHello, None) => {}
+            (Step::Introduction | Step::Probe, _) | (Step::Setting | Step::PeerHello, None) => {}
             (Step::PeerHello, Some(error)) if refuses_version(&error) => {
                 if self.versions.is_empty() {
                     let why =

@@ -64,6 +64,8 @@ pub(crate) enum Lane {
     Scripts(u8),
     /// Questions about transactions.
     Recovery,
+    /// One PING, whose reply shows that the node's process runs.
+    Probe,
     /// Ordinary commands, as a client sends them.
     Plain { db: u32, is_resp3: bool },
     /// The same for one client, whose commands may block.
@@ -332,6 +334,17 @@ impl Hub {
         None
     }
 
+    /// Whether a node has answered on a new connection. If not, this is to be asked again soon.
+    pub(crate) fn probe(&mut self, node: NodeId) -> bool {
+        let known = self.links.by_lane.get(&(node, Lane::Probe)).copied();
+        let id = known.unwrap_or_else(|| self.open(node, Lane::Probe));
+        let has_answered = self.links.by_id[&id].handshake.is_done();
+        if has_answered {
+            self.close_own(id);
+        }
+        has_answered
+    }
+
     fn open(&mut self, node: NodeId, lane: Lane) -> LinkId {
         let me = self.view.as_ref().map_or_else(NodeId::default, |view| view.myself().id);
         let mut link = Link {
@@ -562,7 +575,8 @@ impl Hub {
             return self.close(engine, id, why);
         };
         let pending = link.pending.iter_mut().map(|it| it.take_if(|it| link.pops.contains(&it.1)));
-        let retired = Retired::new(link.input.clone(), pending.collect(), link.heard);
+        let (input, pending) = (link.input.clone(), pending.collect());
+        let retired = Retired::new(link.node, input, pending, link.heard, self.now);
         self.links.memory += retired.memory();
         self.links.retired.insert(id, retired);
         self.flush_links();

@@ -306,6 +306,33 @@ fn a_pop_that_takes_effect_below_the_minimum_delivers_its_job(seed: u64) {
     must_end_well(&mut shard.sim);
 }
 
+test_seeds!(a_proxy_port_waits_for_a_pop_as_long_as_its_node_answers, 4);
+fn a_proxy_port_waits_for_a_pop_as_long_as_its_node_answers(seed: u64) {
+    let mut shard = Shard::quiet(2 * seed + 1);
+    shard.sim.sicken(PRIMARY, Sickness::SlowDisk);
+    shard.sim.set_disk_delay(PRIMARY, 200_000);
+    let pop = shard.pop();
+    let successor = shard.await_successor();
+    shard.sim.run_for(20_000);
+    // Its own port gets no error either, although its pause has lasted too long.
+    let read = shard.sim.call(PRIMARY, &format!("LLEN {}", shard.queue), true);
+    shard.sim.run_for(1000);
+    assert_eq!([pop, read].map(|it| shard.sim.reply_of(it)), [None, None], "seed {seed}");
+    shard.sim.run_for(20_000);
+    assert_eq!(shard.must_have_every_job(successor), [""; 0], "seed {seed}");
+}
+
+test_seeds!(a_dead_host_keeps_no_worker_of_a_proxy_port, 2);
+fn a_dead_host_keeps_no_worker_of_a_proxy_port(seed: u64) {
+    let mut shard = Shard::quiet(2 * seed + 1);
+    shard.sim.sicken(PRIMARY, Sickness::SlowDisk);
+    let pop = shard.pop();
+    shard.sim.isolate(PRIMARY);
+    shard.sim.run_for(31_000);
+    let reply = shard.sim.reply_of(pop).unwrap_or_default();
+    assert!(reply.starts_with("-UNCOMMITTED"), "seed {seed}: {reply}");
+}
+
 test_seeds!(a_primary_whose_disk_hangs_holds_no_writer_forever, 2);
 fn a_primary_whose_disk_hangs_holds_no_writer_forever(seed: u64) {
     let mut shard = Shard::quiet(2 * seed);

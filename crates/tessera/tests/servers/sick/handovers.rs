@@ -90,8 +90,7 @@ fn a_slow_disk_costs_no_resync_and_no_job() {
 
 #[test]
 fn a_disk_that_blocks_the_primary_beyond_its_pause_costs_no_resync_and_no_job() {
-    // The short node timeout would lower `proxy-timeout` from its usual 30 s.
-    let settings = "--repl-ping-replica-period 1 --proxy-timeout 30000";
+    let settings = "--repl-ping-replica-period 1 --proxy-timeout 6000";
     let mut hosts = Hosts::start(3, &format!("{THREE_COPIES} {settings}"));
     let [primary, replica, third] = hosts.roles();
     hosts.ask_any(&[primary], "LPUSH jobs a b");
