@@ -163,6 +163,10 @@ impl Cluster {
 
     /// Takes role and slots from a known node's ping.
     pub(super) fn take_claims(&mut self, sender: NodeId, header: &Header) {
+        let primary = header.primary.and_then(|id| self.nodes.get(id));
+        if let Some(leader) = primary.filter(|it| self.in_sync.is_leader(it)).map(|it| it.id) {
+            self.ownership().hear_follower(sender, leader, header.config_epoch);
+        }
         let outcomes = self.ownership().take_claims(sender, header);
         self.act_on_claims(outcomes);
         self.outbid_claimants();

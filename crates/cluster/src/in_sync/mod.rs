@@ -391,6 +391,14 @@ impl InSync {
         Some(record.has_node(node.id) && !node.reported.is_out_of_sync)
     }
 
+    /// Whether a node has written the newest record of its shard, and no other has stood since.
+    pub(crate) fn is_leader(&self, node: &Node) -> bool {
+        self.registers.get(&node.shard).is_some_and(|register| {
+            register.promised.node == node.id
+                && register.active().is_some_and(|record| record.ballot.node == node.id)
+        })
+    }
+
     /// Whether this voter knows that a candidate may lack committed writes. That stops a candidate
     /// which does not check it itself. A record is void under a primary without durable writes.
     pub(crate) fn bars(&self, candidate: &Node, nodes: &Nodes) -> bool {

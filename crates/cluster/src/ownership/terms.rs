@@ -39,6 +39,24 @@ impl Ownership<'_> {
         Some(Outcome::AnnounceToAll)
     }
 
+    /// A node says that it follows the leader of its shard's latest term. A deposed primary may
+    /// have taken a higher epoch than that leader, so its packets would pass for old ones forever.
+    pub(crate) fn hear_follower(&mut self, sender: NodeId, leader: NodeId, epoch: Epoch) {
+        let outranks = |node: &Node| {
+            node.serves_slots() && node.config_epoch > epoch && node.has_durable_writes()
+        };
+        let is_deposed = self.nodes.get(sender).is_some_and(outranks)
+            && self.nodes.get(leader).is_some_and(|node| node.is_primary() && node.id != sender)
+            && self.nodes.same_shard(sender, leader);
+        if !is_deposed {
+            return;
+        }
+        if leader != self.nodes.my_id() {
+            self.follow_failover(sender, leader, epoch);
+        }
+        self.release_all_slots(sender);
+    }
+
     /// This primary was deposed, and still has slots that its successor does not claim. It could
     /// never commit a write to them, so it gives them up.
     pub(crate) fn yield_to(&mut self, successor: NodeId) -> Outcome {

@@ -103,6 +103,13 @@ fn keys_in_doubt_do_not_wait_for_a_replaced_primary() {
     assert!(is_kept);
 }
 
+/// In this run a deposed primary restarts, and takes a higher config epoch than its successor.
+#[test]
+fn all_nodes_believe_a_deposed_primary_that_follows_a_lower_epoch() {
+    let (sim, _) = suffer(2_000_631, Work::MOVES);
+    assert_eq!(tessera_sim::invariants::agreement::disagreement(&sim), None);
+}
+
 /// A whole cluster whose clients have worked for a while.
 fn begin_busy(seed: u64) -> Simulation {
     let options =
