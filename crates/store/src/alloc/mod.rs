@@ -232,13 +232,14 @@ unsafe fn give_large(ptr: *mut u8, layout: Layout) {
 // is mimalloc's. It goes back where it came from, and has at least the size and the alignment of
 // its layout. Nothing here allocates through this allocator.
 unsafe impl GlobalAlloc for CountingAlloc {
-    #[inline]
+    // A test build does not optimize the program's own crate, so it must not get a copy of these.
+    #[cfg_attr(not(debug_assertions), inline)]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         // SAFETY: the caller's promises.
         unsafe { take(layout.pad_to_align().size(), layout, Account::current()) }
     }
 
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline)]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         let account = Account::current();
         if let Some(block) = take_small(layout.pad_to_align().size(), layout, account) {
@@ -254,7 +255,7 @@ unsafe impl GlobalAlloc for CountingAlloc {
         counted(unsafe { heap::take_zeroed(layout) }, layout, account)
     }
 
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline)]
     unsafe fn dealloc(&self, ptr: *mut u8, layout: Layout) {
         // SAFETY: the caller's promises.
         let Some(span) = Span::at(ptr) else { return unsafe { give_large(ptr, layout) } };
@@ -265,7 +266,7 @@ unsafe impl GlobalAlloc for CountingAlloc {
         unsafe { cache::give(ptr, span) }
     }
 
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline)]
     unsafe fn realloc(&self, ptr: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
         let Ok(new) = Layout::from_size_align(new_size, layout.align()) else { return null_mut() };
         // SAFETY: the caller's promises.
