@@ -24,3 +24,7 @@ mod seeds;
 mod sentinel;
 mod voters;
 mod whole_slots;
+
+/// The system's allocator would take a tenth of a run's time.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
