@@ -27,6 +27,15 @@ jobs:
           | tar -xj -C /usr/local bin/micromamba
       - run: .ci/run
 
+  targets:
+    runs-on: ubuntu-latest
+    container: rust:1.100-bookworm
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup target add aarch64-apple-darwin aarch64-unknown-linux-gnu
+      - run: scripts/check-targets
+
   advisories:
     runs-on: ubuntu-latest
     timeout-minutes: 10
