@@ -45,7 +45,9 @@ pub struct NodeStatus {
     pub working: WorkingMemory,
     /// Its `maxmemory`, in bytes; 0: no limit.
     pub memory_limit: i64,
-    /// The eviction policy that applies at that limit.
+    /// The node has derived that limit from its machine, and evicts nothing.
+    pub has_automatic_limit: bool,
+    /// Its `maxmemory-policy`.
     pub policy: String,
     /// The memory limit of its cgroup; `None`: it has none, or does not report it.
     pub cgroup_limit: Option<MemoryLimit>,
@@ -387,6 +389,7 @@ fn read(info: &str, now: i64) -> NodeStatus {
         memory: data_memory(info),
         working: WorkingMemory::read(info),
         memory_limit: number("maxmemory"),
+        has_automatic_limit: text("maxmemory_source") == "auto",
         policy: text("maxmemory_policy"),
         cgroup_limit: (cgroup_limit > 0).then_some(MemoryLimit(cgroup_limit as u64)),
         machine_memory: number("total_system_memory"),

@@ -57,6 +57,14 @@ impl MemoryLimit {
         }
     }
 
+    /// The automatic `maxmemory` of a node that has `percent` of this memory, and a replication
+    /// backlog of so many bytes. Even a tiny machine gets a limit, since 0 would mean none.
+    pub fn automatic_maxmemory(self, percent: u8, backlog: u64) -> u64 {
+        let share = self.0 / 100 * u64::from(percent);
+        let beside_backlog = MemoryLimit(share.saturating_sub(backlog.saturating_sub(10 * MIB)));
+        beside_backlog.highest_maxmemory().max(share / 4).max(8 * MIB) / MIB * MIB
+    }
+
     /// The highest `maxmemory` that fits, in bytes.
     pub fn highest_maxmemory(self) -> u64 {
         self.0.saturating_sub(RESERVE) / 5 * 4

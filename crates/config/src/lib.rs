@@ -13,6 +13,7 @@ mod args;
 pub mod cgroup;
 mod command_line;
 mod glob;
+mod max_memory;
 mod parse;
 mod redact;
 mod reference;
@@ -29,6 +30,7 @@ pub mod value;
 pub use args::{UnbalancedQuotes, quote, split_args};
 pub use command_line::{CommandLine, VariableError, command_line, expand_variables};
 pub use glob::{Glob, glob_match};
+pub use max_memory::MaxMemory;
 pub use parse::{
     Checked, IncludeError, Loaded, ModuleLine, ParseError, RenamedCommand, SentinelLine, Source,
     check, load,
@@ -77,6 +79,9 @@ pub struct Config {
     pub users: Vec<Vec<Vec<u8>>>,
     /// `sentinel` lines, in order; `None`: this is a server, and has none.
     pub sentinel: Option<Vec<SentinelLine>>,
+    /// No line has named `appendonly` or `save`, so the append-only file is on wherever the server
+    /// can have one.
+    pub has_default_files: bool,
     /// Cores of the machine, which the default of `io-threads` is.
     cores: u16,
 }
@@ -109,6 +114,7 @@ impl Config {
             modules: Vec::new(),
             users: Vec::new(),
             sentinel: None,
+            has_default_files: false,
             cores,
         }
     }
@@ -126,6 +132,11 @@ impl Config {
             Some(_) => Config::for_sentinel(),
             None => Config::for_cores(usize::from(self.cores)),
         }
+    }
+
+    /// Whether the server can have keys. Sentinels and arbiters cannot.
+    pub fn holds_data(&self) -> bool {
+        self.sentinel.is_none() && !(self.cluster.enabled && self.cluster.arbiter)
     }
 
     /// The reply of CONFIG GET to these patterns: names and values, each name once, in the order of

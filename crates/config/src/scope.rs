@@ -13,6 +13,7 @@ const LOCAL: &[&str] = &[
     "bind",
     "bind-source-addr",
     "rdma-",
+    "maxmemory-auto-percent",
     // A wrong value of these would close the bus, over which its correction has to travel.
     "tls-",
     "cluster-bus-",
@@ -79,7 +80,7 @@ mod tests {
     fn a_shareable_directive_accepts_the_text_of_its_default() {
         let mut config = Config::default();
         for directive in directives().filter(|it| it.is_shareable()) {
-            let pair = (directive.name, directive.show(&config));
+            let pair = (directive.name, directive.text(&config));
             let changed = config.set(&[pair], SetContext::default());
             assert_eq!(changed.map(|it| it.len()), Ok(0), "{}", directive.name);
         }

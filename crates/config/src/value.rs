@@ -49,6 +49,11 @@ pub trait Setting: Clone + PartialEq {
     /// The value as CONFIG GET prints it.
     fn show(&self) -> Vec<u8>;
 
+    /// The text with which CONFIG SET restores this value, on any machine.
+    fn text(&self) -> Vec<u8> {
+        self.show()
+    }
+
     /// The text behind the directive's name in a file; more than one element for directives that
     /// take a line for each part.
     fn lines(&self) -> Vec<Vec<u8>> {

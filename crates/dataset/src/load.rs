@@ -83,8 +83,7 @@ impl LoadOptions {
             existing: Existing::Replace,
             expired: Expired::Keep,
             versions: crate::version_check(config),
-            evicts: config.memory.maxmemory.0 != 0
-                && config.memory.maxmemory_policy != MaxmemoryPolicy::Noeviction,
+            evicts: config.memory.eviction() != MaxmemoryPolicy::Noeviction,
         }
     }
 }

@@ -102,6 +102,8 @@ pub struct Engine {
     config: ArcSwap<Config>,
     /// Counts changes of the configuration, so that threads see when to load it anew.
     config_version: AtomicU64,
+    /// The bytes of `maxmemory auto`. It is held while the configuration is replaced.
+    automatic_limit: parking_lot::Mutex<u64>,
     mode: AtomicU32,
     host: OnceLock<Arc<dyn Host>>,
     random: AtomicU64,
@@ -157,7 +159,7 @@ impl Engine {
         let log = Log::new(options.replication_id, backlog);
         let mode = mode_of(&options.config);
         let budget = Arc::<Budget>::default();
-        budget.set_maxmemory(options.config.memory.maxmemory.0);
+        budget.set_maxmemory(options.config.memory.maxmemory.bytes);
         let forwarding = crate::Forwarding::new(&budget);
         let epoch = xxhash_rust::xxh3::xxh3_64(options.replication_id.as_bytes());
         let transactions = Transactions::new(epoch, Some(forwarding.claim()));
@@ -197,6 +199,7 @@ impl Engine {
             renamed,
             config: ArcSwap::from_pointee(options.config),
             config_version: AtomicU64::new(0),
+            automatic_limit: parking_lot::Mutex::new(0),
             mode: AtomicU32::new(mode.bits()),
             host: OnceLock::new(),
             random: AtomicU64::new(options.seed | 1),
@@ -254,9 +257,23 @@ impl Engine {
 
     /// As [`Engine::set_config`], but the default user stays as it is.
     pub(crate) fn set_directives(&self, config: Config) {
+        self.store_config(config, *self.automatic_limit.lock());
+    }
+
+    /// Sets the bytes that `maxmemory auto` stands for. Any thread may do so.
+    pub fn set_automatic_limit(&self, bytes: u64) {
+        let mut limit = self.automatic_limit.lock();
+        *limit = bytes;
+        self.store_config((*self.config()).clone(), *limit);
+    }
+
+    fn store_config(&self, mut config: Config, automatic_limit: u64) {
+        if config.memory.maxmemory.is_automatic {
+            config.memory.maxmemory.bytes = automatic_limit;
+        }
         self.keyspace.set_lfu(crate::keys::evict::lfu(&config));
         self.set_mode(Mode::IMPORTS, config.general.import_mode);
-        self.budget.set_maxmemory(config.memory.maxmemory.0);
+        self.budget.set_maxmemory(config.memory.maxmemory.bytes);
         self.config.store(Arc::new(config));
         self.spill.wake();
         self.config_version.fetch_add(1, Relaxed);

@@ -105,6 +105,19 @@ fn without_eviction_only_what_may_take_memory_is_refused() {
 }
 
 #[test]
+fn the_automatic_limit_refuses_writes_and_evicts_nothing() {
+    let mut full = Full::new("allkeys-lru", 100);
+    let limit = full.data() + 10 * VALUE;
+    full.client.engine.set_automatic_limit(limit as u64);
+    assert_eq!(full.client.run("config set maxmemory auto"), "+OK");
+    assert_eq!(full.add(1000).as_deref(), Some(OOM));
+    assert_eq!((full.left(0, 100), full.info("evicted_keys")), (100, 0));
+    full.limit_to(limit + 1);
+    assert_eq!(full.add(1000), None);
+    assert!(full.info("evicted_keys") > 0);
+}
+
+#[test]
 fn exec_is_refused_if_one_of_its_commands_may_take_memory() {
     let mut full = Full::new("noeviction", 100);
     full.limit_to(0);

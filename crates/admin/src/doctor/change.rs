@@ -94,7 +94,10 @@ pub(crate) fn foresee(mut survey: Survey, values: &Values) -> Vec<Finding> {
 
 fn set(node: &mut NodeStatus, name: &str, value: &str) {
     match name {
-        "maxmemory" => node.memory_limit = value.parse().unwrap_or(i64::MAX),
+        "maxmemory" => {
+            node.memory_limit = value.parse().unwrap_or(i64::MAX);
+            node.has_automatic_limit = value.eq_ignore_ascii_case("auto");
+        }
         "maxmemory-policy" => value.clone_into(&mut node.policy),
         "appendonly" => node.has_append_only_file = value == "yes",
         "masteruser" | "masterauth" | "requirepass" => {}

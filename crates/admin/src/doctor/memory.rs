@@ -6,9 +6,11 @@ use std::collections::BTreeMap;
 use super::{Find, places};
 use crate::size::human;
 use crate::survey::{NodeStatus, Survey};
+use crate::survival::Domain;
 
 pub(super) fn examine(survey: &Survey, find: &mut Find<'_>) {
     limits(survey, find);
+    automatic_limits(survey, find);
     nearly_full(survey, find);
     working_memory(survey, find);
 }
@@ -33,7 +35,8 @@ pub(super) fn limits(survey: &Survey, find: &mut Find<'_>) {
             );
         }
         let Some(limit) = limit else { continue };
-        let high = places(set.into_iter().filter(|node| !limit.allows(node.memory_limit as u64)));
+        let set = set.into_iter().filter(|node| !node.has_automatic_limit);
+        let high = places(set.filter(|node| !limit.allows(node.memory_limit as u64)));
         if !high.is_empty() {
             find(
                 false,
@@ -44,13 +47,33 @@ pub(super) fn limits(survey: &Survey, find: &mut Find<'_>) {
     }
 }
 
+/// Each node derives its limit alone, so nodes that share a host must be told their shares.
+fn automatic_limits(survey: &Survey, find: &mut Find<'_>) {
+    let mut by_host: BTreeMap<_, Vec<&NodeStatus>> = BTreeMap::new();
+    for node in survey.nodes.iter().filter(|node| node.has_automatic_limit && !node.is_arbiter()) {
+        by_host.entry(Domain::Host.of(node)).or_default().push(node);
+    }
+    let is_overbooked = |nodes: &Vec<&NodeStatus>| {
+        let sum = nodes.iter().map(|node| node.memory_limit).fold(0, i64::saturating_add);
+        nodes.len() > 1 && (1..sum).contains(&nodes[0].machine_memory)
+    };
+    let overbooked = places(by_host.into_values().filter(is_overbooked).flatten());
+    if !overbooked.is_empty() {
+        find(
+            false,
+            format!("The automatic memory limits add up to more than the host has on {overbooked}"),
+            "Divide each host among its nodes with maxmemory-auto-percent, or set maxmemory.",
+        );
+    }
+}
+
 fn nearly_full(survey: &Survey, find: &mut Find<'_>) {
     let explained = super::balance::examine(survey, find);
     let full = survey.nodes.iter().filter(|node| {
         let is_tight = node.memory as f64 > node.memory_limit as f64 * 0.9;
         node.memory_limit > 0
             && is_tight
-            && node.policy == "noeviction"
+            && (node.policy == "noeviction" || node.has_automatic_limit)
             && !explained.contains(&node.primary_id())
     });
     let full = places(full);
@@ -87,6 +110,18 @@ mod tests {
     use crate::accounts::WorkingMemory;
     use crate::doctor::examine;
     use crate::doctor::tests::healthy;
+
+    #[test]
+    fn automatic_limits_that_exceed_their_host_are_reported() {
+        let mut survey = healthy();
+        for node in &mut survey.nodes {
+            (node.has_automatic_limit, node.machine_memory) = (true, 3 << 29);
+        }
+        assert_eq!(examine(&survey).len(), 0);
+        survey.nodes[1].host = survey.nodes[0].host.clone();
+        let is_found = |it: &str| it.starts_with("The automatic memory limits add up to more");
+        assert!(examine(&survey).iter().any(|it| is_found(&it.what)));
+    }
 
     #[test]
     fn a_shortage_of_working_memory_names_its_consumer_and_is_no_full_node() {

@@ -20,7 +20,8 @@ fn groups<'a, K: Ord>(
     property: impl Fn(&'a NodeStatus) -> K,
 ) -> BTreeMap<(&'a str, K), Vec<&'a NodeStatus>> {
     let mut groups: BTreeMap<_, Vec<&NodeStatus>> = BTreeMap::new();
-    for node in survey.nodes.iter().filter(|node| !node.is_arbiter() && node.memory_limit > 0) {
+    let is_set = |node: &&NodeStatus| node.memory_limit > 0 && !node.has_automatic_limit;
+    for node in survey.nodes.iter().filter(|node| !node.is_arbiter()).filter(is_set) {
         groups.entry((Domain::Host.of(node), property(node))).or_default().push(node);
     }
     groups

@@ -1,6 +1,7 @@
 //! Limits of memory, eviction, freeing, defragmentation.
 
 use super::{COUNT, Effect, FLAG, SIZE_MAX, Spec, bytes, choice, family, integer};
+use crate::MaxMemory;
 use crate::value::{Bytes, BytesOrPercent, Kind, choices};
 
 choices! {
@@ -43,11 +44,26 @@ impl MaxmemoryPolicy {
     }
 }
 
+impl Memory {
+    /// The policy in effect. Only a limit that a person has set evicts keys.
+    pub fn eviction(&self) -> MaxmemoryPolicy {
+        match self.maxmemory.explicit() {
+            0 => MaxmemoryPolicy::Noeviction,
+            _ => self.maxmemory_policy,
+        }
+    }
+}
+
 family! {
     /// Limits of memory, eviction, freeing, defragmentation.
     Memory in memory {
-        /// Maximum bytes of data; 0: without limit.
-        maxmemory: Bytes = Bytes(0), "maxmemory", bytes(0, u64::MAX).takes(Effect::MemoryLimit);
+        /// Maximum bytes of data; 0: without limit. With auto, the server derives a limit from its
+        /// cgroup or host. That limit refuses writes, and never evicts.
+        maxmemory: MaxMemory = MaxMemory::AUTO,
+            "maxmemory", bytes(0, u64::MAX).takes(Effect::MemoryLimit);
+        /// This node's percentage of the cgroup's or host's memory, for `maxmemory auto`.
+        maxmemory_auto_percent: u8 = 100,
+            "maxmemory-auto-percent", integer(1, 100).takes(Effect::MemoryLimit);
         /// The keys that are evicted when `maxmemory` is reached.
         maxmemory_policy: MaxmemoryPolicy = MaxmemoryPolicy::Noeviction,
             "maxmemory-policy", choice(MaxmemoryPolicy::WORDS).effective();

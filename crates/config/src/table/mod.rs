@@ -87,7 +87,7 @@ pub enum Effect {
     OomScore,
     /// It keeps more or less replication log for replicas.
     Backlog,
-    /// The new limit is compared with the memory in use, for a warning.
+    /// The automatic limit is derived again, and a limit that does not fit causes a warning.
     MemoryLimit,
     /// It accepts or refuses writes of clients while it is a replica.
     ReadOnly,
@@ -218,6 +218,7 @@ pub struct Directive {
     /// Its kind and rules.
     pub spec: Spec,
     show: fn(&Config) -> Vec<u8>,
+    text: fn(&Config) -> Vec<u8>,
     parse: Parse,
     lines: fn(&Config) -> Vec<Vec<u8>>,
     same: fn(&Config, &Config) -> bool,
@@ -232,6 +233,11 @@ impl Directive {
     /// Its value as CONFIG GET prints it.
     pub fn show(&self, config: &Config) -> Vec<u8> {
         (self.show)(config)
+    }
+
+    /// The text with which CONFIG SET restores its value, on any machine.
+    pub fn text(&self, config: &Config) -> Vec<u8> {
+        (self.text)(config)
     }
 
     /// Whether this server acts upon it.
@@ -320,6 +326,7 @@ macro_rules! family {
                 doc: concat!($($doc),+),
                 spec: $spec,
                 show: |config| $crate::value::Setting::show(&config.$path.$field),
+                text: |config| $crate::value::Setting::text(&config.$path.$field),
                 parse: |config, args, kind| {
                     config.$path.$field =
                         $crate::value::Setting::parse(&config.$path.$field, args, kind)?;
@@ -411,7 +418,7 @@ mod tests {
     fn defaults_read_back_from_get_and_from_a_file() {
         for directive in directives() {
             let mut config = Config::default();
-            let shown = (directive.show)(&config);
+            let shown = directive.text(&config);
             let args: Vec<Vec<u8>> = if directive.spec.kind.takes_list() {
                 shown.split(|&byte| byte == b' ').map(<[u8]>::to_vec).collect()
             } else {

@@ -20,7 +20,7 @@ pub fn client_memory_limit(config: &Config) -> usize {
     let limit = match config.memory.maxmemory_clients {
         BytesOrPercent::Bytes(bytes) => bytes.0,
         BytesOrPercent::Percent(percent) => {
-            let all = u128::from(config.memory.maxmemory.0);
+            let all = u128::from(config.memory.maxmemory.explicit());
             u64::try_from(all * u128::from(percent) / 100).unwrap_or(u64::MAX)
         }
     };
@@ -192,7 +192,7 @@ mod tests {
             (BytesOrPercent::Percent(7), 0, usize::MAX),
         ] {
             config.memory.maxmemory_clients = limit;
-            config.memory.maxmemory = Bytes(maxmemory);
+            config.memory.maxmemory = tessera_config::MaxMemory::of(maxmemory);
             assert_eq!(client_memory_limit(&config), expected, "{limit:?} {maxmemory}");
         }
     }

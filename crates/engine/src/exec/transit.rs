@@ -60,8 +60,10 @@ impl Engine {
 
     /// The memory that data in transit takes, compared with the budget for `maxmemory`.
     pub fn transit_memory(&self, config: &Config) -> MemoryUse {
-        let limit = config.memory.maxmemory.0;
-        self.transit_memory_within(limit, MemoryUse::budget(limit))
+        let limit = config.memory.maxmemory;
+        // The size of a large host is no reason to let transfers take more of it.
+        let budget = MemoryUse::budget(limit.bytes).min(MemoryUse::budget(limit.explicit()));
+        self.transit_memory_within(limit.bytes, budget)
     }
 
     /// The same, for this limit and budget.

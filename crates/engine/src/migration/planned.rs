@@ -102,8 +102,8 @@ pub(crate) fn memory(engine: &Engine) -> Memory {
     let config = &engine.config().memory;
     let used = engine.budget.usage().data;
     let data = used.saturating_sub(engine.budget.base());
-    let limit = config.maxmemory.0;
-    let evicts = limit > 0 && config.maxmemory_policy.evicts_any_key();
+    let limit = config.maxmemory.bytes;
+    let evicts = config.eviction().evicts_any_key();
     Memory { used, data, limit, evicts }
 }
 

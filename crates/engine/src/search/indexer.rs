@@ -302,7 +302,7 @@ impl Worker<'_> {
     /// what they build.
     fn check_memory(&self, scan: &Scan) -> Result<(), Lag> {
         let config = self.engine.config();
-        let limit = config.memory.maxmemory.0;
+        let limit = config.memory.maxmemory.bytes;
         let lacks_memory = limit > 0 && evict::excess(self.engine, &config) > limit / MEMORY_MARGIN;
         let relief = lacks_memory.then(|| evict::relief(self.engine, &config));
         scan.is_paused.store(relief.is_some_and(|relief| relief != Relief::Coming), SeqCst);

@@ -84,7 +84,7 @@ fn wrong_parameters_make_no_filter() {
 #[test]
 fn a_filter_must_fit_into_maxmemory() {
     let mut config = tessera_config::Config::default();
-    config.memory.maxmemory.0 = 1 << 30;
+    config.memory.maxmemory = tessera_config::MaxMemory::of(1 << 30);
     let refusal = "-ERR Insufficient memory to create filter: it exceeds maxmemory";
     Client::with(config).expect(&[("bf.reserve f 0.01 1073741824", refusal)]);
 }

@@ -140,7 +140,7 @@ impl IoThread {
     /// before the replies of the batch.
     pub(super) fn make_room(&mut self) -> tessera_engine::Room {
         let config = &self.settings.config;
-        if config.memory.maxmemory.0 == 0 || self.is_admin() {
+        if config.memory.maxmemory.bytes == 0 || self.is_admin() {
             return tessera_engine::Room::Enough;
         }
         let engine = &self.server.engine;

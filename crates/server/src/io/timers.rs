@@ -61,7 +61,7 @@ impl IoThread {
             // Such blocks are resident and in no account, so they must fit the ceiling's margin.
             let budget = &self.server.engine.budget;
             let free = budget.ceiling().saturating_sub(budget.usage().data);
-            let limit = match self.settings.config.memory.maxmemory.0 {
+            let limit = match self.settings.config.memory.maxmemory.bytes {
                 0 => free / 2,
                 limit => limit.min(free / 2),
             };

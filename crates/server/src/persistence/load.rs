@@ -123,6 +123,7 @@ fn await_empty_base(server: &Arc<Server>, thread: usize) {
 
 /// Commands are served from now on.
 pub(crate) fn end_loading(server: &Arc<Server>) {
+    crate::system::machine::renew_automatic_limit(&server.engine);
     server.persistence.saves.note_loaded(server);
     server.engine.set_mode(Mode::LOADING, false);
     server.persistence.loading.end();

@@ -19,6 +19,7 @@ use crate::server::Server;
 use crate::system::descriptors;
 use crate::system::descriptors::Raised;
 use crate::system::in_place;
+use crate::system::machine;
 use crate::system::oom_score::Before;
 use crate::system::sources::{read_include, read_text};
 use rustix::fd::OwnedFd;
@@ -336,11 +337,15 @@ impl Change {
                 crate::system::title::set(config, self.server.paths.config_file.as_deref())
             }
             Effect::OomScore => self.oom_score = None,
-            Effect::Backlog => crate::system::machine::limit_backlog(engine, config),
+            Effect::Backlog => {
+                machine::limit_backlog(engine, config);
+                machine::renew_automatic_limit(engine);
+            }
             Effect::MemoryLimit => {
-                warn_of_low_limit(config.memory.maxmemory.0, engine.budget.usage().data);
+                warn_of_low_limit(config.memory.maxmemory.explicit(), engine.budget.usage().data);
                 crate::system::cgroup::check_maxmemory(config);
-                crate::system::machine::limit_backlog(engine, config);
+                machine::limit_backlog(engine, config);
+                machine::renew_automatic_limit(engine);
             }
             Effect::ReadOnly => {
                 if engine.mode().intersects(Mode::REPLICA) {

@@ -566,7 +566,7 @@ fn spawn_others(
         let mut share = Share::new(&freeing, Work::FREE);
         freeing.keyspace.discards().work(|| {
             // Near the limit, writers wait for memory that is not freed yet.
-            let limit = freeing.config().memory.maxmemory.0;
+            let limit = freeing.config().memory.maxmemory.bytes;
             if limit == 0 || (tessera_store::used_memory() as u64) < limit / 4 * 3 {
                 share.rest(&freeing);
             }

@@ -3,8 +3,8 @@
 use parking_lot::Mutex;
 use std::path::Path;
 use std::time::{Duration, Instant};
-use tessera_config::Config;
 use tessera_config::cgroup::MemoryLimit;
+use tessera_config::{Config, MaxMemory};
 
 /// A running container can be resized, but reading the files for every INFO would be slow.
 const CACHED_FOR: Duration = Duration::from_secs(5);
@@ -51,12 +51,11 @@ fn read_below(root: &Path, path: &Path) -> Option<String> {
 }
 
 fn warning(config: &Config, limit: MemoryLimit) -> Option<String> {
-    let maxmemory = config.memory.maxmemory.0;
-    let is_arbiter = config.cluster.enabled && config.cluster.arbiter;
-    if config.sentinel.is_some() || is_arbiter || limit.allows(maxmemory) {
+    let MaxMemory { bytes, is_automatic } = config.memory.maxmemory;
+    if !config.holds_data() || is_automatic || limit.allows(bytes) {
         return None;
     }
-    let problem = if maxmemory == 0 { "not set" } else { "too high" };
+    let problem = if bytes == 0 { "0" } else { "too high" };
     Some(format!(
         "WARNING: maxmemory is {problem}, so the kernel may kill this server when it fills up. {}.",
         limit.describe()
@@ -66,7 +65,6 @@ fn warning(config: &Config, limit: MemoryLimit) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tessera_config::value::Bytes;
 
     const V1: &str = "36 27 0:32 / /cg/cpu rw - cgroup cgroup rw,cpu\n\
                       37 27 0:33 / /cg/unified rw - cgroup2 cgroup2 rw\n\
@@ -98,6 +96,20 @@ mod tests {
         assert_eq!(free("4:memory:/a", V1, &files), Some(300));
         let meminfo = "MemFree:  1 kB\nMemAvailable:   20 kB\n";
         assert_eq!(tessera_config::cgroup::available_on_host(meminfo), Some(20 << 10));
+    }
+
+    #[test]
+    fn the_automatic_limit_follows_the_sizing_rule() {
+        for (memory, percent, backlog, expected) in [
+            (1024, 100, 10, 793),
+            (2048, 50, 10, 793),
+            (1124, 100, 110, 793),
+            (1024, 100, 4000, 255),
+            (16, 100, 10, 8),
+        ] {
+            let limit = MemoryLimit(memory << 20).automatic_maxmemory(percent, backlog << 20);
+            assert_eq!(limit, expected << 20, "{memory} MiB");
+        }
     }
 
     #[test]
@@ -162,10 +174,10 @@ mod tests {
     fn the_warning_names_a_value_that_ends_it() {
         let warned = |maxmemory: u64, limit: u64| {
             let mut config = Config::default();
-            config.memory.maxmemory = Bytes(maxmemory << 20);
+            config.memory.maxmemory = MaxMemory::of(maxmemory << 20);
             warning(&config, MemoryLimit(limit << 20)).unwrap_or_default()
         };
-        assert!(warned(0, 1024).contains("is not set"));
+        assert!(warned(0, 1024).contains("is 0"));
         assert!(warned(794, 1024).contains("is too high"));
         assert!(warned(794, 1024).ends_with("of 1024 MiB allows at most maxmemory 793mb."));
         assert_eq!(warned(793, 1024), "");
@@ -177,7 +189,8 @@ mod tests {
         let mut arbiter = Config::default();
         arbiter.cluster.enabled = true;
         arbiter.cluster.arbiter = true;
-        for config in [arbiter, Config::for_sentinel()] {
+        for mut config in [arbiter, Config::for_sentinel()] {
+            config.memory.maxmemory = MaxMemory::of(0);
             assert_eq!(warning(&config, MemoryLimit(1 << 30)), None);
         }
     }

@@ -63,11 +63,30 @@ pub(crate) fn renew_ceiling(engine: &Engine) {
     tessera_store::set_thrift(thrifty_from, reading.free.saturating_sub(RETAINED.1) / RETAINED.0);
 }
 
+fn memory_limit() -> MemoryLimit {
+    cgroup::memory_limit().unwrap_or_else(|| MemoryLimit(total()))
+}
+
+/// Derives `maxmemory auto` from the machine. Data from a node with a higher limit, or with none,
+/// may still grow by a tenth if the machine has that.
+pub(crate) fn renew_automatic_limit(engine: &Engine) {
+    let config = engine.config();
+    if !config.holds_data() {
+        return;
+    }
+    let (percent, backlog) =
+        (config.memory.maxmemory_auto_percent, config.replication.repl_backlog_size.0);
+    let data = engine.budget.usage().data;
+    let above_data = (data + data / 10).min(engine.budget.ceiling());
+    engine
+        .set_automatic_limit(memory_limit().automatic_maxmemory(percent, backlog).max(above_data));
+}
+
 /// Applies `repl-backlog-size`, as far as the backlog fits beside `maxmemory`.
 pub(crate) fn limit_backlog(engine: &Engine, config: &Config) {
-    let limit = cgroup::memory_limit().unwrap_or_else(|| MemoryLimit(total()));
+    let limit = memory_limit();
     let wanted = config.replication.repl_backlog_size.0;
-    let bytes = wanted.min(limit.largest_backlog(config.memory.maxmemory.0));
+    let bytes = wanted.min(limit.largest_backlog(config.memory.maxmemory.explicit()));
     if bytes < wanted {
         tracing::warn!(
             "WARNING: repl-backlog-size does not fit beside maxmemory into {} MiB of memory, so the \

@@ -113,7 +113,7 @@ fn config_of(options: DataOptions) -> Config {
     config.persistence.appendonly = options.append_fsync.is_some();
     config.persistence.appendfsync = options.append_fsync.unwrap_or(config.persistence.appendfsync);
     if let Some(cache) = options.cache {
-        config.memory.maxmemory.0 = cache.maxmemory;
+        config.memory.maxmemory = tessera_config::MaxMemory::of(cache.maxmemory);
         config.memory.maxmemory_policy = cache.policy;
     }
     config

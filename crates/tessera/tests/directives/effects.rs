@@ -168,6 +168,10 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     ("tls-session-cache-timeout", By(IN_TLS, "sessions_are_resumed_for_a_while")),
     // memory
     ("maxmemory", By(IN_EVICTION, "without_eviction_only_what_may_take_memory_is_refused")),
+    (
+        "maxmemory-auto-percent",
+        By(IN_EVICTION, "the_automatic_limit_refuses_writes_and_evicts_nothing"),
+    ),
     ("maxmemory-policy", By(IN_EVICTION, "every_policy_keeps_the_limit_and_its_word")),
     ("maxmemory-samples", Unseen("how good the choice of keys is, which only statistics show")),
     ("maxmemory-eviction-tenacity", Unseen("how long an eviction may take, in microseconds")),

@@ -95,7 +95,7 @@ fn wanted_user(engine: &Engine, name: &[u8], stored: Option<&[u8]>) -> Option<Us
 fn hide_own_directive(engine: &Engine, key: &Key) {
     let Some(directive) = key.shareable() else { return };
     let Some(stored) = engine.shared.stored(key) else { return };
-    let present = directive.show(&engine.config());
+    let present = directive.text(&engine.config());
     let own =
         engine.shared.state.lock().own_directives.entry(directive.name).or_insert(present).clone();
     if own != entry::text(&stored) {
@@ -119,7 +119,7 @@ fn set_directives(engine: &Engine, keys: &[Key]) -> Result<(), SetError> {
     let mut pairs = Vec::new();
     for key in keys {
         if let Some((directive, value)) = wanted_value(engine, key)?
-            && directive.show(&config) != value
+            && directive.text(&config) != value
         {
             pairs.push((directive.name, value));
         }

@@ -100,7 +100,7 @@ impl Draft<'_> {
     /// The shared value of a directive, or else this node's own.
     pub(super) fn directive(&self, name: &str) -> Vec<u8> {
         let hidden = || self.engine.shared.state.lock().own_directives.get(name).cloned();
-        let present = || Some(tessera_config::find(name.as_bytes())?.show(&self.engine.config()));
+        let present = || Some(tessera_config::find(name.as_bytes())?.text(&self.engine.config()));
         self.shared_text(&Key::directive(name)).or_else(hidden).or_else(present).unwrap_or_default()
     }
 
@@ -113,7 +113,10 @@ impl Draft<'_> {
                 let reason = "it belongs to one node, and cannot be shared".to_owned();
                 return Err(failed(SetError::Refused { name: directive.name.to_owned(), reason }));
             }
-            self.writes.insert(Key::directive(directive.name), Some(directive.show(&config)));
+            // Each node derives an automatic limit by itself, so `auto` ends the sharing.
+            let is_own = directive.name == "maxmemory" && config.memory.maxmemory.is_automatic;
+            let value = (!is_own).then(|| directive.text(&config));
+            self.writes.insert(Key::directive(directive.name), value);
         }
         // A value that this node could not apply is refused. Dropping undoes the preparations.
         drop(self.engine.host().prepare_config(&changed, &mut config).map_err(failed)?);

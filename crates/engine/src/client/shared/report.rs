@@ -82,7 +82,7 @@ fn status(engine: &Engine, entries: &BTreeMap<Key, Vec<u8>>, reply: &mut Reply) 
 
 fn texts_in_effect(engine: &Engine, config: &Config) -> BTreeMap<Key, Vec<u8>> {
     let directives = tessera_config::directives().filter(|it| it.is_shareable());
-    let directives = directives.map(|it| (Key::directive(it.name), it.show(config)));
+    let directives = directives.map(|it| (Key::directive(it.name), it.text(config)));
     let accounts = engine.acl.all();
     let users = accounts.iter().map(|it| (Key::User(it.name.to_vec()), it.user().describe()));
     directives.chain(users).collect()

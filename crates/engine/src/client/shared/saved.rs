@@ -47,7 +47,7 @@ impl SavedSettings {
     pub fn apply(self, engine: &Engine, own: &Config, users: Users) {
         let directives = self.0.keys().filter_map(|key| Key::decode(key)?.shareable());
         engine.shared.state.lock().own_directives =
-            directives.map(|directive| (directive.name, directive.show(own))).collect();
+            directives.map(|directive| (directive.name, directive.text(own))).collect();
         engine.put_users(0, users);
         let changes = self.0.into_iter().map(|(key, stored)| (key, Some(stored))).collect();
         apply_shared(engine, 0, changes, |_| false);

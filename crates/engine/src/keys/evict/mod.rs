@@ -211,7 +211,7 @@ fn admits_writers(engine: &Engine, thread: usize) -> bool {
 /// Whether the thread may go on writing without another look at the memory in use.
 #[inline]
 pub(crate) fn has_known_room(engine: &Engine, iteration: &Iteration<'_>) -> bool {
-    iteration.config.memory.maxmemory.0 == 0
+    iteration.config.memory.maxmemory.bytes == 0
         || data_taken_by_thread()
             <= engine.keys.eviction.thread(iteration.thread).ceiling.load(Relaxed)
 }
@@ -270,7 +270,7 @@ pub(crate) fn is_full<'k>(
 fn enforce_limit(cycle: Cycle<'_>, global: &mut SharedGuard<'_>, has_time: bool) -> Room {
     let Cycle { engine, thread, now, config } = cycle;
     let eviction = &engine.keys.eviction;
-    let limit = config.memory.maxmemory.0;
+    let limit = config.memory.maxmemory.bytes;
     let is_new_limit = eviction.limit.load(Relaxed) != limit;
     if is_new_limit {
         eviction.limit.store(limit, Relaxed);
@@ -307,7 +307,7 @@ fn reduce_excess(
 ) -> (Room, Option<u64>) {
     let Cycle { engine, thread, now, config } = cycle;
     let eviction = &engine.keys.eviction;
-    let limit = config.memory.maxmemory.0;
+    let limit = config.memory.maxmemory.bytes;
     let advance = (limit / ADVANCE_PART).min(MOST_ADVANCE);
     if usage.to_evict > 0 {
         // Only the source of an import may delete keys, but the limit still holds.

@@ -39,7 +39,7 @@ pub(super) struct Policy {
 impl Policy {
     /// `None`: nothing is evicted.
     pub(super) fn of(memory: &Memory, lfu: Option<Lfu>) -> Option<Policy> {
-        let (among, by) = match memory.maxmemory_policy {
+        let (among, by) = match memory.eviction() {
             MaxmemoryPolicy::Noeviction => return None,
             MaxmemoryPolicy::AllkeysLru | MaxmemoryPolicy::AllkeysLrm => (Among::All, By::Idleness),
             MaxmemoryPolicy::AllkeysLfu => (Among::All, By::Frequency),

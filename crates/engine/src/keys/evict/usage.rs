@@ -25,7 +25,7 @@ pub(crate) fn excess(engine: &Engine, config: &Config) -> u64 {
 }
 
 pub(super) fn of(engine: &Engine, config: &Config) -> Usage {
-    let (limit, accounts) = (config.memory.maxmemory.0, engine.budget.usage());
+    let (limit, accounts) = (config.memory.maxmemory.bytes, engine.budget.usage());
     let data = accounts.data + engine.budget.lasting_gaps();
     let unfreed = data + engine.keyspace.discards().pending_bytes();
     Usage {

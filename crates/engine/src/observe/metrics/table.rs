@@ -164,8 +164,8 @@ pub(crate) const MEMORY: Metrics = &[
         Whole(source.engine.scripting.functions.libraries().bytes())
     })
     .exported("memory_used_functions_bytes"),
-    Metric::bytes("maxmemory", "The maxmemory setting; 0: no limit.", |source| {
-        Whole(source.config.memory.maxmemory.0)
+    Metric::bytes("maxmemory", "The limit on data, set or automatic; 0: none.", |source| {
+        Whole(source.config.memory.maxmemory.bytes)
     })
     .exported("memory_max_bytes")
     .for_people(),

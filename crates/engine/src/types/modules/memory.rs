@@ -27,12 +27,12 @@ const MARGIN: usize = 20;
 /// have been accepted already.
 #[inline]
 pub(super) fn may_refuse(cx: &Cx<'_>) -> bool {
-    cx.config.memory.maxmemory.0 != 0 && !cx.session.follows()
+    cx.config.memory.maxmemory.bytes != 0 && !cx.session.follows()
 }
 
 /// The bytes that are left below `maxmemory` and its margin, beside so much data.
 fn room_beside(cx: &Cx<'_>, data: usize) -> usize {
-    let limit = cx.config.memory.maxmemory.0 as usize;
+    let limit = cx.config.memory.maxmemory.bytes as usize;
     // A replica may stay above its limit, and must serve the same reads as a full primary.
     let data = if cx.engine.mode().intersects(Mode::REPLICA) { data.min(limit) } else { data };
     limit.saturating_add(limit / MARGIN).saturating_sub(data)
@@ -44,7 +44,7 @@ pub(super) fn growth_allowed(cx: &Cx<'_>) -> usize {
     if !may_refuse(cx) {
         return usize::MAX;
     }
-    let limit = cx.config.memory.maxmemory.0 as usize;
+    let limit = cx.config.memory.maxmemory.bytes as usize;
     let mut data = cx.engine.budget.usage().data as usize;
     if cx.session.has_foreign_keys() {
         // The keys' owners cannot refuse the effects, and may be full although this node is not.

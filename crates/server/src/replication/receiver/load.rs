@@ -393,6 +393,7 @@ impl Receiver {
             self.server.persistence.aof.rewrites.ask(&self.server);
         }
         self.server.persistence.saves.note_replaced(&self.server);
+        crate::system::machine::renew_automatic_limit(&self.server.engine);
         self.server.receiver.end_applying();
         self.retry_delay_ms = 0;
         self.session.db = loaded.stream_db;

@@ -165,6 +165,8 @@ fn memory(db: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
     lines.add("used_memory_peak_perc", share(used, peak));
     lines.add("used_memory_dataset_perc", share(data, since_startup));
     lines.add("maxmemory_policy", directive(source, "maxmemory-policy"));
+    let is_automatic = source.config.memory.maxmemory.is_automatic;
+    lines.add("maxmemory_source", if is_automatic { "auto" } else { "config" });
     lines.add("mem_allocator", "mimalloc");
     let active = used + tessera_store::fragmented_memory() as u64;
     // All other resident memory shows as the allocator's.

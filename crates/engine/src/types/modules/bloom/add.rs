@@ -92,7 +92,7 @@ pub(super) fn store(
     filter: Filter,
     items: usize,
 ) -> Done {
-    if (1..filter.bytes()).contains(&cx.config.memory.maxmemory.0) && !cx.session.follows() {
+    if (1..filter.bytes()).contains(&cx.config.memory.maxmemory.bytes) && !cx.session.follows() {
         return Err(Fail::text("ERR Insufficient memory to create filter: it exceeds maxmemory"));
     }
     if memory::may_refuse(cx) {
@@ -117,7 +117,8 @@ fn check_items(cx: &Cx<'_>, filter: &Filter, args: Args<'_>, first: usize) -> Do
 fn check_new_layers(cx: &Cx<'_>, filter: &Filter, items: usize, created: usize) -> Done {
     let layers = filter.growth(items);
     // Such a filter would evict all other keys, and then itself.
-    if layers > memory::GROWTH_MIN && filter.bytes() + layers as u64 > cx.config.memory.maxmemory.0
+    if layers > memory::GROWTH_MIN
+        && filter.bytes() + layers as u64 > cx.config.memory.maxmemory.bytes
     {
         return Err(memory::OOM);
     }
