@@ -20,8 +20,9 @@ pub mod simulated;
 
 pub use aof::{
     Action, AofDir, AofFile, AofWriter, BaseKind, Batch, Checksum, Command, CommandCheck,
-    CommandReader, Event, Fault, FileKind, LogEnd, LogMark, Manifest, ManifestError, ManifestFile,
-    OWN_CHANGES, OpenError, ReadError, Start, Tail, check_commands, correct_checksums,
+    CommandReader, Event, Fault, FileKind, Flush, Flushed, LogEnd, LogMark, Manifest,
+    ManifestError, ManifestFile, OWN_CHANGES, OpenError, ReadError, Start, Tail, check_commands,
+    correct_checksums,
 };
 pub use data_file::DataFile;
 pub use disk::{Disk, DiskFile};

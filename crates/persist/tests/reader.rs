@@ -337,7 +337,7 @@ fn with_checksums(parts: &[&[&str]]) -> Vec<u8> {
         bytes.extend(file(part));
         let mut checksum = Checksum::default();
         checksum.update(&bytes);
-        bytes.extend(checksum.to_line().as_bytes());
+        bytes.extend(checksum.to_line());
     }
     bytes
 }

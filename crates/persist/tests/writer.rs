@@ -96,6 +96,7 @@ fn a_rewrite_replaces_what_was_before() {
     let mut writer = installed(&disk);
     writer.write(&command("SET a 1")).unwrap();
     writer.rotate(mark(127, 0)).unwrap();
+    writer.sync().unwrap();
     assert_eq!((writer.durable(), writer.written()), (Some(Offset(127)), Offset(127)));
     writer.write(&command("SET b 1")).unwrap();
     write_base(&disk);
@@ -112,10 +113,9 @@ fn a_rewrite_replaces_what_was_before() {
     assert_eq!(writer.increment_size(), increment);
     assert_eq!(writer.total_size(), 9 + increment);
 
-    assert_eq!(writer.history_files(), 2);
-    assert!(writer.remove_history(1).unwrap(), "one is left");
-    assert!(text(&disk, "appendonly.aof.manifest").contains("type h"));
-    assert!(!writer.remove_history(5).unwrap());
+    assert!(!writer.changes_files());
+    writer.set_removes_history(true);
+    writer.sync().unwrap();
     assert_eq!(
         text(&disk, "appendonly.aof.manifest"),
         "file appendonly.aof.2.base.aof seq 2 type b\n\
@@ -181,6 +181,28 @@ fn after_a_failed_sync_nothing_since_the_last_is_believed() {
 }
 
 #[test]
+fn writes_after_a_rotation_are_found_before_the_manifest_names_their_file() {
+    let disk = SimulatedDisk::new(5);
+    let mut writer = installed(&disk);
+    writer.write_checked(&command("SET a 1")).unwrap();
+    let _hangs = writer.begin_sync().unwrap();
+    writer.rotate(mark(127, 0)).unwrap();
+    writer.write_checked(&command("SET b 1")).unwrap();
+    assert!(!text(&disk, "appendonly.aof.manifest").contains("2.incr"));
+    let tail = tail_of_last(&disk);
+    assert_eq!(tail.position, Some((mark(0, 0).identity, Offset(154))));
+
+    // The successor does not count if its predecessor has lost writes.
+    let first = format!("{DIR}/appendonly.aof.1.incr.aof");
+    let whole = text(&disk, "appendonly.aof.1.incr.aof");
+    disk.put(&first, &whole.as_bytes()[..whole.len() - 30]);
+    assert_eq!(open(&disk).files().len(), 2);
+    disk.put(&first, whole.as_bytes());
+    AofWriter::resume(open(&disk), &tail, mark(154, 0)).unwrap();
+    assert!(text(&disk, "appendonly.aof.manifest").contains("2.incr"));
+}
+
+#[test]
 fn a_name_that_is_still_to_come_outlasts_a_rotation() {
     let disk = SimulatedDisk::new(5);
     let renamed = Identity::new(id(2));
@@ -241,6 +263,7 @@ fn files_of_other_servers_are_gone_on_with() {
     let end = (mark(0, 0).identity, Offset(32));
     assert_eq!((tail_of_last(&disk).position, tail_of_last(&disk).db), (Some(end), 0));
     writer.rotate(mark(32, 0)).unwrap();
+    writer.sync().unwrap();
     assert!(text(&disk, "appendonly.aof.manifest").contains("appendonly.aof.10.incr.aof seq 10"));
 }
 
@@ -390,8 +413,7 @@ fn what_is_written_during_a_sync_is_left_for_the_next() {
     let disk = SimulatedDisk::new(6);
     let mut writer = installed(&disk);
     writer.write(&command("SET a 1")).unwrap();
-    let mut file = writer.begin_sync().unwrap().expect("there is something to sync");
-    let synced = file.sync();
+    let synced = writer.begin_sync().unwrap().run(DiskFile::sync);
     let covered = writer.written();
     writer.write(&command("SET b 1")).unwrap();
     writer.end_sync(synced).unwrap();
@@ -399,9 +421,9 @@ fn what_is_written_during_a_sync_is_left_for_the_next() {
     assert!(writer.written() > covered);
 
     // One that fails takes back what was written meanwhile, too.
-    let _under_way = writer.begin_sync().unwrap().expect("there is something to sync");
+    let failed = writer.begin_sync().unwrap().run(|_| Err(std::io::Error::other("a bad disk")));
     writer.write(&command("SET c 1")).unwrap();
-    let fault = writer.end_sync(Err(std::io::Error::other("a bad disk"))).unwrap_err();
+    let fault = writer.end_sync(failed).unwrap_err();
     assert_eq!(fault.action, Action::Sync);
     assert_eq!((writer.written(), writer.durable()), (covered, Some(covered)));
 }

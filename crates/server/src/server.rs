@@ -208,9 +208,11 @@ impl Server {
     }
 
     /// The log has grown: sends it to the replicas, but for those of the I/O thread `own`, which
-    /// does that itself.
+    /// does that itself. That thread also sees to the append-only file.
     pub(crate) fn wake_senders(&self, own: usize) {
-        self.persistence.aof.note_growth(self);
+        if own == usize::MAX {
+            self.persistence.aof.note_growth(self);
+        }
         self.transit.note_growth(&self.engine);
         self.streams.send(own, |thread| self.mailboxes[thread].wake());
         if self.commits.awaits_nobody() {

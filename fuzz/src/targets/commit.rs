@@ -51,7 +51,14 @@ pub fn commit_messages(bytes: &[u8]) {
         is_eligible,
         syncs_always,
     };
-    let local = Local { now: NOW, end: Offset(100), file: None, has_disk_error: false, config };
+    let local = Local {
+        now: NOW,
+        end: Offset(100),
+        file: None,
+        has_disk_error: false,
+        takes_writes: true,
+        config,
+    };
     let incarnation = Incarnation(7);
     let replicas = vec![DataCopy { node: REPLICA, incarnation }];
     for role in [

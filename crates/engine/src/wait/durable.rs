@@ -1,5 +1,5 @@
 //! Which part of the replication log a reply depends on, where replies wait for its commit: with
-//! durable writes, and under `appendfsync always`.
+//! durable writes, and with an append-only file.
 //!
 //! A write depends on what it has appended. A read depends on the last write to the slots that it
 //! has looked at, by whomever: so it waits only if one of them is not committed yet. What looks at

@@ -1,10 +1,13 @@
 //! The checksums in a file of commands.
 //!
 //! The annotation `#CRC:` has 16 hexadecimal digits: the CRC-64 (as in RDB files) of all commands
-//! and annotations before it in its file. Whatever follows the last one is not checked. That may be
-//! the end of a process that was killed, or what another server has appended.
+//! and annotations before it in its file. One ends each write, so it covers every command that was
+//! acknowledged. Only the last write of a killed process, or of another server, follows the last.
+//!
+//! `#AFTER:` near the start of an increment repeats the last checksum of the increment before it.
 
 use crc_fast::{CrcAlgorithm, Digest};
+use std::io::Write;
 
 const PREFIX: &str = "#CRC:";
 const DIGITS: usize = 16;
@@ -24,8 +27,15 @@ impl Checksum {
     }
 
     /// The annotation that may follow these bytes.
-    pub fn to_line(self) -> String {
-        format!("{PREFIX}{:016x}\r\n", self.0)
+    pub fn to_line(self) -> [u8; LINE_LEN] {
+        let mut line = [0; LINE_LEN];
+        write!(&mut line[..], "{PREFIX}{:016x}\r\n", self.0).expect("the line has that length");
+        line
+    }
+
+    /// The annotation of an increment whose predecessor ends with this checksum.
+    pub(super) fn to_successor_line(self) -> String {
+        format!("#AFTER:{:016x}\r\n", self.0)
     }
 
     /// Reads [`Checksum::to_line`]; `None` if this is another line.
@@ -52,7 +62,7 @@ mod tests {
     fn the_checksum_is_that_of_rdb_files_however_the_bytes_are_split() {
         let mut sum = Checksum::default();
         [&b"1234"[..], b"", b"56789"].into_iter().for_each(|bytes| sum.update(bytes));
-        assert_eq!(sum.to_line(), "#CRC:e9c6d914c4b8d9ca\r\n");
-        assert_eq!(Checksum::parse(sum.to_line().as_bytes()), Some(sum));
+        assert_eq!(&sum.to_line(), b"#CRC:e9c6d914c4b8d9ca\r\n");
+        assert_eq!(Checksum::parse(&sum.to_line()), Some(sum));
     }
 }

@@ -1,5 +1,6 @@
 //! The directory of the append-only file: what is there, and the manifest in force.
 
+use super::checksum::{Checksum, LINE_LEN};
 use super::fault::{Action, Fault, OpenError, fault};
 use super::manifest::{Manifest, ManifestFile};
 use crate::disk::{Disk, DiskFile, dir_of};
@@ -9,6 +10,8 @@ use tessera_slot::Offset;
 
 /// The longest manifest that is read, in bytes.
 const MANIFEST_MAX: u64 = 64 << 20;
+/// The annotations with which an increment begins take fewer bytes than this.
+const HEAD_MAX: usize = 512;
 
 /// The form of a base.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -100,7 +103,7 @@ pub(super) enum Put {
 }
 
 /// The directory of the append-only file.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct AofDir<D> {
     pub(super) disk: D,
     pub(super) names: Names,
@@ -110,6 +113,8 @@ pub struct AofDir<D> {
     taken: BTreeSet<String>,
     /// There is an append-only file of one piece, as servers before Redis 7 have it.
     has_old_file: bool,
+    /// The last increment was found by its first lines: the manifest on disk does not name it.
+    has_successor: bool,
     /// Directive `aof-manifest-offsets`.
     pub(super) writes_offsets: bool,
     pub(super) files: Vec<AofFile>,
@@ -132,6 +137,7 @@ impl<D: Disk> AofDir<D> {
             manifest: manifest.unwrap_or_default(),
             taken: BTreeSet::new(),
             has_old_file: false,
+            has_successor: false,
             writes_offsets: false,
             files: Vec::new(),
         };
@@ -143,7 +149,45 @@ impl<D: Disk> AofDir<D> {
         if !dir.has_old_file {
             dir.files = dir.measure()?;
         }
+        if let Some(successor) = dir.find_successor()? {
+            dir.manifest = std::mem::take(&mut dir.manifest).with_increment(successor);
+            (dir.files, dir.has_successor) = (dir.measure()?, true);
+        }
         Ok(dir)
+    }
+
+    /// The increment that a rotation has begun, if the process was killed before the manifest named
+    /// it. It does not count after a crash that has cut its predecessor short.
+    fn find_successor(&self) -> Result<Option<ManifestFile>, Fault> {
+        let last = self.files.last().filter(|file| file.kind == FileKind::Increment);
+        let (seq, name) = self.next_increment();
+        let path = self.names.within(&name);
+        let Some((last, _)) = last.zip(self.len(&path)?) else { return Ok(None) };
+        let end = self.read_at(&last.name, last.len.saturating_sub(LINE_LEN as u64), LINE_LEN)?;
+        let Some(line) = Checksum::parse(&end).map(Checksum::to_successor_line) else {
+            return Ok(None);
+        };
+        let head = self.read_at(&path, 0, HEAD_MAX)?;
+        let follows = head.windows(line.len()).any(|at| at == line.as_bytes());
+        Ok(follows.then_some(ManifestFile { name, seq, start: None, end: None }))
+    }
+
+    /// Syncs the increment before the last one, if the manifest is yet to name that. True if so.
+    pub(super) fn sync_predecessor(&mut self) -> Result<bool, Fault> {
+        if let [.., predecessor, _] = &self.files[..]
+            && self.has_successor
+        {
+            self.cut(&predecessor.name, predecessor.len)?;
+        }
+        Ok(std::mem::take(&mut self.has_successor))
+    }
+
+    /// Up to `count` bytes of a file.
+    fn read_at(&self, name: &str, from: u64, count: usize) -> Result<Vec<u8>, Fault> {
+        let mut bytes = Vec::new();
+        let reader = self.disk.read(name, from).map_err(fault(Action::Read, name))?;
+        reader.take(count as u64).read_to_end(&mut bytes).map_err(fault(Action::Read, name))?;
+        Ok(bytes)
     }
 
     /// Says whether new manifests have `startoffset` and `endoffset`, as those of Redis 8 do.
@@ -215,10 +259,7 @@ impl<D: Disk> AofDir<D> {
     /// # Errors
     /// [`Fault`].
     pub fn begins_with_rdb(&self, file: &AofFile) -> Result<bool, Fault> {
-        let mut start = Vec::new();
-        let reader = self.disk.read(&file.name, 0).map_err(fault(Action::Read, &file.name))?;
-        let read = reader.take(6).read_to_end(&mut start);
-        read.map_err(fault(Action::Read, &file.name))?;
+        let start = self.read_at(&file.name, 0, 6)?;
         Ok(start.starts_with(b"REDIS") || start.starts_with(b"VALKEY"))
     }
 

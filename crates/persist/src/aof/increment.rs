@@ -1,6 +1,6 @@
 //! One increment that is being written.
 
-use super::checksum::Checksum;
+use super::checksum::{Checksum, LINE_LEN};
 use super::dir::write_some;
 use super::fault::{Action, Fault, fault};
 use super::mark::{Annotation, LogMark};
@@ -15,6 +15,21 @@ use tessera_slot::Offset;
 /// left out.
 const PENDING_MAX: usize = 4096;
 
+/// Up to this many bytes are copied, so that their checksum needs no system call of its own.
+const COPIED_MAX: usize = 16 << 10;
+
+/// The contents of a new increment's first lines.
+#[derive(Clone, Copy)]
+pub(super) struct Head {
+    /// Where the replication log stands.
+    pub(super) start: LogMark,
+    /// Unix seconds.
+    pub(super) time: Option<u64>,
+    pub(super) module_dialect: u64,
+    /// The checksum with which the increment before it ends.
+    pub(super) after: Option<Checksum>,
+}
+
 /// An increment, open at its end.
 pub(super) struct Increment<F> {
     /// Its name on the disk.
@@ -26,6 +41,8 @@ pub(super) struct Increment<F> {
     is_start_due: bool,
     /// The dialect that is named before that mark, unless it is 0.
     module_dialect: u64,
+    /// [`Head::after`], which is named behind that mark.
+    after: Option<Checksum>,
     /// Bytes that it has.
     len: u64,
     /// The number of bytes that are known to be on disk.
@@ -33,8 +50,8 @@ pub(super) struct Increment<F> {
     /// The checksums of those two numbers of bytes.
     checksum: Checksum,
     synced_checksum: Checksum,
-    /// The number of bytes up to the end of the last checksum that this process has written.
-    checked_len: u64,
+    /// The last checksum that this process has written, and the number of bytes up to its end.
+    checked: Option<(Checksum, u64)>,
     written: Offset,
     synced: Offset,
     /// The marks that are not on disk for certain: where they stand, and the names from there on.
@@ -63,24 +80,17 @@ struct SyncPoint {
 }
 
 impl<F: DiskFile> Increment<F> {
-    /// A new file. What it begins with is written with the first bytes, or by the first sync: the
-    /// time, if there is one (Unix seconds), then where the replication log stands.
-    pub(super) fn create<D>(
-        disk: &D,
-        name: String,
-        start: LogMark,
-        time: Option<u64>,
-        module_dialect: u64,
-    ) -> Result<Self, Fault>
+    /// A new file. Its head is written with the first bytes, or by the first sync.
+    pub(super) fn create<D>(disk: &D, name: String, head: Head) -> Result<Self, Fault>
     where
         D: Disk<File = F>,
     {
         let file = disk.create(&name).map_err(fault(Action::Create, &name))?;
-        let mut increment = Increment::at_end(name, file, (0, Checksum::default()), start);
-        increment.module_dialect = module_dialect;
+        let mut increment = Increment::at_end(name, file, (0, Checksum::default()), head.start);
+        (increment.module_dialect, increment.after) = (head.module_dialect, head.after);
         increment.is_start_due = true;
         increment.queue_start();
-        if let Some(seconds) = time {
+        if let Some(seconds) = head.time {
             increment.annotate_time(seconds);
         }
         Ok(increment)
@@ -125,11 +135,12 @@ impl<F: DiskFile> Increment<F> {
             start,
             is_start_due: false,
             module_dialect: 0,
+            after: None,
             len,
             synced_len: len,
             checksum,
             synced_checksum: checksum,
-            checked_len: len,
+            checked: None,
             written: start.offset,
             synced: start.offset,
             marks: VecDeque::new(),
@@ -175,53 +186,79 @@ impl<F: DiskFile> Increment<F> {
         }
     }
 
-    /// Adds a checksum, unless nothing has been written since the last one.
-    pub(super) fn annotate_checksum(&mut self) -> Result<(), Fault> {
+    /// Adds bytes that end with a whole append, and a checksum unless nothing is new.
+    pub(super) fn write_checked(&mut self, bytes: &[u8]) -> Result<(), Fault> {
         self.write(&[])?;
-        if self.checked_len < self.len {
-            Annotation::Checksum(self.checksum).write(&mut self.pending);
-            self.checked_len = self.len + self.pending.len() as u64;
-            self.write_pending()?;
+        if (1..=COPIED_MAX).contains(&bytes.len()) && self.marks_placed == self.marks.len() {
+            return self.write_with_checksum(bytes);
         }
-        Ok(())
+        self.write(bytes)?;
+        if self.checked.is_some_and(|(_, end)| end == self.len) {
+            return Ok(());
+        }
+        self.checked = Some((self.checksum, self.len + LINE_LEN as u64));
+        self.pending.extend_from_slice(&self.checksum.to_line());
+        self.write_pending()
     }
 
-    /// Returns when everything is on disk. If that cannot be known, it is as if everything since
-    /// the last good call had not been written.
-    pub(super) fn sync(&mut self) -> Result<(), Fault> {
-        let Some(point) = self.sync_point()? else { return Ok(()) };
-        let synced = self.file.sync();
-        self.settle(point, synced)
+    fn write_with_checksum(&mut self, bytes: &[u8]) -> Result<(), Fault> {
+        let mut checksum = self.checksum;
+        checksum.update(bytes);
+        let line = checksum.to_line();
+        self.pending.extend_from_slice(bytes);
+        self.pending.extend_from_slice(&line);
+        let count = write_some(&mut self.file, &self.pending);
+        self.pending.clear();
+        let count = count.map_err(fault(Action::Write, &self.name))?;
+        let (of_log, of_line) = (count.min(bytes.len()), count.saturating_sub(bytes.len()));
+        self.written = self.written.plus(of_log as u64);
+        self.len += count as u64;
+        if of_log < bytes.len() {
+            self.checksum.update(&bytes[..of_log]);
+            self.write(&bytes[of_log..])?;
+            return self.write_checked(&[]);
+        }
+        self.checked = Some((checksum, self.len + (LINE_LEN - of_line) as u64));
+        checksum.update(&line[..of_line]);
+        self.checksum = checksum;
+        self.pending.extend_from_slice(&line[of_line..]);
+        self.write_pending()
     }
 
-    /// The file, for a sync on another thread; `None` if everything is on disk. More may be written
-    /// meanwhile. [`Increment::end_sync`] is told the outcome before anything else is synced.
-    pub(super) fn begin_sync(&mut self) -> Result<Option<F>, Fault> {
-        let Some(point) = self.sync_point()? else { return Ok(None) };
-        let file = self.file.duplicate().map_err(fault(Action::Open, &self.name))?;
-        self.under_way = Some(point);
-        Ok(Some(file))
+    /// Ends the file with a checksum, and gives that.
+    pub(super) fn close(&mut self) -> Result<Checksum, Fault> {
+        self.write_checked(&[])?;
+        Ok(self.checked.expect("a checksum was just written").0)
     }
 
-    /// The sync that was begun has ended so.
-    pub(super) fn end_sync(&mut self, synced: std::io::Result<()>) -> Result<(), Fault> {
+    /// Whether the whole file is on disk.
+    pub(super) fn is_synced(&self) -> bool {
+        self.len == self.synced_len && !self.is_cut
+    }
+
+    /// The file, for a sync on any thread; `None` if it is on disk.
+    pub(super) fn file_to_sync(&self) -> Result<Option<F>, Fault> {
+        let file = (!self.is_synced()).then(|| self.file.duplicate());
+        file.transpose().map_err(fault(Action::Open, &self.name))
+    }
+
+    /// The sync of [`Increment::file_to_sync`] begins. More may be written meanwhile.
+    pub(super) fn begin_sync(&mut self) {
+        let Increment { len, checksum, written, marks_placed, .. } = *self;
+        let point = SyncPoint { len, checksum, written, marks_placed };
+        self.under_way = (!self.is_synced()).then_some(point);
+    }
+
+    /// Takes the next of these outcomes, if a sync of this file was begun. After a failure it is as
+    /// if nothing had been written since the last good one.
+    pub(super) fn end_sync(
+        &mut self,
+        outcomes: &mut impl Iterator<Item = std::io::Result<()>>,
+    ) -> Result<(), Fault> {
         match self.under_way.take() {
-            Some(point) => self.settle(point, synced),
-            // It was another increment's.
+            Some(point) => self.settle(point, outcomes.next().expect("each file has one")),
             None => Ok(()),
         }
-    }
-
-    /// The extent of a sync begun now, with pending annotations; `None`: everything is on disk.
-    fn sync_point(&mut self) -> Result<Option<SyncPoint>, Fault> {
-        // An error is reported once for each open file: one of the two would not hear of it.
-        assert_eq!(self.under_way, None, "one sync at a time");
-        self.write(&[])?;
-        if self.len == self.synced_len && !self.is_cut {
-            return Ok(None);
-        }
-        let (len, written, marks_placed) = (self.len, self.written, self.marks_placed);
-        Ok(Some(SyncPoint { len, checksum: self.checksum, written, marks_placed }))
     }
 
     fn settle(&mut self, point: SyncPoint, synced: std::io::Result<()>) -> Result<(), Fault> {
@@ -248,9 +285,14 @@ impl<F: DiskFile> Increment<F> {
         self.marks.push_back((at, identity));
     }
 
-    /// The marks that stand behind what was written.
-    pub(super) fn marks_ahead(&self) -> impl Iterator<Item = (Offset, Identity)> {
-        self.marks.iter().skip(self.marks_placed).copied()
+    /// Removes the marks that stand behind what was written.
+    pub(super) fn take_marks_ahead(&mut self) -> Vec<(Offset, Identity)> {
+        self.marks.split_off(self.marks_placed).into()
+    }
+
+    /// Takes over the marks of a successor that has never been synced.
+    pub(super) fn take_marks_of(&mut self, mut successor: Self) {
+        self.marks.append(&mut successor.marks);
     }
 
     /// Notes the time, Unix seconds, unless it was noted before.
@@ -272,6 +314,7 @@ impl<F: DiskFile> Increment<F> {
         self.written = self.synced;
         self.time = 0;
         self.pending.clear();
+        self.checked.take_if(|(_, end)| *end > self.synced_len);
         self.marks_placed = 0;
         if self.is_start_due {
             self.queue_start();
@@ -284,7 +327,6 @@ impl<F: DiskFile> Increment<F> {
             cut.map_err(fault(Action::Truncate, &self.name))?;
             self.len = self.synced_len;
             self.checksum = self.synced_checksum;
-            self.checked_len = self.checked_len.min(self.len);
             self.is_damaged = false;
             self.is_cut = true;
         }
@@ -299,6 +341,9 @@ impl<F: DiskFile> Increment<F> {
         let LogMark { identity, offset, db } = self.start;
         let mark = Annotation::Position { identity, offset, select: Some(db) };
         mark.write(&mut self.pending);
+        if let Some(after) = self.after {
+            self.pending.extend_from_slice(after.to_successor_line().as_bytes());
+        }
     }
 
     /// Queues the marks that stand here.

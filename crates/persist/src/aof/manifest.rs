@@ -67,6 +67,15 @@ const ENCODING: &str = "The AOF manifest is UTF-32, or broken UTF-16. Save it as
 const COMMENT: &str = "A comment in the AOF manifest must stand on a line of its own";
 
 impl Manifest {
+    /// The same with one more increment, at whose start the last one ends.
+    pub(super) fn with_increment(mut self, increment: ManifestFile) -> Manifest {
+        if let Some(last) = self.increments.last_mut() {
+            last.end = increment.start;
+        }
+        self.increments.push(increment);
+        self
+    }
+
     /// Reads a manifest.
     ///
     /// # Errors

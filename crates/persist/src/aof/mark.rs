@@ -1,12 +1,12 @@
 //! Annotations: lines of the append-only file that are no commands.
 //!
 //! A line that begins with `#` is passed over by the loaders of Redis and Valkey; it has at most
-//! 1,024 bytes. Five kinds are known here:
+//! 1,024 bytes. These kinds are known here:
 //!
 //! ```text
 //! #TS:<seconds>                                                    a time, Unix
 //! #HISTORY:<id>:<offset>:<db or ->[:<second id>:<until>]           a history mark
-//! #CRC:<checksum>                                                  see `checksum.rs`
+//! #CRC:<checksum>, #AFTER:<checksum>                               see `checksum.rs`
 //! #OWN-CHANGES                                                     the base holds changes that the
 //!                                                                  history does not tell
 //! #MODULE-DIALECT:<number>                                         whose JSON and Bloom commands
@@ -110,7 +110,7 @@ impl Annotation {
             Annotation::ModuleDialect(dialect) => {
                 to.extend_from_slice(format!("{MODULE_DIALECT}{dialect}\r\n").as_bytes());
             }
-            Annotation::Checksum(checksum) => to.extend_from_slice(checksum.to_line().as_bytes()),
+            Annotation::Checksum(checksum) => to.extend_from_slice(&checksum.to_line()),
             Annotation::Unknown => {}
         }
     }

@@ -11,6 +11,7 @@ mod check;
 mod checksum;
 mod dir;
 mod fault;
+mod flush;
 mod increment;
 mod manifest;
 mod mark;
@@ -21,6 +22,7 @@ pub use check::{CommandCheck, check_commands};
 pub use checksum::Checksum;
 pub use dir::{AofDir, AofFile, BaseKind, FileKind};
 pub use fault::{Action, Fault, OpenError};
+pub use flush::{Flush, Flushed};
 pub use manifest::{Manifest, ManifestError, ManifestFile};
 pub use mark::{LogMark, OWN_CHANGES};
 pub use reader::{

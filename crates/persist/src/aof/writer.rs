@@ -1,12 +1,13 @@
 //! Writing the append-only file.
 
-use super::dir::{AofDir, BaseKind, Put};
-use super::fault::{Action, Fault, fault};
-use super::increment::Increment;
-use super::manifest::{Manifest, ManifestFile};
+use super::dir::{AofDir, BaseKind};
+use super::fault::Fault;
+use super::flush::{Files, Flush, Flushed, NewBase};
+use super::increment::{Head, Increment};
+use super::manifest::ManifestFile;
 use super::mark::LogMark;
 use super::reader::Tail;
-use crate::disk::Disk;
+use crate::disk::{Disk, DiskFile};
 use tessera_log::Identity;
 use tessera_slot::Offset;
 
@@ -15,11 +16,11 @@ use tessera_slot::Offset;
 enum Stage {
     /// No manifest names the increment: it is of use only when a base is there.
     WithoutBase,
-    /// The manifest in force names the increment as the last one.
+    /// The manifest names the increment as the last one, or the one that it follows.
     Named,
 }
 
-/// Writes the append-only file: one thread owns it.
+/// Writes the append-only file. Only a [`Flush`] waits for the disk, so that writes never do.
 ///
 /// The replication log's bytes are written as they are, to the last increment. The caller writes
 /// from [`AofWriter::written`] on, always: after a failure that offset may be smaller than before,
@@ -30,36 +31,35 @@ enum Stage {
 /// and transactions of what was durable.
 ///
 /// A rewrite is [`AofWriter::rotate`] (or [`AofWriter::start_fresh`], if there is nothing to build
-/// on) at the moment of the snapshot, then [`AofWriter::install_base`] with the finished snapshot.
+/// on) at the moment of the snapshot, then [`AofWriter::offer_base`] with the finished snapshot.
 /// If the snapshot or the installation fails, the next rewrite begins with `rotate` again.
 ///
 /// Each call leaves, whether it fails or not, and wherever the process is cut off, files that load
 /// as the last base with a prefix of the replication log that contains everything that was durable.
+/// If only the process ends, they contain everything that was written.
 pub struct AofWriter<D: Disk> {
-    dir: AofDir<D>,
+    files: Files<D>,
     stage: Stage,
+    /// The increment before the last rotation, until it is on disk.
+    closed: Option<Increment<D::File>>,
     /// The increment, once it is created.
     increment: Option<Increment<D::File>>,
+    /// The bytes that the last rotation has added to those of the closed increments.
+    rotated_len: u64,
     /// With what a new increment begins, as long as it is not created.
     start: LogMark,
     /// Names of the replication log that the increment gets when it is created.
     renames: Vec<(Offset, Identity)>,
-    /// The manifest in force may be the one before after a crash.
-    is_manifest_owed: bool,
+    /// A flush is under way, and whether it has a copy of `files`.
+    flush: Option<bool>,
     durable: Option<Offset>,
     expects_base: bool,
-    /// Bytes of the base.
-    base_len: u64,
-    /// Bytes of the increments before the last one.
-    closed_len: u64,
-    /// How many of the manifest's history files are removed already.
-    removed: usize,
     /// The time with which new increments begin, Unix seconds.
     time: Option<u64>,
     module_dialect: u64,
 }
 
-impl<D: Disk> AofWriter<D> {
+impl<D: Disk + Clone> AofWriter<D> {
     /// Goes on behind what was loaded, in the last increment, which is first cut to what was valid
     /// of it; or in a new one, if there is none. `tail`: what the reader of the last file said at
     /// its end. `now`: the replication log that follows.
@@ -81,33 +81,33 @@ impl<D: Disk> AofWriter<D> {
         let has_increment = !dir.manifest.increments.is_empty();
         let mut writer = AofWriter::without_increment(dir, now);
         writer.stage = Stage::Named;
+        let files = &mut writer.files;
         // The process before may have been killed between a change of names and its sync.
-        writer.dir.make_dir()?;
-        writer.dir.sync_dir()?;
+        files.dir.make_dir()?;
+        files.dir.sync_dir()?;
         if !has_increment {
             // It is not the last file any more, so it has to be whole.
-            writer.dir.cut(&name, len)?;
-            writer.base_len = len;
+            files.dir.cut(&name, len)?;
+            files.base_len = len;
             writer.rotate(now)?;
             writer.expects_base = false;
-            return Ok(writer);
+            return writer.sync().map(|()| writer);
         }
-        writer.open_last_end()?;
-        let increment = Increment::resume(&writer.dir.disk, name, tail, now)?;
+        let has_successor = files.dir.sync_predecessor()?;
+        // Redis 8 notes at its end where the last increment ends, which is going to be wrong.
+        let mut manifest = files.dir.manifest.clone();
+        let end = manifest.increments.last_mut().and_then(|last| last.end.take());
+        let increment = Increment::resume(&files.dir.disk, name, tail, now)?;
+        if has_successor || end.is_some() {
+            files.put_manifest(manifest)?;
+        }
         writer.durable = Some(increment.synced());
         writer.increment = Some(increment);
         Ok(writer)
     }
 
-    /// Redis 8 notes at its end where the last increment ends, which is going to be wrong.
-    fn open_last_end(&mut self) -> Result<(), Fault> {
-        let mut manifest = self.dir.manifest.clone();
-        let end = manifest.increments.last_mut().and_then(|last| last.end.take());
-        if end.is_some() { self.put_manifest(manifest) } else { Ok(()) }
-    }
-
     /// Begins the first append-only file of this data: it is turned on, or the data was replaced.
-    /// The old files stay valid until [`AofWriter::install_base`]. The new increment is created
+    /// The old files stay valid until its base is installed. The new increment is created
     /// by the first write or sync.
     pub fn start_fresh(dir: AofDir<D>, start: LogMark) -> AofWriter<D> {
         let mut writer = AofWriter::without_increment(dir, start);
@@ -116,23 +116,17 @@ impl<D: Disk> AofWriter<D> {
     }
 
     fn without_increment(dir: AofDir<D>, start: LogMark) -> AofWriter<D> {
-        let lens = || dir.files.iter().map(|file| file.len);
-        let base_len = if dir.manifest.base.is_some() { lens().next().unwrap_or(0) } else { 0 };
-        let all: u64 = lens().sum();
-        let last =
-            if dir.manifest.increments.is_empty() { 0 } else { lens().next_back().unwrap_or(0) };
         AofWriter {
-            dir,
+            files: Files::new(dir),
             stage: Stage::WithoutBase,
+            closed: None,
             increment: None,
+            rotated_len: 0,
             start,
             renames: Vec::new(),
-            is_manifest_owed: false,
+            flush: None,
             durable: None,
             expects_base: false,
-            base_len,
-            closed_len: all - base_len - last,
-            removed: 0,
             time: None,
             module_dialect: 0,
         }
@@ -140,12 +134,17 @@ impl<D: Disk> AofWriter<D> {
 
     /// The data was replaced, as by a full synchronisation: as [`AofWriter::start_fresh`], from the
     /// present state.
+    ///
+    /// # Panics
+    /// If a flush is under way.
     pub fn start_over(&mut self, start: LogMark) {
+        assert_eq!(self.flush, None, "the flush would be that of another increment");
         if self.stage == Stage::Named {
-            self.closed_len += self.increment_size();
+            self.files.closed_len += self.increment_size();
         }
+        self.discard_base();
         self.stage = Stage::WithoutBase;
-        self.increment = None;
+        (self.closed, self.increment, self.files.successor) = (None, None, None);
         self.start = start;
         self.renames.clear();
         self.durable = None;
@@ -161,52 +160,115 @@ impl<D: Disk> AofWriter<D> {
         self.increment()?.write(bytes)
     }
 
-    /// Returns when everything that was written is on disk, with the annotations that wait.
+    /// As [`AofWriter::write`], for bytes that end with a whole append. A checksum of the whole
+    /// increment follows them, unless it has nothing new.
     ///
     /// # Errors
-    /// [`Fault`]. After a failed sync nothing since the last good one is believed: the increment is
-    /// cut to what is on disk for certain, now or before the next step, and the caller writes again
-    /// from [`AofWriter::written`] on.
-    ///
-    /// # Panics
-    /// If a sync was begun and has not been ended.
-    pub fn sync(&mut self) -> Result<(), Fault> {
-        self.increment()?.sync()?;
-        self.note_synced()
+    /// As [`AofWriter::write`].
+    pub fn write_checked(&mut self, bytes: &[u8]) -> Result<(), Fault> {
+        self.increment()?.write_checked(bytes)
     }
 
-    /// Begins a sync that another thread carries out, so that a slow disk does not keep what comes
-    /// meanwhile from being written: gives the file that is to be synced, or `None` if everything
-    /// is on disk. Before the outcome is reported to [`AofWriter::end_sync`], nothing may be called
-    /// that syncs: neither [`AofWriter::sync`] nor a step of a rewrite.
+    /// Whether a flush has anything to do.
+    pub fn needs_flush(&self) -> bool {
+        self.synced() < self.written() || self.changes_files()
+    }
+
+    /// Whether the manifest is about to change. That should not wait for the next periodic sync.
+    pub fn changes_files(&self) -> bool {
+        self.files.has_work()
+    }
+
+    /// Runs a flush, and waits for it.
+    ///
+    /// # Errors
+    /// As [`AofWriter::end_sync`].
+    ///
+    /// # Panics
+    /// If a flush is under way.
+    pub fn sync(&mut self) -> Result<(), Fault> {
+        let flush = self.begin_sync()?;
+        self.end_sync(flush.run(DiskFile::sync))
+    }
+
+    /// The work that brings everything written so far to disk, with the changes of the manifest.
+    /// Its outcome must be reported to [`AofWriter::end_sync`].
     ///
     /// # Errors
     /// As [`AofWriter::write`].
     ///
     /// # Panics
-    /// As [`AofWriter::sync`].
-    pub fn begin_sync(&mut self) -> Result<Option<D::File>, Fault> {
-        self.increment()?.begin_sync()
+    /// If a flush is under way.
+    pub fn begin_sync(&mut self) -> Result<Flush<D>, Fault> {
+        // An error is reported once for each open file: one of the two would not hear of it.
+        assert_eq!(self.flush, None, "one sync at a time");
+        self.write(&[])?;
+        let mut increments = Vec::new();
+        for increment in self.closed.iter().chain(&self.increment) {
+            increments.extend(increment.file_to_sync()?);
+        }
+        self.closed.iter_mut().chain(&mut self.increment).for_each(Increment::begin_sync);
+        let files = self.files.has_work().then(|| self.files.clone());
+        self.flush = Some(files.is_some());
+        Ok(Flush { increments, files })
     }
 
-    /// The sync that was begun has ended so.
+    /// The flush has ended.
     ///
     /// # Errors
-    /// As [`AofWriter::sync`].
-    pub fn end_sync(&mut self, synced: std::io::Result<()>) -> Result<(), Fault> {
-        match &mut self.increment {
-            Some(increment) => increment.end_sync(synced)?,
-            None => return Ok(()),
+    /// [`Fault`]; a base that was offered is gone. After a failed sync nothing since the last good
+    /// one is believed: the increment is cut to what is on disk for certain, now or before the next
+    /// step, and the caller writes again from [`AofWriter::written`] on.
+    pub fn end_sync(&mut self, Flushed { synced, changed }: Flushed<D>) -> Result<(), Fault> {
+        self.flush = None;
+        let mut outcome = self.settle_increments(synced);
+        if let Some((files, changed)) = changed {
+            let is_installed = self.files.base.is_some() && files.base.is_none();
+            let (removes_history, offsets) = (self.files.removes_history, self.writes_offsets());
+            self.files = Files { removes_history, ..files };
+            self.set_offsets(offsets);
+            if is_installed {
+                self.note_installed();
+            }
+            outcome = outcome.and(changed);
         }
-        self.note_synced()
-    }
-
-    fn note_synced(&mut self) -> Result<(), Fault> {
-        self.settle_manifest()?;
-        if self.stage == Stage::Named {
+        if outcome.is_err() {
+            self.discard_base();
+        } else if self.stage == Stage::Named && self.files.is_settled() {
             self.durable = Some(self.synced());
         }
-        Ok(())
+        outcome
+    }
+
+    fn settle_increments(&mut self, synced: Vec<std::io::Result<()>>) -> Result<(), Fault> {
+        let mut synced = synced.into_iter();
+        let of_closed = self.closed.as_mut().map_or(Ok(()), |it| it.end_sync(&mut synced));
+        if of_closed.is_err() {
+            self.undo_rotation();
+            return of_closed;
+        }
+        self.closed.take_if(|closed| closed.is_synced());
+        self.increment.as_mut().map_or(Ok(()), |it| it.end_sync(&mut synced))
+    }
+
+    /// The increment before the rotation lacks writes, so it is the last one again.
+    fn undo_rotation(&mut self) {
+        let both = self.closed.take().zip(self.increment.take());
+        let (mut closed, successor) = both.expect("a closed increment has a successor");
+        // A leftover file does not follow the increment any more.
+        let _ = self.files.dir.disk.remove(&successor.name);
+        closed.take_marks_of(successor);
+        self.files.closed_len -= self.rotated_len;
+        (self.increment, self.files.successor, self.expects_base) = (Some(closed), None, false);
+    }
+
+    fn note_installed(&mut self) {
+        self.stage = Stage::Named;
+        let dir = &self.files.dir;
+        if let Some((increment, file)) = self.increment.as_mut().zip(dir.manifest.increments.last())
+        {
+            increment.name = dir.names.within(&file.name);
+        }
     }
 
     /// The offset of the next byte that is to be written.
@@ -216,7 +278,8 @@ impl<D: Disk> AofWriter<D> {
 
     /// The offset up to which the increment is on disk. The replication log is needed from here on.
     pub fn synced(&self) -> Offset {
-        self.increment.as_ref().map_or(self.start.offset, Increment::synced)
+        let first = self.closed.as_ref().or(self.increment.as_ref());
+        first.map_or(self.start.offset, Increment::synced)
     }
 
     /// The offset up to which a restart finds the replication log, if it finds it at all: what a
@@ -227,7 +290,7 @@ impl<D: Disk> AofWriter<D> {
 
     /// Whether files that the manifest names are gone. Only a rewrite mends that.
     pub fn has_lost_files(&self) -> bool {
-        matches!(self.dir.has_all_files(), Ok(false))
+        matches!(self.files.dir.has_all_files(), Ok(false))
     }
 
     /// Whether a base is needed before anything is durable.
@@ -249,7 +312,16 @@ impl<D: Disk> AofWriter<D> {
 
     /// As [`AofDir::with_offsets`], from the next manifest on.
     pub fn set_offsets(&mut self, writes_offsets: bool) {
-        self.dir.writes_offsets = writes_offsets;
+        self.files.dir.writes_offsets = writes_offsets;
+    }
+
+    fn writes_offsets(&self) -> bool {
+        self.files.dir.writes_offsets
+    }
+
+    /// Says whether a flush removes the files that a base has replaced.
+    pub fn set_removes_history(&mut self, removes_history: bool) {
+        self.files.removes_history = removes_history;
     }
 
     /// Notes the time, Unix seconds, before what is written next, unless it was noted already.
@@ -258,14 +330,6 @@ impl<D: Disk> AofWriter<D> {
         if let Some(increment) = &mut self.increment {
             increment.annotate_time(seconds);
         }
-    }
-
-    /// Adds a checksum of all that the increment has. Between two whole appends only.
-    ///
-    /// # Errors
-    /// As [`AofWriter::write`].
-    pub fn annotate_checksum(&mut self) -> Result<(), Fault> {
-        self.increment.as_mut().map_or(Ok(()), Increment::annotate_checksum)
     }
 
     /// From `at` on, the end of a whole append, the replication log is known by these names. They
@@ -280,180 +344,109 @@ impl<D: Disk> AofWriter<D> {
         }
     }
 
-    /// A rewrite begins with a snapshot of this moment, which is where the writer stands: the
-    /// increment is closed, and another one takes its place in a new manifest. Without a base
-    /// before, the increment begins again at this moment, which may be ahead of the writer. So it
-    /// does if somebody has removed files that the manifest names.
+    /// Whether a rotation or a new base has to wait for the end of the flush that is under way, or
+    /// for another one.
+    pub fn is_changing_files(&self) -> bool {
+        self.flush == Some(true) || self.files.successor.is_some() || self.has_offered_base()
+    }
+
+    /// A rewrite begins with a snapshot of this moment, which is where the writer stands. The
+    /// increment is closed, and its successor takes the writes at once. The manifest names that
+    /// after the next flush, and until then [`AofDir::open`] finds it by its first lines.
+    ///
+    /// Without a base before, the increment begins again at this moment, which may be ahead of the
+    /// writer. So it does if somebody has removed files that the manifest names.
     ///
     /// # Errors
     /// [`Fault`]; the increment stays in use.
     ///
     /// # Panics
-    /// If there is a base, and `start` is not at [`AofWriter::written`].
+    /// If there is a base, and `start` is not at [`AofWriter::written`]; if files are changing; if
+    /// the increment has to begin again while a flush is under way.
     pub fn rotate(&mut self, start: LogMark) -> Result<(), Fault> {
-        if self.stage == Stage::WithoutBase || !self.dir.has_all_files()? {
-            let mut renames = self.marks_ahead();
+        assert!(!self.is_changing_files(), "the last change of the manifest is not finished");
+        if self.stage == Stage::WithoutBase || self.flush.is_none() && self.has_lost_files() {
+            let mut renames = match &mut self.increment {
+                Some(increment) => increment.take_marks_ahead(),
+                None => std::mem::take(&mut self.renames),
+            };
             renames.retain(|(at, _)| *at > start.offset);
             self.start_over(start);
             self.renames = renames;
-            return self.sync();
+            return self.write(&[]);
         }
         assert_eq!(start.offset, self.written(), "a rotation is where the writer stands");
-        if self.increment.is_some() {
-            self.annotate_checksum()?;
-            self.sync()?;
-        }
-        let (seq, name) = self.dir.next_increment();
-        let path = self.dir.names.within(&name);
-        let started = self.start_increment(&path, start).and_then(|increment| {
-            let mut manifest = self.dir.manifest.clone();
-            if let Some(last) = manifest.increments.last_mut() {
-                last.end = Some(start.offset);
-            }
-            let start = Some(start.offset);
-            manifest.increments.push(ManifestFile { name, seq, start, end: None });
-            self.put_manifest(manifest)?;
-            Ok(increment)
-        });
-        match started {
-            Err(fault) => {
-                // A leftover file is replaced by the next rotation.
-                let _ = self.dir.disk.remove(&path);
-                Err(fault)
-            }
-            Ok(mut increment) => {
-                for (at, identity) in self.marks_ahead() {
-                    increment.rename_log(identity, at);
-                }
-                self.closed_len += self.increment_size();
-                self.increment = Some(increment);
-                self.expects_base = true;
-                if !self.is_manifest_owed {
-                    self.durable = Some(self.synced());
-                }
-                Ok(())
-            }
-        }
-    }
-
-    /// The names that the replication log gets behind what was written.
-    fn marks_ahead(&self) -> Vec<(Offset, Identity)> {
-        match &self.increment {
-            Some(increment) => increment.marks_ahead().collect(),
-            None => self.renames.clone(),
-        }
-    }
-
-    /// Puts a base in place, of the moment of the last [`AofWriter::rotate`] or
-    /// [`AofWriter::start_fresh`]: it was written and synced under its temporary name
-    /// (`DataFile::keep`). What it replaces becomes history, and stays on disk until
-    /// [`AofWriter::remove_history`].
-    ///
-    /// # Errors
-    /// [`Fault`]; what is on disk stays valid, and the base is gone. The next attempt begins with
-    /// [`AofWriter::rotate`].
-    ///
-    /// # Panics
-    /// If no rewrite has begun.
-    pub fn install_base(&mut self, temporary: &str, kind: BaseKind) -> Result<(), Fault> {
-        assert!(self.expects_base, "a base belongs to the beginning of an increment");
-        self.expects_base = false;
-        let (seq, name) = self.dir.next_base(kind);
-        let path = self.dir.names.within(&name);
-        let base = ManifestFile { name, seq, start: None, end: None };
-        let installed = self.put_base(temporary, &path, base);
-        if installed.is_err() {
-            // Under one of its names. What stays is removed at the next start, or replaced.
-            let _ = self.dir.disk.remove(temporary);
-            let _ = self.dir.disk.remove(&path);
-        }
-        installed
-    }
-
-    fn put_base(&mut self, temporary: &str, path: &str, base: ManifestFile) -> Result<(), Fault> {
-        let disk = &self.dir.disk;
-        let base_len = disk.len(temporary).map_err(fault(Action::Read, temporary))?;
-        let mut manifest = self.dir.manifest.clone();
-        if self.stage == Stage::WithoutBase {
-            // An increment that the manifest names has to begin with its mark.
-            self.increment()?.sync()?;
-        }
-        let disk = &self.dir.disk;
-        disk.rename(temporary, path).map_err(fault(Action::Rename, temporary))?;
-        let present = match self.stage {
-            Stage::Named => manifest.increments.pop(),
-            Stage::WithoutBase => None,
-        };
-        manifest.history.extend(manifest.base.replace(base));
-        manifest.history.append(&mut manifest.increments);
-        let present = match present {
-            Some(present) => present,
-            None => self.give_name()?,
-        };
-        manifest.increments.push(present);
-        self.dir.sync_move(temporary)?;
-        self.put_manifest(manifest)?;
-        self.stage = Stage::Named;
-        self.base_len = base_len;
-        self.closed_len = 0;
-        if !self.is_manifest_owed {
-            self.durable = Some(self.synced());
-        }
+        let after = self.increment.as_mut().map(Increment::close).transpose()?;
+        let (seq, name) = self.files.dir.next_increment();
+        let head = Head { start, time: self.time, module_dialect: self.module_dialect, after };
+        let dir = &self.files.dir;
+        let mut successor = Increment::create(&dir.disk, dir.names.within(&name), head)?;
+        let marks = self.increment.iter_mut().flat_map(Increment::take_marks_ahead);
+        marks.for_each(|(at, identity)| successor.rename_log(identity, at));
+        self.rotated_len = self.increment_size();
+        self.files.closed_len += self.rotated_len;
+        self.files.successor =
+            Some(ManifestFile { name, seq, start: Some(start.offset), end: None });
+        self.closed = self.increment.replace(successor);
+        self.expects_base = true;
         Ok(())
     }
 
-    /// The increment of which no manifest knows gets the name that it will have there.
-    fn give_name(&mut self) -> Result<ManifestFile, Fault> {
-        let (seq, name) = self.dir.next_increment();
-        let path = self.dir.names.within(&name);
-        let start = Some(self.start.offset);
-        let increment = self.increment.as_mut().expect("it was synced");
-        if increment.name != path {
-            let renamed = self.dir.disk.rename(&increment.name, &path);
-            renamed.map_err(fault(Action::Rename, &increment.name))?;
-            increment.name = path;
-        }
-        Ok(ManifestFile { name, seq, start, end: None })
+    /// Whether the last rotation, or the fresh start, still waits for its base.
+    pub fn expects_base(&self) -> bool {
+        self.expects_base
     }
 
-    /// Removes up to `most` files of the manifest's history, and their lines when all are removed.
-    /// Gives whether there are more.
+    /// Has the next flush install a base, of the moment of the last [`AofWriter::rotate`] or
+    /// [`AofWriter::start_fresh`]. It was written and synced under its temporary name
+    /// (`DataFile::keep`). What it replaces becomes history. If that flush fails, what is on disk
+    /// stays valid, and the next attempt begins with [`AofWriter::rotate`].
+    ///
+    /// # Panics
+    /// If no base is expected, or the flush under way changes files.
+    pub fn offer_base(&mut self, temporary: &str, kind: BaseKind) {
+        assert!(self.expects_base, "a base belongs to the beginning of an increment");
+        assert_ne!(self.flush, Some(true), "the flush would forget the base");
+        self.expects_base = false;
+        let first = (self.stage == Stage::WithoutBase).then_some(self.start.offset);
+        self.files.base = Some(NewBase { temporary: temporary.to_owned(), kind, first });
+    }
+
+    /// Whether the flush under way has a copy of the directory's state.
+    pub fn is_flushing_files(&self) -> bool {
+        self.flush == Some(true)
+    }
+
+    /// Whether a base is neither installed nor gone yet.
+    pub fn has_offered_base(&self) -> bool {
+        self.files.base.is_some()
+    }
+
+    /// Gives up a base that was offered. No flush that installs it may be under way.
+    pub fn discard_base(&mut self) {
+        if let Some(base) = self.files.base.take() {
+            // A leftover file is removed at the next start.
+            let _ = self.files.dir.disk.remove(&base.temporary);
+        }
+    }
+
+    /// [`AofWriter::offer_base`] and [`AofWriter::sync`].
     ///
     /// # Errors
-    /// [`Fault`]; the next call goes on.
-    pub fn remove_history(&mut self, most: usize) -> Result<bool, Fault> {
-        // The manifest before this one names them as something else.
-        self.settle_manifest()?;
-        if self.dir.manifest.history.is_empty() {
-            return Ok(false);
-        }
-        let left = self.dir.manifest.history.iter().skip(self.removed);
-        for file in left.take(most) {
-            self.dir.remove(&self.dir.names.within(&file.name))?;
-            self.removed += 1;
-        }
-        if self.removed < self.dir.manifest.history.len() {
-            return Ok(true);
-        }
-        let manifest = Manifest { history: Vec::new(), ..self.dir.manifest.clone() };
-        self.put_manifest(manifest)?;
-        self.removed = 0;
-        Ok(false)
-    }
-
-    /// How many files of the manifest's history are to be removed.
-    pub fn history_files(&self) -> usize {
-        self.dir.manifest.history.len() - self.removed
+    /// [`Fault`]; the base is gone.
+    pub fn install_base(&mut self, temporary: &str, kind: BaseKind) -> Result<(), Fault> {
+        self.offer_base(temporary, kind);
+        self.sync().inspect_err(|_| self.discard_base())
     }
 
     /// Bytes of the base and of all increments (INFO `aof_current_size`).
     pub fn total_size(&self) -> u64 {
-        self.base_len + self.closed_len + self.increment_size()
+        self.files.base_len + self.files.closed_len + self.increment_size()
     }
 
     /// Bytes of the base.
     pub fn base_size(&self) -> u64 {
-        self.base_len
+        self.files.base_len
     }
 
     /// Bytes of the increment that is being written.
@@ -464,51 +457,17 @@ impl<D: Disk> AofWriter<D> {
     /// The increment, which is created if it is not there yet.
     fn increment(&mut self) -> Result<&mut Increment<D::File>, Fault> {
         if self.increment.is_none() {
-            self.dir.make_dir()?;
-            let name = self.dir.names.temporary_increment();
-            let mut increment = Increment::create(
-                &self.dir.disk,
-                name,
-                self.start,
-                self.time,
-                self.module_dialect,
-            )?;
+            let dir = &self.files.dir;
+            dir.make_dir()?;
+            let (start, time, module_dialect) = (self.start, self.time, self.module_dialect);
+            let head = Head { start, time, module_dialect, after: None };
+            let mut increment =
+                Increment::create(&dir.disk, dir.names.temporary_increment(), head)?;
             for (at, identity) in self.renames.drain(..) {
                 increment.rename_log(identity, at);
             }
             self.increment = Some(increment);
         }
         Ok(self.increment.as_mut().expect("it was created"))
-    }
-
-    /// A new increment that is on disk with what it begins with.
-    fn start_increment(&self, path: &str, start: LogMark) -> Result<Increment<D::File>, Fault> {
-        let name = path.to_owned();
-        let mut increment =
-            Increment::create(&self.dir.disk, name, start, self.time, self.module_dialect)?;
-        increment.sync()?;
-        self.dir.sync_dir()?;
-        Ok(increment)
-    }
-
-    /// Puts a manifest in force. If it is not known whether that survives a crash, it is owed.
-    fn put_manifest(&mut self, manifest: Manifest) -> Result<(), Fault> {
-        let put = self.dir.put_manifest(&manifest)?;
-        self.dir.manifest = manifest;
-        self.is_manifest_owed = !matches!(put, Put::Durable);
-        Ok(())
-    }
-
-    /// Has the manifest on disk, if that is owed.
-    fn settle_manifest(&mut self) -> Result<(), Fault> {
-        if !self.is_manifest_owed {
-            return Ok(());
-        }
-        let manifest = self.dir.manifest.clone();
-        match self.dir.put_manifest(&manifest)? {
-            Put::Durable => self.is_manifest_owed = false,
-            Put::InForce(fault) => return Err(fault),
-        }
-        Ok(())
     }
 }

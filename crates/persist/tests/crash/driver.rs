@@ -3,8 +3,8 @@
 use super::chance::Chance;
 use super::found::{self, Found, base_of};
 use super::log::Log;
-use tessera_persist::simulated::{Faults, SimulatedDisk, SimulatedFile};
-use tessera_persist::{Action, AofDir, AofWriter, BaseKind, DataFile, DiskFile};
+use tessera_persist::simulated::{Faults, SimulatedDisk};
+use tessera_persist::{Action, AofDir, AofWriter, BaseKind, DataFile, DiskFile, Flush};
 use tessera_slot::Offset;
 
 const DIR: &str = "appendonlydir";
@@ -38,7 +38,10 @@ pub(crate) struct Driver {
     time: u64,
     next_number: u64,
     /// A sync that is under way on another thread.
-    syncing: Option<SimulatedFile>,
+    syncing: Option<Flush<SimulatedDisk>>,
+    /// The files must hold the replication log of this number up to here, since it was written and
+    /// only the process has ended.
+    written: Option<(u64, Offset)>,
 }
 
 impl Driver {
@@ -57,6 +60,7 @@ impl Driver {
             time: 1000,
             next_number: 2,
             syncing: None,
+            written: None,
         }
     }
 
@@ -74,11 +78,15 @@ impl Driver {
                 self.step();
                 self.note_promise();
             }
-            (self.writer, self.syncing) = (None, None);
+            let writer = self.writer.take().filter(|writer| writer.durable().is_some());
+            let written = writer.map(|writer| self.present().last_end(writer.written()));
+            let written = written.map(|offset| (self.present().number, offset));
+            self.syncing = None;
             // The machine has crashed, or the process was killed. Right after a failed sync, which
             // could not be made good, the latter is more than any file survives.
             if self.chance.once_in(4) && !self.disk.has_lost() {
                 self.disk.kill();
+                self.written = written;
             } else {
                 self.disk.crash();
             }
@@ -95,6 +103,10 @@ impl Driver {
         });
         let found = found::read(&dir, &self.disk);
         self.compare(found.as_ref());
+        if let Some((number, offset)) = self.written.take() {
+            let found = found.as_ref().expect("there was a base");
+            assert!(found.number == number && found.end() >= offset, "a kill has lost writes");
+        }
         dir.remove_leftovers().expect("there are no faults");
         self.disk.set_faults(self.faults);
         let Some(found) = found else {
@@ -198,8 +210,8 @@ impl Driver {
 
     fn step(&mut self) {
         let step = self.chance.below(22);
-        // Any step other than a write may sync, and only one sync runs at a time.
-        if !(0..10).contains(&step) {
+        // Only one sync runs at a time. Writes go on meanwhile, and so may a rewrite.
+        if matches!(step, 10..13 | 18..) {
             self.end_sync();
         }
         match step {
@@ -223,8 +235,8 @@ impl Driver {
             20 | 21 => self.begin_sync(),
             18 if self.chance.once_in(3) => self.replace_log(),
             _ => {
-                let most = self.chance.below(3);
-                let _ = self.writer().remove_history(most);
+                let removes_history = self.chance.once_in(2);
+                self.writer().set_removes_history(removes_history);
             }
         }
     }
@@ -242,7 +254,10 @@ impl Driver {
         if in_part && self.chance.once_in(2) {
             to = from.plus(self.chance.below((to.0 - from.0) as usize + 1) as u64);
         }
-        let is_written = writer.write(log.between(from, to)).is_ok();
+        let is_written = match to == log.end() {
+            true => writer.write_checked(log.between(from, to)).is_ok(),
+            false => writer.write(log.between(from, to)).is_ok(),
+        };
         assert!(!is_written || writer.written() == to);
         is_written
     }
@@ -264,15 +279,12 @@ impl Driver {
 
     /// A sync begins on another thread, and what comes next is written meanwhile.
     fn begin_sync(&mut self) {
-        if let Ok(file) = self.writer().begin_sync() {
-            self.syncing = file;
-        }
+        self.syncing = self.writer().begin_sync().ok();
     }
 
     fn end_sync(&mut self) {
-        if let Some(mut file) = self.syncing.take() {
-            let synced = file.sync();
-            let _ = self.writer().end_sync(synced);
+        if let Some(flush) = self.syncing.take() {
+            let _ = self.writer().end_sync(flush.run(DiskFile::sync));
             self.note_promise();
         }
     }
@@ -286,6 +298,12 @@ impl Driver {
     }
 
     fn begin_rewrite(&mut self) {
+        if self.writer().is_changing_files() || self.writer().is_without_base() {
+            self.end_sync();
+        }
+        if self.writer().is_changing_files() {
+            return;
+        }
         let log = self.logs.last().expect("there is one");
         let writer = self.writer.as_mut().expect("it was started");
         // The writer need not be at the end of the replication log.
@@ -300,7 +318,11 @@ impl Driver {
     }
 
     fn install(&mut self) {
-        let Some((number, offset)) = self.snapshot else { return };
+        if self.writer().is_flushing_files() {
+            self.end_sync();
+        }
+        let is_expected = self.writer().expects_base();
+        let Some((number, offset)) = self.snapshot.filter(|_| is_expected) else { return };
         let places = ["temp-rewriteaof-bg-1.aof", "appendonlydir/temp-rewriteaof-bg-1.aof"];
         let temporary = places[self.chance.below(2)];
         let mut file = match DataFile::create(self.disk.clone(), temporary, false) {
@@ -313,7 +335,7 @@ impl Driver {
         self.snapshot = None;
         self.logs.last_mut().expect("there is one").may_be_found = true;
         let kind = if self.chance.once_in(2) { BaseKind::Rdb } else { BaseKind::Aof };
-        let _ = self.writer().install_base(temporary, kind);
+        self.writer().offer_base(temporary, kind);
     }
 
     fn replace_log(&mut self) {

@@ -1,8 +1,8 @@
 //! The commit of writes: how far the replication log is safe, and which replies may leave.
 //!
-//! A write is *committed* when it is wherever the configuration wants it: on the disk under
-//! `appendfsync always`, and on every in-sync replica in a shard with durable writes. Commands run
-//! at once, and their replies wait at the [`Gate`] (`held.rs`).
+//! A write is *committed* when it is wherever the configuration wants it: in the append-only file,
+//! on the disk under `appendfsync always`, and on every in-sync replica in a shard with durable
+//! writes. Commands run at once, and their replies wait at the [`Gate`] (`held.rs`).
 //!
 //! [`Commit`] takes its duty from the cluster core. A primary counts acknowledgements, and asks the
 //! core for changes of the in-sync set (`reign.rs`). A replica learns the commit offset from
@@ -103,6 +103,8 @@ pub struct Local {
     pub file: Option<FileProgress>,
     /// Writes are refused because of an error of the disk.
     pub has_disk_error: bool,
+    /// This node is a primary, and its append-only file has not failed.
+    pub takes_writes: bool,
     /// The directives.
     pub config: CommitConfig,
 }
@@ -172,6 +174,8 @@ pub struct Commit {
     moved_at: Millis,
     /// At the last look, durable writes were off and `appendfsync always` was in effect.
     was_off: bool,
+    /// At the last look, durable writes were off and [`Commit::awaits_file`] held.
+    awaited_file: bool,
     /// The health that the core was last told.
     health: CommitHealth,
     /// When the core was last told the commit offset, and that offset.
@@ -200,6 +204,7 @@ impl Commit {
             granted: Granted { last: None, earlier: now.plus(LEASE + 1) },
             told: Stored::Memory,
             was_off: false,
+            awaited_file: false,
             noted: (now, Offset(0)),
             limit: None,
             is_stopping: false,
@@ -325,6 +330,7 @@ impl Commit {
     /// after every other change, when the file has grown, and at least every 100 ms.
     pub fn look(&mut self, local: &Local, requests: &mut Vec<SyncRequest>) {
         let local = &self.in_force(local);
+        self.look_at_file(local);
         self.advance(local, requests);
         requests.extend(self.look_at_succession(local));
     }
@@ -460,9 +466,12 @@ impl Commit {
         let longest_hold = local.config.longest_hold();
         match (&self.duty.role, &self.reign) {
             // nodes.conf may still promise a level. That no longer concerns any client.
-            (SyncRole::Off, _) => match local.file.filter(|_| local.config.syncs_always) {
-                Some(file) => Gate { offset: Some(file.durable), ..open },
-                None => open,
+            (SyncRole::Off, _) => match local.file {
+                Some(file) if local.config.syncs_always => {
+                    Gate { offset: Some(file.durable), ..open }
+                }
+                Some(file) if local.takes_writes => Gate { offset: Some(file.written), ..open },
+                _ => open,
             },
             (SyncRole::Following(_), _) => Gate { offset: committed, longest_hold, ..open },
             (_, Some(reign)) if reign.serves(local.now) => {
@@ -471,6 +480,26 @@ impl Commit {
             }
             (SyncRole::Waiting, _) => Gate { offset: None, longest_hold: 0, ..open },
             _ => Gate { offset: None, longest_hold, ..open },
+        }
+    }
+
+    /// Whether replies wait until the file is written, and not for its sync.
+    pub fn awaits_file(&self, local: &Local) -> bool {
+        match self.duty.role {
+            SyncRole::Off => {
+                local.file.is_some() && local.takes_writes && !local.config.syncs_always
+            }
+            _ => self.level() == Stored::Written,
+        }
+    }
+
+    /// Fails the replies that wait for a file which has failed. Its gate opens, so reads go on.
+    fn look_at_file(&mut self, local: &Local) {
+        let is_off = self.duty.role == SyncRole::Off;
+        let awaits_file = is_off && self.awaits_file(local);
+        let has_awaited = std::mem::replace(&mut self.awaited_file, awaits_file);
+        if has_awaited && is_off && !local.takes_writes && local.has_disk_error {
+            self.generation += 1;
         }
     }
 

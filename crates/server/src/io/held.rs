@@ -72,6 +72,13 @@ impl IoThread {
         self.spare.holding.forget_time();
     }
 
+    /// Has the append-only file written, so that replies need not wait for another thread.
+    pub(super) fn write_for_replies(&mut self) {
+        let server = &self.server;
+        server.persistence.aof.write_for_replies(server, self.index, &self.settings.config);
+        self.spare.holding.forget_time();
+    }
+
     /// Lists a connection that has holds after a flush, and slows its client down or lets it go on.
     #[cold]
     pub(super) fn note_held(&mut self, index: ConnId) {

@@ -344,15 +344,22 @@ impl IoThread {
         self.lists.touched = touched;
         // A waiter's reply was written by another thread, which may not have fed the replicas yet.
         let has_news = std::mem::take(&mut self.lists.replies_to_waiters);
-        if has_news || self.server.engine.log.offset() != before {
+        let has_grown = has_news || self.server.engine.log.offset() != before;
+        if has_grown {
             self.server.wake_senders(self.index);
         }
         // Replicas first: whoever has read a reply here and asks a replica next is to find it
         // there.
         self.pump_senders();
+        if has_grown {
+            self.write_for_replies();
+        }
         self.spare.holding.forget_time();
         self.deliver();
         self.flush_dirty();
+        if !has_grown && self.spare.holding.count() > 0 {
+            self.write_for_replies();
+        }
         self.server.note_parked(self.index, self.parked_count());
         self.look_at_held();
         self.review_holders();

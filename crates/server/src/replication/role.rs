@@ -53,6 +53,8 @@ pub(crate) fn set_primary(server: &Server, primary: Option<Primary>) {
         for mode in [Mode::REPLICA, Mode::READ_ONLY] {
             engine.set_mode(mode, false);
         }
+        // The first write's reply must wait for the append-only file.
+        server.look_at_commit();
         drop(global);
         server.disconnect_replicas();
         crate::system::logging::set_role(crate::system::logging::Role::Primary);
@@ -67,6 +69,7 @@ pub(crate) fn set_primary(server: &Server, primary: Option<Primary>) {
     engine.set_mode(Mode::REPLICA, true);
     engine.set_mode(Mode::READ_ONLY, engine.config().replication.replica_read_only);
     drop(global);
+    server.look_at_commit();
     // A client that waits for acknowledgements of this node's own replication log waits in vain,
     // and so does one that waits for a key to change.
     server.wake_waiting();

@@ -1,5 +1,5 @@
-//! The driver of [`Commit`]: it says which replies may leave, with durable writes and under
-//! `appendfsync always`.
+//! The driver of [`Commit`]: it says which replies may leave, with durable writes and with an
+//! append-only file.
 //!
 //! Whoever has news takes the mutex: the thread of a replica's connection, the thread of the
 //! append-only file, the control thread. Each then publishes the [`Gate`], which I/O threads read
@@ -76,6 +76,8 @@ pub(crate) struct Commits {
     /// [`Commit::level`] and [`Commit::awaits_nobody`].
     level: AtomicCell<Stored>,
     awaits_nobody: AtomicBool,
+    /// [`Commit::awaits_file`].
+    awaits_file: AtomicBool,
     /// [`Commit::keeps_stopped_member`].
     keeps_stopped_member: AtomicBool,
     /// By I/O thread.
@@ -91,6 +93,7 @@ impl Commits {
             gate: Arc::default(),
             level: AtomicCell::default(),
             awaits_nobody: AtomicBool::new(false),
+            awaits_file: AtomicBool::new(false),
             keeps_stopped_member: AtomicBool::new(false),
             figures: (0..threads).map(|_| CachePadded::default()).collect(),
         }
@@ -105,6 +108,12 @@ impl Commits {
     #[inline]
     pub(crate) fn awaits_nobody(&self) -> bool {
         self.awaits_nobody.load(Acquire)
+    }
+
+    /// Whether replies wait until the append-only file is written, and not for its sync.
+    #[inline]
+    pub(crate) fn awaits_file(&self) -> bool {
+        self.awaits_file.load(Relaxed)
     }
 
     /// Asks or tells the commit something that does not move the gate.
@@ -210,6 +219,9 @@ impl Server {
         if commits.keeps_stopped_member.load(Relaxed) != commit.keeps_stopped_member() {
             commits.keeps_stopped_member.store(commit.keeps_stopped_member(), Relaxed);
         }
+        if commits.awaits_file() != commit.awaits_file(&local) {
+            commits.awaits_file.store(commit.awaits_file(&local), Relaxed);
+        }
         let has_new_level = commits.level() != commit.level();
         if has_new_level {
             commits.level.store(commit.level());
@@ -249,8 +261,12 @@ impl Server {
             syncs_always: files.appendonly && files.appendfsync == AppendFsync::Always,
         };
         let file = self.persistence.aof.progress();
-        let has_disk_error = self.engine.mode().intersects(Mode::DISK_ERROR);
-        Local { now: time::boot(), end: self.engine.log.offset(), file, has_disk_error, config }
+        let mode = self.engine.mode();
+        let has_disk_error = mode.intersects(Mode::DISK_ERROR);
+        let has_failed = has_disk_error && self.persistence.aof.fault().is_some();
+        let takes_writes = !mode.intersects(Mode::REPLICA) && !has_failed;
+        let (now, end) = (time::boot(), self.engine.log.offset());
+        Local { now, end, file, has_disk_error, takes_writes, config }
     }
 
     /// The data and the replication log were replaced, under the exclusive global lock.

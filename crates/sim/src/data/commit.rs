@@ -26,7 +26,15 @@ impl Node {
             syncs_always: self.options.append_fsync == Some(AppendFsync::Always),
         };
         let (now, end) = (ctx.now.mono, self.engine.log.offset());
-        Local { now, end, file: self.file_progress(ctx), has_disk_error: false, config }
+        let takes_writes = !self.engine.mode().intersects(Mode::REPLICA);
+        Local {
+            now,
+            end,
+            file: self.file_progress(ctx),
+            has_disk_error: false,
+            takes_writes,
+            config,
+        }
     }
 
     /// Tells the commit something, and publishes what follows.

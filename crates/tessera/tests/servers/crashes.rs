@@ -14,18 +14,13 @@ const WRITERS: u64 = 6;
 /// One writer's progress: the last number that was sent, and the last that was acknowledged.
 #[derive(Default)]
 struct Account {
-    /// The number that was there when the round began.
-    first: AtomicU64,
     sent: AtomicU64,
     acknowledged: AtomicU64,
-    /// When numbers were acknowledged, in milliseconds since the round began: the last one of each
-    /// 10 ms.
-    times: std::sync::Mutex<Vec<(u64, u64)>>,
 }
 
 /// Writes numbers until the server is gone. Each goes to a key of its own, to a list, and in one
 /// transaction to two keys.
-fn write(port: u16, writer: u64, account: &Account, started: Instant) {
+fn write(port: u16, writer: u64, account: &Account) {
     let Ok(mut wire) = Wire::connect_within(port, Duration::from_secs(30)) else { return };
     loop {
         let number = account.sent.load(Relaxed) + 1;
@@ -48,12 +43,6 @@ fn write(port: u16, writer: u64, account: &Account, started: Instant) {
             }
         }
         account.acknowledged.store(number, Relaxed);
-        let at = started.elapsed().as_millis() as u64;
-        let mut times = account.times.lock().expect("nobody panics with it");
-        match times.last_mut() {
-            Some((last, known)) if at / 10 == *last / 10 => *known = number,
-            _ => times.push((at, number)),
-        }
     }
 }
 
@@ -89,19 +78,12 @@ fn check(wire: &mut Wire, writer: u64, account: &Account, least: u64, what: &str
         wire.say(&format!("RPUSH list:{writer} {number}"));
     }
     wire.say(&format!("MSET {{pair}}:a:{writer} {number} {{pair}}:b:{writer} {number}"));
-    account.first.store(number, Relaxed);
     account.sent.store(number, Relaxed);
     account.acknowledged.store(number, Relaxed);
 }
 
-/// Rounds of writing, a kill after `longest` milliseconds at most, and a restart. `promise` gives
-/// the number that must be there at least, of an account and the moment of the kill, in ms.
-fn crash(
-    policy: &str,
-    (seed, rounds): (u64, u64),
-    longest: u64,
-    promise: impl Fn(&Account, u64) -> u64,
-) {
+/// Rounds of writing, a kill after `longest` milliseconds at most, and a restart.
+fn crash(policy: &str, (seed, rounds): (u64, u64), longest: u64) {
     let mut chance = Chance(seed);
     let temp = tempfile::tempdir().expect("a directory");
     let more = [
@@ -121,12 +103,11 @@ fn crash(
     let port = server.port;
     for round in 0..rounds {
         let started = Instant::now();
-        accounts.iter().for_each(|account| account.times.lock().expect("whole").clear());
         let pause = Duration::from_millis(50 + chance.below(longest));
         let action = chance.below(5);
-        let killed_at = std::thread::scope(|scope| {
+        std::thread::scope(|scope| {
             for (writer, account) in (0..).zip(&accounts) {
-                scope.spawn(move || write(port, writer, account, started));
+                scope.spawn(move || write(port, writer, account));
             }
             let action = match action {
                 0 => Some("BGREWRITEAOF"),
@@ -138,17 +119,17 @@ fn crash(
                 let _ = wire.send(format!("{action}\r\n").as_bytes());
             }
             std::thread::sleep(pause.saturating_sub(started.elapsed()));
-            let killed_at = started.elapsed().as_millis() as u64;
             server.kill();
-            killed_at
         });
         server.restart();
         let mut wire = server.wire();
         for (writer, account) in (0..).zip(&accounts) {
             let what = format!("{policy} seed {seed} round {round} writer {writer}");
-            check(&mut wire, writer, account, promise(account, killed_at), &what);
+            check(&mut wire, writer, account, account.acknowledged.load(Relaxed), &what);
         }
-        assert_eq!(wire.say("WAITAOF 1 0 0").array()[0].integer(), 1);
+        if policy != "no" {
+            assert_eq!(wire.say("WAITAOF 1 0 0").array()[0].integer(), 1);
+        }
         assert_eq!(wire.info("persistence", "aof_last_write_status"), "ok");
     }
     let total: u64 = accounts.iter().map(|account| account.acknowledged.load(Relaxed)).sum();
@@ -157,20 +138,17 @@ fn crash(
 
 #[test]
 fn nothing_acknowledged_is_lost_under_always() {
-    crash("always", (1, rounds(14)), 500, |account, _| account.acknowledged.load(Relaxed));
+    crash("always", (1, rounds(14)), 500);
 }
 
 #[test]
-fn at_most_the_last_second_is_lost_under_everysec() {
-    crash("everysec", (2, rounds(6)), 3000, |account, killed_at| {
-        // The process is killed, and not the machine: what has reached the system is not lost. That
-        // takes a few milliseconds. Where a rewrite begins on a busy disk it is as long as a sync
-        // takes, and two seconds are what Redis allows for that.
-        let limit = killed_at.saturating_sub(2000);
-        let times = account.times.lock().expect("whole");
-        let before = times.iter().rev().find(|(at, _)| *at <= limit);
-        before.map_or(account.first.load(Relaxed), |(_, number)| *number)
-    });
+fn nothing_acknowledged_is_lost_under_everysec() {
+    crash("everysec", (2, rounds(8)), 1200);
+}
+
+#[test]
+fn nothing_acknowledged_is_lost_without_syncs() {
+    crash("no", (3, rounds(6)), 500);
 }
 
 #[test]

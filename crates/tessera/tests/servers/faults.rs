@@ -117,6 +117,8 @@ pub(super) fn write_until_full(wire: &mut Wire, value: &str) -> (usize, bool) {
     for number in 0.. {
         match wire.try_ask(&["SET", &format!("k{number}"), value]) {
             Ok(reply) if reply.is_error("MISCONF") => return (number, false),
+            // The write that has met the full disk has run, but a kill would lose it.
+            Ok(reply) if reply.is_error("UNCOMMITTED") => return (number, false),
             Ok(reply) => assert_eq!(reply.text(), "OK"),
             Err(_) => return (number, true),
         }

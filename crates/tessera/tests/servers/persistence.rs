@@ -391,11 +391,11 @@ fn a_sync_is_waited_for_as_appendfsync_says() {
     assert!(started.elapsed() >= Duration::from_millis(1500), "{:?}", started.elapsed());
     assert_eq!(writer.read_reply().expect("an answer").text(), "OK");
 
-    // Nobody waits where nobody has to.
+    // Under any policy, a reply waits until its write has reached the system.
     ok(&mut wire, "CONFIG SET appendfsync everysec");
     let started = std::time::Instant::now();
     ok(&mut wire, "SET k w");
-    assert!(started.elapsed() < Duration::from_millis(1500), "{:?}", started.elapsed());
+    assert!(started.elapsed() >= Duration::from_millis(1500), "{:?}", started.elapsed());
 
     // While a snapshot is written the operator may do without.
     ok(&mut wire, "DEBUG AOF-FLUSH-SLEEP 0");

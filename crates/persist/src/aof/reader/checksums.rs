@@ -25,7 +25,7 @@ pub fn correct_checksums(
             outcome => matches!(outcome, Ok(Some(_))),
         };
         for (at, checksum) in reader.corrections.iter_mut().flat_map(|all| all.drain(..)) {
-            correct(at, checksum.to_line().as_bytes())?;
+            correct(at, &checksum.to_line())?;
         }
         if !has_more {
             return Ok(());
@@ -65,7 +65,7 @@ impl<R: Read> CommandReader<R> {
             };
             corrections.push((at, self.checksum));
             // Later checksums cover this one.
-            self.buffer[self.taken..][..len].copy_from_slice(self.checksum.to_line().as_bytes());
+            self.buffer[self.taken..][..len].copy_from_slice(&self.checksum.to_line());
         }
         self.leave_out(len);
         self.advance(len);

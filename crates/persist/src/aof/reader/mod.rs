@@ -17,7 +17,7 @@ pub use batch::{Batch, Command};
 pub use checksums::correct_checksums;
 pub use log_end::LogEnd;
 
-use super::checksum::Checksum;
+use super::checksum::{Checksum, LINE_LEN};
 use super::mark::{ANNOTATION_MAX, Annotation, LogMark, select_command};
 use batch::Placed;
 use std::io::{ErrorKind, Read};
@@ -297,8 +297,11 @@ impl<R: Read> CommandReader<R> {
         &self.buffer[self.taken..self.filled]
     }
 
+    /// Checksums cause no event. They may follow each command, and must not end its batch.
     fn is_at_annotation(&self) -> bool {
-        self.taken < self.filled && self.buffer[self.taken] == b'#'
+        let rest = self.rest();
+        let is_checksum = || rest.get(..LINE_LEN).and_then(Checksum::parse).is_some();
+        rest.first() == Some(&b'#') && !is_checksum()
     }
 
     /// Takes what the buffer begins with.

@@ -34,6 +34,7 @@ impl Primary {
             end: Offset(100),
             file: None,
             has_disk_error: false,
+            takes_writes: true,
             config: CONFIG,
         };
         let absent = |replica| ShardPeer {

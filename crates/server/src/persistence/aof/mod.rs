@@ -1,9 +1,9 @@
 //! The append-only file: a reader of the log that writes to disk.
 //!
-//! One thread (`writing.rs`) copies the log's bytes to the last increment and has it synced
-//! (`syncing.rs`), as `appendfsync` wants it. So the threads that serve clients never wait for the
-//! disk: with `always` it is their replies that wait, for the offset that [`Aof::progress`] says. A
-//! rewrite (`rewrite.rs`) is a snapshot that becomes the base of a new increment.
+//! The log's bytes are copied to the last increment (`writing.rs`, `file.rs`), and synced on another
+//! thread as `appendfsync` wants it (`syncing.rs`). Replies wait for the offsets that
+//! [`Aof::progress`] says. A rewrite (`rewrite.rs`) is a snapshot that becomes the base of a new
+//! increment.
 //!
 //! Whoever changes the replication log as a whole, or its name, does so with the exclusive global
 //! lock, and leaves an order with the offset before others come in again. The thread carries it out
@@ -11,6 +11,7 @@
 //!
 //! Not here: the files (`tessera-persist`), and loading them (`replay.rs`).
 
+mod file;
 mod rewrite;
 mod syncing;
 mod writing;
@@ -88,6 +89,10 @@ pub(crate) struct Aof {
     wants_sync: AtomicBool,
     /// Without a base what is written is of no use.
     is_without_base: AtomicBool,
+    /// The manifest is changing, so a rotation would have to wait.
+    is_changing_files: AtomicBool,
+    /// It comes before the other locks of the file. I/O threads never wait for it.
+    writing: Mutex<Option<writing::Writing>>,
     /// DEBUG AOF-FLUSH-SLEEP, in microseconds.
     sleep: AtomicU64,
     /// `writer_status` alone is locked under it.
@@ -102,6 +107,8 @@ pub(crate) struct Aof {
 struct Orders {
     queue: VecDeque<Order>,
     is_quit: bool,
+    /// [`Aof::wake`] was called since the thread last waited.
+    is_woken: bool,
 }
 
 /// The status that the thread reports.
@@ -127,6 +134,8 @@ impl Aof {
             synced: AtomicU64::new(0),
             wants_sync: AtomicBool::new(false),
             is_without_base: AtomicBool::new(false),
+            is_changing_files: AtomicBool::new(false),
+            writing: Mutex::new(None),
             sleep: AtomicU64::new(0),
             orders: Mutex::default(),
             changed: Condvar::new(),
@@ -160,6 +169,23 @@ impl Aof {
     /// The replication log up to here is on disk; `None`: the file is off.
     pub(crate) fn synced(&self) -> Option<Offset> {
         self.is_on().then(|| Offset(self.synced.load(Ordering::Acquire)))
+    }
+
+    /// As [`Aof::note_growth`], on the I/O thread `own` with nothing locked. If replies wait for the
+    /// write, that thread may do it.
+    #[inline]
+    pub(crate) fn write_for_replies(&self, server: &Server, own: usize, config: &Config) {
+        if !self.is_on() || self.written.load(Ordering::Acquire) >= server.engine.log.offset().0 {
+            return;
+        }
+        let write = || self.writing.try_lock()?.as_mut().map(|it| it.write_inline(own, config));
+        let may_write = server.commits.awaits_file() && own < server.io_threads;
+        if !may_write || write() != Some(true) {
+            self.note_growth(server);
+        } else if self.is_behind(server, MOST_BEHIND, MOST_KEPT) {
+            self.hold_writes(server);
+            self.wake();
+        }
     }
 
     /// The log has grown, perhaps.
@@ -248,6 +274,7 @@ impl Aof {
         let progress = FileProgress { written: mark.offset, synced: durable, durable };
         self.progress.store(writer.is_some().then_some(progress));
         self.is_without_base.store(writer.is_none(), Ordering::Release);
+        self.is_changing_files.store(false, Ordering::Release);
         self.is_on.store(true, Ordering::Release);
         let beginning = Beginning { writer, mark, reader, base };
         orders.queue.push_back(Order::Begin(Box::new(beginning)));
@@ -313,7 +340,7 @@ impl Aof {
     /// Has the thread look at its work.
     pub(crate) fn wake(&self) {
         self.is_idle.store(false, Ordering::Release);
-        drop(self.orders.lock());
+        self.orders.lock().is_woken = true;
         self.changed.notify_all();
     }
 
@@ -339,8 +366,19 @@ impl Aof {
         true
     }
 
+    /// Waits until the manifest has settled after the last rewrite, or the next one is `cancelled`.
+    fn await_manifest(&self, cancelled: &AtomicBool) {
+        while self.is_on()
+            && self.is_changing_files.load(Ordering::Acquire)
+            && self.fault().is_none()
+            && !cancelled.load(Ordering::Relaxed)
+        {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+    }
+
     /// Why the last write or sync failed, if it did.
-    pub(super) fn fault(&self) -> Option<String> {
+    pub(crate) fn fault(&self) -> Option<String> {
         if self.is_on() { self.writer_status.lock().fault.clone() } else { None }
     }
 

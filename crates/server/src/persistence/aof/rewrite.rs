@@ -11,7 +11,6 @@ use std::io::{BufReader, Result};
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 use tessera_config::table::persistence::RdbSaveVersion;
 use tessera_dataset::{LoadOptions, Observer, Progress, Purpose, Versions, split_aging, translate};
 use tessera_engine::{AofStatus, Engine, Fail, Health};
@@ -24,9 +23,6 @@ const BACK_OFF_AFTER: u64 = 3;
 const LONGEST_PAUSE: u64 = 60 * 60 * 1000;
 /// The shortest such pause, in milliseconds.
 const SHORTEST_PAUSE: u64 = 60 * 1000;
-
-/// How long the disk may take for what was written before a rewrite.
-const FLUSH_BEFORE: Duration = Duration::from_secs(1);
 
 /// Rewrites, and what is known of them.
 #[derive(Default)]
@@ -349,7 +345,7 @@ impl Base {
         write(&head)?;
         translate(input, &mut write, &options, Purpose::File, &mut wanted)?;
         if checksum != Checksum::default() {
-            file.write(checksum.to_line().as_bytes())?;
+            file.write(&checksum.to_line())?;
         }
         Ok(file.keep()?)
     }
@@ -378,13 +374,8 @@ impl FileOwner for BaseFile {
     fn open(&mut self) -> Result<SnapshotFile> {
         tracing::info!("Background append only file rewriting started");
         let base = &self.base;
-        if let Some(server) = base.server.upgrade().filter(|_| !base.is_alone)
-            && !server.persistence.aof.is_without_base()
-        {
-            // The increment is closed at the snapshot's moment, and until it is on disk nothing
-            // more is written: so little of it is left for then. Before the first base there is
-            // none that counts.
-            server.persistence.aof.flush(&server, FLUSH_BEFORE);
+        if let Some(server) = base.server.upgrade() {
+            server.persistence.aof.await_manifest(&base.cancelled);
         }
         DataFile::create(base.disk.clone(), &base.temporary, self.in_portions)
     }

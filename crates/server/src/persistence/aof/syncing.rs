@@ -1,25 +1,25 @@
-//! Syncs of the append-only file on a thread of their own, so that what comes during a slow one is
-//! written all the same: a process that is killed then loses milliseconds, and not what the disk
-//! was busy with.
+//! The thread that waits for the disk on behalf of the append-only file. Writes go on during a slow
+//! sync or change of the manifest, and so do the replies that wait for them.
 //!
 //! Not here: when a sync is due, and what its outcome means (`writing.rs`).
 
-use crate::persistence::disk::OsFile;
+use crate::persistence::disk::{OsDisk, OsFile};
 use crate::server::Server;
-use std::io::{Error, Result};
+use std::io::Result;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
+use tessera_persist::{Flush, Flushed};
 
 /// A sync that has ended.
 pub(super) struct Synced {
-    pub(super) outcome: Result<()>,
+    pub(super) outcome: Flushed<OsDisk>,
     pub(super) took: Duration,
 }
 
 /// The handle of the thread that syncs. The thread ends with it.
 pub(super) struct Syncer {
-    files: Sender<OsFile>,
+    work: Sender<Flush<OsDisk>>,
     ended: Receiver<Synced>,
     /// When the sync that is under way was begun.
     since: Option<Instant>,
@@ -31,14 +31,13 @@ impl Syncer {
     /// # Errors
     /// If there can be no more threads.
     pub(super) fn start(server: &Arc<Server>) -> Result<Syncer> {
-        let (files, wanted) = channel::<OsFile>();
+        let (work, wanted) = channel::<Flush<OsDisk>>();
         let (handle, ended) = channel();
         let server: Weak<Server> = Arc::downgrade(server);
         std::thread::Builder::new().name("aof-sync".to_owned()).spawn(move || {
-            while let Ok(mut file) = wanted.recv() {
+            while let Ok(flush) = wanted.recv() {
                 let started = Instant::now();
-                let outcome = file.sync_and_evict();
-                drop(file);
+                let outcome = flush.run(OsFile::sync_and_evict);
                 if handle.send(Synced { outcome, took: started.elapsed() }).is_err() {
                     return;
                 }
@@ -47,7 +46,12 @@ impl Syncer {
                 }
             }
         })?;
-        Ok(Syncer { files, ended, since: None })
+        Ok(Syncer { work, ended, since: None })
+    }
+
+    /// When the sync that is under way was begun.
+    pub(super) fn busy_since(&self) -> Option<Instant> {
+        self.since
     }
 
     /// Whether a sync is under way.
@@ -56,11 +60,10 @@ impl Syncer {
     }
 
     /// Begins a sync. None may be under way.
-    pub(super) fn begin(&mut self, file: OsFile) {
+    pub(super) fn begin(&mut self, flush: Flush<OsDisk>) {
         debug_assert!(!self.is_busy(), "one sync at a time");
         self.since = Some(Instant::now());
-        // If the thread is gone, the outcome says so.
-        let _ = self.files.send(file);
+        self.work.send(flush).expect("the thread outlives its handle");
     }
 
     /// The outcome of the sync that was begun, once there is one.
@@ -74,14 +77,10 @@ impl Syncer {
     }
 
     fn take_within(&mut self, time: Duration) -> Option<Synced> {
-        let since = self.since?;
+        self.since?;
         let synced = match self.ended.recv_timeout(time) {
-            Ok(synced) => synced,
             Err(RecvTimeoutError::Timeout) => return None,
-            Err(RecvTimeoutError::Disconnected) => {
-                let outcome = Err(Error::other("the thread that syncs has ended"));
-                Synced { outcome, took: since.elapsed() }
-            }
+            synced => synced.expect("the thread outlives its handle"),
         };
         self.since = None;
         Some(synced)

@@ -1,26 +1,27 @@
-//! The thread that writes the append-only file.
+//! Writing the append-only file. Its thread carries out orders, begins syncs, and writes what nobody
+//! else has. An I/O thread whose replies wait writes by itself if it can, which saves two switches
+//! of threads.
 
+use super::file::{File, NextBase};
 use super::syncing::{Synced, Syncer};
-use super::{Beginning, MOST_BEHIND, MOST_KEPT, Order, directory};
+use super::{Aof, Beginning, MOST_BEHIND, MOST_KEPT, Order, directory};
 use crate::persistence::disk::OsDisk;
 use crate::persistence::snapshots::SaveError;
 use crate::server::Server;
 use crate::system::logging::limited;
 use crate::system::time;
-use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{Ordering, fence};
 use std::time::{Duration, Instant};
 use tessera_config::Config;
 use tessera_config::table::persistence::AppendFsync;
 use tessera_engine::Mode;
-use tessera_log::{LogLost, Reader};
-use tessera_persist::{AofWriter, BaseKind, Fault};
+use tessera_persist::{AofWriter, BaseKind, Disk, DiskFile, Fault, Flush, LogMark};
 use tessera_replication::FileProgress;
 use tessera_slot::{Millis, Offset, Stored};
 
-/// How long the thread rests after it has written, if nobody waits for the disk: what comes
-/// meanwhile is written at once. A process that is killed loses so much.
+/// How long the thread rests after it has written, if no reply waits for the file, as on a replica.
+/// All that comes meanwhile is written at once.
 const REST: Duration = Duration::from_millis(1);
 /// The same after a step that has written [`MUCH`]. Larger writes take less processor time.
 const REST_AFTER_MUCH: Duration = Duration::from_millis(4);
@@ -41,8 +42,12 @@ const SYNC_EARLY: u64 = 8 << 20;
 const SYNC_AT_MOST: u64 = 64 << 20;
 /// A sync that takes longer than this holds the next one up, which is counted.
 const SLOW_SYNC: Duration = Duration::from_secs(2);
-/// Manifest history files that are removed before the next look at the log.
-const REMOVED_AT_ONCE: usize = 1;
+/// An I/O thread writes at most this many bytes. Its other clients would notice more.
+const INLINE_BYTES: u64 = 512 << 10;
+/// It writes nothing once a sync has run this long, since a sick disk may block writes too...
+const INLINE_SYNC: Duration = Duration::from_millis(250);
+/// ...nor for a second after a write that has taken this long.
+const INLINE_WRITE: Duration = Duration::from_millis(20);
 
 /// The time that the file is to have, Unix seconds (`aof-timestamp-enabled`).
 fn present_time(config: &Config) -> Option<u64> {
@@ -58,30 +63,31 @@ pub(crate) fn run(server: &Arc<Server>) {
             std::process::exit(1);
         }
     };
-    let synced_at = time::monotonic();
-    let mut thread = Writing { server: Arc::clone(server), file: None, syncer, synced_at };
-    while thread.step() {}
-    server.persistence.aof.writer_status.lock().has_ended = true;
+    let (aof, synced_at, slow_at) = (&server.persistence.aof, time::monotonic(), None);
+    let writing = Writing { server: Arc::clone(server), file: None, syncer, synced_at, slow_at };
+    *aof.writing.lock() = Some(writing);
+    loop {
+        let next = aof.writing.lock().as_mut().map_or(Next::Quit, Writing::step);
+        match next {
+            Next::GoOn => {}
+            Next::Pause(time) => aof.pause(time),
+            Next::Idle(time) => aof.idle(server, time),
+            Next::Quit => break,
+        }
+    }
+    *aof.writing.lock() = None;
+    aof.writer_status.lock().has_ended = true;
 }
 
-/// The file as the thread has it.
-struct File {
-    writer: AofWriter<OsDisk>,
-    reader: Reader,
-    /// Keeps the log from where the file is on disk: after a failed sync that is written again.
-    kept: Reader,
-    /// The replication log has been replaced; an order says how to go on.
-    is_cut_off: bool,
-    /// The snapshot under way belongs to this file's present increment.
-    expects_base: bool,
-}
-
-struct Writing {
+/// The state of whoever writes the file.
+pub(super) struct Writing {
     server: Arc<Server>,
     file: Option<File>,
     syncer: Syncer,
     /// When the last sync ended, by the monotonic clock.
     synced_at: Millis,
+    /// When a write was last slow.
+    slow_at: Option<Instant>,
 }
 
 /// The thread's next action after a step.
@@ -89,31 +95,77 @@ struct Writing {
 enum Next {
     /// There may be more to do.
     GoOn,
-    /// Nothing for so long, unless somebody wakes the thread.
-    Rest(Duration),
+    /// Nothing for so long. Writes that arrive meanwhile wait for the next step.
+    Pause(Duration),
+    /// Nothing for so long, unless the log grows.
+    Idle(Duration),
     /// Ends the thread.
     Quit,
 }
 
-impl Writing {
-    /// Does what there is to do, and waits for more. False: it is over.
-    fn step(&mut self) -> bool {
-        let next = match self.work() {
-            Ok(next) => next,
-            Err(fault) => {
-                self.note_fault(&fault);
-                let is_quit = self.server.persistence.aof.orders.lock().is_quit;
-                if is_quit { Next::Quit } else { Next::Rest(RETRY) }
-            }
-        };
-        match next {
-            Next::GoOn => true,
-            Next::Rest(time) => {
-                self.rest(time);
-                true
-            }
-            Next::Quit => false,
+impl Aof {
+    fn pause(&self, time: Duration) {
+        let mut orders = self.orders.lock();
+        if !std::mem::take(&mut orders.is_woken) || time == RETRY {
+            self.changed.wait_for(&mut orders, time);
         }
+    }
+
+    fn idle(&self, server: &Server, time: Duration) {
+        let mut orders = self.orders.lock();
+        if std::mem::take(&mut orders.is_woken) {
+            return;
+        }
+        self.is_idle.store(true, Ordering::Release);
+        fence(Ordering::SeqCst);
+        let until = Instant::now() + time;
+        let is_behind = self.written.load(Ordering::Acquire) < server.engine.log.offset().0;
+        while !is_behind && self.is_idle.load(Ordering::Acquire) {
+            if self.changed.wait_until(&mut orders, until).timed_out() {
+                break;
+            }
+        }
+        self.is_idle.store(false, Ordering::Release);
+    }
+}
+
+impl Writing {
+    /// Writes the log on the I/O thread `own`. False: that is left to the file's thread.
+    pub(super) fn write_inline(&mut self, own: usize, config: &Config) -> bool {
+        let (server, now) = (&self.server, Instant::now());
+        let aof = &server.persistence.aof;
+        // The end first: an order that comes later is about a later place.
+        let end = server.engine.log.offset();
+        let is_usable = |file: &&mut File| !file.is_cut_off && !file.writer.is_without_base();
+        let Some(file) = self.file.as_mut().filter(is_usable) else { return false };
+        let before = file.writer.written();
+        if end.0.saturating_sub(before.0) > INLINE_BYTES
+            || self.slow_at.is_some_and(|at| now < at + RETRY)
+            || self.syncer.busy_since().is_some_and(|since| now > since + INLINE_SYNC)
+            || aof.sleep.load(Ordering::Relaxed) > 0
+            || !aof.orders.lock().queue.is_empty()
+        {
+            return false;
+        }
+        if let Some(seconds) = present_time(config).filter(|_| before < end) {
+            file.writer.annotate_time(seconds);
+        }
+        if let Err(fault) = self.write_until(end) {
+            self.note_fault(&fault);
+            return false;
+        }
+        self.publish(own, config);
+        // The thread looks whether a sync is due.
+        before.0 / SYNC_EARLY == end.0 / SYNC_EARLY
+    }
+
+    /// Does what there is to do.
+    fn step(&mut self) -> Next {
+        self.work().unwrap_or_else(|fault| {
+            self.note_fault(&fault);
+            let is_quit = self.server.persistence.aof.orders.lock().is_quit;
+            if is_quit { Next::Quit } else { Next::Pause(RETRY) }
+        })
     }
 
     fn work(&mut self) -> Result<Next, Fault> {
@@ -126,6 +178,7 @@ impl Writing {
         if let Some(file) = &mut self.file {
             file.writer.set_time(present_time(&config));
             file.writer.set_offsets(config.persistence.aof_manifest_offsets);
+            file.writer.set_removes_history(!config.persistence.aof_disable_auto_gc);
         }
         // The end first: an order that comes later is about a later place.
         let end = server.engine.log.offset();
@@ -133,66 +186,60 @@ impl Writing {
             self.carry_out(order)?;
         }
         let is_quit = aof.orders.lock().is_quit;
-        let Some(file) = &mut self.file else {
-            return Ok(if is_quit { Next::Quit } else { Next::Rest(WITHOUT_FILE) });
+        let Some(file) = self.file.as_mut().filter(|file| !file.is_cut_off) else {
+            let time = if self.file.is_some() { REST } else { WITHOUT_FILE };
+            return Ok(if is_quit { Next::Quit } else { Next::Pause(time) });
         };
-        if file.is_cut_off {
-            return Ok(if is_quit { Next::Quit } else { Next::Rest(REST) });
-        }
         if let Some(seconds) = present_time(&config)
             && file.writer.written() < end
         {
             file.writer.annotate_time(seconds);
         }
-        let before = file.writer.written();
+        let written = end.0.saturating_sub(file.writer.written().0);
         self.write_until(end)?;
-        let Some(file) = &mut self.file else { return Ok(Next::GoOn) };
-        if file.is_cut_off {
+        if self.file.as_ref().is_none_or(|file| file.is_cut_off) {
             return Ok(Next::GoOn);
         }
-        let written = file.writer.written().0.saturating_sub(before.0);
-        let policy = config.persistence.appendfsync;
-        let level = server.commits.level();
-        let policy = if level == Stored::Synced { AppendFsync::Always } else { policy };
-        let skips_sync = config.persistence.no_appendfsync_on_rewrite
-            && level != Stored::Synced
-            && server.snapshots.progress.keys().is_some();
-        if is_quit || policy == AppendFsync::Always && !skips_sync {
-            self.annotate_checksum(end)?;
+        self.offer_base();
+        let policy = self.policy(&config);
+        if is_quit || policy == AppendFsync::Always {
             self.sync()?;
-        } else if self.is_sync_due(policy == AppendFsync::Everysec && !skips_sync) {
-            self.annotate_checksum(end)?;
+        } else if self.is_sync_due(policy == AppendFsync::Everysec) {
             self.begin_sync()?;
         }
-        self.publish(skips_sync);
+        self.publish(usize::MAX, &config);
         self.note_good();
+        let Some(file) = &self.file else { return Ok(Next::GoOn) };
         if is_quit && self.is_settled() {
             return Ok(Next::Quit);
         }
-        let Some(file) = &mut self.file else { return Ok(Next::GoOn) };
-        if file.writer.history_files() > 0 && !config.persistence.aof_disable_auto_gc {
-            file.writer.remove_history(REMOVED_AT_ONCE)?;
-            return Ok(Next::GoOn);
-        }
-        if file.writer.is_without_base() && !file.expects_base {
+        if file.writer.is_without_base() && file.base == NextBase::None {
             aof.rewrites.ask_again(&server);
         }
-        Ok(Next::Rest(match (policy, written) {
-            // Replies wait for the next write, so whoever appends wakes the thread.
-            _ if level != Stored::Memory => LONGEST_REST,
-            (AppendFsync::Always, _) | (_, 0) => LONGEST_REST,
-            (_, ..MUCH) => REST,
-            _ => REST_AFTER_MUCH,
-        }))
+        let has_files_to_change =
+            file.writer.changes_files() || matches!(file.base, NextBase::Finished(..));
+        let is_awaited = policy == AppendFsync::Always || server.commits.awaits_file();
+        Ok(match written {
+            _ if has_files_to_change && !self.syncer.is_busy() => Next::GoOn,
+            1..MUCH if !is_awaited => Next::Pause(REST),
+            MUCH.. if !is_awaited => Next::Pause(REST_AFTER_MUCH),
+            _ => Next::Idle(self.until_sync().map_or(LONGEST_REST, |it| it.min(LONGEST_REST))),
+        })
     }
 
-    /// Adds a checksum for the next sync, if the file has come to the `end` of a whole append.
-    fn annotate_checksum(&mut self, end: Offset) -> Result<(), Fault> {
-        if self.is_settled() {
-            return Ok(());
+    /// When the file is synced, at this moment.
+    fn policy(&self, config: &Config) -> AppendFsync {
+        match self.server.commits.level() {
+            Stored::Synced => AppendFsync::Always,
+            _ if self.skips_sync(config) => AppendFsync::No,
+            _ => config.persistence.appendfsync,
         }
-        let file = self.file.as_mut().filter(|file| file.writer.written() == end);
-        file.map_or(Ok(()), |file| file.writer.annotate_checksum())
+    }
+
+    fn skips_sync(&self, config: &Config) -> bool {
+        config.persistence.no_appendfsync_on_rewrite
+            && self.server.commits.level() != Stored::Synced
+            && self.server.snapshots.progress.keys().is_some()
     }
 
     /// Whether a sync is to begin in the background now. Takes a client's wish for one.
@@ -203,28 +250,28 @@ impl Writing {
         let unsynced = self.file.as_ref().map_or(0, File::unsynced);
         let is_old = time::monotonic().since(self.synced_at) >= SYNC_EVERY;
         self.server.persistence.aof.wants_sync.swap(false, Ordering::AcqRel)
+            || self.file.as_ref().is_some_and(|file| file.writer.changes_files())
             || unsynced >= SYNC_AT_MOST
             || self.server.engine.mode().intersects(Mode::DISK_BEHIND)
             || is_everysec && (is_old || unsynced >= SYNC_EARLY)
     }
 
-    /// The next order, if the file is where it applies.
+    /// The next order, if the file is where it applies. If this fails, the order is still there.
     fn next_order(&mut self) -> Result<Option<Order>, Fault> {
         let server = Arc::clone(&self.server);
         loop {
-            let place = {
-                let orders = server.persistence.aof.orders.lock();
-                match orders.queue.front() {
-                    None => return Ok(None),
-                    Some(Order::Snapshot(mark)) => mark.offset,
-                    Some(Order::Renamed(offset, _)) => *offset,
-                    Some(Order::Begin(_) | Order::Base(..) | Order::NoBase | Order::End) => {
-                        Offset(0)
-                    }
-                }
+            let (place, rotates, ends) = match server.persistence.aof.orders.lock().queue.front() {
+                None => return Ok(None),
+                Some(Order::Snapshot(mark)) => (mark.offset, true, false),
+                Some(Order::Renamed(offset, _)) => (*offset, false, false),
+                Some(Order::Begin(_) | Order::End) => (Offset(0), false, true),
+                Some(Order::Base(..) | Order::NoBase) => (Offset(0), false, false),
             };
-            // Most orders sync, or end the file. If this sync fails, the order is still there.
-            self.finish_sync()?;
+            if ends {
+                self.finish_sync()?;
+            } else if rotates {
+                self.prepare_rotation()?;
+            }
             let written = self.file.as_ref().map_or(place, |file| file.writer.written());
             let is_cut_off = self.file.as_ref().is_none_or(|file| file.is_cut_off);
             if written >= place || is_cut_off {
@@ -234,52 +281,53 @@ impl Writing {
         }
     }
 
+    /// Waits for the disk in the rare cases that need it. [`Aof::await_manifest`] avoids most.
+    fn prepare_rotation(&mut self) -> Result<(), Fault> {
+        let Some(File { writer, .. }) = &self.file else { return Ok(()) };
+        if writer.is_without_base() || writer.is_changing_files() || writer.has_lost_files() {
+            self.finish_sync()?;
+        }
+        match self.file.as_ref().is_some_and(|it| !it.is_cut_off && it.writer.is_changing_files()) {
+            true => self.sync(),
+            false => Ok(()),
+        }
+    }
+
     fn carry_out(&mut self, order: Order) -> Result<(), Fault> {
         match order {
-            Order::Begin(beginning) => self.begin(*beginning),
-            Order::Snapshot(mark) => {
-                let Some(file) = &mut self.file else { return Ok(()) };
-                // Ignore a snapshot of a replication log that has since been replaced.
-                if file.is_cut_off || file.writer.written() != mark.offset {
-                    return Ok(());
-                }
-                file.expects_base = true;
-                if file.writer.is_without_base() {
-                    file.writer.start_over(mark);
-                } else if let Err(fault) = file.writer.rotate(mark) {
-                    file.expects_base = false;
-                    self.server.persistence.aof.rewrites.fail(SaveError::from(&fault));
-                    return Err(fault);
-                }
-                Ok(())
-            }
-            Order::Base(temporary, kind) => self.install(&temporary, kind),
-            Order::NoBase => {
-                if let Some(file) = &mut self.file {
-                    file.expects_base = false;
-                }
-                Ok(())
-            }
+            Order::Begin(beginning) => return self.begin(*beginning),
+            Order::Snapshot(mark) => return self.rotate(mark),
+            Order::Base(temporary, kind) => self.take_base(temporary, kind),
+            Order::NoBase => self.file.iter_mut().for_each(|file| file.base = NextBase::None),
             Order::Renamed(offset, identity) => {
                 if let Some(file) = self.file.as_mut().filter(|file| !file.is_cut_off) {
                     file.writer.rename_log(identity, offset);
                 }
-                Ok(())
             }
             Order::End => {
                 // Whatever becomes of that: nobody would try the disk again.
                 let ended = self.write_rest();
-                self.file = None;
-                ended
+                self.take_writer();
+                return ended;
             }
         }
+        Ok(())
+    }
+
+    fn rotate(&mut self, mark: LogMark) -> Result<(), Fault> {
+        // Ignore a snapshot of a replication log that has since been replaced.
+        let is_at_mark =
+            |file: &&mut File| !file.is_cut_off && file.writer.written() == mark.offset;
+        let Some(file) = self.file.as_mut().filter(is_at_mark) else { return Ok(()) };
+        let rewrites = &self.server.persistence.aof.rewrites;
+        file.writer.rotate(mark).inspect_err(|fault| rewrites.fail(fault.into()))?;
+        file.base = NextBase::Expected;
+        Ok(())
     }
 
     /// Brings all that the log has to disk.
     fn write_rest(&mut self) -> Result<(), Fault> {
-        let end = self.server.engine.log.offset();
-        self.write_until(end)?;
-        self.annotate_checksum(end)?;
+        self.write_until(self.server.engine.log.offset())?;
         if !self.is_settled() {
             tracing::info!("Calling fsync() on the AOF file.");
             self.sync()?;
@@ -287,9 +335,21 @@ impl Writing {
         Ok(())
     }
 
+    /// Closes the file, and ends a rewrite whose base it has not installed.
+    fn take_writer(&mut self) -> Option<AofWriter<OsDisk>> {
+        let File { mut writer, base, .. } = self.file.take()?;
+        writer.discard_base();
+        match base {
+            NextBase::None | NextBase::Expected => {}
+            NextBase::Finished(temporary, _) => self.refuse_base(&temporary),
+            NextBase::Offered => self.end_rewrite(Err(SaveError::Outdated)),
+        }
+        Some(writer)
+    }
+
     fn begin(&mut self, beginning: Beginning) -> Result<(), Fault> {
         let Beginning { writer, mark, reader, base } = beginning;
-        let before = self.file.take().map(|file| file.writer);
+        let before = self.take_writer();
         let config = self.server.engine.config();
         let mut writer = match (writer, before) {
             (Some(writer), _) => writer,
@@ -309,47 +369,48 @@ impl Writing {
         };
         writer.set_time(present_time(&config));
         writer.set_module_dialect(*self.server.engine.module_dialect.lock() as u64);
-        // A writer that has begun elsewhere stands at the same offset.
-        debug_assert_eq!(writer.written(), reader.offset());
-        let Ok(kept) = reader.duplicate() else {
-            // The replication log was replaced since: another order follows.
-            return Ok(());
-        };
-        let mut file = File { writer, reader, kept, is_cut_off: false, expects_base: false };
-        let installed = base.map(|base| file.writer.install_base(&base.take(), BaseKind::Rdb));
-        let size = file.writer.total_size();
-        self.file = Some(file);
-        // If it fails, a rewrite takes its place.
-        if let Some(installed) = installed {
-            installed?;
-            self.server.persistence.aof.rewrites.note_base(size);
+        // Without a file, the replication log was replaced since: another order follows.
+        self.file = File::new(writer, reader);
+        if let Some((file, base)) = self.file.as_mut().zip(base) {
+            // If it fails, a rewrite takes its place.
+            file.writer.install_base(&base.take(), BaseKind::Rdb)?;
+            self.server.persistence.aof.rewrites.note_base(file.writer.total_size());
         }
         Ok(())
     }
 
-    /// Puts a snapshot in place as the base.
-    fn install(&mut self, temporary: &str, kind: BaseKind) -> Result<(), Fault> {
-        let server = Arc::clone(&self.server);
-        let rewrites = &server.persistence.aof.rewrites;
-        let file = self.file.as_mut().filter(|file| file.expects_base && !file.is_cut_off);
-        let Some(file) = file else {
-            let _ = std::fs::remove_file(
-                OsDisk::at(&server.engine.config().general.dir).path(temporary),
-            );
-            rewrites.end(&server, Err(SaveError::Outdated));
-            return Ok(());
+    /// A snapshot is finished, and is to become the base.
+    fn take_base(&mut self, temporary: String, kind: BaseKind) {
+        match self.file.as_mut().filter(|it| it.base == NextBase::Expected && !it.is_cut_off) {
+            Some(file) => file.base = NextBase::Finished(temporary, kind),
+            None => self.refuse_base(&temporary),
+        }
+    }
+
+    /// Gives a finished base to the writer, if that can take it by now.
+    fn offer_base(&mut self) {
+        let Some(file) = self.file.as_mut().filter(|it| !it.writer.is_flushing_files()) else {
+            return;
         };
-        file.expects_base = false;
-        let installed = file.writer.install_base(temporary, kind);
-        match &installed {
-            Ok(()) => rewrites.end(&server, Ok(file.writer.total_size())),
-            Err(fault) => rewrites.end(&server, Err(fault.into())),
+        let NextBase::Finished(temporary, kind) = file.base.clone() else { return };
+        if file.writer.expects_base() {
+            file.writer.offer_base(&temporary, kind);
+            file.base = NextBase::Offered;
+        } else {
+            // A failed sync has undone the rotation.
+            file.base = NextBase::None;
+            self.refuse_base(&temporary);
         }
-        if file.writer.has_lost_files() && !file.writer.is_without_base() {
-            // They were removed during the rewrite, so nothing that is written is kept.
-            rewrites.ask(&server);
-        }
-        installed
+    }
+
+    fn refuse_base(&self, temporary: &str) {
+        // A leftover file is removed at the next start.
+        let _ = OsDisk::at(&self.server.engine.config().general.dir).remove(temporary);
+        self.end_rewrite(Err(SaveError::Outdated));
+    }
+
+    fn end_rewrite(&self, size: Result<u64, SaveError>) {
+        self.server.persistence.aof.rewrites.end(&self.server, size);
     }
 
     /// Copies the log up to this offset into the file.
@@ -359,59 +420,38 @@ impl Writing {
         if sleep > 0 && file.writer.written() < end {
             std::thread::sleep(Duration::from_micros(sleep));
         }
-        let mut placeholder = None;
-        while !file.is_cut_off && file.writer.written() < end {
-            file.realign();
-            let Ok(bytes) = next_bytes(&mut file.reader, &mut placeholder, end) else {
-                file.is_cut_off = true;
-                return Ok(());
-            };
-            if bytes.is_empty() {
-                // The end is that of a longer replication log, which was replaced since.
-                return Ok(());
-            }
-            let started = Instant::now();
-            let written = file.writer.write(bytes);
-            self.server.note_delay("aof-write", started.elapsed());
-            let done = file.writer.written().0 - file.reader.offset().0;
-            file.reader.advance(done as usize);
-            self.server.persistence.aof.written.store(file.writer.written().0, Ordering::Release);
-            written?;
+        let started = Instant::now();
+        file.write_until(&self.server, end)?;
+        if started.elapsed() > INLINE_WRITE {
+            self.slow_at = Some(Instant::now());
         }
         Ok(())
     }
 
     fn is_settled(&self) -> bool {
-        self.file
-            .as_ref()
-            .is_none_or(|file| file.is_cut_off || file.writer.synced() >= file.writer.written())
+        self.file.as_ref().is_none_or(|file| file.is_cut_off || !file.writer.needs_flush())
     }
 
     /// Syncs the file, and waits for that.
     fn sync(&mut self) -> Result<(), Fault> {
         self.finish_sync()?;
-        if self.is_settled() {
-            return Ok(());
-        }
-        let Some(file) = &mut self.file else { return Ok(()) };
-        self.server.persistence.aof.writer_status.lock().is_syncing = true;
-        let started = Instant::now();
-        let synced = file.writer.sync();
-        self.note_sync(started.elapsed());
-        synced
+        let (started, Some(flush)) = (Instant::now(), self.next_flush()?) else { return Ok(()) };
+        let outcome = flush.run(DiskFile::sync);
+        self.end_sync(Synced { outcome, took: started.elapsed() })
     }
 
     /// Has the file synced, and goes on meanwhile.
     fn begin_sync(&mut self) -> Result<(), Fault> {
-        if self.is_settled() {
-            return Ok(());
-        }
-        let Some(file) = &mut self.file else { return Ok(()) };
-        if let Some(open) = file.writer.begin_sync()? {
-            self.server.persistence.aof.writer_status.lock().is_syncing = true;
-            self.syncer.begin(open);
-        }
+        self.next_flush()?.into_iter().for_each(|flush| self.syncer.begin(flush));
         Ok(())
+    }
+
+    fn next_flush(&mut self) -> Result<Option<Flush<OsDisk>>, Fault> {
+        let is_settled = self.is_settled();
+        let Some(file) = self.file.as_mut().filter(|_| !is_settled) else { return Ok(None) };
+        let flush = file.writer.begin_sync()?;
+        self.server.persistence.aof.writer_status.lock().is_syncing = true;
+        Ok(Some(flush))
     }
 
     /// Waits for the sync that is under way, if one is.
@@ -424,10 +464,21 @@ impl Writing {
 
     fn end_sync(&mut self, Synced { outcome, took }: Synced) -> Result<(), Fault> {
         self.note_sync(took);
-        match &mut self.file {
-            Some(file) => file.writer.end_sync(outcome),
-            None => Ok(()),
+        let Some(file) = &mut self.file else { return Ok(()) };
+        let ended = file.writer.end_sync(outcome);
+        if file.base == NextBase::Offered && !file.writer.has_offered_base() {
+            file.base = NextBase::None;
+            let size = ended.as_ref().map(|()| file.writer.total_size()).map_err(SaveError::from);
+            let has_lost_files = file.writer.has_lost_files() && !file.writer.is_without_base();
+            // Whoever sees the rewrite end must find the file in force.
+            self.publish(usize::MAX, &self.server.engine.config());
+            self.end_rewrite(size);
+            if has_lost_files {
+                // They were removed during the rewrite, so nothing that is written is kept.
+                self.server.persistence.aof.rewrites.ask(&self.server);
+            }
         }
+        ended
     }
 
     /// A sync has ended, which took so long.
@@ -449,8 +500,9 @@ impl Writing {
         }
     }
 
-    /// Tells others how far the file is.
-    fn publish(&mut self, skips_sync: bool) {
+    /// Tells others how far the file is. The I/O thread `own` looks at the gate by itself.
+    fn publish(&mut self, own: usize, config: &Config) {
+        let skips_sync = self.skips_sync(config);
         let Some(file) = &mut self.file else { return };
         let aof = &self.server.persistence.aof;
         file.keep_from_synced();
@@ -459,6 +511,9 @@ impl Writing {
             // The numbers are those of another replication log by now.
             return;
         }
+        let is_changing = file.writer.is_changing_files() || file.writer.changes_files();
+        aof.is_changing_files.store(is_changing, Ordering::Release);
+        aof.written.store(file.writer.written().0, Ordering::Release);
         aof.kept_from.store(file.writer.synced().0, Ordering::Relaxed);
         aof.writer_status.lock().size = file.writer.total_size();
         let (written, synced) = (file.writer.written(), file.writer.durable());
@@ -473,7 +528,7 @@ impl Writing {
         let has_synced = before.map(|it| it.synced) != synced;
         if before != progress && (has_synced || self.server.engine.mode().intersects(Mode::DURABLE))
         {
-            self.server.look_at_commit();
+            self.server.change_commit(own, |_, _| {});
             self.server.receiver.note_stored();
         }
         if has_synced {
@@ -485,34 +540,6 @@ impl Writing {
             self.server.engine.set_mode(Mode::DISK_BEHIND, false);
             self.server.wake_waiting();
         }
-    }
-
-    /// Waits until somebody has something to do, or for so long.
-    fn rest(&mut self, time: Duration) {
-        let aof = &self.server.persistence.aof;
-        let is_short = time <= REST_AFTER_MUCH;
-        let mut orders = aof.orders.lock();
-        if (!orders.queue.is_empty() || orders.is_quit) && time != RETRY {
-            return;
-        }
-        if is_short || time == RETRY {
-            // Writes that arrive meanwhile wait for the next step.
-            aof.changed.wait_for(&mut orders, time);
-            return;
-        }
-        aof.is_idle.store(true, Ordering::Release);
-        fence(Ordering::SeqCst);
-        let end = self.server.engine.log.offset();
-        let is_behind = self.file.as_ref().is_some_and(|file| file.writer.written() < end);
-        if !is_behind {
-            let until = Instant::now() + self.until_sync().map_or(time, |sync| sync.min(time));
-            while aof.is_idle.load(Ordering::Acquire) {
-                if aof.changed.wait_until(&mut orders, until).timed_out() {
-                    break;
-                }
-            }
-        }
-        aof.is_idle.store(false, Ordering::Release);
     }
 
     /// How long until `appendfsync everysec` wants a sync; `None`: nothing is to be synced.
@@ -533,76 +560,19 @@ impl Writing {
         if let Some(file) = &mut self.file {
             file.realign();
         }
+        self.slow_at = Some(Instant::now());
         if before.is_none() {
             self.server.persistence.note_disk(&self.server);
+            self.server.look_at_commit();
         }
     }
 
     fn note_good(&mut self) {
         if self.server.persistence.aof.writer_status.lock().fault.take().is_some() {
             tracing::warn!("AOF write error looks solved. The server can write again.");
+            // Replies wait for the file again before writes are admitted.
+            self.server.look_at_commit();
             self.server.persistence.note_disk(&self.server);
         }
-    }
-}
-
-impl File {
-    /// After a failed sync the file begins again where it is on disk for certain: so does the
-    /// reader.
-    fn realign(&mut self) {
-        let at = self.writer.written();
-        if self.is_cut_off || self.reader.offset() == at {
-            return;
-        }
-        // Data that is not on disk is still in the log.
-        let Ok(mut reader) = self.kept.duplicate() else {
-            self.is_cut_off = true;
-            return;
-        };
-        advance_to(&mut reader, at);
-        self.reader = reader;
-    }
-
-    /// Bytes that are written and not on disk for certain.
-    fn unsynced(&self) -> u64 {
-        self.writer.written().0 - self.writer.synced().0
-    }
-
-    /// Lets the log forget what is on disk.
-    fn keep_from_synced(&mut self) {
-        advance_to(&mut self.kept, self.writer.synced());
-    }
-}
-
-/// The next bytes for the file, before `end`: those of the log, or of the placeholder for a command
-/// that is left out. `placeholder` keeps the latest one, with its offset.
-fn next_bytes<'a>(
-    reader: &'a mut Reader,
-    placeholder: &'a mut Option<(u64, Option<Vec<u8>>)>,
-    end: Offset,
-) -> Result<&'a [u8], LogLost> {
-    let (at, omission) = (reader.offset().0, reader.next_omission()?);
-    let bytes = reader.peek()?;
-    let count = |until: u64| (bytes.len() as u64).min(until.min(end.0) - at) as usize;
-    let Some(omission) = omission else { return Ok(&bytes[..count(end.0)]) };
-    let Range { start, end } = omission.range;
-    if at < start {
-        return Ok(&bytes[..count(start)]);
-    }
-    placeholder.take_if(|(of, _)| *of != start);
-    let (_, command) = placeholder.get_or_insert_with(|| (start, omission.placeholder()));
-    let bytes = command.as_ref().map_or(bytes, |command| &command[(at - start) as usize..]);
-    Ok(&bytes[..count(end)])
-}
-
-/// Moves a reader forward, if its replication log is still there.
-fn advance_to(reader: &mut Reader, at: Offset) {
-    while reader.offset() < at {
-        let left = (at.0 - reader.offset().0) as usize;
-        let count = match reader.peek() {
-            Ok(bytes) => bytes.len().min(left),
-            Err(_) => return,
-        };
-        reader.advance(count);
     }
 }
