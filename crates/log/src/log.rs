@@ -20,6 +20,8 @@ use crate::tail::Tail;
 /// The state that readers and appenders share.
 pub(crate) struct Shared {
     active: AtomicBool,
+    /// A copy of [`Inner::is_replicated`].
+    is_replicated: AtomicBool,
     pub(crate) tail: Tail,
     /// Raised whenever the bytes are replaced by another log; under the mutex.
     pub(crate) generation: AtomicU64,
@@ -120,6 +122,7 @@ impl Log {
         Log {
             shared: Arc::new(Shared {
                 active: AtomicBool::new(false),
+                is_replicated: AtomicBool::new(false),
                 tail: Tail::new(),
                 generation: AtomicU64::new(0),
                 names: AtomicU64::new(0),
@@ -412,7 +415,15 @@ impl Log {
     /// Says whether this node is a replica, or has had one lately. Otherwise only a part of a large
     /// backlog is kept.
     pub fn set_replicated(&self, is_replicated: bool) {
-        self.shared.lock().is_replicated = is_replicated;
+        let mut inner = self.shared.lock();
+        inner.is_replicated = is_replicated;
+        self.shared.is_replicated.store(is_replicated, Ordering::Relaxed);
+    }
+
+    /// As [`Log::set_replicated`] has said.
+    #[inline]
+    pub fn is_replicated(&self) -> bool {
+        self.shared.is_replicated.load(Ordering::Relaxed)
     }
 
     /// Changes how many bytes are kept; surplus ones are freed at once.

@@ -277,7 +277,9 @@ fn publish(cx: &mut Cx<'_>, args: Args<'_>, sharded: bool) -> Done {
     };
     if !cx.config.cluster.enabled {
         // During a load, the log must stay at the offset where the loaded files end.
-        if !cx.engine.mode().intersects(Mode::LOADING) {
+        // Messages are logged for replicas, and should not fill the disk of a server without any.
+        let is_for_file = cx.config.persistence.appendonly && !cx.engine.log.is_replicated();
+        if !cx.engine.mode().intersects(Mode::LOADING) && !is_for_file {
             cx.force_propagation();
         }
     } else if sharded && cx.config.cluster.slot_stats_enabled.is_on() {
