@@ -543,6 +543,9 @@ impl Loader {
     fn finish(mut self) -> Loaded {
         self.config.cluster.shared_settings |= self.config.cluster.autopilot;
         let config = &mut self.config;
+        config.has_default_files = config.holds_data()
+            && !["appendonly", "save"].iter().any(|name| self.places.contains_key(name));
+        config.persistence.appendonly |= config.has_default_files;
         config.general.hz = config.general.hz.clamp(*HZ.start(), *HZ.end());
         let mut warnings = self.config.warnings();
         warnings.extend(self.ineffective_defaults());

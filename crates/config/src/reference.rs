@@ -63,6 +63,7 @@ fn explanation(directive: &Directive) -> String {
 /// The line that sets a directive to its default.
 pub(crate) fn line(directive: &Directive, defaults: &Config) -> String {
     let value = match directive.lines(defaults).as_slice() {
+        _ if directive.name == "appendonly" => b"yes".to_vec(),
         [line] => line.clone(),
         // A replica has no default primary, and limits at their defaults need no line.
         _ if directive.name == "replicaof" => b"no one".to_vec(),
@@ -108,7 +109,8 @@ mod tests {
     fn every_line_sets_the_default_once_it_is_none_of_the_comments() {
         let text = reference();
         let read_as_it_is = read(&text);
-        assert_eq!((read_as_it_is.config, read_as_it_is.errors), (Config::default(), Vec::new()));
+        let mut defaults = read("").config;
+        assert_eq!((&read_as_it_is.config, read_as_it_is.errors), (&defaults, Vec::new()));
         let set: String = text
             .lines()
             .map(|line| line.strip_prefix('#').unwrap_or(line))
@@ -119,7 +121,8 @@ mod tests {
             .collect();
         let checked = read(&set);
         assert_eq!(checked.errors, []);
-        assert_eq!(checked.config, Config::default());
+        defaults.has_default_files = false;
+        assert_eq!(checked.config, defaults);
         for directive in directives().filter(|directive| !directive.spec.hidden) {
             let is_line = set.lines().any(|line| line.split(' ').next() == Some(directive.name));
             assert_eq!(is_line, directive.is_effective(), "{}", directive.name);

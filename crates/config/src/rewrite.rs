@@ -50,7 +50,15 @@ impl Config {
         }
         for directive in directives() {
             let is_unused = directive.name == "replicaof" && self.cluster.enabled;
-            if !directive.same(self, read) && !is_unused {
+            let differs = match directive.name {
+                "appendonly" if !read.has_default_files => !directive.same(self, read),
+                "appendonly" if self.persistence.save == read.persistence.save => {
+                    !self.has_default_files
+                }
+                "appendonly" => self.persistence.appendonly,
+                _ => !directive.same(self, read),
+            };
+            if differs && !is_unused {
                 file.put_behind_includes(directive, self.overriding_lines(directive));
             }
         }
@@ -77,7 +85,11 @@ impl Config {
         let defaults = self.defaults();
         for directive in directives() {
             let lines = self.lines_of(directive);
-            let at_default = directive.same(self, &defaults);
+            // A file that names neither `save` nor `appendonly` turns the append-only file on.
+            let at_default = match directive.name {
+                "appendonly" if self.holds_data() && !file.names("save") => self.has_default_files,
+                _ => directive.same(self, &defaults),
+            };
             file.put(directive, self, lines, at_default);
         }
         file.put_users(&self.users);
@@ -169,6 +181,15 @@ impl File {
             let silent = at_default && self.last_include.is_none();
             self.replace(&mentions, if silent { Vec::new() } else { lines });
         }
+    }
+
+    /// Whether a line names this directive, as far as the file has been rewritten.
+    fn names(&self, name: &str) -> bool {
+        let is_named = |line: &Vec<u8>| {
+            let first = line.trim_ascii().split(u8::is_ascii_whitespace).next();
+            first.is_some_and(|word| word.eq_ignore_ascii_case(name.as_bytes()))
+        };
+        self.lines.iter().flatten().chain(&self.appended).any(is_named)
     }
 
     fn put_behind_includes(&mut self, directive: &Directive, lines: Vec<Vec<u8>>) {
@@ -279,6 +300,36 @@ fn line_of(name: &[u8], args: &[Vec<u8>]) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn the_append_only_file_stays_as_it_is() {
+        let included = |_: &str| Ok(vec![Source::new("other", "hz 20")]);
+        let load = |texts: &[&[u8]]| {
+            let sources = texts.iter().map(|text| Source::new("file", *text));
+            crate::load(Config::default(), sources, &mut { included }).expect("it is valid").config
+        };
+        // The file, the command line, a change, whether the file is on, and only by default.
+        let cases = [
+            ("", "", ("hz", "30"), true, true),
+            ("", "", ("save", "60 1"), true, false),
+            ("", "", ("appendonly", "no"), false, false),
+            ("", "", ("appendonly", "yes"), true, true),
+            ("", "appendonly yes", ("hz", "30"), true, false),
+            ("", "save 3600 1 300 100 60 10000", ("hz", "30"), false, false),
+            ("save 60 1", "", ("save", "3600 1 300 100 60 10000"), false, false),
+            ("save 60 1", "", ("appendonly", "yes"), true, false),
+            ("appendonly yes", "", ("appendonly", "no"), false, false),
+        ];
+        for (file, options, change, is_on, is_default) in cases {
+            for old in [file.to_owned(), format!("include other\n{file}")] {
+                let mut config = load(&[old.as_bytes(), options.as_bytes()]);
+                config.set(&[change], crate::SetContext::default()).expect("it is valid");
+                let again = load(&[&config.rewrite_over(old.as_bytes(), &load(&[old.as_bytes()]))]);
+                let found = (again.persistence.appendonly, again.has_default_files);
+                assert_eq!(found, (is_on, is_default), "{old:?}, {options:?}, {change:?}");
+            }
+        }
+    }
+
     use super::*;
     use crate::{SetContext, Source, load};
 

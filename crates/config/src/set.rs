@@ -57,6 +57,11 @@ impl Config {
                 })
                 .map_err(|reason| SetError::Refused { name: spelled(name.as_ref()), reason })?;
         }
+        // The next start would look for the default files under other names.
+        let is_choice = |it: &&Directive| {
+            matches!(it.name, "appendonly" | "dbfilename") && !it.same(self, &changed_config)
+        };
+        changed_config.has_default_files &= !named.iter().any(is_choice);
         let cluster = &mut changed_config.cluster;
         // Sharing stays on when autopilot is turned off, so that it can be turned on again.
         cluster.shared_settings |= cluster.autopilot && !self.cluster.autopilot;

@@ -90,7 +90,7 @@ family! {
         /// How a payload is checked before it is loaded.
         sanitize_dump_payload: SanitizeDumpPayload = SanitizeDumpPayload::No,
             "sanitize-dump-payload", choice(SanitizeDumpPayload::WORDS).effective();
-        /// Log every write to a file.
+        /// Log every write to a file. It is on by default, unless a line names `save`.
         appendonly: bool = false, "appendonly", FLAG.deny_loading().takes(Effect::AppendOnly);
         /// Base name of the append-only files.
         appendfilename: String = "appendonly.aof".to_owned(),

@@ -4,13 +4,15 @@
 //! it is alive. It serves no data, follows nobody and is followed by nobody until all is here.
 
 use super::aof::directory;
-use super::damage;
+use super::choice::{Choice, await_predecessor};
 use super::fill::{Into, Watch, fill};
+use super::pairing::Pairing;
 use super::replay::{Replayed, replay};
 use super::temporary::{note_removed, remove_leftovers};
+use super::{damage, set_aside};
 use crate::persistence::disk::OsDisk;
 use crate::server::{Server, random_id};
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use std::fs::File;
 use std::io::ErrorKind;
 use std::ops::ControlFlow;
@@ -18,56 +20,48 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 use tessera_cluster::Event;
+use tessera_config::Config;
 use tessera_dataset::{Existing, Expired, LoadOptions, Loaded, ModuleDialect, Progress};
 use tessera_engine::{ExpireCursor, Fail, Mode, StagedLibraries};
 use tessera_log::{Identity, ReplId};
 use tessera_persist::{AofWriter, Disk, LogMark};
 use tessera_store::WaitBudget;
 
-/// How long the first base of an empty server may take, so that the start waits for it.
-const FIRST_BASE: Duration = Duration::from_secs(10);
+/// How long DEBUG LOADAOF waits for the disk.
+const FLUSH_TIME: Duration = Duration::from_secs(10);
 
 /// Loads what there is, and lets the server serve it. `thread` is a shard of the global lock that
 /// nobody else uses meanwhile.
 ///
 /// # Errors
 /// Why the data cannot be loaded. Nothing of it is served then, and the server must end.
-pub(crate) fn load(server: &Arc<Server>, thread: usize) -> Result<()> {
+pub(crate) fn load(server: &Arc<Server>, choice: &Choice, thread: usize) -> Result<()> {
     let engine = &server.engine;
+    if choice.has_predecessor {
+        await_predecessor(server)?;
+    }
     let config = engine.config();
-    let wants_aof = config.persistence.appendonly;
     let disk = OsDisk::at(&config.general.dir);
     remove_leftovers(&disk, &config.persistence.dbfilename);
-    let writer = match load_files(server, &disk, thread) {
-        Ok(replayed) if !server.persistence.set_aside.has_damaged_identity() => {
-            replayed.map(|replayed| go_on(server, replayed)).transpose()?
-        }
+    let replayed = match load_files(server, choice, thread) {
+        Ok(replayed) if !server.persistence.set_aside.has_damaged_identity() => replayed,
         outcome => {
             damage::start_empty(server, outcome.err())?;
             None
         }
     };
-    let is_replayed = writer.is_some();
+    let is_replayed = replayed.is_some();
+    let writer = replayed.map(|replayed| go_on(server, replayed)).transpose()?.flatten();
     if !is_replica(server) {
         *engine.module_dialect.lock() = ModuleDialect::Tessera;
     }
-    let aof = &server.persistence.aof;
-    if wants_aof {
-        let is_new = writer.is_none();
-        if is_new {
-            // Before the first rewrite begins.
-            directory(&config)?.remove_leftovers()?.iter().for_each(|name| note_removed(name));
+    match writer {
+        Some(writer) => {
+            let _pairing = server.persistence.pair_with_snapshot(&config);
+            server.persistence.aof.resume(server, writer, &mut engine.enter_exclusive());
         }
-        let mut global = engine.enter_exclusive();
-        match writer {
-            Some(writer) => aof.resume(server, writer, &mut global),
-            None => aof.begin(server, &mut global),
-        }
-        drop(global);
-        if is_new {
-            aof.rewrites.ask(server);
-            await_empty_base(server, thread);
-        }
+        None if engine.config().persistence.appendonly => begin_append_only_file(server)?,
+        None => {}
     }
     if let Some(cluster) = &server.cluster {
         if is_replayed {
@@ -90,41 +84,72 @@ pub(crate) fn load(server: &Arc<Server>, thread: usize) -> Result<()> {
 
 /// Loads the append-only file, or else the snapshot. The files of a node without a name are not
 /// loaded.
-fn load_files(server: &Arc<Server>, disk: &OsDisk, thread: usize) -> Result<Option<Replayed>> {
+fn load_files(server: &Arc<Server>, choice: &Choice, thread: usize) -> Result<Option<Replayed>> {
     let config = server.engine.config();
     if server.persistence.set_aside.has_damaged_identity() {
         return Ok(None);
     }
-    if config.persistence.appendonly {
+    if choice.loads_append_only && !gives_way(server, &config)? {
         let replayed = replay(server, thread)
             .context("Fatal error loading the DB from the append only file")?;
         if replayed.is_some() {
             return Ok(replayed);
         }
     }
-    let name = &config.persistence.dbfilename;
-    load_snapshot(server, disk, name, thread).with_context(|| {
+    let (disk, own) = (OsDisk::at(&config.general.dir), &config.persistence.dbfilename);
+    let name = if disk.path(own).exists() { own } else { &choice.first_snapshot };
+    load_snapshot(server, &disk, name, thread).with_context(|| {
         format!("Fatal error loading the DB from {}", disk.path(name).display())
     })?;
     Ok(None)
 }
 
-/// Waits for the first base of the append-only file if there is no data, since that takes no time.
-fn await_empty_base(server: &Arc<Server>, thread: usize) {
-    let (deadline, is_empty) = (Instant::now() + FIRST_BASE, count_keys(server, thread) == 0);
-    while server.persistence.aof.is_without_base()
-        && server.engine.stats.sum(|thread| &thread.dirty) == 0
-        && is_empty
-        && Instant::now() < deadline
+/// Whether the snapshot is loaded instead of the append-only file, which is then set aside.
+fn gives_way(server: &Server, config: &Config) -> Result<bool> {
+    let other = || Pairing::of(config).has_other_snapshot().context("Can't read the snapshot");
+    if !config.has_default_files || !other()? {
+        return Ok(false);
+    }
+    if config.persistence.appendonly
+        && let Err(error) = set_aside::move_append_only_file(server)
     {
+        run_without_append_only_file(server, &format!("the old one cannot be set aside: {error}"));
+    }
+    Ok(true)
+}
+
+/// Writes the first base. Clients wait for that, since a write before it would not survive a kill.
+fn begin_append_only_file(server: &Arc<Server>) -> Result<()> {
+    let (aof, config) = (&server.persistence.aof, server.engine.config());
+    directory(&config)?.remove_leftovers()?.iter().for_each(|name| note_removed(name));
+    aof.begin(server, &mut server.engine.enter_exclusive());
+    aof.rewrites.ask(server);
+    while aof.is_without_base() {
+        let has_failed = aof.fault().is_some() || aof.status(server).failed_rewrites > 0;
+        if has_failed && config.has_default_files {
+            aof.turn_off(server);
+            run_without_append_only_file(server, "its first snapshot has failed");
+            server.persistence.note_disk(server);
+        }
+        ensure!(!server.stop.is_asked(), "the server was told to stop");
+        if has_failed {
+            break;
+        }
         std::thread::sleep(Duration::from_millis(1));
     }
+    Ok(())
+}
+
+fn run_without_append_only_file(server: &Server, reason: &str) {
+    tracing::warn!("WARNING: this server runs without an append-only file, because {reason}.");
+    server.engine.edit_config(|config| config.persistence.appendonly = false);
 }
 
 /// Commands are served from now on.
 pub(crate) fn end_loading(server: &Arc<Server>) {
     crate::system::machine::renew_automatic_limit(&server.engine);
     server.persistence.saves.note_loaded(server);
+    server.look_at_commit();
     server.engine.set_mode(Mode::LOADING, false);
     server.persistence.loading.end();
     server.wake_waiting();
@@ -145,7 +170,7 @@ pub(crate) fn count_keys(server: &Server, thread: usize) -> usize {
 pub(crate) fn reload(server: &Arc<Server>, thread: usize) -> Result<()> {
     let engine = &server.engine;
     let aof = &server.persistence.aof;
-    anyhow::ensure!(aof.flush(server, FIRST_BASE), "the append-only file cannot be written");
+    anyhow::ensure!(aof.flush(server, FLUSH_TIME), "the append-only file cannot be written");
     engine.set_mode(Mode::LOADING, true);
     let flushed = engine.enter_exclusive().flush(None);
     engine.keyspace.discards().flushed(flushed);
@@ -211,8 +236,8 @@ impl Watch for Reloading<'_> {
     }
 }
 
-/// The replication log goes on where the append-only file ends.
-fn go_on(server: &Arc<Server>, replayed: Replayed) -> Result<AofWriter<OsDisk>> {
+/// The replication log goes on where the append-only file ends, and so does that, if it is on.
+fn go_on(server: &Arc<Server>, replayed: Replayed) -> Result<Option<AofWriter<OsDisk>>> {
     let Replayed { mut dir, tail, log_end } = replayed;
     match tail.position {
         Some((identity, offset)) => {
@@ -226,10 +251,13 @@ fn go_on(server: &Arc<Server>, replayed: Replayed) -> Result<AofWriter<OsDisk>> 
             drop(global);
         }
     }
+    if !server.engine.config().persistence.appendonly {
+        return Ok(None);
+    }
     dir.remove_leftovers()?.iter().for_each(|name| note_removed(name));
     let log = &server.engine.log;
     let now = LogMark { identity: log.identity(), offset: log.offset(), db: log.stream_db() };
-    AofWriter::resume(dir, &tail, now).context("the append only file cannot be continued")
+    AofWriter::resume(dir, &tail, now).map(Some).context("the append only file cannot be continued")
 }
 
 /// The replication log goes on from what was loaded. On a primary it has another name from here on:

@@ -1,5 +1,5 @@
 //! The data on disk: snapshots in files (`saves.rs`), the append-only file (`aof/`), and loading
-//! when the server starts (`load.rs`). Data in transit may use the disk too (`spill.rs`), and
+//! when the server starts (`choice.rs`, `load.rs`). Data in transit may use the disk too (`spill.rs`), and
 //! so may data that must not be lost (`set_aside.rs`).
 //!
 //! All of it is written by threads of its own. The walk through the keyspace is the snapshot
@@ -8,6 +8,7 @@
 //! Deliberately not here: formats, and what a replica receives.
 
 mod aof;
+mod choice;
 mod damage;
 pub(crate) mod delay;
 pub(crate) mod disk;
@@ -15,6 +16,7 @@ mod file_client;
 mod fill;
 mod load;
 mod loading;
+mod pairing;
 mod replay;
 mod saves;
 mod set_aside;
@@ -24,18 +26,23 @@ mod spill;
 mod temporary;
 
 pub(crate) use aof::{Aof, run as run_aof};
+pub(crate) use choice::{Choice, choose};
 pub use file_client::CommandTrial;
 pub(crate) use fill::{Into, Watch, fill};
 pub(crate) use load::{count_keys, end_loading, load, reload, reload_snapshot};
 pub(crate) use loading::Loading;
 pub(crate) use saves::{NOT_WHOLE, Saved, Saves};
-pub(crate) use set_aside::keep_slots;
+pub(crate) use set_aside::{Precaution, keep_slots, make_room};
 pub(crate) use spill::run as run_spill;
 pub(crate) use temporary::temporary_name;
 
 use crate::server::Server;
-use parking_lot::Mutex;
+use crate::system::logging::limited;
+use pairing::Pairing;
+use parking_lot::{Mutex, MutexGuard};
+use sharing::Claimed;
 use std::sync::Arc;
+use tessera_config::Config;
 use tessera_engine::{Mode, PersistenceStatus};
 
 /// The state of saves, of the append-only file and of loading.
@@ -49,6 +56,8 @@ pub(crate) struct Persistence {
     /// Held while the disk's state is read and published, so that no old state is published last.
     judging_disk: Mutex<()>,
     claims: Mutex<sharing::Claims>,
+    /// Held while the snapshot, or the note that pairs it with the append-only file, is replaced.
+    pairing: Mutex<()>,
 }
 
 impl Persistence {
@@ -62,6 +71,7 @@ impl Persistence {
             data_disk: Mutex::new(spill::DataDisk::measure()),
             judging_disk: Mutex::new(()),
             claims: Mutex::default(),
+            pairing: Mutex::default(),
         }
     }
 
@@ -77,11 +87,32 @@ impl Persistence {
 
     /// Once a second or so: begins what is due.
     pub(crate) fn tick(&self, server: &Arc<Server>) {
-        let has_saved = self.saves.status(server).count > 0;
-        self.claims.lock().check(&server.engine.config(), has_saved);
         self.saves.tick(server);
         self.aof.tick(server);
         self.set_aside.tick(server);
+    }
+
+    /// Takes the claims with which the server has started.
+    pub(crate) fn take_claims(&self, choice: &mut Choice) {
+        *self.claims.lock() = std::mem::take(&mut choice.claims);
+    }
+
+    /// To be called before the append-only file of this configuration is written.
+    ///
+    /// # Errors
+    /// If another server uses it.
+    pub(crate) fn claim_append_only_file(&self, config: &Config) -> std::io::Result<()> {
+        self.claims.lock().take(Claimed::AppendOnly, config)
+    }
+
+    /// The append-only file has all that the present snapshot has. No save replaces that while the
+    /// result lives.
+    fn pair_with_snapshot(&self, config: &Config) -> MutexGuard<'_, ()> {
+        let pairing = self.pairing.lock();
+        if let Err(error) = Pairing::of(config).note(None) {
+            limited!(warn, "The snapshot's fingerprint cannot be saved: {error}");
+        }
+        pairing
     }
 
     /// Has writes know whether the disk takes what is to be kept.

@@ -1,5 +1,8 @@
 //! Snapshots in files: when one is written, and what is known of those that were.
 
+use super::pairing::Pairing;
+use super::sharing::Claimed;
+use super::temporary::snapshot_name;
 use crate::persistence::disk::OsDisk;
 use crate::persistence::snapshots::{FileOwner, Moment, SaveError, SnapshotFile};
 use crate::server::Server;
@@ -405,8 +408,7 @@ fn dirty(server: &Server) -> u64 {
 struct RdbFile {
     server: Weak<Server>,
     disk: OsDisk,
-    name: String,
-    in_portions: bool,
+    config: Arc<Config>,
     versions: Versions,
 }
 
@@ -416,9 +418,8 @@ impl RdbFile {
         RdbFile {
             server: Arc::downgrade(server),
             disk: OsDisk::at(&config.general.dir),
-            name: config.persistence.dbfilename.clone(),
-            in_portions: config.persistence.rdb_save_incremental_fsync,
             versions: server.engine.rdb_versions(&config),
+            config,
         }
     }
 }
@@ -426,8 +427,11 @@ impl RdbFile {
 impl FileOwner for RdbFile {
     fn open(&mut self) -> Result<SnapshotFile> {
         tracing::info!("Background saving started");
-        let temporary = super::temporary::snapshot_name();
-        DataFile::create(self.disk.clone(), &temporary, self.in_portions).inspect_err(|error| {
+        if let Some(server) = self.server.upgrade() {
+            server.persistence.claims.lock().take(Claimed::Snapshot, &self.config)?;
+        }
+        let (temporary, files) = (snapshot_name(), &self.config.persistence);
+        DataFile::create(self.disk.clone(), &temporary, files.rdb_save_incremental_fsync).inspect_err(|error| {
             tracing::warn!(
                 "Failed opening the temp RDB file {temporary} (in server root dir {}) for saving: {error}",
                 self.disk.path("").display()
@@ -454,7 +458,24 @@ impl FileOwner for RdbFile {
     }
 
     fn complete(&mut self, file: SnapshotFile) -> Result<()> {
-        file.finish(&self.name)
+        let name = &self.config.persistence.dbfilename;
+        let Some(server) = self.server.upgrade() else { return file.finish(name) };
+        let persistence = &server.persistence;
+        let _pairing = persistence.pairing.lock();
+        if persistence.aof.progress().is_none() {
+            return file.finish(name);
+        }
+        // A crash must not leave a snapshot to which the append-only file would give way.
+        let pairing = Pairing::of(&self.config);
+        pairing.note(Some(&snapshot_name())).or_else(|error| match error.kind() {
+            // Somebody has removed the append-only file.
+            std::io::ErrorKind::NotFound => Ok(()),
+            _ => Err(error),
+        })?;
+        file.finish(name)?;
+        // At worst, the snapshot before this one would not be recognized as a backup.
+        let _ = pairing.note(None);
+        Ok(())
     }
 
     fn ended(&mut self, outcome: std::result::Result<(), SaveError>) {

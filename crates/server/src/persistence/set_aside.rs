@@ -1,8 +1,10 @@
 //! Data that a node keeps before it drops it: damaged files, or a snapshot of keys that no other
 //! node is known to have. Each copy is a folder in `set-aside`, named after its time, with the
-//! reason in a text file. Only a person deletes it.
+//! reason in a text file. Only a person deletes it, unless it is a *precaution*. Those are made on a
+//! mere suspicion, so their number is limited and they give way when the disk is full.
 //!
-//! Not here: when that is needed (`damage.rs`, and `only_copy.rs` of the cluster core).
+//! Not here: when that is needed (`damage.rs`, `load.rs`, the receiver, and `only_copy.rs` of the
+//! cluster core).
 
 use super::disk::OsDisk;
 use super::snapshots::{FileOwner, Moment, SaveError, SnapshotFile};
@@ -15,7 +17,9 @@ use std::fs::{self, File};
 use std::io::{ErrorKind, Result};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering::Acquire, Ordering::Release};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 use tessera_cluster::Event;
 use tessera_config::Config;
 use tessera_dataset::Versions;
@@ -26,7 +30,12 @@ use tessera_slot::{Millis, SlotSet};
 
 const DIRECTORY: &str = "set-aside";
 const SNAPSHOT: &str = "dump.rdb";
+const NO_FILES: &str = "DATA LOSS: a node without data files cannot set its data aside.";
 const REASON: &str = "reason.txt";
+/// The end of the name of a precaution's folder.
+const PRECAUTION: &str = "-precaution";
+/// The most precautions that are kept: the largest, and the newest.
+const MOST_PRECAUTIONS: usize = 3;
 /// How often the copies are counted, and a failed snapshot is tried again, in milliseconds.
 const LOOK_EVERY: u64 = 5000;
 
@@ -68,7 +77,7 @@ impl SetAside {
     pub(super) fn tick(&self, server: &Arc<Server>) {
         let now = time::monotonic();
         let mut state = self.state.lock();
-        if server.cluster.is_none() || now < state.look_at {
+        if now < state.look_at {
             return;
         }
         state.look_at = now.plus(LOOK_EVERY);
@@ -89,22 +98,116 @@ impl SetAside {
 /// Writes a snapshot if any of these slots has keys, and then tells the cluster core.
 pub(crate) fn keep_slots(server: &Arc<Server>, slots: &SlotSet) {
     let config = server.engine.config();
-    let has_files = config.persistence.appendonly || !config.persistence.save.0.is_empty();
     if slots.iter().all(|slot| server.engine.keyspace.peek_len(slot) == 0) {
         tell_core(server);
-    } else if has_files {
+    } else if has_files(&config) {
         begin_snapshot(server);
     } else {
-        tracing::warn!("DATA LOSS: a node without data files cannot set its data aside.");
+        tracing::warn!("{NO_FILES}");
         tell_core(server);
     }
 }
 
+fn has_files(config: &Config) -> bool {
+    config.persistence.appendonly || !config.persistence.save.0.is_empty()
+}
+
 fn begin_snapshot(server: &Arc<Server>) {
+    server.snapshots.request_file(Box::new(Snapshot::of(server, None)), Arc::default());
+}
+
+/// A snapshot before a full resync. Dropping it cancels it.
+pub(crate) struct Precaution {
+    ended: Receiver<()>,
+    cancelled: Arc<AtomicBool>,
+}
+
+impl Precaution {
+    /// `None`: this node has no data files.
+    pub(crate) fn begin(server: &Arc<Server>) -> Option<Precaution> {
+        if !has_files(&server.engine.config()) {
+            tracing::warn!("{NO_FILES}");
+            return None;
+        }
+        let ((waiter, ended), cancelled) = (channel(), Arc::default());
+        let owner = Snapshot::of(server, Some(waiter));
+        server.snapshots.request_file(Box::new(owner), Arc::clone(&cancelled));
+        Some(Precaution { ended, cancelled })
+    }
+
+    /// Whether it has been written or has failed, after waiting up to this long.
+    pub(crate) fn ends_within(&self, time: Duration) -> bool {
+        self.ended.recv_timeout(time) != Err(RecvTimeoutError::Timeout)
+    }
+}
+
+impl Drop for Precaution {
+    fn drop(&mut self) {
+        self.cancelled.store(true, Release);
+    }
+}
+
+/// The disk is too full for replication, so one precaution goes.
+pub(crate) fn make_room(config: &Config) {
+    remove_precautions(config, |count| count.saturating_sub(1));
+}
+
+/// Removes precautions down to a number, which is derived from the present one. The largest goes
+/// last, since a primary that restarts empty again and again leaves only small ones after it.
+fn remove_precautions(config: &Config, most: impl FnOnce(usize) -> usize) {
+    let folders = fs::read_dir(directory(config)).into_iter().flatten().flatten();
+    let is_precaution = |path: &PathBuf| path.to_string_lossy().ends_with(PRECAUTION);
+    let mut folders: Vec<_> = folders.map(|it| it.path()).filter(is_precaution).collect();
+    folders.sort();
+    let largest = folders.iter().rev().max_by_key(|folder| size_of(folder)).cloned();
+    folders.sort_by_key(|folder| Some(folder) == largest.as_ref());
+    for folder in &folders[..folders.len().saturating_sub(most(folders.len()))] {
+        match fs::remove_dir_all(folder) {
+            Ok(()) => tracing::warn!("The copy in {} was removed to make room.", folder.display()),
+            Err(error) => tracing::warn!("{} cannot be removed: {error}", folder.display()),
+        }
+    }
+}
+
+/// The bytes of a file, or of all files below a folder.
+fn size_of(path: &Path) -> u64 {
+    match fs::read_dir(path) {
+        Ok(entries) => entries.flatten().map(|entry| size_of(&entry.path())).sum(),
+        Err(_) => fs::metadata(path).map_or(0, |file| file.len()),
+    }
+}
+
+/// Moves the append-only file into a new precaution, if there is one.
+///
+/// # Errors
+/// The file system's.
+pub(super) fn move_append_only_file(server: &Server) -> Result<()> {
     let config = server.engine.config();
-    let versions = server.engine.rdb_versions(&config);
-    let owner = Snapshot { server: Arc::downgrade(server), config, versions };
-    server.snapshots.request_file(Box::new(owner), Arc::default());
+    let (data, files) = (Path::new(&config.general.dir), &config.persistence);
+    let manifest =
+        Path::new(&files.appenddirname).join(format!("{}.manifest", files.appendfilename));
+    if !data.join(manifest).exists() && !data.join(&files.appendfilename).exists() {
+        return Ok(());
+    }
+    let reason = format!("{} was not saved beside this append-only file.", files.dbfilename);
+    let folder = new_folder(&config, PRECAUTION, &reason)?;
+    move_into(&folder, data, &[&files.appendfilename, &files.appenddirname])?;
+    tracing::warn!(
+        "{reason} It is loaded instead, and the append-only file was set aside in {}.",
+        folder.display()
+    );
+    remove_precautions(&config, |_| MOST_PRECAUTIONS);
+    Ok(())
+}
+
+fn move_into(folder: &Path, data: &Path, names: &[&String]) -> Result<()> {
+    for name in names {
+        match fs::rename(data.join(name), folder.join(name)) {
+            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+            _ => sync_directory(data)?,
+        }
+    }
+    sync_directory(folder)
 }
 
 fn tell_core(server: &Server) {
@@ -121,14 +224,9 @@ pub(super) fn move_files(server: &Server, reason: &str) -> Result<()> {
     let config = server.engine.config();
     let (set_aside, files) = (&server.persistence.set_aside, &config.persistence);
     let data = Path::new(&config.general.dir);
-    let folder = new_folder(&config, reason)?;
+    let folder = new_folder(&config, "", reason)?;
     // A start without the append-only file would load an older snapshot, so that goes first.
-    for name in [&files.dbfilename, &files.appendfilename, &files.appenddirname] {
-        match fs::rename(data.join(name), folder.join(name)) {
-            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
-            _ => sync_directory(data)?,
-        }
-    }
+    move_into(&folder, data, &[&files.dbfilename, &files.appendfilename, &files.appenddirname])?;
     if set_aside.has_damaged_identity() {
         // They may be on another file system. The next saves replace them.
         let own = &config.cluster.config_file;
@@ -151,11 +249,12 @@ fn directory(config: &Config) -> PathBuf {
     Path::new(&config.general.dir).join(DIRECTORY)
 }
 
-/// Makes the folder of a copy.
-fn new_folder(config: &Config, reason: &str) -> Result<PathBuf> {
+/// Makes the folder of a copy, whose name has this suffix.
+fn new_folder(config: &Config, suffix: &str, reason: &str) -> Result<PathBuf> {
     let parent = directory(config);
     fs::create_dir_all(&parent)?;
-    let folder = parent.join(chrono::Utc::now().format("%Y-%m-%dT%H-%M-%S%.3fZ").to_string());
+    let time = chrono::Utc::now().format("%Y-%m-%dT%H-%M-%S%.3fZ");
+    let folder = parent.join(format!("{time}{suffix}"));
     fs::create_dir(&folder)?;
     let written = fs::write(folder.join(REASON), format!("{reason}\n"));
     written.inspect_err(|_| drop(fs::remove_dir_all(&folder)))?;
@@ -169,17 +268,25 @@ struct Snapshot {
     server: Weak<Server>,
     config: Arc<Config>,
     versions: Versions,
+    /// The [`Precaution`] waits until this is dropped; `None`: the cluster core wants the copy.
+    waiter: Option<Sender<()>>,
 }
 
 impl Snapshot {
-    fn temporary_name() -> String {
-        temporary_name("set-aside.rdb")
+    fn of(server: &Arc<Server>, waiter: Option<Sender<()>>) -> Snapshot {
+        let config = server.engine.config();
+        let versions = server.engine.rdb_versions(&config);
+        Snapshot { server: Arc::downgrade(server), config, versions, waiter }
+    }
+
+    fn temporary_name(&self) -> String {
+        temporary_name(if self.waiter.is_some() { "precaution.rdb" } else { "set-aside.rdb" })
     }
 }
 
 impl FileOwner for Snapshot {
     fn open(&mut self) -> Result<SnapshotFile> {
-        DataFile::create(OsDisk::at(&self.config.general.dir), &Snapshot::temporary_name(), true)
+        DataFile::create(OsDisk::at(&self.config.general.dir), &self.temporary_name(), true)
     }
 
     fn needs_log(&self) -> bool {
@@ -194,9 +301,13 @@ impl FileOwner for Snapshot {
 
     fn complete(&mut self, file: SnapshotFile) -> Result<()> {
         file.keep()?;
-        let reason = "These keys may have acknowledged writes that no other node has.";
-        let temporary = Path::new(&self.config.general.dir).join(Snapshot::temporary_name());
-        let folder = new_folder(&self.config, reason)?;
+        let (suffix, reason) = match self.waiter {
+            Some(_) => (PRECAUTION, "The primary has returned, and may lack some of these writes."),
+            None => ("", "These keys may have acknowledged writes that no other node has."),
+        };
+        let temporary = Path::new(&self.config.general.dir).join(self.temporary_name());
+        let folder = new_folder(&self.config, suffix, reason);
+        let folder = folder.inspect_err(|_| drop(fs::remove_file(&temporary)))?;
         fs::rename(temporary, folder.join(SNAPSHOT))?;
         sync_directory(&folder)?;
         tracing::warn!("The data of this node was set aside in {}.", folder.display());
@@ -206,7 +317,14 @@ impl FileOwner for Snapshot {
     fn ended(&mut self, outcome: std::result::Result<(), SaveError>) {
         let Some(server) = self.server.upgrade() else { return };
         let set_aside = &server.persistence.set_aside;
+        remove_precautions(&self.config, |_| MOST_PRECAUTIONS);
         set_aside.count(&self.config);
+        if self.waiter.take().is_some() {
+            if let Err(error) = outcome {
+                tracing::warn!("DATA LOSS: the data of this node cannot be set aside: {error}");
+            }
+            return;
+        }
         let mut state = set_aside.state.lock();
         state.is_failing = outcome.is_err();
         state.is_retry_due = outcome.is_err();

@@ -1,97 +1,92 @@
-//! The warning for two running servers that use the same data file.
+//! Claims to data files, so that a server never writes one that another is using.
 //!
 //! Data files are replaced by renaming, and may not exist yet, so they cannot carry a lock. Instead
 //! a server that writes a file holds a read lock on one byte of `dir`, at the hash of the file's
-//! name. That leaves nothing on disk, ends with the process, and is seen across containers.
+//! name. That leaves nothing on disk, ends with the process, and is seen across containers. On a
+//! file system without locks, every claim succeeds.
 
+use crate::server::random_bytes;
 use std::fs::File;
+use std::io;
+use std::time::Duration;
 use tessera_config::Config;
 use tessera_platform::file::{is_byte_locked, share_byte};
 
-/// A data file that this server loads or writes.
-#[derive(PartialEq, Eq)]
-struct UsedFile {
+/// Servers that claim a file at the same moment both let go, and try again this often.
+const ATTEMPTS: usize = 8;
+
+/// The things that a server can claim.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Claimed {
+    Snapshot,
+    AppendOnly,
+    /// Its address. Another server with the same one is its predecessor in a rolling deployment.
+    Address,
+}
+
+impl Claimed {
+    fn name(self, config: &Config) -> String {
+        let (files, network) = (&config.persistence, &config.network);
+        match self {
+            Claimed::Snapshot => files.dbfilename.clone(),
+            Claimed::AppendOnly => format!("{}/{}", files.appenddirname, files.appendfilename),
+            Claimed::Address => {
+                let (bind, ports) = (config.get(&["bind"]), (network.port, config.tls.port));
+                format!("/{:?} {ports:?} {}", bind[0].1, network.unixsocket)
+            }
+        }
+    }
+}
+
+/// A name, with the open directory that holds its lock.
+struct Claim {
     dir: String,
     name: String,
-    /// The directive that changes the name.
-    directive: &'static str,
-    is_written: bool,
-}
-
-/// The data files of a server. `has_saved`: it has written a snapshot since its start.
-fn used_files(config: &Config, has_saved: bool) -> Vec<UsedFile> {
-    let persistence = &config.persistence;
-    let mut files = Vec::new();
-    let mut add = |name, directive, is_written| {
-        files.push(UsedFile { dir: config.general.dir.clone(), name, directive, is_written });
-    };
-    let saves = has_saved || !persistence.save.0.is_empty();
-    if saves || !persistence.appendonly {
-        add(persistence.dbfilename.clone(), "dbfilename", saves);
-    }
-    if persistence.appendonly {
-        let name = format!("{}/{}", persistence.appenddirname, persistence.appendfilename);
-        add(name, "appenddirname", true);
-    }
-    files
-}
-
-impl UsedFile {
-    /// The position of the file's byte. All versions must agree on it.
-    fn byte(&self) -> u32 {
-        (tessera_rdb::Crc64::of(self.name.as_bytes()) >> 33) as u32
-    }
-}
-
-/// A file, with the open directory that holds its lock.
-struct Claim {
-    file: UsedFile,
-    dir: Option<File>,
-    was_shared: bool,
+    _lock: Option<File>,
 }
 
 impl Claim {
-    fn new(file: UsedFile) -> Claim {
-        let dir = File::open(&file.dir).ok();
-        if let Some(dir) = &dir
-            && file.is_written
-        {
-            // A file system without locks only costs the warning.
-            share_byte(dir, file.byte());
+    /// `None`: another server has it.
+    fn take(dir: &str, name: &str) -> Option<Claim> {
+        // All versions must agree on the position.
+        let byte = (tessera_rdb::Crc64::of(name.as_bytes()) >> 33) as u32;
+        let claim = |lock| Claim { dir: dir.to_owned(), name: name.to_owned(), _lock: lock };
+        for _ in 0..ATTEMPTS {
+            let Ok(open) = File::open(dir) else { return Some(claim(None)) };
+            if is_byte_locked(&open, byte) {
+                return None;
+            }
+            share_byte(&open, byte);
+            if !is_byte_locked(&open, byte) {
+                return Some(claim(Some(open)));
+            }
+            drop(open);
+            std::thread::sleep(Duration::from_micros(50 * u64::from(random_bytes::<1>()[0])));
         }
-        Claim { file, dir, was_shared: false }
-    }
-
-    fn is_shared(&self) -> bool {
-        self.dir.as_ref().is_some_and(|dir| is_byte_locked(dir, self.file.byte()))
+        None
     }
 }
 
-/// This server's claims to its data files.
+/// This server's claims. Each lasts until one to another name replaces it.
 #[derive(Default)]
-pub(super) struct Claims(Vec<Claim>);
+pub(super) struct Claims([Option<Claim>; 3]);
 
 impl Claims {
-    /// Follows the configuration, and warns of each file that has become shared.
-    pub(super) fn check(&mut self, config: &Config, has_saved: bool) {
-        if config.sentinel.is_some() {
-            return;
+    /// Claims what has this name in the configuration.
+    ///
+    /// # Errors
+    /// If another server has it.
+    pub(super) fn take(&mut self, claimed: Claimed, config: &Config) -> io::Result<()> {
+        let (dir, name) = (&config.general.dir, claimed.name(config));
+        let held = &mut self.0[claimed as usize];
+        if held.as_ref().is_some_and(|claim| claim.dir == *dir && claim.name == name) {
+            return Ok(());
         }
-        let files = used_files(config, has_saved);
-        if !self.0.iter().map(|claim| &claim.file).eq(&files) {
-            self.0 = files.into_iter().map(Claim::new).collect();
-        }
-        for claim in &mut self.0 {
-            let is_shared = claim.is_shared();
-            if is_shared && !claim.was_shared {
-                let UsedFile { dir, name, directive, .. } = &claim.file;
-                tracing::warn!(
-                    "WARNING: another running server uses the same data file {dir}/{name}. Servers \
-                     that share a file overwrite each other's data, and lose keys at a restart. \
-                     Give each server its own 'dir' or '{directive}'"
-                );
-            }
-            claim.was_shared = is_shared;
-        }
+        let in_use = || match claimed {
+            Claimed::Address => format!("another server with this address is running in {dir}"),
+            _ => format!("another running server uses the data file {dir}/{name}"),
+        };
+        *held = Some(Claim::take(dir, &name).ok_or_else(|| io::Error::other(in_use()))?);
+        Ok(())
     }
 }

@@ -178,6 +178,8 @@ impl Change {
             Effect::Descriptors => self.raised = Some(descriptors_for_clients(config)?),
             Effect::AppendOnly => {
                 if config.persistence.appendonly {
+                    let claimed = self.server.persistence.claim_append_only_file(config);
+                    claimed.map_err(EffectError::System)?;
                     aof_directory(config)?;
                     await_scripts(&self.server.engine)?;
                 }

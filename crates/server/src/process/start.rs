@@ -10,6 +10,7 @@ use crate::monitoring::Service;
 use crate::net::accept::{Listener, bind_at_start, listen, listen_for_administrators};
 use crate::net::listeners::ListenerKind;
 use crate::net::tls::Prepared;
+use crate::persistence::Choice;
 use crate::process::usage::{CalledAs, Information, information};
 use crate::replication::receiver::{Receiver, ReceiverHandle};
 use crate::replication::role::{initial_primary, set_primary};
@@ -128,6 +129,8 @@ fn start(name: CalledAs, args: &[Vec<u8>], defaults: Config) -> Result<()> {
     let opened = open(&config, &own, &mut warnings);
     let Opened { users, encryption, listeners, administration, monitoring, cluster } =
         log_failure(&config, opened)?;
+    let choice = crate::persistence::choose(&mut config, &mut warnings);
+    let mut choice = log_failure(&config, choice)?;
     let ClusterParts { bus_files, bus_listeners, core, has_damaged_identity } = cluster;
     let supervisor = Supervisor::of(&config);
     leave_the_terminal(&config, supervisor)?;
@@ -141,6 +144,7 @@ fn start(name: CalledAs, args: &[Vec<u8>], defaults: Config) -> Result<()> {
     };
     crate::system::title::set(&config, paths.config_file.as_deref());
     let server = make_server(&config, core, paths)?;
+    server.persistence.take_claims(&mut choice);
     if has_damaged_identity {
         server.persistence.set_aside.note_damaged_identity();
     }
@@ -160,7 +164,7 @@ fn start(name: CalledAs, args: &[Vec<u8>], defaults: Config) -> Result<()> {
     server.monitoring.replace(Service::start(&server, monitoring)?);
     tracing::info!("Server initialized");
     supervisor.notify_status("Loading the data");
-    if !load_data(&server, &config)? {
+    if !load_data(&server, &config, &choice)? {
         return Ok(());
     }
     supervisor.notify_ready();
@@ -329,10 +333,10 @@ fn make_server(config: &Config, core: Option<Cluster>, paths: Paths) -> Result<A
 
 /// Loads the data, and then follows whom the configuration names. False: the server was asked to
 /// stop meanwhile.
-fn load_data(server: &Arc<Server>, config: &Config) -> Result<bool> {
+fn load_data(server: &Arc<Server>, config: &Config, choice: &Choice) -> Result<bool> {
     if config.sentinel.is_some() {
         crate::persistence::end_loading(server);
-    } else if let Err(error) = crate::persistence::load(server, server.mailboxes.len()) {
+    } else if let Err(error) = crate::persistence::load(server, choice, server.mailboxes.len()) {
         if server.stop.is_asked() {
             tracing::warn!("The server is told to stop while it loads its data. It does.");
             return Ok(false);

@@ -126,18 +126,3 @@ fn the_log_goes_on_in_a_new_file_when_the_old_one_is_moved() {
         assert!(fs::read_to_string(&log).expect("it is there").contains("saved"));
     }
 }
-
-#[test]
-fn servers_that_share_a_data_file_both_warn() {
-    let temp = tempfile::tempdir().expect("a directory");
-    let dir = temp.path().to_str().expect("text");
-    let [first, apart, second] = ["dump.rdb", "own.rdb", "dump.rdb"].map(|name| {
-        Server::tessera(temp.path(), &["--dir", dir, "--save", "3600 1", "--dbfilename", name])
-    });
-    for server in [&first, &second] {
-        server.await_log("/dump.rdb. Servers that share a file");
-        server.run_all(&["CONFIG SET appendonly yes"]);
-    }
-    second.await_log("/appendonlydir/appendonly.aof. Servers that share a file");
-    assert!(!apart.log_text().contains("share a file"));
-}

@@ -375,6 +375,7 @@ impl FileOwner for BaseFile {
         tracing::info!("Background append only file rewriting started");
         let base = &self.base;
         if let Some(server) = base.server.upgrade() {
+            server.persistence.claim_append_only_file(&server.engine.config())?;
             server.persistence.aof.await_manifest(&base.cancelled);
         }
         DataFile::create(base.disk.clone(), &base.temporary, self.in_portions)

@@ -506,6 +506,9 @@ impl Writing {
         let Some(file) = &mut self.file else { return };
         let aof = &self.server.persistence.aof;
         file.keep_from_synced();
+        let is_first_base = aof.progress().is_none() && !file.writer.is_without_base();
+        // No save may end between the note and the news that it has to keep the note current.
+        let _pairing = is_first_base.then(|| self.server.persistence.pair_with_snapshot(config));
         let orders = aof.orders.lock();
         if orders.queue.iter().any(|order| matches!(order, Order::Begin(_))) {
             // The numbers are those of another replication log by now.
@@ -555,6 +558,9 @@ impl Writing {
             false => fault.to_string(),
         };
         limited!(error, "Error writing to the AOF file: {text}");
+        if fault.is_disk_full() && self.server.engine.mode().intersects(Mode::REPLICA) {
+            crate::persistence::make_room(&self.server.engine.config());
+        }
         let before =
             self.server.persistence.aof.writer_status.lock().fault.replace(fault.error.to_string());
         if let Some(file) = &mut self.file {
