@@ -19,6 +19,7 @@ mod counters;
 mod crashes;
 mod dashboard;
 mod data_files;
+mod defaults;
 mod durable;
 mod failover;
 mod faults;

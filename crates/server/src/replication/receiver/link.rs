@@ -490,6 +490,9 @@ impl Receiver {
                 level_at: Some(self.level_at),
             });
             let is_streaming = state.status.as_ref().is_some_and(ReceiverStatus::is_up);
+            if is_streaming && state.source != state.wanted {
+                state.source = state.wanted.clone();
+            }
             self.handle().note_stale(&state);
             drop(state);
             self.handle().gauges.set_streaming(is_streaming && !self.applier.is_held_back());

@@ -12,7 +12,7 @@
 use super::Receiver;
 use super::keepalive::{Source, while_loading};
 use crate::persistence::snapshots::{KeptFile, Spool, Spooled};
-use crate::persistence::{Into, Watch, count_keys, fill};
+use crate::persistence::{Into, Precaution, Watch, count_keys, fill, make_room};
 use crate::server::{Server, random_id};
 use std::io::{self, ErrorKind, Read};
 use std::ops::ControlFlow;
@@ -30,6 +30,8 @@ use tessera_store::ExclusiveGuard;
 const PIECE: usize = 256 << 10;
 /// How often the cluster core is asked whether the old data may go.
 const ASK_EVERY: Duration = Duration::from_millis(2);
+/// How often the primary hears from a replica that sets its data aside.
+const BUSY_EVERY: Duration = Duration::from_millis(100);
 
 const NOT_WANTED: &str = "another primary is to be followed";
 const ELECTED: &str = "this node has been elected in its place, or may have the last in-sync copy";
@@ -183,6 +185,9 @@ impl Receiver {
                 Ok(file) => self.load(Some(file)),
                 Err(error) => {
                     tracing::warn!("The PRIMARY's data was not received whole: {error}");
+                    if matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) {
+                        make_room(&self.server.engine.config());
+                    }
                     self.event(FollowEvent::Failed, &[]);
                     self.end_load();
                 }
@@ -193,6 +198,16 @@ impl Receiver {
     /// Waits until the old data may be replaced. Returns where the payload's log begins, or `None`
     /// if the data must stay.
     fn release(&mut self) -> Option<Position> {
+        if self.may_have_more()
+            && let Some(precaution) = Precaution::begin(&self.server)
+        {
+            while !precaution.ends_within(BUSY_EVERY) {
+                if !self.is_wanted() {
+                    return None;
+                }
+                self.event(FollowEvent::Busy, &[]);
+            }
+        }
         let grant = loop {
             match self.event(FollowEvent::Release, &[]) {
                 Some(FollowEffect::ReplaceData(grant)) => break grant,
@@ -209,6 +224,18 @@ impl Receiver {
             );
         }
         Some(grant)
+    }
+
+    /// Whether the primary from which the data has come now has another history, as after a restart
+    /// with less. Its offset proves nothing, since it may have taken writes since. In a durable
+    /// shard the cluster core decides.
+    fn may_have_more(&self) -> bool {
+        let (server, engine) = (&self.server, &self.server.engine);
+        self.follower.grant().is_some_and(|grant| !is_own_log(&engine.log, grant))
+            && server.receiver.follows_source()
+            && !engine.mode().intersects(Mode::IN_SYNC)
+            && !server.receiver.is_incomplete()
+            && count_keys(server, server.mailboxes.len()) > 0
     }
 
     fn way(&self) -> Way {

@@ -70,6 +70,8 @@ struct State {
     /// The primary that the files name, until `wanted` is first set. A replica connects only after
     /// it has loaded its data, but must not report itself as a primary meanwhile.
     initial: Option<Primary>,
+    /// The primary from which the data has come.
+    source: Option<Primary>,
     /// Orders of clients that wait for them, oldest first, with the one that is being carried out:
     /// [`ReceiverHandle::order`].
     orders: VecDeque<Order>,
@@ -138,7 +140,7 @@ impl State {
 impl ReceiverHandle {
     /// A handle for a server that starts as a replica of `initial`, or as a primary.
     pub(crate) fn new(initial: Option<Primary>) -> ReceiverHandle {
-        let state = Mutex::new(State { initial, ..State::default() });
+        let state = Mutex::new(State { source: initial.clone(), initial, ..State::default() });
         ReceiverHandle { state, ..ReceiverHandle::default() }
     }
 
@@ -175,6 +177,7 @@ impl ReceiverHandle {
         if primary.is_none() {
             state.data.last_io = None;
             state.data.is_of_other_shard = false;
+            state.source = None;
         }
         state.wanted = primary;
         state.initial = None;
@@ -242,6 +245,14 @@ impl ReceiverHandle {
     /// ended well.
     pub(crate) fn is_incomplete(&self) -> bool {
         self.state.lock().data.is_incomplete
+    }
+
+    /// Whether the data has come from the primary that is followed now. In a cluster, that may have
+    /// another address.
+    pub(crate) fn follows_source(&self) -> bool {
+        let state = self.state.lock();
+        let both = state.source.as_ref().zip(state.wanted.as_ref());
+        both.is_some_and(|(from, now)| from == now || from.id.is_some() && from.id == now.id)
     }
 
     /// Whether this replica must not be elected: its data is not whole, or it has halted.
