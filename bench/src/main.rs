@@ -174,7 +174,7 @@ struct MixesArgs {
     #[command(flatten)]
     servers: Servers,
     /// The configurations of the servers.
-    #[arg(long, value_enum, value_delimiter = ',', default_value = "plain,production")]
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "plain,default,production")]
     setups: Vec<mixes::Setup>,
     /// Only these mixes: sessions, limiter, leaderboard, cache.
     #[arg(long, value_delimiter = ',')]

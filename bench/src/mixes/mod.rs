@@ -14,7 +14,7 @@ use tessera_load::{self as load, Load};
 use crate::compare::{Sample, measure_in_slices, median, median_of};
 use crate::durable::{SYNC_AT_ONCE, await_durable, with};
 use crate::production::Production;
-use crate::server::{Program, Server};
+use crate::server::{Access, Program, Server};
 use loads::{MIXES, Mix};
 
 /// Each slice makes new connections. Their TLS handshakes would count for too much in a short one.
@@ -27,6 +27,8 @@ const SETTLING_MAX: Duration = Duration::from_secs(120);
 pub enum Setup {
     /// One server without files, TLS or a password.
     Plain,
+    /// A shard with a replica and the default settings. The peers get the append-only file too.
+    Default,
     /// A shard with a replica, TLS, a password and `appendfsync always`, as `cluster init` writes.
     Production,
 }
@@ -105,19 +107,21 @@ fn start(plan: &Plan, setup: Setup) -> Result<Vec<Subject>> {
         };
         return plan.programs.iter().zip(sides).map(start).collect();
     }
+    if setup == Setup::Default {
+        let sides = std::iter::once(Side::OursDurable).chain(std::iter::repeat(Side::Peer));
+        let start = |(program, side): (&Program, Side)| {
+            let program = with(program, &["--appendonly", "yes"]);
+            Subject::of_shard(&program, side, &Access::default(), [primary_core, replica_core])
+        };
+        return plan.programs.iter().zip(sides).map(start).collect();
+    }
     let production = Production::init(ours)?;
     let durable = production.ours(ours);
     let asynchronous = with(&durable, &["--target-sync-replicas", "0"]);
     let mut programs = vec![(asynchronous, Side::Ours), (durable, Side::OursDurable)];
     programs.extend(peers.iter().map(|peer| (production.peer(peer), Side::Peer)));
     let start = |(program, side): (Program, Side)| {
-        let program = with(&program, &SYNC_AT_ONCE);
-        let primary = Server::start_guarded(&program, primary_core, &production.access)?;
-        let replica = primary.start_replica(replica_core)?;
-        if side == Side::OursDurable {
-            await_durable(&primary)?;
-        }
-        Ok(Subject::new(&program, side, primary, Some(replica)))
+        Subject::of_shard(&program, side, &production.access, [primary_core, replica_core])
     };
     programs.into_iter().map(start).collect()
 }
@@ -152,6 +156,22 @@ impl Subject {
         let suffix = if side == Side::OursDurable { ", durable" } else { "" };
         let name = format!("{}{suffix}", program.name);
         Subject { name, side, primary, replica, samples: Vec::new() }
+    }
+
+    /// Starts a primary and its replica on these cores.
+    fn of_shard(
+        program: &Program,
+        side: Side,
+        access: &Access,
+        [primary_core, replica_core]: [Option<usize>; 2],
+    ) -> Result<Subject> {
+        let program = with(program, &SYNC_AT_ONCE);
+        let primary = Server::start_guarded(&program, primary_core, access)?;
+        let replica = primary.start_replica(replica_core)?;
+        if side == Side::OursDurable {
+            await_durable(&primary)?;
+        }
+        Ok(Subject::new(&program, side, primary, Some(replica)))
     }
 
     /// Waits for the work that a load has left behind, which would disturb the next server's slice.
@@ -200,7 +220,7 @@ fn row(mix: &Mix, subject: &Subject, all: &[Subject]) -> Result<[String; 7]> {
         _ => String::new(),
     };
     Ok([
-        if subject.side == Side::Ours { mix.name.to_owned() } else { String::new() },
+        if std::ptr::eq(subject, &all[0]) { mix.name.to_owned() } else { String::new() },
         subject.name.clone(),
         thousands(figures.throughput),
         thousands(figures.per_cpu_second),
