@@ -201,13 +201,11 @@ fn build_view(
             view.set_owner(*range, index);
         }
     }
-    if nodes.me().is_replica() {
-        for (&slot, &to) in open.migrating() {
-            view.set_open(slot, SlotState::Migrating { to });
-        }
-        for (&slot, &from) in open.importing() {
-            view.set_open(slot, SlotState::Importing { from });
-        }
+    for (&slot, &to) in open.migrating() {
+        view.set_open(slot, SlotState::Migrating { to });
+    }
+    for (&slot, &from) in open.importing() {
+        view.set_open(slot, SlotState::Importing { from });
     }
     view
 }

@@ -106,8 +106,7 @@ pub struct RoutingView {
     owners: Box<[u16]>,
     /// For each of the `nodes`: whether it owns a slot.
     has_slots: Box<[bool]>,
-    /// On a replica, the slots that its primary sends elsewhere or gets. A primary's slots say so
-    /// themselves.
+    /// The slots that this shard sends elsewhere or gets key by key.
     open: BTreeMap<Slot, SlotState>,
 }
 
@@ -208,7 +207,7 @@ impl RoutingView {
     /// The state of a slot for a READONLY client of this replica. It mirrors the primary's state.
     pub fn replicated_state(&self, slot: Slot) -> SlotState {
         let remote = || SlotState::Remote { owner: self.owner(slot).map(|node| node.id) };
-        if self.undecided.contains(slot) {
+        if self.undecided.contains(slot) || self.myself().role == ViewRole::Primary {
             return remote();
         }
         match (self.is_replicated_here(slot), self.open.get(&slot)) {
@@ -223,6 +222,30 @@ impl RoutingView {
     /// Whether the slot is this shard's: this node owns it, or is a replica of its owner.
     pub fn is_of_my_shard(&self, slot: Slot) -> bool {
         self.is_mine(slot) || self.is_replicated_here(slot)
+    }
+
+    /// The node to which this shard moves one of its slots key by key.
+    pub fn migrating_to(&self, slot: Slot) -> Option<NodeId> {
+        match self.open.get(&slot) {
+            Some(SlotState::Migrating { to }) if self.is_of_my_shard(slot) => Some(*to),
+            _ => None,
+        }
+    }
+
+    /// Whether this shard gets another's slot key by key.
+    pub fn is_importing(&self, slot: Slot) -> bool {
+        matches!(self.open.get(&slot), Some(SlotState::Importing { .. }))
+            && !self.is_of_my_shard(slot)
+    }
+
+    /// The slots whose keys another shard may create or change since the view `before`, so that
+    /// this node no longer sees all changes of what its clients have read.
+    pub fn lost_since(&self, before: &RoutingView) -> SlotSet {
+        let has_keys = |view: &Self, slot| view.is_of_my_shard(slot) || view.is_importing(slot);
+        let has_opened =
+            |slot| self.migrating_to(slot).is_some() && before.migrating_to(slot).is_none();
+        let is_lost = |&slot: &Slot| !has_keys(self, slot) || has_opened(slot);
+        Slot::all().filter(|slot| has_keys(before, *slot)).filter(is_lost).collect()
     }
 
     /// The error for a command on this slot when the slot has no owner or the cluster is down;

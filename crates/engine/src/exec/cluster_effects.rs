@@ -113,7 +113,13 @@ pub fn end_inherited_imports(
 fn route(engine: &Engine, host: &mut impl EffectHost, view: &Arc<RoutingView>) {
     // First, so that the push precedes the MOVED of the writes that have waited.
     engine.announce_view(view, host.now().unix);
+    let before = engine.host().routing();
     host.set_routing(Arc::clone(view));
+    let lost = before.filter(|_| engine.push.tracking.is_on()).map(|it| view.lost_since(&it));
+    if let Some(lost) = lost.filter(|lost| !lost.is_empty()) {
+        engine.invalidate_broadcast();
+        engine.invalidate_slots(host.thread(), &lost);
+    }
     engine.settle_claims(view);
     engine.redirect_blocked(host.thread());
     engine.close_shard_channels();

@@ -67,8 +67,6 @@ impl<'e> Deletion<'e> {
                 self.pending.push_back(slot);
             }
         }
-        // Caches cannot wait for the deletion: the new owner already takes writes.
-        self.engine.invalidate_moved(self.thread, slots, self.pending.len() > before);
         self.pending.get(before).map(|first| (*first, self.pending.len() - before - 1))
     }
 

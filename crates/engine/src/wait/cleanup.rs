@@ -30,6 +30,8 @@ pub(crate) enum Cleanup {
     Redirect,
     /// Slots get the states that are wanted of them.
     States,
+    /// Clients forget the keys that they have read in these slots.
+    Invalidate(Box<SlotSet>),
 }
 
 /// All deferred cleanup. The mutex is a leaf.
@@ -84,6 +86,15 @@ impl Engine {
         }
     }
 
+    /// Invalidates the tracked keys of some slots, at once or as soon as they are free. The thread
+    /// of the bus must not wait for a long command.
+    pub(crate) fn invalidate_slots(&self, thread: usize, slots: &SlotSet) {
+        let busy = self.try_invalidate_slots(thread, slots);
+        if !busy.is_empty() {
+            self.defer_cleanup(Cleanup::Invalidate(Box::new(busy)));
+        }
+    }
+
     /// Tries what is left to do. `thread` is the number of the calling thread, which is not under
     /// the global lock.
     #[cold]
@@ -109,6 +120,10 @@ impl Engine {
                     self.defer_cleanup(Cleanup::States)
                 }
                 Cleanup::States => {}
+                Cleanup::Invalidate(slots) => {
+                    drop(global);
+                    self.invalidate_slots(thread, &slots);
+                }
             }
         }
         // Cleanup tasks that could not be done have been queued again meanwhile.

@@ -40,6 +40,7 @@ mod modules;
 mod monitoring;
 mod network;
 mod observing;
+mod open_slots;
 mod order;
 mod packaging;
 mod persistence;

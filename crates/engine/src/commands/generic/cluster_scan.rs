@@ -5,8 +5,9 @@
 //! order, which the mark says; elsewhere the slot is walked through anew. A mark of 0 stands at the
 //! beginning of a slot, and the cursor 0 at the beginning and at the end of the walk.
 //!
-//! A step goes through the slots that this node serves in a row. A slot that moves key by key
-//! meanwhile is shown as far as it is here.
+//! A step goes through the slots that this node serves in a row. A slot that moves key by key is
+//! walked through at its source, and then at its target, to which the source redirects with ASK.
+//! Keys move only that way, so none is missed. A prefix of the mark names the [`Leg`].
 
 use super::READ;
 use super::scan::{Filter, Found, walk};
@@ -16,7 +17,7 @@ use crate::types::element_scan::{Options, Scanned};
 use crate::{Args, Cx, Db, Done, Fail, Session};
 use std::sync::Arc;
 use tessera_cluster::RoutingView;
-use tessera_slot::Slot;
+use tessera_slot::{NodeId, Slot};
 use tessera_store::ScanCursor;
 
 pub(super) const CLUSTERSCAN: Command = Command {
@@ -36,8 +37,32 @@ pub(super) const CLUSTERSCAN: Command = Command {
     "cursor [MATCH pattern] [COUNT count] [TYPE type] [SLOT slot]",
 );
 
+/// The part of a slot's keys that a walk is in.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Leg {
+    /// All of them, since the slot is not open.
+    Whole,
+    /// `s:`, those that its source still has.
+    Source,
+    /// `<name>:`, those that have left the source of this name.
+    Target(NodeId),
+}
+
+impl Leg {
+    fn cursor(self, mark: u32, slot: Slot, position: u64) -> String {
+        let prefix = match self {
+            Leg::Whole => String::new(),
+            Leg::Source => "s:".to_owned(),
+            Leg::Target(source) => format!("{source}:"),
+        };
+        format!("{prefix}{mark}-{{{}}}-{position}", slot.tag())
+    }
+}
+
 /// The place where a walk goes on.
+#[derive(Clone, Copy)]
 struct Place<'a> {
+    leg: Leg,
     mark: &'a str,
     slot: Slot,
     position: u64,
@@ -53,14 +78,19 @@ impl Place<'_> {
             let (mark, rest) = std::str::from_utf8(cursor).ok()?.split_once('-')?;
             let (_, position) = rest.split_once('-')?;
             let position = position.parse().ok()?;
-            Some(Place { mark, slot: Slot::of_key(cursor), position })
+            let (leg, mark) = match mark.split_once(':') {
+                None => (Leg::Whole, mark),
+                Some(("s", mark)) => (Leg::Source, mark),
+                Some((source, mark)) => (Leg::Target(source.parse().ok()?), mark),
+            };
+            Some(Place { leg, mark, slot: Slot::of_key(cursor), position })
         };
         parse().map(Some).ok_or(Fail::text("ERR Invalid cursor"))
     }
 }
 
 fn beginning_of(slot: Slot) -> String {
-    format!("0-{{{}}}-0", slot.tag())
+    Leg::Whole.cursor(0, slot, 0)
 }
 
 /// The slot of all keys that match a pattern, if it is one.
@@ -109,16 +139,18 @@ fn cluster_scan(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     loop {
         let view = cx.engine.host().routing();
         let view = view.ok_or(Fail::text("CLUSTERDOWN The cluster is down"))?;
-        let last = last_served(&view, cx.session, place.slot)?;
+        let (place, last) = next_step(&view, cx.session, place)?;
         let last = if only.is_some() { place.slot } else { last };
         let (found, next) = step(db, &place, last, options.count, &filter)?;
         // The keys of a slot that has left meanwhile may be gone. Nodes tell before they delete.
         let now = cx.engine.host().routing();
         if now.is_some_and(|now| Arc::ptr_eq(&now, &view)) {
-            let next = match next {
-                Some(next) => next,
-                None if only.is_some() || last == Slot::MAX => "0".to_owned(),
-                None => beginning_of(Slot::from_low_bits(last.number() + 1)),
+            let source = view.owner(last).filter(|_| place.leg == Leg::Source);
+            let next = match (next, source) {
+                (Some(next), _) => next,
+                (None, Some(source)) => Leg::Target(source.id).cursor(0, last, 0),
+                (None, None) if only.is_some() || last == Slot::MAX => "0".to_owned(),
+                (None, None) => beginning_of(Slot::from_low_bits(last.number() + 1)),
             };
             return send_reply(cx, &next, found);
         }
@@ -132,22 +164,46 @@ fn send_reply(cx: &mut Cx<'_>, cursor: &str, found: Found) -> Done {
     Ok(())
 }
 
-/// The last of the slots in a row from this one on that this client may read here.
+/// The place at which a step begins here, and the last slot that it may go through.
 ///
 /// # Errors
-/// The redirection, or refusal, if it may not even read the first.
-fn last_served(view: &RoutingView, session: &Session, first: Slot) -> Result<Slot, Fail> {
+/// The redirection, or refusal, if this client may not go on here.
+fn next_step<'a>(
+    view: &RoutingView,
+    session: &Session,
+    place: Place<'a>,
+) -> Result<(Place<'a>, Slot), Fail> {
+    let (first, way) = (place.slot, session.info.socket.way());
     let is_served =
         |slot: Slot| view.is_mine(slot) || session.readonly && view.is_replicated_here(slot);
+    let redirect = |to: Option<String>| Fail::text(to.unwrap_or_else(|| "CLUSTERDOWN".to_owned()));
     if let Some(refusal) = view.refusal(first, false) {
         return Err(Fail::text(refusal));
     }
-    if !is_served(first) {
-        let moved = view.moved(first, session.info.socket.way());
-        return Err(Fail::text(moved.unwrap_or_else(|| "CLUSTERDOWN".to_owned())));
+    let is_asked = matches!(place.leg, Leg::Target(_))
+        && session.asking
+        && view.is_importing(first)
+        && view.my_primary().is_none();
+    if !is_served(first) && !is_asked {
+        return Err(redirect(view.moved(first, way)));
     }
-    let row = Slot::all().skip(first.index()).take_while(|&slot| is_served(slot));
-    Ok(row.last().unwrap_or(first))
+    let is_owner = |id| view.owner(first).is_some_and(|owner| owner.id == id);
+    let place = match (place.leg, view.migrating_to(first)) {
+        (Leg::Whole | Leg::Source, Some(_)) => Place { leg: Leg::Source, ..place },
+        (Leg::Target(source), Some(to)) if is_owner(source) => {
+            return Err(redirect(view.ask(first, to, way)));
+        }
+        // The slot has moved, and is moving again.
+        (Leg::Target(_), Some(_)) => Place { leg: Leg::Source, position: 0, ..place },
+        // The keys before this position that had left the source were not shown.
+        (Leg::Source, None) => Place { leg: Leg::Whole, position: 0, ..place },
+        (Leg::Whole | Leg::Target(_), None) => place,
+    };
+    let is_whole = |&slot: &Slot| {
+        place.leg == Leg::Whole && is_served(slot) && view.migrating_to(slot).is_none()
+    };
+    let row = Slot::all().skip(first.index()).take_while(is_whole);
+    Ok((place, row.last().unwrap_or(first)))
 }
 
 /// Walks on from a place up to a slot. Gives the next cursor; `None`: the walk has come there.
@@ -167,10 +223,8 @@ fn step(
     let next = walk(db, cursor, last, count, filter, &mut found, note)?;
     due.iter().for_each(|key| db.remove_due(key));
     let next = (next != ScanCursor::default()).then(|| match next.parts() {
-        (slot, 0) => beginning_of(slot),
-        (slot, position) => {
-            format!("{}-{{{}}}-{position}", keyspace.order_mark(slot), slot.tag())
-        }
+        (slot, 0) => place.leg.cursor(0, slot, 0),
+        (slot, position) => place.leg.cursor(keyspace.order_mark(slot), slot, position),
     });
     Ok((found, next))
 }
@@ -194,7 +248,9 @@ mod tests {
 
     #[test]
     fn a_cursor_has_three_parts() {
-        for wrong in ["", "1", "0-", "0-{0}", "0-{x}-", "0-{x}-y", "0-{x}-0-0", "0-{x}--1"] {
+        for wrong in
+            ["", "1", "0-", "0-{0}", "0-{x}-", "0-{x}-y", "0-{x}-0-0", "0-{x}--1", "t:0-{x}-0"]
+        {
             assert!(Place::parse(wrong.as_bytes()).is_err(), "{wrong}");
         }
         assert!(matches!(Place::parse(b"0"), Ok(None)));

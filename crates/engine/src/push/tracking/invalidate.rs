@@ -78,24 +78,30 @@ impl Engine {
         }
     }
 
-    /// These slots are served elsewhere now: clients forget the keys that they have read in them.
-    /// Nobody knows what BCAST clients have read, so they forget everything if `had_keys`.
-    /// `thread` is the number of the calling thread, which is not under the global lock.
-    pub(crate) fn invalidate_moved(&self, thread: usize, slots: &SlotSet, had_keys: bool) {
-        for slot in slots.iter().take_while(|_| self.push.tracking.keys() > 0) {
+    /// Asks BCAST clients to forget everything, since nobody knows which keys they have read.
+    pub(crate) fn invalidate_broadcast(&self) {
+        let trackers = self.push.tracking.trackers.read();
+        self.invalidate(trackers.values().filter(|tracker| tracker.broadcast), Invalidated::All);
+    }
+
+    /// Asks clients to forget what they have read in these slots, misses too. Returns the slots
+    /// that were locked. `thread` is the number of the calling thread, which is not under the
+    /// global lock.
+    pub(crate) fn try_invalidate_slots(&self, thread: usize, slots: &SlotSet) -> SlotSet {
+        let mut busy = SlotSet::EMPTY;
+        for slot in slots.iter() {
             let mut read = Vec::new();
-            self.keyspace.enter(thread).lock(slot).untrack(usize::MAX, &mut read);
-            if !read.is_empty() {
+            let untracked = self.keyspace.try_enter(thread).and_then(|global| {
+                global.try_lock(slot)?.untrack(usize::MAX, &mut read);
+                Some(())
+            });
+            if untracked.is_none() {
+                busy.insert(slot);
+            } else if !read.is_empty() {
                 self.invalidate_changed(None, &read);
             }
         }
-        if had_keys {
-            let trackers = self.push.tracking.trackers.read();
-            self.invalidate(
-                trackers.values().filter(|tracker| tracker.broadcast),
-                Invalidated::All,
-            );
-        }
+        busy
     }
 
     /// Keeps the number of tracked keys within `tracking-table-max-keys`: some are given up, as if
