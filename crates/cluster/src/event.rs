@@ -1,6 +1,6 @@
 //! Events: the driver's news for the core.
 
-use crate::{ClusterConfig, DataStatus, Edit, Revision, SlotCheck};
+use crate::{ClusterConfig, DataStatus, Edit, Guard, Revision, SlotCheck};
 use std::net::SocketAddr;
 use tessera_slot::{Millis, NodeId, Offset, SyncRequest};
 
@@ -182,6 +182,8 @@ pub enum Event {
     ClosedPorts(Vec<NodeId>),
     /// Directives were changed at run time.
     ConfigChanged(Box<ClusterConfig>),
+    /// The passwords, or the directives that guard the bus, were set or changed.
+    Guard(Box<Guard>),
     /// A test wants links with a node to end (DEBUG CLUSTERLINK KILL).
     CloseLinks {
         /// The node.

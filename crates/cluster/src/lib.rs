@@ -16,6 +16,7 @@
 //!
 //! Deliberately not here: sockets, files, threads, any clock or random source, keys.
 
+mod admission;
 mod attention;
 mod autopilot;
 mod backoff;
@@ -69,6 +70,7 @@ pub use crate::core::{
     CannotTake, Claims, Cluster, ClusterFigures, CommandContext, CommandError, Keyspace, Member,
     Release, ReleaseProgress, SlotCheck, SlotContent, Snapshot,
 };
+pub use admission::Guard;
 pub use autopilot::{
     AUTOPILOT_KEY, AutopilotConfig, AutopilotState, AutopilotStatus, DataRequest, DataStatus,
     Export, OPERATOR_PAUSE, SlowTransfer,

@@ -1,5 +1,6 @@
 //! Connections of the bus: which node each leads to, when it is opened again, what its end says.
 
+use crate::admission::LinkAdmission;
 use crate::backoff::{RETRY, STALLED_AFTER};
 use crate::bus::MessageType;
 use crate::bus::compact::Codec;
@@ -23,7 +24,8 @@ const PROBE_EVERY: u32 = 10;
 pub(crate) struct Link {
     pub(crate) node: Option<NodeId>,
     /// The name by which its other end has spoken.
-    speaker: Option<NodeId>,
+    pub(crate) speaker: Option<NodeId>,
+    pub(crate) admission: LinkAdmission,
     pub(crate) created: Millis,
     /// The creation time as Unix time, for display.
     pub(crate) since: Millis,
@@ -121,6 +123,10 @@ impl Links {
         self.table.iter().map(|(id, link)| (*id, link))
     }
 
+    pub(crate) fn admission(&mut self, link: LinkId) -> Option<&mut LinkAdmission> {
+        Some(&mut self.table.get_mut(&link)?.admission)
+    }
+
     /// The state of a link's compact packets, if it has them.
     pub(crate) fn compact(&mut self, link: LinkId) -> Option<&mut Compact> {
         self.table.get_mut(&link)?.compact.as_deref_mut()
@@ -205,6 +211,7 @@ impl Links {
         let state = Link {
             node: Some(id),
             speaker: None,
+            admission: LinkAdmission::default(),
             created: now,
             since: context.clocks().unix,
             up: false,
@@ -335,6 +342,7 @@ impl Links {
         let state = Link {
             node: None,
             speaker: None,
+            admission: LinkAdmission::default(),
             created: now.mono,
             since: now.unix,
             up: true,

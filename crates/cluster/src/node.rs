@@ -1,5 +1,6 @@
 //! A member of the cluster, this node included, as this node knows it.
 
+use crate::admission::Credential;
 use crate::backoff::Backoff;
 use crate::bus::{Header, MessageFlags, NodeFlags};
 use crate::context::Context;
@@ -149,6 +150,7 @@ pub(crate) struct Node {
     pub(crate) id: NodeId,
     pub(crate) shard: ShardId,
     pub(crate) handshake: Handshake,
+    pub(crate) credential: Credential,
     pub(crate) role: Role,
     pub(crate) health: Health,
     pub(crate) address: Address,
@@ -350,6 +352,7 @@ impl Node {
                 returned_at: None,
                 is_unconfirmed: false,
             },
+            credential: Credential::default(),
             role: Role::Unknown,
             health: Health::Ok,
             address: Address::default(),

@@ -6,6 +6,7 @@
 
 use crate::ClusterConfig;
 use crate::Now;
+use crate::admission::{Admission, Credential};
 use crate::describe::{Reader, Register};
 use crate::epochs::Epochs;
 use crate::in_sync::{self, Kept, Loads};
@@ -46,6 +47,7 @@ pub(crate) struct Loaded {
     pub(crate) in_sync: in_sync::Saved,
     pub(crate) voters: Voters,
     pub(crate) last_backup: u64,
+    pub(crate) admission: Admission,
     pub(crate) fresh: bool,
 }
 
@@ -67,6 +69,7 @@ impl Loaded {
             only_copy: OnlyCopy::default(),
             voters: Voters::default(),
             last_backup: 0,
+            admission: Admission::default(),
             fresh: true,
         }
     }
@@ -138,6 +141,7 @@ struct Parser<'a> {
     orphans: OrphanedKeys,
     only_copy: OnlyCopy,
     in_sync: in_sync::Saved,
+    admission: (Admission, Vec<(NodeId, Credential)>),
 }
 
 /// Reads the content of nodes.conf.
@@ -164,6 +168,7 @@ pub(crate) fn parse(
         orphans: OrphanedKeys::default(),
         only_copy: OnlyCopy::default(),
         in_sync: in_sync::Saved::default(),
+        admission: Default::default(),
     };
     let mut last = 0;
     for (index, line) in text.lines().enumerate() {
@@ -240,6 +245,9 @@ impl Parser<'_> {
                 "stocknode" => {
                     self.in_sync.stock_node =
                         Some(value.parse().ok().ok_or("stockNode is malformed")?);
+                }
+                "buspasses" => {
+                    self.admission = Admission::parse(value).ok_or("busPasses is malformed")?;
                 }
                 "onlycopy" => {
                     self.only_copy = OnlyCopy::parse(value).ok_or("onlyCopy is malformed")?;
@@ -433,6 +441,9 @@ impl Parser<'_> {
                 .to_owned());
         }
         self.inherit_shards();
+        for (id, credential) in std::mem::take(&mut self.admission.1) {
+            self.edit(id, |node| node.credential = credential);
+        }
         for node in self.nodes.values_mut().filter(|node| node.is_replica()) {
             // A file saved in the middle of a failover may still list them.
             node.slots.replace(SlotSet::EMPTY);
@@ -463,6 +474,7 @@ impl Parser<'_> {
             in_sync: self.in_sync,
             voters: self.voters,
             last_backup: self.last_backup,
+            admission: self.admission.0,
             fresh: false,
         })
     }

@@ -204,6 +204,11 @@ impl Networks {
         let address = address.to_canonical();
         self.0.iter().any(|network| network.contains(&address))
     }
+
+    /// A copy of the list.
+    pub fn to_vec(&self) -> Vec<IpNet> {
+        self.0.clone()
+    }
 }
 
 impl Setting for Networks {

@@ -29,7 +29,8 @@ static VALID: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
              {shard}/3/{a}/3/{a}/4/{a}.7+{b}.8/{a}+{b}/{a}+{c} keptCopy 7:synced:100:1 \
              slotRecords {shard}/1.released.{shard}.{b}.keys:7+4.released.{shard}.{b}.{c}:9 \
              slotVersions 3.shard.{shard}:0-5:9+6.epoch.{b}:20 \
-             voters {c}/2/{b}/1/{a}/3/named/{a}+{b}+{c}/{b}\n"
+             voters {c}/2/{b}/1/{a}/3/named/{a}+{b}+{c}/{b} busPasses {0},{b}:{0},{c}:\n",
+            "7".repeat(32)
         ),
         format!("{a} :0@0 myself,master - 0 0 0 connected\nvars currentEpoch 0 lastVoteEpoch 0\n"),
     ]

@@ -114,8 +114,8 @@ impl NewNodes for Creation<'_> {
 
     fn meet(&mut self, node: usize) -> Result<(), Error> {
         self.has_joined = true;
-        let words = meet(self.cx, &self.cluster.nodes[0])?;
-        self.run(node, &words.iter().map(String::as_str).collect::<Vec<_>>())
+        self.cx.check_stop()?;
+        introduce(self.cx, self.cluster, node)
     }
 
     fn await_join(&mut self) -> Result<(), Error> {
@@ -139,6 +139,28 @@ impl NewNodes for Creation<'_> {
             Stage::Meet => self.cx.step("Sending CLUSTER MEET messages to join the cluster"),
         }
     }
+}
+
+/// Has a new node meet the first one.
+pub(super) fn introduce(cx: &Context<'_>, cluster: &mut Cluster, new: usize) -> Result<(), Error> {
+    let words = meet(cx, &cluster.nodes[0])?;
+    // A member with a password refuses a node that cannot prove it, unless it is told to meet it.
+    if cx.connector.password.is_some()
+        && guards_bus(&mut cluster.nodes[0])?
+        && !guards_bus(&mut cluster.nodes[new])?
+    {
+        let invitation = meet(cx, &cluster.nodes[new])?;
+        cluster.nodes[0].ask(&invitation)?;
+    }
+    cluster.nodes[new].ask(&words).map(drop)
+}
+
+/// Whether a node runs Tessera 0.5.0 or later, which asks for and gives proofs of the password.
+fn guards_bus(node: &mut Node) -> Result<bool, Error> {
+    let info = node.try_ask(&["INFO", "server"])?.text().unwrap_or_default();
+    let version = info_field(&info, "tessera_version").unwrap_or_default();
+    let numbers = version.split('.').map_while(|number| number.parse::<u32>().ok());
+    Ok(numbers.ge([0, 5]))
 }
 
 /// The command that makes others meet a node. It takes addresses only, no names.

@@ -15,8 +15,8 @@ pub enum Finding {
     #[error(
         "\nWarning: {place} does not reach {unknown} yet. Nodes talk to each other by ports of \
          their own, usually 10000 above those for clients. These must be open between all nodes. \
-         If they have a cluster-bus-secret, all need the same. A node that was just removed is \
-         banned for cluster-blacklist-ttl (60 s by default)."
+         If they have a cluster-bus-secret, all need the same. Otherwise they need a password in \
+         common. A node that was just removed is banned for cluster-blacklist-ttl (60 s by default)."
     )]
     Unmet { place: String, unknown: String },
     #[error(

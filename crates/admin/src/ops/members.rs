@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use tessera_client::{Reply, restore_functions};
 
 use super::check::check;
-use super::create::{await_join, expect_empty, meet};
+use super::create::{await_join, expect_empty, introduce};
 use super::downgrade::Downgrades;
 use super::nodes::{Cluster, Node};
 use super::replicas::warn_of_unlinked;
@@ -40,13 +40,13 @@ pub fn add(cx: &Context<'_>, entry: &Place, (host, port): Place) -> Result<(), E
         copy_functions(cx, &mut cluster.nodes[source], &mut node)?;
     }
     cx.step(&format!("Send CLUSTER MEET to node {host}:{port} to make it join the cluster."));
-    node.ask(&meet(cx, &cluster.nodes[0])?)?;
+    let new = cluster.nodes.len();
     cluster.nodes.push(node);
+    introduce(cx, &mut cluster, new)?;
     if let Some(primary) = primary {
         await_join(cx, &mut cluster)?;
         let (id, place) = (cluster.nodes[primary].id.clone(), cluster.nodes[primary].place());
         cx.step(&format!("Configure node as replica of {place}."));
-        let new = cluster.nodes.len() - 1;
         Downgrades::find(&mut cluster, [(primary, new)])?.warn(cx);
         cluster.nodes[new].replicate(&id)?;
         warn_of_unlinked(cx, &mut cluster, vec![new]);

@@ -21,6 +21,7 @@ const VOTERS: u16 = 0x5402;
 const SETTINGS: u16 = 0x5403;
 const AUTOPILOT: u16 = 0x5404;
 const STATUS: u16 = 0x5405;
+const ADMISSION: u16 = 0x5408;
 
 /// Length (4), type (2), padding (2).
 const EXTENSION_HEADER: usize = 8;
@@ -74,6 +75,9 @@ pub enum Extension {
     /// Type 0x5405: the sender's description of its process, as text. Only nodes that have
     /// announced [`MessageFlags::DURABLE_WRITES`](super::MessageFlags::DURABLE_WRITES) get it.
     Status(String),
+    /// Type 0x5408: passes, challenges and proofs, as text. Only Tessera nodes get it, and only
+    /// from a node that has had a password.
+    Admission(String),
     /// Any other type.
     Other(u16),
 }
@@ -113,6 +117,7 @@ impl Extension {
             HANDOVER => Extension::Handover(padded_text(data)?),
             VOTERS => Extension::Voters(padded_text(data)?),
             STATUS => Extension::Status(padded_text(data)?),
+            ADMISSION => Extension::Admission(padded_text(data)?),
             SETTINGS => {
                 let length = data_reader.u32()? as usize;
                 Extension::Settings(data_reader.bytes(length)?.to_vec())
@@ -176,9 +181,9 @@ impl Extension {
                 data.extend_from_slice(text.as_bytes());
                 VOTERS
             }
-            Extension::Status(text) => {
+            Extension::Status(text) | Extension::Admission(text) => {
                 data.extend_from_slice(text.as_bytes());
-                STATUS
+                if matches!(self, Extension::Status(_)) { STATUS } else { ADMISSION }
             }
             Extension::Settings(bytes) | Extension::Autopilot(bytes) => {
                 data.extend_from_slice(&(bytes.len() as u32).to_be_bytes());

@@ -2,6 +2,7 @@
 
 use super::Cluster;
 use crate::ClientAddress;
+use crate::admission::Credential;
 use crate::bus::{Extension, Gossip, Header, NodeFlags};
 use crate::context::Step;
 use crate::gossip::address_in;
@@ -88,6 +89,9 @@ impl Cluster {
         node.handshake.source = Some(source);
         node.address = address_in(entry, self.context.config());
         node.role = Role::from_flags(entry.flags);
+        if self.admission.has_secret() {
+            node.credential = Credential::Unknown;
+        }
         if entry.flags.contains(NodeFlags::FAIL) {
             node.health = Health::Failed { since: now, gone: false };
         }
@@ -118,6 +122,7 @@ impl Cluster {
                 | Extension::Settings(_)
                 | Extension::Autopilot(_)
                 | Extension::Status(_)
+                | Extension::Admission(_)
                 | Extension::Other(_) => {}
             }
         }

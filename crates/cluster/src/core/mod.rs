@@ -6,6 +6,7 @@
 //! They give what follows as a value, and `consequences.rs` acts on that. Only the modules below
 //! this one see the whole node.
 
+mod admission;
 mod autopilot;
 mod client_ports;
 mod command;
@@ -27,6 +28,7 @@ mod testing;
 mod tick;
 mod voters;
 
+use crate::admission::Admission;
 use crate::attention::Attention;
 use crate::autopilot::Autopilot;
 use crate::context::{Context, Step};
@@ -74,6 +76,7 @@ pub struct Cluster {
     context: Context,
     nodes: Nodes,
     links: Links,
+    admission: Admission,
     digest: Digest,
     /// The shards of the nodes that this voter has begun to suspect.
     suspicions: News<ShardId>,
@@ -148,6 +151,7 @@ impl Cluster {
             autopilot: Autopilot::new(now.mono),
             nodes: loaded.nodes,
             links: Links::default(),
+            admission: loaded.admission,
             digest: Digest::default(),
             suspicions: News::default(),
             failures: News::default(),
@@ -238,6 +242,7 @@ impl Cluster {
                 self.context.want(Step::Settings);
             }
             Event::ConfigChanged(config) => self.reconfigure(*config),
+            Event::Guard(guard) => self.admission.set_guard(*guard, &mut self.context),
             Event::Data(status) => self.take_data_status(status),
             Event::ClosedPorts(nodes) => self.take_closed_ports(nodes),
             Event::Resolved { host, addresses } => self.try_addresses(host, &addresses),
@@ -404,6 +409,7 @@ impl Cluster {
             self.only_copy.to_vars(),
             self.in_sync.to_vars(),
             self.voters.to_vars(),
+            self.admission.to_var(&self.nodes),
         ]
         .concat()
     }

@@ -79,7 +79,7 @@ impl Cluster {
         } else if header.sender == self.id() {
             self.receive_own(link, &body);
         } else {
-            self.receive_full(link, header, body);
+            self.receive_guarded(link, header, body);
         }
     }
 
@@ -105,8 +105,10 @@ impl Cluster {
         let known =
             sender.and_then(|id| self.nodes.get_mut(id)).filter(|node| !node.in_handshake());
         let Some(node) = known else {
-            if self.links.is_challenge_answered(link).is_some() {
-                // Its sender may be about to show its run token.
+            let is_refused =
+                self.links.get(link).is_some_and(|it| it.admission.challenge.is_some());
+            if is_refused || self.links.is_challenge_answered(link).is_some() {
+                // Its sender may be about to show its pass or its run token.
                 return;
             }
             self.hang_up(link, "a light message before its name");
@@ -164,7 +166,7 @@ impl Cluster {
         Some(named)
     }
 
-    fn receive_full(&mut self, link: LinkId, header: &Header, body: Body) {
+    pub(super) fn receive_full(&mut self, link: LinkId, header: &Header, body: Body) {
         if !self.has_believable_epochs(header, &body) {
             self.hang_up(link, "an epoch that nobody can have reached");
             return;

@@ -79,7 +79,7 @@ impl Cluster {
         link: LinkId,
         kind: PingKind,
         flags: MessageFlags,
-        extensions: Vec<Extension>,
+        mut extensions: Vec<Extension>,
     ) {
         let now = self.context.now();
         let node = self.links.node_of(link);
@@ -95,6 +95,7 @@ impl Cluster {
         if kind != PingKind::Pong {
             self.links.count_ping(link);
         }
+        extensions.extend(self.admission_for(link, kind));
         // A stranger has no use for gossip: it does not believe a node that it does not know.
         let is_stranger = node.and_then(|id| self.nodes.get(id)).is_none_or(Node::in_handshake);
         if self.links.compact(link).is_some() {

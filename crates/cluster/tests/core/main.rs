@@ -2,6 +2,7 @@
 
 mod common;
 
+mod admission;
 mod commands;
 mod dialect;
 mod gone;

@@ -97,10 +97,10 @@ family! {
         balance: bool = false, "cluster-balance", FLAG.takes(Effect::Cluster);
         /// Port of the cluster bus; 0: the port plus 10,000.
         port: u16 = 0, "cluster-port", PORT.immutable().effective();
-        /// Shared secret that authenticates cluster nodes. Empty: anyone who can reach the bus is
-        /// trusted, as in Redis.
+        /// Shared secret that authenticates cluster nodes. Empty: a new node proves that it has
+        /// the password, if there is one and `protected-mode` is on.
         bus_secret: Secret = Secret::default(), "cluster-bus-secret", SECRET.takes(Effect::Cluster);
-        /// Addresses and networks of Redis or Valkey nodes that are trusted without the secret.
+        /// Addresses and networks of Redis or Valkey nodes that need no secret or password.
         bus_trusted: Networks = Networks::default(), "cluster-bus-trusted", LIST.effective();
         /// Address that the node gives as its own; empty: the one others see. A host name here is
         /// the default of `cluster-announce-hostname`.

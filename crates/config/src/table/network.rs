@@ -38,7 +38,8 @@ family! {
         /// `unixsocket`; empty: none.
         admin_socket: String = String::new(),
             "admin-socket", TEXT.protected().takes(Effect::AdministrationSocket);
-        /// Refuse other machines while no password and no address is configured.
+        /// Refuse other machines while no password and no address is configured. With a
+        /// password, refuse new nodes on the cluster bus that do not have it.
         protected_mode: bool = true, "protected-mode", FLAG.effective();
         /// Let clients connect over several paths at a time (MPTCP).
         mptcp: bool = false,

@@ -7,7 +7,8 @@
 //!
 //! Nodes of other makes do not know this. Those in `cluster-bus-trusted` are spoken to without it.
 //!
-//! Not here: encryption. TLS does that, and the two can be combined.
+//! Not here: encryption. TLS does that, and the two can be combined. Without a secret, the core
+//! guards the bus with the password (`control/guard.rs`).
 
 use crate::server::random_bytes;
 use std::io::{Error, ErrorKind, Result};

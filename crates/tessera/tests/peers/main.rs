@@ -5,6 +5,7 @@
 #[path = "../common/mod.rs"]
 mod common;
 
+mod bus_password;
 mod bus_secret;
 mod client_filters;
 mod databases;

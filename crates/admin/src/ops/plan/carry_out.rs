@@ -184,8 +184,7 @@ impl<'a> Work<'a> {
             members::copy_functions(self.cx, known, new)?;
         }
         // The first is a member, or the one that a new cluster begins with.
-        let meet = create::meet(self.cx, &self.cluster.nodes[0])?;
-        self.cluster.nodes[at].ask(&meet)?;
+        create::introduce(self.cx, &mut self.cluster, at)?;
         self.joining.push(node);
         Ok(())
     }

@@ -48,9 +48,13 @@ impl AllowedCommands {
     /// Whether a call is allowed. `index` is that of its entry in the table.
     #[inline]
     pub(super) fn allow(&self, index: u32, args: Args<'_>) -> bool {
-        self.are_all
-            || self.bits[index as usize / 64] & 1 << (index % 64) != 0
-            || !self.first_args.is_empty() && self.allow_first_arg(index, args)
+        self.allow_entry(index) || !self.first_args.is_empty() && self.allow_first_arg(index, args)
+    }
+
+    /// Whether all calls of the entry with this index are allowed.
+    #[inline]
+    pub(super) fn allow_entry(&self, index: u32) -> bool {
+        self.are_all || self.bits[index as usize / 64] & 1 << (index % 64) != 0
     }
 
     #[cold]

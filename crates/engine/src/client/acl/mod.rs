@@ -127,6 +127,8 @@ pub struct Acl {
     pub(crate) log: Log,
     /// When the last wrong password is answered, Unix ms.
     last_refusal: AtomicU64,
+    /// Raised after each change of the users.
+    changes: AtomicU64,
 }
 
 /// The time between the replies to wrong passwords, of all clients, in milliseconds.
@@ -146,6 +148,7 @@ impl Acl {
             own: Arc::new(Account::new(b"(node)", User::unrestricted(&Secret::default()))),
             log: Log::default(),
             last_refusal: AtomicU64::new(0),
+            changes: AtomicU64::new(0),
         }
     }
 
@@ -181,6 +184,24 @@ impl Acl {
         let mut user = User::clone(&self.default.user());
         user.set_only_password(password);
         self.default.set(user);
+        self.note_change();
+    }
+
+    /// A number that grows whenever a user is added, changed or deleted.
+    pub fn changes(&self) -> u64 {
+        self.changes.load(Acquire)
+    }
+
+    fn note_change(&self) {
+        self.changes.fetch_add(1, Release);
+    }
+
+    /// The SHA-256 hashes of the passwords with which a client may run CLUSTER MEET. Those of the
+    /// default user come first.
+    pub fn passwords_for_meet(&self) -> Vec<[u8; 32]> {
+        let mut accounts = self.all();
+        accounts.sort_by_key(|account| *account.name != *DEFAULT);
+        accounts.iter().flat_map(|account| account.user().passwords_for_meet()).collect()
     }
 
     /// Whether a client need not authenticate: the default user wants no password.
@@ -269,7 +290,14 @@ impl Acl {
                 deleted += 1;
             }
         }
+        self.note_change();
         deleted
+    }
+
+    /// Whether this is one of a user's passwords. A user that takes any password has none.
+    pub fn has_password(&self, name: &[u8], password: &[u8]) -> bool {
+        let user = self.get(name).map(|account| account.user());
+        user.is_some_and(|user| !user.takes_any_password && user.accepts(password))
     }
 
     /// Whether the default user takes any password.
@@ -315,9 +343,10 @@ impl Engine {
         let mut accounts = self.acl.accounts.lock();
         let Some(account) = accounts.get(name).cloned() else {
             accounts.insert(name.into(), Arc::new(Account::new(name, user)));
-            return;
+            return self.acl.note_change();
         };
         account.set(user);
+        self.acl.note_change();
         drop(accounts);
         revoke::revoke(self, thread, name, &account.user());
     }
@@ -344,6 +373,7 @@ impl Engine {
             let account = Arc::new(Account::new(&name, user));
             accounts.insert(name, account);
         }
+        self.acl.note_change();
         drop(accounts);
         let connected = self.clients.connected_users();
         for account in kept.iter().filter(|account| connected.contains(&*account.name)) {

@@ -205,6 +205,11 @@ impl Selector {
         self.commands.are_all && self.all_keys && self.all_channels && self.databases.are_all()
     }
 
+    pub(super) fn allows_meet(&self) -> bool {
+        let entry = crate::commands::index::entry_named("cluster|meet");
+        entry.is_some_and(|(index, _)| self.commands.allow_entry(index))
+    }
+
     /// Whether it allows a call of the most common kind: one key, which has an allowed prefix.
     /// False: [`Selector::check`] must decide.
     #[inline(always)]

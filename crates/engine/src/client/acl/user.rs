@@ -269,6 +269,12 @@ impl User {
         Err(closest)
     }
 
+    /// The hashes of its passwords, if it may log in and run CLUSTER MEET.
+    pub(super) fn passwords_for_meet(&self) -> Vec<[u8; 32]> {
+        let may_meet = self.is_on && self.selectors.iter().any(Selector::allows_meet);
+        self.passwords.keys().filter(|_| may_meet).map(|hash| hash.0).collect()
+    }
+
     pub(super) fn allows_channel(&self, name: &[u8], is_pattern: bool) -> bool {
         self.selectors.iter().any(|selector| selector.allows_channel(name, is_pattern))
     }

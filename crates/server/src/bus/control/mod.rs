@@ -1,6 +1,7 @@
 //! The control thread: a small async runtime with the bus' sockets and the timers of replication.
 
 mod autopilot;
+mod guard;
 mod probes;
 mod saving;
 mod settings;
@@ -46,8 +47,8 @@ pub(crate) struct Control {
     /// Its shard of the global lock.
     thread: usize,
     links: HashMap<LinkId, Link>,
-    /// The configuration against which the links were last checked.
-    checked_by: Arc<Config>,
+    /// The configuration, and the count of changes of users, that admission last followed.
+    checked_by: Option<(Arc<Config>, u64)>,
     strangers: Strangers,
     inbox: Inbox,
     handshakes: link::Turnstile,
@@ -106,7 +107,7 @@ impl Control {
         let now = time::monotonic();
         let (file, settings) = files.unzip();
         let control = Control {
-            checked_by: server.engine.config(),
+            checked_by: None,
             server,
             thread,
             links: HashMap::new(),
@@ -151,7 +152,7 @@ impl Control {
         while !self.quit.is_set() {
             self.server.halt.wait();
             if let Some(cluster) = &cluster {
-                self.close_revoked_links(cluster);
+                self.update_admission(cluster);
                 cluster.report_sharing(&self.server.engine);
                 cluster.pass_on_published(&self.server.commits.gate);
                 let requests = self.server.commits.take_requests();
@@ -168,7 +169,7 @@ impl Control {
                 first = arriving.recv() => {
                     if let (Some(cluster), Some(first)) = (&cluster, first) {
                         // The configuration may have changed during the wait.
-                        self.close_revoked_links(cluster);
+                        self.update_admission(cluster);
                         // It takes only so many: a flood of packets must not keep it from
                         // everything else.
                         let waiting = std::iter::from_fn(|| arriving.try_recv().ok());
@@ -226,20 +227,6 @@ impl Control {
             (Verdict::Drop, _) => None,
             _ => Some(event),
         }
-    }
-
-    /// Closes the links that `cluster-bus-secret` and `cluster-bus-trusted` no longer admit. The
-    /// core ignores their packets that are still queued, and connects to its nodes again.
-    fn close_revoked_links(&mut self, cluster: &ClusterHandle) {
-        let config = self.server.engine.config();
-        if Arc::ptr_eq(&config, &self.checked_by) {
-            return;
-        }
-        let revoked = self.links.iter().filter(|(_, link)| !link.admission.holds(&config));
-        let reason = LinkDownReason::Other;
-        let ends: Vec<Event> = revoked.map(|(&link, _)| Event::LinkDown { link, reason }).collect();
-        self.pass_on(cluster, ends);
-        self.checked_by = config;
     }
 
     /// Milliseconds until something is due.

@@ -25,7 +25,7 @@ fn control_from(mut config: Config, nodes_conf: Option<&str>) -> Control {
     let applier = Applier::new(Arc::clone(&server), cluster);
     Control {
         probes: Probes::default(),
-        checked_by: server.engine.config(),
+        checked_by: None,
         server,
         thread: 0,
         links: HashMap::new(),
