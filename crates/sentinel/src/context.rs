@@ -29,8 +29,8 @@ pub(crate) struct Context {
     pub(crate) tilt_since: Option<Millis>,
     /// Whether the file lacks a change.
     pub(crate) is_unsaved: bool,
-    /// Whether clients need a password or a certificate.
-    pub(crate) requires_login: bool,
+    /// Whether the client of the present command has logged in as Sentinels do.
+    pub(crate) is_client_trusted: bool,
     pub(crate) names: Names,
     pub(crate) scripts: Scripts,
     pub(crate) effects: Vec<Effect>,
@@ -51,11 +51,19 @@ impl Context {
             crashes: Crashes::default(),
             tilt_since: None,
             is_unsaved: true,
-            requires_login: false,
+            is_client_trusted: false,
             names: Names::default(),
             scripts: Scripts::default(),
             effects: Vec::new(),
             serial: 0,
+        }
+    }
+
+    /// The password with which Sentinels log in to each other; empty if there is none.
+    pub(crate) fn peer_password(&self) -> &[u8] {
+        match self.globals.login.password.as_slice() {
+            [] => &self.options.password,
+            password => password,
         }
     }
 

@@ -74,9 +74,15 @@ impl Sentinel {
             _ if args.len() == 1 => 0,
             _ => 2,
         });
-        for (index, name, args) in lines {
-            let taken = sentinel.take_line(&name, args);
-            taken.map_err(|error| BadLine { index, reason: error.to_string() })?;
+        for (index, name, args) in &lines {
+            let taken = sentinel.take_line(name, args);
+            taken.map_err(|error| BadLine { index: *index, reason: error.to_string() })?;
+        }
+        // Only Sentinels write this line, and they also save the peers that forged hellos brought.
+        for (.., args) in lines.iter().filter(|(_, name, _)| name == "leader-epoch") {
+            if let Some((watch, _)) = args.first().and_then(|name| sentinel.named(name)) {
+                watch.configured_peers.clear();
+            }
         }
         for watch in sentinel.watches.values() {
             sentinel.cx.epoch = sentinel.cx.epoch.max(watch.config_epoch).max(watch.vote_epoch);

@@ -20,9 +20,9 @@ pub(crate) fn is_id(text: &str) -> bool {
 pub(crate) enum Origin {
     /// Over the channel of a watched server, where any of its clients may publish.
     Server,
-    /// On this Sentinel's port, which is open to all.
+    /// On this Sentinel's port, from any other client.
     Client,
-    /// On this Sentinel's port, after a login.
+    /// On this Sentinel's port, from a client that has logged in as Sentinels do.
     AuthenticatedClient,
 }
 
@@ -53,7 +53,7 @@ impl Hello {
     }
 }
 
-fn address(host: &str, port: &str) -> Option<(String, u16)> {
+pub(crate) fn address(host: &str, port: &str) -> Option<(String, u16)> {
     is_host(host).then_some((host.to_owned(), port.parse().ok()?))
 }
 

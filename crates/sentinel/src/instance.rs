@@ -104,7 +104,7 @@ pub(crate) struct Claim {
 pub(crate) struct Referral {
     pub(crate) address: Address,
     pub(crate) claim: Claim,
-    /// Whether its sender is in the file, or has logged in.
+    /// Whether its sender is in the operator's file, or has logged in with the servers' password.
     pub(crate) is_trusted: bool,
 }
 
@@ -134,6 +134,8 @@ pub(crate) struct Instance {
     pub(crate) hello_heard_at: Millis,
     /// `None`: a hello is due at once.
     pub(crate) hello_sent_at: Option<Millis>,
+    /// Whether another Sentinel has shown that it has the Sentinels' password. No file keeps this.
+    pub(crate) is_proven: bool,
     /// Whether the log has said why it takes no commands.
     pub(crate) has_login_warning: bool,
     pub(crate) health: Health,
@@ -157,6 +159,7 @@ impl Instance {
             is_subscribed: false,
             hello_heard_at: now,
             hello_sent_at: None,
+            is_proven: false,
             has_login_warning: false,
             health: Health {
                 unanswered_since: Some(now),

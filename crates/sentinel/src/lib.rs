@@ -27,6 +27,7 @@ mod scripts;
 mod sentinel;
 mod settings;
 mod status;
+mod voucher;
 mod watch;
 
 pub use command::{Answer, host_to_resolve};
@@ -37,3 +38,4 @@ pub use info::Info;
 pub use sentinel::{Sentinel, TICK};
 pub use settings::Options;
 pub use status::{PrimaryStatus, Status};
+pub use voucher::Voucher;

@@ -3,7 +3,7 @@
 use crate::context::Context;
 use crate::hello::{Hello, Origin};
 use crate::watch::{PeerChange, Watch};
-use crate::{Effect, Event, Level, LinkId, Status, scripts};
+use crate::{Effect, Event, Level, LinkId, Status, Voucher, scripts};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use tessera_slot::Millis;
@@ -55,10 +55,15 @@ impl Sentinel {
         }
     }
 
-    /// Notes whether clients need a password or a certificate. Their hellos can then vouch for a
-    /// new primary.
-    pub fn set_requires_login(&mut self, requires_login: bool) {
-        self.cx.requires_login = requires_login;
+    /// The password with which Sentinels log in to each other; empty if there is none.
+    pub fn peer_password(&self) -> &[u8] {
+        self.cx.peer_password()
+    }
+
+    /// Notes whether the client of the next command has logged in as Sentinels do: as a user with
+    /// that password, or in any way if there is none. Its hello then proves its address.
+    pub fn set_client_trusted(&mut self, is_trusted: bool) {
+        self.cx.is_client_trusted = is_trusted;
     }
 
     /// The effects since the last call, in order.
@@ -126,6 +131,11 @@ impl Sentinel {
     }
 
     pub(crate) fn take_hello(&mut self, message: &[u8], origin: Origin) {
+        if let Some(voucher) = Voucher::parse(message)
+            && let Some((watch, cx)) = self.named(voucher.name.as_bytes())
+        {
+            return watch.take_voucher(cx, voucher);
+        }
         let Some(hello) = Hello::parse(message).filter(|it| it.id != self.cx.id) else { return };
         let Some((watch, cx)) = self.named(hello.name.as_bytes()) else { return };
         let change = watch.take_hello(cx, &hello, origin);

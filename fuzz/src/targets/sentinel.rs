@@ -3,14 +3,16 @@
 use crate::Vary;
 use std::sync::LazyLock;
 use tessera_resp::Value;
-use tessera_sentinel::{Effect, Event, HELLO_CHANNEL, Hello, Info, Options, Sentinel};
+use tessera_sentinel::{Effect, Event, HELLO_CHANNEL, Hello, Info, Options, Sentinel, Voucher};
 use tessera_slot::Millis;
 
 static HELLOS: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
     let hello = |rest| format!("10.0.0.9,26379,{},{rest}", "b".repeat(40)).into_bytes();
     ["3,m,10.0.0.2,6379,3", "0,m,10.0.0.1,6379,0", "9,m,host,1,18446744073709551615"]
         .map(hello)
-        .into()
+        .into_iter()
+        .chain([format!("voucher,10.0.0.9,26379,{},m", "7".repeat(32)).into_bytes()])
+        .collect()
 });
 
 static INFOS: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
@@ -41,6 +43,9 @@ pub fn sentinel_messages(bytes: &[u8]) {
     let (hello, infos) = (vary.input(&HELLOS), [vary.input(&INFOS), vary.input(&INFOS)]);
     if let Some(parsed) = Hello::parse(&hello) {
         assert_eq!(Hello::parse(parsed.to_string().as_bytes()), Some(parsed));
+    }
+    if let Some(parsed) = Voucher::parse(&hello) {
+        assert_eq!(Voucher::parse(parsed.to_string().as_bytes()), Some(parsed));
     }
     assert_eq!(Info::parse(&[&infos[0][..], b"\r\n"].concat()), Info::parse(&infos[0]));
     let monitor = ["monitor", "m", "10.0.0.1", "6379", "1"].map(Vec::from).to_vec();

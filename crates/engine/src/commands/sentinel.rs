@@ -121,5 +121,6 @@ fn to_the_core(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
 /// Leaves a command for the core. `name` is its usual name, whatever it is called here.
 pub(super) fn defer(cx: &mut Cx<'_>, name: &str, args: Args<'_>) -> Done {
     let words = [name.as_bytes()].into_iter().chain(args.from(1));
-    cx.defer(Task::Sentinel(words.map(<[u8]>::to_vec).collect()))
+    let user = cx.engine.acl.of(cx.session).name.to_vec();
+    cx.defer(Task::Sentinel(user, words.map(<[u8]>::to_vec).collect()))
 }

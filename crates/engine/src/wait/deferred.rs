@@ -62,8 +62,8 @@ pub(crate) enum Task {
     ChangeShared(Change),
     /// A question about them.
     ReportShared(Report),
-    /// SENTINEL, or PUBLISH to a Sentinel.
-    Sentinel(Vec<Vec<u8>>),
+    /// The client's user, and its SENTINEL or PUBLISH to a Sentinel.
+    Sentinel(Vec<u8>, Vec<Vec<u8>>),
     /// A search command, or the request of its coordinator.
     Search(Box<Job>),
 }
@@ -288,7 +288,7 @@ impl Task {
             }
             Task::ChangeShared(_) => return Err(not_shared()),
             Task::ReportShared(report) => report.send_reply(engine, reply),
-            Task::Sentinel(words) => reply.value(&engine.host().sentinel(words.clone())),
+            Task::Sentinel(user, it) => reply.value(&engine.host().sentinel(user, it.clone())),
             Task::Search(job) => job.clone().run_to_end(engine, thread, reply),
             Task::SaveUsers => {
                 let saved = engine.host().save_users(&file_lines(engine));

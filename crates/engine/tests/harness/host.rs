@@ -234,7 +234,7 @@ impl ThreadHost for FakeHost {
 }
 
 impl tessera_engine::SentinelHost for FakeHost {
-    fn sentinel(&self, _: Vec<Vec<u8>>) -> tessera_resp::Value {
+    fn sentinel(&self, _: &[u8], _: Vec<Vec<u8>>) -> tessera_resp::Value {
         unreachable!("this is no Sentinel")
     }
 }

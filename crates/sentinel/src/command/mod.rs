@@ -70,7 +70,7 @@ impl Sentinel {
             return Err("ERR Only HELLO messages are accepted by Sentinel instances.".into());
         }
         let origin =
-            if self.cx.requires_login { Origin::AuthenticatedClient } else { Origin::Client };
+            if self.cx.is_client_trusted { Origin::AuthenticatedClient } else { Origin::Client };
         self.take_hello(message, origin);
         Ok(Value::Integer(1))
     }

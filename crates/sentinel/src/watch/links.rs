@@ -14,6 +14,8 @@ use tessera_resp::Value;
 const QUICK_RETRY: u64 = 100;
 /// For how long a primary that refuses connections is tried that often, in milliseconds.
 const RESTART_WITHIN: u64 = 60_000;
+/// A real Sentinel shows its password within this time, in milliseconds.
+const PROOF_WITHIN: u64 = 10_000;
 
 /// One of the two links to a server. A Sentinel has only the first.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -91,7 +93,11 @@ impl Watch {
             config_epoch: self.config_epoch,
         };
         self.at_mut(who).hello_sent_at = Some(cx.now);
-        self.send(cx, who, Awaited::Nothing, &["PUBLISH", HELLO_CHANNEL, &hello.to_string()]);
+        // The hello introduces the Sentinel that the voucher may be for.
+        let voucher = self.voucher_for(cx, who, [&hello.sender, &hello.primary]);
+        for message in [hello.to_string()].into_iter().chain(voucher.map(|it| it.to_string())) {
+            self.send(cx, who, Awaited::Nothing, &["PUBLISH", HELLO_CHANNEL, &message]);
+        }
     }
 
     /// A link may be dead though its peer lives, as behind a firewall that has forgotten it.
@@ -182,7 +188,7 @@ impl Watch {
             _ => self.settings.login.clone(),
         };
         let ip = self.at(who).address.ip?;
-        if login.password.is_empty() {
+        if login.password.is_empty() || self.awaits_proof(cx, who) {
             return None;
         }
         if !cx.globals.allowed.is_empty() && !cx.globals.lists(ip) {
@@ -246,7 +252,14 @@ impl Watch {
             (Some(Awaited::Auth), Value::Error(error)) => self.warn_of_login(cx, who, &error),
             (Some(Awaited::Ping), Value::Error(error)) if error.starts_with("NOAUTH") => {
                 instance.commands.close(cx);
-                self.warn_of_login(cx, who, &error);
+                let waited = cx.since(instance.health.good_reply_at);
+                if !self.awaits_proof(cx, who) {
+                    self.warn_of_login(cx, who, &error);
+                } else if waited > PROOF_WITHIN {
+                    let reason = "it has not shown that it has the password. If it is a real \
+                                  Sentinel, list it in 'sentinel allow-credentials-to'";
+                    self.warn_of_login(cx, who, reason);
+                }
             }
             (Some(Awaited::Subscribe), Value::Error(error)) => {
                 instance.hellos.close(cx);

@@ -4,6 +4,7 @@
 //! INFO and corrects replicas. `peers.rs` takes hello messages. `election.rs` finds the leader of a
 //! failover, and `failover.rs` carries it out. `restart.rs` guards against a primary that returns.
 //! `names.rs` follows host names to new addresses, and `referrals.rs` learns an unknown primary.
+//! `trust.rs` decides which other Sentinels get a password.
 
 mod election;
 mod failover;
@@ -14,6 +15,7 @@ mod peers;
 mod referrals;
 mod restart;
 mod servers;
+mod trust;
 
 pub(crate) use failover::{Failover, Kind, Phase};
 pub(crate) use peers::PeerChange;
@@ -57,8 +59,10 @@ pub(crate) struct Watch {
     pub(crate) replicas: Vec<Instance>,
     /// The other Sentinels.
     pub(crate) peers: Vec<Instance>,
-    /// The Sentinels that the file named at the start.
+    /// The Sentinels that the file named at the start, unless a Sentinel had saved that file.
     pub(crate) configured_peers: Vec<Address>,
+    /// The address in the last voucher for the servers' password.
+    vouched: Option<Address>,
     /// The last confirmed referral to an address that may not get the credentials.
     unvouched: Option<Referral>,
     /// The epoch of the failover that has made the primary.
@@ -86,6 +90,7 @@ impl Watch {
             replicas: Vec::new(),
             peers: Vec::new(),
             configured_peers: Vec::new(),
+            vouched: None,
             unvouched: None,
             config_epoch: Epoch(0),
             vote_epoch: Epoch(0),

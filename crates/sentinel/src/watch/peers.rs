@@ -35,8 +35,11 @@ impl Watch {
         origin: Origin,
     ) -> Option<PeerChange> {
         let address = cx.resolve(&hello.sender.0, hello.sender.1)?;
-        let change = self.meet(cx, &hello.id, address);
+        let change = self.meet(cx, &hello.id, address.clone());
         let at = self.peer_with(&hello.id)?;
+        if origin == Origin::AuthenticatedClient {
+            self.prove_peer(cx, address);
+        }
         self.peers[at].hello_heard_at = cx.now;
         self.raise_epoch(cx, hello.current_epoch.max(hello.config_epoch));
         if hello.config_epoch > self.config_epoch && hello.config_epoch <= cx.epoch {
@@ -76,6 +79,10 @@ impl Watch {
         }
         if let Some(at) = self.add_peer(cx, id, address) {
             self.event(cx, Level::Notice, "+sentinel", Who::Peer(at));
+            if self.awaits_proof(cx, Who::Peer(at)) {
+                // It may be waiting for this Sentinel's voucher too.
+                self.primary.hello_sent_at = None;
+            }
         }
         change
     }
@@ -148,8 +155,11 @@ impl Watch {
     /// away.
     fn add_followed(&mut self, cx: &mut Context, address: &Address) -> Option<usize> {
         let mut servers = self.all().filter(|who| who.is_server());
-        servers.find(|who| self.follows(cx, *who, address) == Some(true))?;
-        self.add_replica(cx, address.clone())
+        let follower = servers.find(|who| self.follows(cx, *who, address) == Some(true))?;
+        // The hello's host name may be a forger's, which points to that server only for now.
+        let (host, port) = &self.at(follower).report.info.primary;
+        let followed = cx.resolve(host, *port)?;
+        self.add_replica(cx, followed)
     }
 
     /// Whether recent hellos say that this replica is the primary.

@@ -24,9 +24,9 @@ impl Watch {
         origin: Origin,
     ) {
         let Some(at) = self.peer_with(&hello.id) else { return };
-        let is_configured = self.configured_peers.iter().any(|known| {
-            cx.resolve(&known.host, known.port).is_some_and(|it| it.is(&self.peers[at].address))
-        });
+        let is_configured = self.is_configured(cx, at);
+        let has_password = origin == Origin::AuthenticatedClient
+            && cx.peer_password() == self.settings.login.password;
         if origin == Origin::Server && !is_configured {
             // A real Sentinel sends the same hello to this one's port too.
             self.warn_of_stranger(cx, hello, &address);
@@ -39,7 +39,7 @@ impl Watch {
         peer.referral = Some(Referral {
             address,
             claim: Claim { epoch: hello.config_epoch, by: hello.id.clone(), at: cx.now },
-            is_trusted: is_configured || origin == Origin::AuthenticatedClient,
+            is_trusted: is_configured || has_password,
         });
         let name = self.name.clone();
         self.send(cx, Who::Peer(at), Awaited::Primary, &["SENTINEL", "master", &name]);
@@ -60,14 +60,19 @@ impl Watch {
 
     /// Takes a Sentinel's reply to SENTINEL MASTER.
     pub(super) fn take_referral(&mut self, cx: &mut Context, who: Who, reply: &Value) {
-        let Some(referral) = self.at_mut(who).referral.take() else { return };
-        let is_confirmed = primary_in(cx, reply).is_some_and(|it| it.is(&referral.address));
-        if !is_confirmed || !self.is_current(cx, &referral.claim) {
+        let Some(mut referral) = self.at_mut(who).referral.take() else { return };
+        let confirmed = primary_in(cx, reply).filter(|it| it.is(&referral.address));
+        let Some(address) = confirmed.filter(|_| self.is_current(cx, &referral.claim)) else {
             self.log_refusal(cx, who, reply);
             return;
-        }
+        };
+        // The hello's host name may be a forger's, which points to that server only for now.
+        referral.address = address;
+        let has_voucher = self.vouched.as_ref().is_some_and(|it| {
+            (&it.host, it.port) == (&referral.address.host, referral.address.port)
+        });
         let is_vouched_for = match cx.globals.allowed.is_empty() {
-            true => referral.is_trusted,
+            true => referral.is_trusted || has_voucher,
             false => referral.address.ip.is_some_and(|ip| cx.globals.lists(ip)),
         };
         if is_vouched_for || self.settings.login.password.is_empty() {
@@ -80,8 +85,8 @@ impl Watch {
             let text = format!(
                 "Sentinel {} names {} as the primary of {}, but nothing vouches for that address. \
                  It gets no credentials, and is not watched. List it in 'sentinel \
-                 allow-credentials-to'. Without such a list, 'requirepass' on all Sentinels or \
-                 'sentinel known-sentinel' lines are enough.",
+                 allow-credentials-to'. Without such a list, it is enough that all Sentinels have \
+                 'auth-pass' as their 'requirepass'.",
                 referral.claim.by,
                 cx.shown(&referral.address),
                 self.name

@@ -126,7 +126,9 @@ impl Driver {
                 }
                 Some(input) = received.recv() => match input {
                     Input::Event(event) => self.handle(event),
-                    Input::Command(words, reply) => drop(reply.send(self.command(&words))),
+                    Input::Command(user, words, reply) => {
+                        drop(reply.send(self.command(&user, &words)));
+                    }
                 }
             }
         }
@@ -140,8 +142,11 @@ impl Driver {
         self.settle();
     }
 
-    fn command(&mut self, words: &[Vec<u8>]) -> Value {
-        self.core.set_requires_login(self.requires_login());
+    fn command(&mut self, user: &[u8], words: &[Vec<u8>]) -> Value {
+        self.core.set_client_trusted(match self.core.peer_password() {
+            [] => self.requires_login(),
+            password => self.server.engine.acl.has_password(user, password),
+        });
         let answer = self.core.command(time::boot(), words);
         if !answer.needs_disk {
             self.settle();

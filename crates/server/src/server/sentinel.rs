@@ -9,7 +9,8 @@ use tokio::sync::{mpsc, oneshot};
 /// An input of the Sentinel's thread.
 pub(crate) enum Input {
     Event(Event),
-    Command(Vec<Vec<u8>>, oneshot::Sender<Value>),
+    /// A client's user and its command.
+    Command(Vec<u8>, Vec<Vec<u8>>, oneshot::Sender<Value>),
 }
 
 /// The Sentinel as other threads see it.
@@ -21,12 +22,12 @@ pub(crate) struct SentinelHandle {
 
 impl SentinelHandle {
     /// Runs a command, and waits for its reply; `None`: the thread has ended.
-    pub(crate) fn ask(&self, words: Vec<Vec<u8>>) -> Option<Value> {
+    pub(crate) fn ask(&self, user: &[u8], words: Vec<Vec<u8>>) -> Option<Value> {
         if let Some(host) = tessera_sentinel::host_to_resolve(&words) {
             self.inputs.blocking_send(Input::Event(resolve(host))).ok()?;
         }
         let (sender, reply) = oneshot::channel();
-        self.inputs.blocking_send(Input::Command(words, sender)).ok()?;
+        self.inputs.blocking_send(Input::Command(user.to_vec(), words, sender)).ok()?;
         reply.blocking_recv().ok()
     }
 

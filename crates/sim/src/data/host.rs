@@ -367,7 +367,7 @@ impl ThreadHost for SimHost {
 }
 
 impl tessera_engine::SentinelHost for SimHost {
-    fn sentinel(&self, _: Vec<Vec<u8>>) -> tessera_resp::Value {
+    fn sentinel(&self, _: &[u8], _: Vec<Vec<u8>>) -> tessera_resp::Value {
         unreachable!("this is no Sentinel")
     }
 }

@@ -21,6 +21,7 @@ mod redis8;
 mod redis_cli;
 mod reshard;
 mod sentinel;
+mod sentinel_password;
 mod sentinel_role;
 mod takeover;
 mod types;

@@ -48,21 +48,22 @@ fn a_stranger_at_the_old_address_of_a_name_is_left_alone() {
 #[test]
 fn a_sentinel_with_its_original_file_learns_the_primary_and_guards_the_password() {
     const PASSWORD: &str = "auth-pass m secret";
-    // Further lines, whether clients log in, and whether the new primary is watched.
-    let cases: [(&[&str], bool, bool); 6] = [
-        (&[], false, true),
-        (&[PASSWORD], false, false),
-        (&[PASSWORD], true, true),
-        (&[PASSWORD, "known-sentinel m 10.0.0.4 26379"], false, true),
-        (&[PASSWORD, "allow-credentials-to 10.0.0.0/24"], false, true),
-        (&[PASSWORD, "allow-credentials-to 10.0.0.0"], true, false),
+    // Further lines, the Sentinels' password, and whether the new primary is watched.
+    let cases: [(&[&str], &str, bool); 7] = [
+        (&[], "", true),
+        (&[PASSWORD], "", false),
+        (&[PASSWORD], "secret", true),
+        (&[PASSWORD], "another", true),
+        (&[PASSWORD, "known-sentinel m 10.0.0.4 26379"], "", true),
+        (&[PASSWORD, "allow-credentials-to 10.0.0.0/24"], "", true),
+        (&[PASSWORD, "allow-credentials-to 10.0.0.0 10.0.0.4/31"], "secret", false),
     ];
-    for (lines, requires_login, is_watched) in cases {
-        let mut world = World::new(1, 3, &[]);
+    for (lines, password, is_watched) in cases {
+        let mut world = World::with_password(1, 3, &[PASSWORD], password);
         world.kill(0);
         world.run_for(3000);
         world.events.clear();
-        world.hosts[SERVERS].requires_login = requires_login;
+        world.told_password.clear();
         world.restart_with(SERVERS, &[lines, &["monitor m 10.0.0.0 6379 2"]].concat());
         world.run_for(5000);
         assert!(names(&mut world, 1), "{lines:?}");

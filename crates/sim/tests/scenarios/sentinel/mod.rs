@@ -2,6 +2,7 @@
 //! that a vote is on disk before it is sent.
 
 mod addresses;
+mod passwords;
 mod restarts;
 mod world;
 

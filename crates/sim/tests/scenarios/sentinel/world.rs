@@ -10,6 +10,8 @@ use tessera_sim::Rng;
 use tessera_slot::Millis;
 
 pub(super) const SERVERS: usize = 3;
+/// A host that replies to SENTINEL MASTER with its own address, and accepts all else.
+pub(super) const FAKE: usize = 66;
 /// The virtual milliseconds of a step. A message takes one or two.
 const STEP: u64 = 25;
 
@@ -33,16 +35,19 @@ pub(super) struct Host {
     core: Option<Sentinel>,
     disk: Vec<Words>,
     pub(super) is_disk_full: bool,
-    pub(super) requires_login: bool,
+    /// A Sentinel's `requirepass`.
+    password: &'static str,
     pub(super) clock_error: i64,
     /// The epoch of a Sentinel's last vote for itself.
     stands_in: u64,
 }
 
+#[derive(Default)]
 struct Connection {
     to: usize,
     is_open: bool,
     is_subscribed: bool,
+    is_logged_in: bool,
     requests: VecDeque<Words>,
     events: VecDeque<Event>,
 }
@@ -64,12 +69,24 @@ pub(super) struct World {
     /// The hosts that were connected to, and those that got a password.
     pub(super) reached: BTreeSet<usize>,
     pub(super) told_password: BTreeSet<usize>,
+    /// The hosts that got the password `secret`.
+    pub(super) told_secret: BTreeSet<usize>,
     seed: u64,
 }
 
 impl World {
     /// Server 0 with its replicas, and Sentinels that know them all. `lines` are further ones.
     pub(super) fn new(seed: u64, sentinels: usize, lines: &[&str]) -> World {
+        World::with_password(seed, sentinels, lines, "")
+    }
+
+    /// The same, with `requirepass` on the Sentinels.
+    pub(super) fn with_password(
+        seed: u64,
+        sentinels: usize,
+        lines: &[&str],
+        password: &'static str,
+    ) -> World {
         tessera_sim::require_checks();
         let monitor = format!("monitor m 10.0.0.0 6379 {}", sentinels / 2 + 1);
         let disk: Vec<Words> = lines.iter().copied().chain([&*monitor]).map(words).collect();
@@ -77,6 +94,7 @@ impl World {
             follows: (at > 0).then_some(0),
             priority: 100,
             disk: disk.clone(),
+            password,
             ..Host::default()
         };
         let mut world = World {
@@ -92,6 +110,7 @@ impl World {
             lookups: Vec::new(),
             reached: BTreeSet::new(),
             told_password: BTreeSet::new(),
+            told_secret: BTreeSet::new(),
             seed,
         };
         (0..world.hosts.len()).for_each(|host| world.start(host));
@@ -118,15 +137,13 @@ impl World {
         if at >= SERVERS {
             let options = Options {
                 port: 26_379,
-                password: Vec::new(),
+                password: host.password.into(),
                 log_level: "notice".to_owned(),
                 new_id: format!("{at:040}"),
                 seed,
                 is_executable: |_| true,
             };
-            let mut core = Sentinel::new(options, &host.disk, now).expect("its own file loads");
-            core.set_requires_login(host.requires_login);
-            host.core = Some(core);
+            host.core = Some(Sentinel::new(options, &host.disk, now).expect("its own file loads"));
         }
     }
 
@@ -200,7 +217,8 @@ impl World {
         }
         if !std::mem::replace(&mut connection.is_open, true) {
             let local = IpAddr::from([10, 0, 0, from as u8]);
-            connection.events.push_back(match self.hosts.get(to).is_some_and(|it| it.is_up) {
+            let is_up = to == FAKE || self.hosts.get(to).is_some_and(|it| it.is_up);
+            connection.events.push_back(match is_up {
                 true => Event::Connected { link, local },
                 false => Event::Closed(link, LinkEnd::Refused),
             });
@@ -208,7 +226,7 @@ impl World {
         let mut events = std::mem::take(&mut connection.events);
         if events.iter().any(|event| matches!(event, Event::Closed(..))) {
             self.connections.remove(&key);
-        } else if !self.hosts[to].is_paused {
+        } else if to == FAKE || !self.hosts[to].is_paused {
             for request in std::mem::take(&mut connection.requests) {
                 let reply = self.serve(key, to, &request);
                 events.push_back(Event::Reply(link, reply));
@@ -220,10 +238,24 @@ impl World {
     /// The commands of a transaction arrive together, so they run at once.
     fn serve(&mut self, key: (usize, LinkId), at: usize, request: &Words) -> Value {
         let line = String::from_utf8_lossy(&request.join(&b' ')).into_owned();
+        let required = self.hosts.get(at).filter(|_| at >= SERVERS).map_or("", |it| it.password);
+        let is_logged_in = self.connections.get(&key).is_some_and(|it| it.is_logged_in);
         match line.split(' ').collect::<Vec<_>>()[..] {
+            ["AUTH", .., password] => {
+                self.told_password.insert(at);
+                self.told_secret.extend((password == "secret").then_some(at));
+                self.connections.get_mut(&key).unwrap().is_logged_in = password == required;
+            }
+            _ if !required.is_empty() && !is_logged_in => return Value::error("NOAUTH"),
             ["PING"] => return Value::Simple("PONG".to_owned()),
-            ["AUTH", ..] => drop(self.told_password.insert(at)),
-            ["SENTINEL" | "PUBLISH", ..] if at >= SERVERS => return self.command(at, &line),
+            ["SENTINEL", "master", _] if at == FAKE => {
+                let fields = ["ip", &format!("10.0.0.{FAKE}"), "port", "6379"];
+                return Value::Array(fields.map(Value::bulk).into());
+            }
+            _ if at == FAKE => {}
+            ["SENTINEL" | "PUBLISH", ..] if at >= SERVERS => {
+                return self.command_as(at, is_logged_in, &line);
+            }
             ["INFO"] => return Value::bulk(self.info(at)),
             ["SUBSCRIBE", _] => self.connections.get_mut(&key).unwrap().is_subscribed = true,
             ["PUBLISH", _, hello] => self.publish(at, hello),
@@ -278,8 +310,15 @@ impl World {
 
     /// Runs a command at a Sentinel, as the driver does.
     pub(super) fn command(&mut self, at: usize, line: &str) -> Value {
+        self.command_as(at, false, line)
+    }
+
+    /// The same, for a client that may have the Sentinels' password.
+    pub(super) fn command_as(&mut self, at: usize, is_logged_in: bool, line: &str) -> Value {
         let now = self.clock(at);
-        let answer = self.hosts[at].core.as_mut().expect("it runs").command(now, &words(line));
+        let core = self.hosts[at].core.as_mut().expect("it runs");
+        core.set_client_trusted(is_logged_in);
+        let answer = core.command(now, &words(line));
         self.settle(at);
         if answer.needs_disk && self.hosts[at].core.as_ref().is_some_and(Sentinel::is_unsaved) {
             return Value::error("ERR Failed to save config file.");
@@ -326,9 +365,7 @@ impl World {
         match effect {
             Effect::Connect(link, address) => {
                 let to = address.ip().to_string()[7..].parse().expect("a host's number");
-                let (requests, events) = Default::default();
-                let new = Connection { to, is_open: false, is_subscribed: false, requests, events };
-                self.connections.insert((at, link), new);
+                self.connections.insert((at, link), Connection { to, ..Connection::default() });
                 self.reached.insert(to);
             }
             Effect::Send(link, request) => {
