@@ -13,6 +13,7 @@ use crate::workload::{Workload, set_all};
 
 /// The arguments that turn the mode on.
 pub(crate) const DURABLE: [&str; 2] = ["--target-sync-replicas", "-1"];
+pub(crate) const ASYNCHRONOUS: [&str; 2] = ["--target-sync-replicas", "0"];
 
 /// The arguments that spare a replica the wait for its first synchronisation.
 pub(crate) const SYNC_AT_ONCE: [&str; 2] = ["--repl-diskless-sync-delay", "0"];
@@ -60,7 +61,8 @@ pub fn run(plan: &Plan) -> Result<()> {
     );
     {
         let on = start_shard(plan, ours, true).context("with durable writes")?;
-        let (off, peer) = (start_shard(plan, ours, false)?, start_shard(plan, peer, false)?);
+        let off = start_shard(plan, &with(ours, &ASYNCHRONOUS), false)?;
+        let peer = start_shard(plan, peer, false)?;
         println!("{}", throughput(plan, &on, &off, &peer)?);
         println!("{}", latency(plan, &on, &off)?);
         // A primary that had dropped its replica would have been measured without the waiting.

@@ -117,7 +117,7 @@ fn start(plan: &Plan, setup: Setup) -> Result<Vec<Subject>> {
     }
     let production = Production::init(ours)?;
     let durable = production.ours(ours);
-    let asynchronous = with(&durable, &["--target-sync-replicas", "0"]);
+    let asynchronous = with(&durable, &crate::durable::ASYNCHRONOUS);
     let mut programs = vec![(asynchronous, Side::Ours), (durable, Side::OursDurable)];
     programs.extend(peers.iter().map(|peer| (production.peer(peer), Side::Peer)));
     let start = |(program, side): (Program, Side)| {

@@ -31,6 +31,9 @@ impl Cluster {
         let dir = tempfile::tempdir().expect("a directory");
         let count = 3 * (1 + replicas);
         let is_peer = program.ends_with("redis-server") || program.ends_with("valkey-server");
+        // Most tests of clusters are about asynchronous shards. The others name their mode.
+        let has_mode = config.iter().any(|line| line.starts_with("target-sync-replicas"));
+        let mode = (!is_peer && !has_mode).then_some(&"target-sync-replicas 0");
         let options = Options {
             program: program.to_owned(),
             program_args: (!is_peer).then(|| "server".to_owned()).into_iter().collect(),
@@ -44,7 +47,7 @@ impl Cluster {
             port: Some(free_ports(count)),
             dir: dir.path().join("cluster"),
             reset: false,
-            config: config.iter().map(|line| (*line).to_owned()).collect(),
+            config: config.iter().chain(mode).map(|line| (*line).to_owned()).collect(),
         };
         match up::start(&options) {
             Ok(nodes) => Cluster { nodes, dir },

@@ -77,8 +77,12 @@ impl Server {
         let (port, dir) = free_place(root);
         let port_text = port.to_string();
         let own = ["--port", &port_text, "--bind", "127.0.0.1", "--save", ""];
+        // Most tests of clusters are about asynchronous shards. The others name their mode.
+        let is_node = first.last() == Some(&"server") && more.contains(&"--cluster-enabled");
+        let has_mode = more.contains(&"--target-sync-replicas");
+        let mode = ["--target-sync-replicas", "0"].iter().filter(|_| is_node && !has_mode);
         let args: Vec<String> =
-            first.iter().chain(&own).chain(more).map(|arg| (*arg).to_owned()).collect();
+            first.iter().chain(&own).chain(mode).chain(more).map(|arg| (*arg).to_owned()).collect();
         Server::run(program, args, port, dir)
     }
 

@@ -32,7 +32,7 @@ impl Daemons {
                  cluster-config-file nodes-{port}.conf\ncluster-node-timeout 5000\n\
                  daemonize yes\nrequirepass \"{PASSWORD}\"\nmasterauth \"{PASSWORD}\"\n\
                  dir {}\nlogfile \"{port}.log\"\npidfile \"{port}.pid\"\n\
-                 appendonly no\nsave \"\"\n",
+                 appendonly no\nsave \"\"\ntarget-sync-replicas 0\n",
                 dir.display()
             );
             std::fs::write(dir.join(format!("redis-{port}.conf")), text).expect("writable");

@@ -56,7 +56,7 @@ impl Client {
 #[test]
 fn a_refused_primary_stops_before_it_is_replaced() {
     let timeout = format!("cluster-node-timeout {}", TIMEOUT.as_millis());
-    let network = Network::start(tessera("server"), 1, &[&timeout]);
+    let network = Network::start(tessera("server"), 1, &[&timeout, "target-sync-replicas 0"]);
     // A key of the first shard: slot 0 to 5460.
     const KEY: &str = "{t2}:key";
     let (mut primary, mut replica) = (1, 4);

@@ -41,9 +41,10 @@ impl Node {
             port + 1,
             port + 2
         );
-        if mode != Mode::Asynchronous {
-            config += "target-sync-replicas -1\nappendfsync always\n";
-        }
+        config += match mode {
+            Mode::Asynchronous => "target-sync-replicas 0\n",
+            _ => "target-sync-replicas -1\nappendfsync always\n",
+        };
         if mode == Mode::Autopilot {
             config += &format!(
                 "cluster-autopilot yes\ncluster-bus-secret 0123456789abcdef\n\

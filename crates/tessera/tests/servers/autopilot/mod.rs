@@ -37,7 +37,8 @@ impl Fleet {
         let first = free_ports(2 * NODES_MAX);
         let lines = format!(
             "--cluster-enabled yes --cluster-autopilot yes --cluster-bus-secret 0123456789abcdef \
-             --cluster-seeds 127.0.0.1:{first} 127.0.0.1:{} --bind 127.0.0.1 --io-threads 1 {more}",
+             --cluster-seeds 127.0.0.1:{first} 127.0.0.1:{} --bind 127.0.0.1 --io-threads 1 \
+             --target-sync-replicas 0 {more}",
             first + 1
         );
         let temp = tempfile::tempdir().unwrap();
