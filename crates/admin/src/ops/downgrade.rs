@@ -1,4 +1,5 @@
-//! Keeps durable keys from moving to a node that is not durable or not persistent.
+//! Keeps durable keys from moving to a node that is not durable or not persistent, or by a
+//! way that can lose them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -42,7 +43,7 @@ impl Downgrades {
         Ok(found)
     }
 
-    /// Adds a warning if slots would move by epoch from or to a durable shard.
+    /// Adds a refusal if slots would move by epoch from or to a durable shard.
     pub(super) fn check_handover(
         &mut self,
         cluster: &mut Cluster,
@@ -60,6 +61,7 @@ impl Downgrades {
         for node in &mut cluster.nodes {
             if Handover::ask(node.link())?.is_by_epoch {
                 self.warnings.insert(Risk::ByEpoch);
+                self.refusal.get_or_insert(Risk::ByEpoch);
                 break;
             }
         }
@@ -78,7 +80,11 @@ impl Downgrades {
         if cx.options.allows_durability_loss || cx.options.simulates {
             return Ok(());
         }
-        Err(Obstacle::EndsDurability { why: why.clone() }.into())
+        let why = why.clone();
+        Err(match why {
+            Risk::ByEpoch => Obstacle::RisksDurability { why }.into(),
+            _ => Obstacle::EndsDurability { why }.into(),
+        })
     }
 }
 

@@ -190,6 +190,8 @@ pub enum Obstacle {
          --cluster-allow-durability-loss."
     )]
     EndsDurability { why: Risk },
+    #[error("{why} To move them anyway, use --cluster-allow-durability-loss.")]
+    RisksDurability { why: Risk },
     #[error("{place} does not take over. Its log says why.")]
     NoTakeover { place: String },
     #[error(
