@@ -1,9 +1,5 @@
-# A cluster of three primaries with a replica each, which autopilot forms. The Helm chart adds TLS,
-# durable writes and safe scaling. docs/guides/kubernetes.md describes both.
-#
-# Writes are NOT durable. A failover can lose acknowledged writes. On the proxy port it can also
-# lose one shard's part of a command or transaction, such as MSET, while the other parts stay. For
-# data that must survive, such as job queues, enable durable writes in the ConfigMap.
+# A cluster of three primaries with a replica each, which autopilot forms. The Helm chart adds TLS
+# and safe scaling. docs/guides/kubernetes.md describes both.
 #
 #   kubectl create secret generic tessera --from-literal=password=... --from-literal=bus-secret=...
 #   kubectl apply -f tessera.yaml
@@ -24,8 +20,7 @@ data:
     cluster-seeds tessera-nodes:6379
     appendonly yes
     save ""
-    # For durable writes, uncomment these two lines and restart the pods.
-    # target-sync-replicas -1
+    # With this line, even a power failure on all hosts loses no acknowledged write.
     # appendfsync always
     # Beyond this, writes are refused; beyond the pod's limit, the pod is killed. Change them
     # together: the difference is for buffers, fragmentation and full resyncs. The volumes need
@@ -50,8 +45,7 @@ spec:
     - {name: redis, port: 6379}
     - {name: bus, port: 16379}
 ---
-# Cluster clients begin at port 6379. All other clients use the proxy port, whose commands across
-# shards stay atomic through a failover only with durable writes.
+# Cluster clients begin at port 6379. All other clients use the proxy port.
 apiVersion: v1
 kind: Service
 metadata:

@@ -1,7 +1,6 @@
 """The operations of docs/guides/kubernetes.md. Each runs under a load that must lose no write."""
 
 import json
-import re
 import signal
 import ssl
 import urllib.request
@@ -248,13 +247,7 @@ def plain(kubelet: Kubelet) -> None:
         kubectl("rollout restart statefulset/tessera")
         kubectl("rollout status statefulset/tessera --timeout=5m")
         cluster.await_idle(3, 6)
-    with cluster.under_load("the plain manifest gets durable writes, as its comment says"):
-        assert "durable_writes:no" in cluster.ask(cluster.primary(), "INFO replication")
-        kubectl("apply -f -", re.sub("# (target-sync-replicas|appendfsync) ", r"\1 ", manifest))
-        kubectl("rollout restart statefulset/tessera")
-        kubectl("rollout status statefulset/tessera --timeout=5m")
-        cluster.await_idle(3, 6)
-        assert "durable_writes:yes" in cluster.ask(cluster.primary(), "INFO replication")
+    assert "durable_writes:yes" in cluster.ask(cluster.primary(), "INFO replication")
     kubectl("delete -f -", manifest)
     kubectl("delete secret tessera")
     kubectl("delete pvc -l app=tessera")

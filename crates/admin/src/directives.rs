@@ -44,6 +44,7 @@ impl Directives {
         self.0.get("save").map(|rules| !rules.is_empty())
     }
 
+    /// Whether a number asks for durable writes. `auto` also suits a node without data files.
     pub(crate) fn is_durable(&self) -> bool {
         self.number("target-sync-replicas").is_some_and(|target| target != 0)
     }

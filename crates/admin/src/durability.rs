@@ -10,6 +10,8 @@ pub struct Durability {
     pub holds: bool,
     /// Why it does not hold; empty if it does.
     pub reason: String,
+    /// The rule of `target-sync-replicas auto` that applies; empty with another value.
+    pub auto_rule: String,
     /// Its `sync_state`, such as `off`, `leading` or `in-sync`.
     pub state: String,
     /// The term of its shard.
@@ -18,6 +20,10 @@ pub struct Durability {
     pub members: Vec<String>,
     /// The ids of the nodes without which its shard does not go on.
     pub waiting_for: Vec<String>,
+    /// The ids of its replicas that are over 10 ms away.
+    pub far_replicas: Vec<String>,
+    /// The ids of its replicas that stay out of the set, because a better one is in it.
+    pub left_out: Vec<String>,
     /// The offset up to which all members have the log, in bytes.
     pub commit_offset: i64,
     /// The replies that wait for a commit.
@@ -49,6 +55,9 @@ impl Durability {
             holds: info_field(info, "durable_writes")? == "yes",
             reason: text("durable_writes_reason").to_owned(),
             state: info_field(info, "sync_state")?.to_owned(),
+            auto_rule: text("sync_auto_rule").to_owned(),
+            far_replicas: ids("sync_far_replicas"),
+            left_out: ids("sync_left_out"),
             term: number("sync_term"),
             members: ids("sync_set"),
             waiting_for: ids("sync_waiting_for"),
@@ -67,9 +76,25 @@ impl Durability {
         self.state != "off"
     }
 
+    /// Whether its directive lets its shard replicate asynchronously.
+    pub fn is_off_on_purpose(&self) -> bool {
+        !self.is_on()
+            && (self.reason == "off" || self.stays_off() || self.auto_rule == "no-replicas")
+    }
+
+    /// Whether `auto` would leave its shard asynchronous even with replicas.
+    pub(crate) fn stays_off(&self) -> bool {
+        self.auto_rule == "cache" || self.awaits_upgrade()
+    }
+
+    /// Whether `auto` waits until every member runs Tessera 0.5.0.
+    pub(crate) fn awaits_upgrade(&self) -> bool {
+        self.auto_rule == "older-member"
+    }
+
     /// Whether its shard is asynchronous although its directive asks for durable writes.
     pub fn is_suspended(&self) -> bool {
-        !self.is_on() && !self.reason.is_empty() && self.reason != "off"
+        !self.is_on() && !self.reason.is_empty() && !self.is_off_on_purpose()
     }
 
     /// The report for programs.
@@ -94,7 +119,7 @@ impl Durability {
 /// A node's directives for durable writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SyncSettings {
-    /// Its `target-sync-replicas`: 0 is off, and -1 is all eligible replicas.
+    /// Its `target-sync-replicas`: 0 is off, and -1 is all eligible replicas or `auto`.
     pub target: i64,
     /// Its `min-sync-replicas`.
     pub minimum: usize,

@@ -20,6 +20,8 @@ enum Storage {
 pub struct Protection {
     /// Whether it has durable writes as a primary.
     pub is_durable: bool,
+    /// Whether it has them at least once it has a replica.
+    pub(crate) can_be_durable: bool,
     storage: Storage,
 }
 
@@ -36,12 +38,16 @@ impl Protection {
     /// Asks a node. INFO alone decides if the user may not run CONFIG GET.
     pub fn ask<Q: Query>(session: &mut Q) -> Result<Protection, Q::Error> {
         let info = session.ask(&["INFO"])?.text().unwrap_or_default();
-        let is_durable = match Durability::read(&info) {
-            None => false,
-            Some(report) => match setting(session, "target-sync-replicas")? {
-                Some(target) => target != "0",
-                None => report.is_on(),
-            },
+        let (is_durable, can_be_durable) = match Durability::read(&info) {
+            None => (false, false),
+            Some(report) if !report.auto_rule.is_empty() => {
+                (!report.is_off_on_purpose(), !report.stays_off())
+            }
+            Some(report) => {
+                let target = setting(session, "target-sync-replicas")?;
+                let is_durable = target.map_or(report.is_on(), |target| target != "0");
+                (is_durable, is_durable)
+            }
         };
         let storage = if info_field(&info, "aof_enabled") == Some("1") {
             match setting(session, "appendfsync")?.as_deref() {
@@ -53,13 +59,13 @@ impl Protection {
         } else {
             Storage::Memory
         };
-        Ok(Protection { is_durable, storage })
+        Ok(Protection { is_durable, can_be_durable, storage })
     }
 
     /// Compares it with that of a node which gets the keys; `None`: they lose nothing.
     pub fn downgrade_to(self, target: Protection) -> Option<Downgrade> {
         let mut lacking = Vec::new();
-        if self.is_durable && !target.is_durable {
+        if self.is_durable && !target.can_be_durable {
             lacking.push("durable writes (target-sync-replicas)");
         }
         if self.storage >= Storage::AppendOnly && target.storage < Storage::AppendOnly {
@@ -82,10 +88,14 @@ mod tests {
 
     #[test]
     fn durability_ends_on_a_node_that_is_not_durable_or_not_persistent() {
-        let node = |is_durable, storage| Protection { is_durable, storage };
+        let node =
+            |is_durable, storage| Protection { is_durable, can_be_durable: is_durable, storage };
+        let without_replica = Protection { is_durable: false, ..node(true, AppendOnly) };
         for (source, target, expected) in [
             (node(true, AppendOnly), node(true, SyncedAlways), None),
             (node(true, Memory), node(true, Memory), None),
+            (node(true, AppendOnly), without_replica, None),
+            (without_replica, node(false, AppendOnly), None),
             (node(true, AppendOnly), node(false, AppendOnly), Some(true)),
             (node(true, AppendOnly), node(true, Snapshots), Some(true)),
             (node(true, Snapshots), node(true, Memory), Some(true)),

@@ -105,8 +105,9 @@ pub struct NodeStatus {
 impl NodeStatus {
     /// Its directives for durable writes, unless they are off or its shard cannot follow them.
     pub(crate) fn sync_settings_in_force(&self) -> Option<SyncSettings> {
-        let is_suspended = self.durability.as_ref().is_some_and(Durability::is_suspended);
-        self.sync_settings.filter(|settings| settings.target != 0 && !is_suspended)
+        let is_off = |report: &Durability| report.is_suspended() || report.is_off_on_purpose();
+        let is_off = self.durability.as_ref().is_some_and(is_off);
+        self.sync_settings.filter(|settings| settings.target != 0 && !is_off)
     }
 
     /// Takes the figures that change all the time from a newer reply to INFO.
@@ -287,8 +288,10 @@ pub(crate) fn setting<Q: Query>(session: &mut Q, name: &str) -> Result<Option<St
 
 /// A node's directives for durable writes; `None`: it does not report them.
 pub fn sync_settings<Q: Query>(session: &mut Q) -> Result<Option<SyncSettings>, Q::Error> {
-    let target = setting(session, "target-sync-replicas")?.and_then(|count| count.parse().ok());
-    let Some(target) = target else { return Ok(None) };
+    let count = |value: String| if value == "auto" { Some(-1) } else { value.parse().ok() };
+    let Some(target) = setting(session, "target-sync-replicas")?.and_then(count) else {
+        return Ok(None);
+    };
     let minimum = setting(session, "min-sync-replicas")?.and_then(|count| count.parse().ok());
     let is_eligible = setting(session, "sync-eligible")?.is_none_or(|value| value == "yes");
     Ok(Some(SyncSettings { target, minimum: minimum.unwrap_or(0), is_eligible }))

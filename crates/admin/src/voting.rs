@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use tessera_client::info_field;
 
 use crate::Query;
+use crate::protection::Protection;
 use crate::survey::{NodeStatus, Survey, setting};
 
 /// The rule that says whose majority decides failures and elections.
@@ -168,7 +169,7 @@ pub(crate) fn will_be_named<'a, Q: Query + 'a>(
     for session in sessions {
         is_wanted |= match setting(session, "cluster-voters")?.as_deref() {
             Some("named") => true,
-            Some("auto") => setting(session, "target-sync-replicas")?.is_some_and(|it| it != "0"),
+            Some("auto") => Protection::ask(session)?.can_be_durable,
             _ => return Ok(false),
         };
     }

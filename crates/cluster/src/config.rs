@@ -98,6 +98,15 @@ pub struct ClusterConfig {
     pub fast_failover: bool,
     /// `target-sync-replicas` is not 0: as a primary, this node makes its shard durable if it can.
     pub is_durable: bool,
+    /// `target-sync-replicas auto`: it does so only where that helps, and accepts a loss where
+    /// waiting cannot prevent it.
+    pub is_automatic: bool,
+    /// `maxmemory-policy` may evict any key.
+    pub is_cache: bool,
+    /// The node has an append-only file, or saves snapshots.
+    pub has_data_files: bool,
+    /// `sync-eligible`.
+    pub is_sync_eligible: bool,
     /// `min-sync-replicas`: in-sync replicas that a shard keeps when a replica migrates.
     pub min_sync_replicas: u32,
     /// Whether the node offers compact packets. Without them it speaks as Redis does, so that the
@@ -109,6 +118,9 @@ pub struct ClusterConfig {
     /// Whether the node knows durable writes. The simulator turns this off, with the slot versions,
     /// to play Redis or Valkey.
     pub durable_writes: bool,
+    /// Whether the node knows `target-sync-replicas auto`. The simulator turns this off to play
+    /// release 0.4.0.
+    pub automatic_mode: bool,
     /// Tells this start of the machine from any other; 0 if it is unknown.
     pub boot_id: u64,
 }
@@ -150,10 +162,15 @@ impl Default for ClusterConfig {
             blacklist_ttl: 60_000,
             fast_failover: true,
             is_durable: false,
+            is_automatic: false,
+            is_cache: false,
+            has_data_files: false,
+            is_sync_eligible: true,
             min_sync_replicas: 0,
             compact_bus: true,
             slot_versions: true,
             durable_writes: true,
+            automatic_mode: true,
             boot_id: 0,
         }
     }

@@ -28,6 +28,7 @@ mod context;
 mod core;
 mod describe;
 mod digest;
+mod distance;
 mod effect;
 mod election;
 mod epochs;
@@ -79,7 +80,7 @@ pub use client_address::{ClientAddress, ClientWay};
 pub use config::{ClusterConfig, PreferredEndpoint, WantedVoters};
 pub use effect::{Batch, Effect, LogLevel, LogTopic, NodesConf, SaveWay};
 pub use event::{Event, LinkDownReason, LinkId, Now, PrimaryLink};
-pub use in_sync::{SyncFlaw, SyncState, SyncStatus};
+pub use in_sync::{AutoRule, SyncFlaw, SyncLoss, SyncState, SyncStatus};
 pub use nodes_conf::NodesConfError;
 pub use settings::{
     ChangeError, Edit, OWN_TICKET, Revision, SettingsFileError, SettingsKey, SettingsSave,

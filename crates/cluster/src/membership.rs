@@ -224,7 +224,9 @@ impl Membership<'_> {
         if let Some(node) = self.nodes.get_mut(id) {
             node.heartbeat.pong_received = Some(self.context.now());
             node.heard(heard);
-            node.heartbeat.ping_sent = None;
+            if let Some(sent) = node.heartbeat.ping_sent.take() {
+                node.heartbeat.distance.note_round_trip(self.context.now().since(sent));
+            }
             node.links.reached = true;
             node.links.backoff = Default::default();
             node.links.hung_up = false;

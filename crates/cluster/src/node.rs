@@ -4,6 +4,7 @@ use crate::admission::Credential;
 use crate::backoff::Backoff;
 use crate::bus::{Header, MessageFlags, NodeFlags};
 use crate::context::Context;
+use crate::distance::Distance;
 use crate::progress::OffsetSamples;
 use crate::slot_sets::OwnedSlots;
 use crate::status::Status;
@@ -252,6 +253,8 @@ pub(crate) struct Dialect {
     pub(crate) names_no_shard: bool,
     /// Whether the node knows durable writes.
     pub(crate) durable_writes: Support,
+    /// Whether the node knows `target-sync-replicas auto`, as its status says.
+    pub(crate) automatic_mode: Support,
     /// Whether the node knows slot versions.
     pub(crate) slot_versions: Support,
     /// Whether the node knows named voters.
@@ -278,6 +281,8 @@ pub(crate) struct Failover {
     pub(crate) elected_in: Option<Epoch>,
     /// In this node's own record: its shard has durable writes.
     pub(crate) is_durable: bool,
+    /// In this node's own record: its shard has durable writes, or is about to.
+    pub(crate) needs_voters: bool,
     /// In this node's own record: it has the highest ballot and the newest record of its shard.
     pub(crate) is_latest_primary: bool,
     /// In this node's own record: a node of an older term has claimed its slots.
@@ -336,6 +341,7 @@ pub(crate) struct Heartbeat {
     pub(crate) data_received: Option<Millis>,
     /// The same, but it stands still while the member is failed.
     pub(crate) heard_before_failure: Option<Millis>,
+    pub(crate) distance: Distance,
 }
 
 impl Node {
@@ -454,6 +460,16 @@ impl Node {
     /// Whether the node has shown that it does not know durable writes.
     pub(crate) fn lacks_durable_writes(&self) -> bool {
         self.dialect.durable_writes == Support::No
+    }
+
+    /// Whether the node runs Tessera 0.5.0 or later.
+    pub(crate) fn knows_automatic_mode(&self) -> Support {
+        if self.lacks_durable_writes() { Support::No } else { self.dialect.automatic_mode }
+    }
+
+    /// Whether a replica is far away or may not be elected, so that `auto` prefers other replicas.
+    pub(crate) fn is_second_choice(&self) -> bool {
+        self.heartbeat.distance.is_far() || self.failover.no_failover
     }
 
     /// Whether the node has shown that it knows slot versions.

@@ -4,7 +4,7 @@
 //! The text changes rarely, so that compact packets can leave it out.
 
 use crate::bus::Extension;
-use crate::in_sync::{CommitMark, Ending, Loads};
+use crate::in_sync::{CommitMark, Ending, Loads, Remnant};
 use crate::node::ShardId;
 use std::fmt::{self, Write};
 use tessera_slot::{Incarnation, Inheritance, LogName, Millis, NodeId, Offset, RunToken};
@@ -55,7 +55,15 @@ pub(crate) struct Status {
     pub(crate) recoveries: Option<(NodeId, u64)>,
     pub(crate) marks: Vec<(ShardId, CommitMark)>,
     pub(crate) endings: Vec<(ShardId, Ending)>,
-    /// A stock node has made its shard asynchronous, and no in-sync set is committed yet.
+    /// It knows `target-sync-replicas auto`.
+    pub(crate) knows_automatic_mode: bool,
+    /// It has an append-only file, or saves snapshots.
+    pub(crate) has_data_files: bool,
+    /// Its data, while its shard is down and it cannot take over.
+    pub(crate) remnant: Option<Remnant>,
+    /// This primary keeps the receiver out of the in-sync set, because better replicas are in it.
+    pub(crate) leaves_out: bool,
+    /// Its shard is asynchronous for now, and no in-sync set is committed yet.
     pub(crate) is_suspended: bool,
     /// This linked replica's data, for the first in-sync set after that.
     pub(crate) copy: Option<Incarnation>,
@@ -94,6 +102,9 @@ impl Status {
             (self.are_slots_served, "served "),
             (self.is_suspended, "suspended "),
             (self.is_inheriting, "inheriting "),
+            (self.knows_automatic_mode, "auto "),
+            (self.has_data_files, "files "),
+            (self.leaves_out, "left-out "),
         ];
         out.extend(flags.into_iter().filter_map(|(is_set, word)| is_set.then_some(word)));
         if let Some(replica) = self.offer {
@@ -126,6 +137,9 @@ impl Status {
         }
         if let Some(Incarnation(copy)) = self.copy {
             write!(out, "copy={copy} ")?;
+        }
+        if let Some(remnant) = self.remnant {
+            write!(out, "remnant={} ", remnant.to_text())?;
         }
         match self.refusal {
             None => Ok(()),
@@ -163,6 +177,10 @@ impl Status {
                 "ended" if status.endings.len() < MOST_MARKS => {
                     status.endings.extend(Ending::parse(value));
                 }
+                "auto" => status.knows_automatic_mode = true,
+                "files" => status.has_data_files = true,
+                "remnant" => status.remnant = Remnant::parse(value),
+                "left-out" => status.leaves_out = true,
                 "suspended" => status.is_suspended = true,
                 "copy" => status.copy = value.parse().ok().map(Incarnation),
                 "stranger" => status.refusal = Some(Refusal::Stranger),
@@ -225,6 +243,10 @@ mod tests {
             recoveries: Some((id(2), 1)),
             marks: vec![(ShardId(id(3)), CommitMark { ballot, offset: Offset(5) })],
             endings: vec![Ending::parse(&format!("{0}/4/{1}/2/5/{1}", id(3), id(6))).unwrap()],
+            knows_automatic_mode: true,
+            has_data_files: true,
+            remnant: Some(Remnant::parse(&format!("4/{}/2/70/lc", id(6))).unwrap()),
+            leaves_out: true,
             is_suspended: true,
             copy: Some(Incarnation(9)),
             refusal: Some(Refusal::Duplicate(RunToken(8))),

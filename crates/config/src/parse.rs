@@ -510,7 +510,7 @@ impl Loader {
         if config.cluster.enabled && config.replication.replicaof.0.is_some() {
             return refused("replicaof", "replicaof directive not allowed in cluster mode");
         }
-        if !config.cluster.enabled && config.replication.target_sync_replicas != 0 {
+        if !config.cluster.enabled && config.replication.target_sync_replicas.is_explicit() {
             return refused(
                 "target-sync-replicas",
                 crate::table::replication::Replication::NEEDS_CLUSTER,

@@ -53,8 +53,9 @@ pub(crate) async fn run(task: &Task, call: &Call) -> Result<Vec<u8>, Failure> {
 
 /// The primaries that have the client's writes. `None`: a failover may have lost some.
 fn shards(task: &Task) -> Option<BTreeSet<NodeId>> {
+    // Under `auto`, this node cannot tell whether the replaced primary had durable writes.
     let (view, is_durable) =
-        (task.view().ok()?, task.hub().config.replication.target_sync_replicas != 0);
+        (task.view().ok()?, task.hub().config.replication.target_sync_replicas.is_explicit());
     let serving: BTreeSet<NodeId> = primaries(&view).collect();
     task.with_client(|client| {
         let (mut nodes, mut is_whole) = (BTreeSet::new(), true);

@@ -31,6 +31,11 @@ impl Simulation {
         self.hosts.iter_mut().for_each(|host| host.disk.synced.clone_from(&host.disk.file));
     }
 
+    /// The same for the append-only file of one host.
+    pub fn write_data_back(&mut self, host: HostId) {
+        self.hosts[host].disk.data.iter_mut().for_each(|file| file.write_back());
+    }
+
     /// Adds a host with a copy of another's disk and its directives. Nothing runs there yet.
     pub fn clone_host(&mut self, original: HostId) -> HostId {
         let Host { disk, config, is_durable, .. } = &self.hosts[original];

@@ -177,6 +177,9 @@ impl Simulation {
                 if level >= LogLevel::Notice {
                     self.note(host, text.as_str());
                 }
+                if text.contains("restarts from its best copy") {
+                    self.judge_salvage(host, &text);
+                }
                 self.read_log_line(host, &text);
             }
             Effect::DropKeys(_)

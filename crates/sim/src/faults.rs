@@ -120,6 +120,12 @@ impl Simulation {
         self.net.distance = Some(millis / 2);
     }
 
+    /// Moves a host so far away that a round trip takes so many milliseconds longer. That is no
+    /// fault, and [`Simulation::heal`] does not undo it.
+    pub fn move_away(&mut self, host: HostId, round_trip: u64) {
+        self.net.remote.insert(host, round_trip / 2);
+    }
+
     /// The packets of a host take long from now on.
     pub fn slow_network(&mut self, host: HostId) {
         self.trouble(host);

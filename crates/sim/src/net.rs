@@ -106,6 +106,8 @@ pub(crate) struct Network {
     pub(crate) blocked: BTreeSet<HostId>,
     /// Hosts with slow packets.
     pub(crate) slow: BTreeSet<HostId>,
+    /// Hosts in a remote region, each with the milliseconds that it adds to a packet.
+    pub(crate) remote: BTreeMap<HostId, u64>,
     /// Hosts whose packets to and from all others are often lost, and then sent again.
     pub(crate) lossy: BTreeSet<HostId>,
     /// The time of every packet between two hosts, in milliseconds; `None`: it is random.
@@ -175,7 +177,8 @@ impl Network {
         } else if self.slow.contains(&a) || self.slow.contains(&b) {
             50 + rng.below(300)
         } else {
-            rng.below(3)
+            let extra = |host| self.remote.get(&host).copied().unwrap_or(0);
+            rng.below(3) + extra(a).abs_diff(extra(b))
         }
     }
 

@@ -87,6 +87,8 @@ pub struct ShardPeer {
     pub has_outlived_primary: bool,
     /// It reports an [`Impairment`], so it would be offered no role.
     pub is_impaired: bool,
+    /// It is far away or may not be elected. It is a member only while others are lacking.
+    pub is_second_choice: bool,
 }
 
 /// Why a node is a poor primary.

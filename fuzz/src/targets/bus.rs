@@ -35,7 +35,10 @@ static VALID: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
         Extension::Handover(format!("entries 7 3.shard.{}:0-5:9", id(9))),
         Extension::Handover("request 7 3".to_owned()),
         Extension::Voters("named 7 host ".to_owned()),
-        Extension::Status(format!("run=1 unfit offer={0} commit={0}/1/2 other=3", id(9))),
+        Extension::Status(format!(
+            "run=1 unfit auto offer={0} commit={0}/1/2 remnant=1/{0}/2/3/lc other=3",
+            id(9)
+        )),
         Extension::Admission(format!("pass={0} proof={0} challenge={0}", "7".repeat(32))),
         Extension::Settings(vec![7; 21]),
         Extension::Autopilot(vec![1; 30]),

@@ -50,6 +50,7 @@ pub fn commit_messages(bytes: &[u8]) {
         timeout: 2000,
         is_eligible,
         syncs_always,
+        writes_first: false,
     };
     let local = Local {
         now: NOW,

@@ -128,7 +128,8 @@ fn too_few_replicas(survey: &Survey, find: &mut Find<'_>) {
             _ => count,
         };
         number("min-replicas-to-write") > count
-            || (directives.is_durable() && number("min-sync-replicas") > in_sync)
+            || (directives.number("target-sync-replicas") != Some(0)
+                && number("min-sync-replicas") > in_sync)
     });
     let stopped = places(stopped.map(|(primary, _)| primary));
     if !stopped.is_empty() {

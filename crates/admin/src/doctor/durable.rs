@@ -8,13 +8,16 @@ use crate::survey::{NodeStatus, Survey};
 
 pub(super) fn examine(survey: &Survey, find: &mut Find<'_>) {
     broken_promises(survey, find);
-    directives(survey, find);
+    if !awaits_upgrade(survey, find) {
+        directives(survey, find);
+    }
     for (primary, replicas) in survey.shards() {
         // A primary in any other state has no in-sync set of its own yet.
         let report = primary.durability.as_ref().filter(|report| report.state == "leading");
         if let Some(report) = report.filter(|_| !primary.slots.is_empty()) {
             copies(primary, report, find);
             replicas_out_of_sync(primary, report, &replicas, find);
+            far_members(primary, report, &replicas, find);
         }
     }
 }
@@ -93,6 +96,38 @@ fn broken_promises(survey: &Survey, find: &mut Find<'_>) {
     }
 }
 
+/// Names the member for which `auto` leaves the cluster asynchronous. True if there is one.
+fn awaits_upgrade(survey: &Survey, find: &mut Find<'_>) -> bool {
+    let mut reports = survey.nodes.iter().filter_map(|node| node.durability.as_ref());
+    let Some(report) = reports.find(|it| it.awaits_upgrade() && !it.is_on()) else { return false };
+    if survey.nodes.iter().any(|node| node.replica_of.is_some()) {
+        let words: Vec<&str> = report.reason.split(' ').map(|word| survey.place_of(word)).collect();
+        find(
+            false,
+            format!("Replication is asynchronous: {}", words.join(" ")),
+            "A failover can lose writes until every such node is upgraded or removed.",
+        );
+    }
+    true
+}
+
+fn far_members(
+    primary: &NodeStatus,
+    report: &Durability,
+    replicas: &[&NodeStatus],
+    find: &mut Find<'_>,
+) {
+    let is_far = |id| report.far_replicas.contains(id) && report.members.contains(id);
+    for replica in replicas.iter().filter(|replica| is_far(&replica.id)) {
+        find(
+            false,
+            format!("{} is in sync, but over 10 ms away from {}", replica.place, primary.place),
+            "Each write waits for that round trip. With target-sync-replicas auto, a nearer \
+             replica takes its place. sync-eligible no keeps it out, and it is never elected then.",
+        );
+    }
+}
+
 fn directives(survey: &Survey, find: &mut Find<'_>) {
     let is_set = |node: &NodeStatus| node.sync_settings.map(|settings| settings.target != 0);
     let data_nodes = || survey.nodes.iter().filter(|node| !node.is_arbiter());
@@ -135,7 +170,7 @@ fn copies(primary: &NodeStatus, report: &Durability, find: &mut Find<'_>) {
     }
 }
 
-/// A replica is left out on purpose if it is not eligible, or if the set is as large as wanted.
+/// A replica is left out on purpose if it is not eligible, or if the set has what is wanted.
 fn replicas_out_of_sync(
     primary: &NodeStatus,
     report: &Durability,
@@ -148,6 +183,7 @@ fn replicas_out_of_sync(
     }
     for replica in replicas {
         let is_eligible = replica.durability.is_some()
+            && !report.left_out.contains(&replica.id)
             && replica.sync_settings.is_none_or(|settings| settings.is_eligible);
         // A replica without a link has a finding already.
         if is_eligible && replica.is_linked && !report.members.contains(&replica.id) {
@@ -230,6 +266,37 @@ mod tests {
     fn nodes_without_the_directive_are_named() {
         let findings = found(|survey| settings(survey, 4).target = 0);
         assert_eq!(findings, ["target-sync-replicas is set on some nodes, but not on n4"]);
+    }
+
+    #[test]
+    fn a_far_replica_is_named_only_while_writes_wait_for_it() {
+        let far = |survey: &mut Survey| report(survey, 0).far_replicas = vec!["3".to_owned()];
+        assert_eq!(found(far), ["n3 is in sync, but over 10 ms away from n0"]);
+        let findings = found(|survey| {
+            let (place, host) = ("n6".to_owned(), "n6".to_owned());
+            let spare = NodeStatus { id: "6".into(), place, host, ..survey.nodes[3].clone() };
+            survey.nodes.push(spare);
+            report(survey, 0).far_replicas = vec!["6".to_owned()];
+            report(survey, 0).left_out = vec!["6".to_owned()];
+        });
+        assert_eq!(findings, [""; 0]);
+    }
+
+    #[test]
+    fn of_the_rules_of_auto_only_an_older_member_is_a_finding() {
+        let under = |rule: &str, reason: &str| {
+            found(|survey| {
+                for at in 0..6 {
+                    let (state, auto_rule, reason) = ("off".into(), rule.into(), reason.into());
+                    *report(survey, at) =
+                        Durability { state, auto_rule, reason, ..Default::default() };
+                }
+            })
+        };
+        assert_eq!(under("cache", "any key is evicted"), [""; 0]);
+        assert_eq!(under("no-replicas", "it has none"), [""; 0]);
+        let older = under("older-member", "node 4 is old");
+        assert_eq!(older, ["Replication is asynchronous: node n4 is old"]);
     }
 
     #[test]

@@ -57,7 +57,7 @@ pub struct UpArgs {
     /// reboot loses it; the directory remembers this
     #[arg(long, overrides_with = "no_durable")]
     pub durable: bool,
-    /// Turn durable writes off for a directory that has them
+    /// Make the cluster of an existing directory replicate asynchronously
     #[arg(long, overrides_with = "durable")]
     pub no_durable: bool,
     /// The nodes of a new cluster form, heal and resize it by themselves

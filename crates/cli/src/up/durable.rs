@@ -19,10 +19,12 @@ pub(super) fn switch(
     running: Option<&mut Node>,
     is_on: bool,
 ) -> Result<(), UpError> {
-    let is_turned_on = is_on && configured(files, DIRECTIVE).is_none();
+    let value = if is_on { ALL_REPLICAS } else { "0" };
+    let is_turned_on =
+        is_on && configured(files, DIRECTIVE).is_none_or(|it| it == b"0" || it == b"auto");
     let adds_sync = is_turned_on && configured(files, "appendfsync").is_none();
     if let Some(node) = running {
-        let mut words = vec!["CONFIG", "SET", DIRECTIVE, if is_on { ALL_REPLICAS } else { "0" }];
+        let mut words = vec!["CONFIG", "SET", DIRECTIVE, value];
         if adds_sync {
             words.extend(["appendfsync", "always"]);
         }
@@ -31,8 +33,7 @@ pub(super) fn switch(
     if adds_sync {
         set_directive(&files.config, "appendfsync", Some("always"))?;
     }
-    // Without the line, a version that does not know the directive starts too.
-    set_directive(&files.config, DIRECTIVE, is_on.then_some(ALL_REPLICAS))
+    set_directive(&files.config, DIRECTIVE, Some(value))
 }
 
 /// The line for the user if some nodes would not trust their files after a reboot.
@@ -79,10 +80,25 @@ pub(super) fn lacking(node: &mut Node, eligible: &[String]) -> Result<Option<Str
         return Ok(Some(report.reason));
     }
     let replicas = seen.iter().filter(|one| one.primary.as_ref() == Some(&own.id));
-    let replicas = replicas.filter(|replica| eligible.contains(&replica.id)).count();
+    let replicas = replicas.filter(|replica| eligible.contains(&replica.id));
+    let replicas = replicas.filter(|replica| !report.left_out.contains(&replica.id)).count();
     let wanted = target.map_or(replicas, |target| target.min(replicas));
     let in_sync = report.members.len().saturating_sub(1);
     Ok((in_sync < wanted).then(|| format!("{in_sync} of its {wanted} replicas are in sync")))
+}
+
+/// As [`lacking`] for a cluster without `--durable`, whose shards may be asynchronous on purpose.
+pub(super) fn lacking_by_default(
+    node: &mut Node,
+    eligible: &[String],
+) -> Result<Option<String>, ClientError> {
+    let info = node.ask(&["INFO", "replication"])?.text().unwrap_or_default();
+    match Durability::read(&info) {
+        Some(report) if !report.auto_rule.is_empty() && !report.is_off_on_purpose() => {
+            lacking(node, eligible)
+        }
+        _ => Ok(None),
+    }
 }
 
 fn setting(node: &mut Node, name: &str) -> Result<Option<String>, ClientError> {

@@ -260,15 +260,13 @@ impl<'a> Formation<'a> {
             }
             Ok(None)
         })?;
-        if !plan.durable {
-            return Ok(());
-        }
+        let lacking = if plan.durable { durable::lacking } else { durable::lacking_by_default };
         let mut eligible = Vec::new();
         self.until("the node answers", |node| {
             eligible.extend(durable::id_if_eligible(node)?);
             Ok(None)
         })?;
-        self.until("writes are durable", |node| durable::lacking(node, &eligible))
+        self.until("writes are durable", |node| lacking(node, &eligible))
     }
 
     /// Waits until no primary lacks the durable writes of its shard, however long that takes. Only
@@ -285,7 +283,8 @@ impl<'a> Formation<'a> {
                 return Ok(None);
             }
             if accepts_loss {
-                node.ask(&["CLUSTER", "FAILOVER", "TAKEOVER"])?;
+                // A node with `target-sync-replicas auto` may have gone on by itself, and refuses.
+                let _ = node.ask(&["CLUSTER", "FAILOVER", "TAKEOVER"]);
             }
             let advice = "CLUSTER FAILOVER TAKEOVER on it accepts their loss";
             Ok(Some(format!("it may lack acknowledged writes; {advice}")))

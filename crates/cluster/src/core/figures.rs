@@ -2,7 +2,8 @@
 
 use super::Cluster;
 use crate::ClusterState;
-use tessera_slot::Epoch;
+use crate::node::Support;
+use tessera_slot::{Epoch, NodeId};
 
 /// The cluster in numbers, as a node sees it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -37,6 +38,8 @@ pub struct ClusterFigures {
     pub is_electing: bool,
     /// CLUSTER FAILOVER is under way, with this node as the old or the new primary.
     pub is_handing_over: bool,
+    /// A member that is not known to run Tessera 0.5.0 or later.
+    pub older_member: Option<NodeId>,
 }
 
 impl Cluster {
@@ -60,6 +63,8 @@ impl Cluster {
         let config = self.context.config();
         let is_durable = self.in_sync.wants_durable_writes();
         let least_replicas = if is_durable { config.min_sync_replicas } else { 0 };
+        let mut others = self.nodes.members().filter(|node| node.id != self.id());
+        let older = others.find(|node| node.knows_automatic_mode() != Support::Yes);
         ClusterFigures {
             state: self.state.get(),
             slots_ok: fine,
@@ -76,6 +81,7 @@ impl Cluster {
             received: stats.received.iter().sum(),
             is_electing: self.election.due().is_some(),
             is_handing_over: self.manual.is_under_way(),
+            older_member: older.map(|node| node.id),
         }
     }
 }

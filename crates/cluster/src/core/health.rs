@@ -18,6 +18,7 @@ impl Cluster {
         let register = &self.voters.register;
         Status {
             run: Some(self.context.run()),
+            knows_automatic_mode: self.context.config().automatic_mode,
             has_restarted: self.in_sync.has_restarted()
                 || self.fitness.health.impairment == Some(Impairment::Restarted),
             recoveries: register.record().map(|_| (register.name(), register.recoveries())),
@@ -41,6 +42,9 @@ impl Cluster {
             loads: if is_of_shard { self.in_sync.loads().clone() } else { Loads::default() },
             marks: self.in_sync.marks_for(receiver),
             endings: self.in_sync.endings_for(receiver),
+            has_data_files: is_of_shard && self.context.config().has_data_files,
+            remnant: self.in_sync.remnant().filter(|_| is_of_shard),
+            leaves_out: self.in_sync.left_out().any(|id| id == receiver.id),
             is_suspended: is_of_shard && self.in_sync.is_suspended(),
             copy: self.offered_copy(receiver),
             ..self.status()

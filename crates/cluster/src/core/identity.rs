@@ -156,7 +156,13 @@ impl Cluster {
             return;
         }
         let before = std::mem::replace(&mut node.status, status.cloned().unwrap_or_default());
-        if (before.run, before.is_stopping) != (node.status.run, node.status.is_stopping) {
+        match status {
+            Some(status) => node.dialect.automatic_mode = status.knows_automatic_mode.into(),
+            // The first ping after a restart has no status, but the files are still there.
+            None => node.status.has_data_files = before.has_data_files,
+        }
+        let for_shard = |status: &Status| (status.run, status.is_stopping, status.remnant);
+        if for_shard(&before) != for_shard(&node.status) {
             self.context.want(Step::InSync);
         }
         let in_view = |status: &Status| (status.has_slow_disk, status.is_inheriting);

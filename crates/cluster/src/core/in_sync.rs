@@ -3,7 +3,7 @@
 use super::Cluster;
 use crate::bus::Extension;
 use crate::context::Step;
-use crate::in_sync::{Lead, SyncFlaw, SyncStatus};
+use crate::in_sync::{Lead, OwnData, SyncFlaw, SyncStatus};
 use crate::lost_data::gives_way;
 use crate::node::Node;
 use crate::status::Status;
@@ -199,7 +199,11 @@ impl Cluster {
     /// Takes the steps of the in-sync set that are due.
     pub(super) fn run_in_sync(&mut self) {
         let is_challenged = std::mem::take(&mut self.nodes.me_mut().failover.is_challenged);
+        self.note_remnant();
         let next = self.lead().proceed(is_challenged);
+        if next.has_salvaged {
+            self.only_copy.clear(&mut self.context);
+        }
         let has_new_entries = self.take_committed(&next.committed);
         // The slots of a provisional claim go back to their source first, which has their keys.
         if let Some(successor) = next.follows.filter(|_| !self.open.by_epoch.is_provisional()) {
@@ -225,7 +229,19 @@ impl Cluster {
             });
         }
         self.note_awaited_copies();
-        self.in_sync.note_peers(&self.nodes, &self.context);
+        self.in_sync.note_peers(&self.nodes, self.manual.replica(), &self.context);
+    }
+
+    /// Tells the shard what this node has left, if it is down.
+    fn note_remnant(&mut self) {
+        let data = match self.progress.is_incomplete() {
+            _ if self.has_damaged_files() => OwnData::Damaged,
+            true => OwnData::Incomplete,
+            false => OwnData::UpTo(self.progress.offset()),
+        };
+        if self.in_sync.note_remnant(data, &self.nodes, &self.context) {
+            self.announce_to_shard();
+        }
     }
 
     /// Gives the driver its duty. A new reign first repeats the slots that migrate: a former

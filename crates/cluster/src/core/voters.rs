@@ -63,6 +63,7 @@ impl Cluster {
             return;
         }
         self.nodes.me_mut().failover.has_cluster_id = self.voters.cluster_id.is_some();
+        self.nodes.me_mut().failover.needs_voters = self.in_sync.needs_voters(self.nodes.me());
         let own = voters::own_announcement(&self.nodes, &self.context);
         let wants = own.wants;
         let before = self.nodes.me_mut().announced.voting.replace(own);

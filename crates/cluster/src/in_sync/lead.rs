@@ -17,6 +17,9 @@ const ASK_EVERY: u64 = 200;
 /// How long a primary leaves the shard to a node with a higher ballot, in milliseconds. That node
 /// wins the usual election meanwhile, unless it has failed or given up.
 const GRACE: u64 = 1500;
+/// A shard is salvaged only after its register has stood still this long, in milliseconds. Two
+/// nodes that both seem to have the best copy would otherwise outbid each other without end.
+const SALVAGE_AFTER: u64 = 300;
 /// An override skips so many terms. It must beat ballots that this node has not heard of.
 pub(super) const OVERRIDE_STEP: u64 = 1000;
 
@@ -34,6 +37,8 @@ pub(crate) struct Next {
     pub(crate) outbids: bool,
     /// This primary was deposed long ago, and is to follow its successor.
     pub(crate) follows: Option<NodeId>,
+    /// This node has made its incomplete copy the shard's.
+    pub(crate) has_salvaged: bool,
 }
 
 /// Changes this node's ballot, and the record of its shard.
@@ -62,14 +67,20 @@ impl Lead<'_> {
         } else {
             self.give_up_under_foreign_primary();
         }
-        self.count_promises();
+        let needs_no_copy = self.is_empty && self.nodes.me().is_primary();
+        let salvages = !needs_no_copy && self.in_sync.has_best_remnant(self.nodes, self.context);
+        if salvages {
+            self.stand_to_salvage();
+        }
+        self.count_promises(needs_no_copy || salvages);
+        next.has_salvaged = salvages && self.write_salvage();
         if self.nodes.me().is_primary() {
             self.begin_to_lead();
             self.in_sync.begin_exit();
             // A primary that is its own only witness takes several steps at once.
             while self.count_confirmations(&mut next) | self.write_change(is_challenged, &next) {}
         }
-        next.ask = self.witnesses_to_ask();
+        next.ask = self.witnesses_to_ask(salvages);
         next
     }
 
@@ -162,6 +173,38 @@ impl Lead<'_> {
         self.context.want(Step::InSync);
     }
 
+    /// Stands without being a member. A ballot so far ahead disturbs a shard that has a leader, so
+    /// the witnesses must first have shown that they know of none.
+    fn stand_to_salvage(&mut self) {
+        let in_sync = &mut *self.in_sync;
+        in_sync.agreed.insert(self.nodes.my_id());
+        let is_confirmed = in_sync.active().is_some_and(|it| it.is_quorum(&in_sync.agreed));
+        let is_calm = self.context.now().since(in_sync.changed_at) >= SALVAGE_AFTER;
+        if in_sync.stance == Stance::None && is_confirmed && is_calm {
+            let term = in_sync.next_ballot(self.nodes.my_id(), OVERRIDE_STEP, self.context).term;
+            in_sync.stance = Stance::Standing { first: Vec::new() };
+            let text = format!("Standing for term {term} of my shard, with its best copy.");
+            self.context.log(LogLevel::Notice, text);
+        }
+    }
+
+    /// Writes a record whose only member is this node, if it has won that ballot. True if it has.
+    fn write_salvage(&mut self) -> bool {
+        let (in_sync, me) = (&mut *self.in_sync, self.nodes.my_id());
+        let Stance::Won { .. } = in_sync.stance else { return false };
+        let (Some(register), Some(copy)) = (in_sync.register().cloned(), in_sync.own_copy(me))
+        else {
+            return false;
+        };
+        let Some(Record { witnesses, joining, .. }) = register.record else { return false };
+        in_sync.report_loss(self.nodes, self.context);
+        in_sync.end_reign();
+        in_sync.stance = Stance::None;
+        self.write_first(register.promised, vec![copy], witnesses, joining);
+        self.context.want(Step::InSync);
+        true
+    }
+
     /// Makes this node's data the shard's, without asking anybody.
     pub(crate) fn take_over(&mut self) {
         let Some(copy) = self.in_sync.own_copy(self.nodes.my_id()) else { return };
@@ -211,10 +254,9 @@ impl Lead<'_> {
         }
     }
 
-    fn count_promises(&mut self) {
+    fn count_promises(&mut self, needs_no_copy: bool) {
         let in_sync = &mut *self.in_sync;
         let Stance::Standing { first } = &in_sync.stance else { return };
-        let needs_no_copy = self.is_empty && self.nodes.me().is_primary();
         let has_won = match in_sync.active() {
             Some(_) if !in_sync.is_member(self.nodes.my_id()) && !needs_no_copy => {
                 in_sync.stance = Stance::None;
@@ -372,13 +414,13 @@ impl Lead<'_> {
     }
 
     /// The witnesses that are due for a ping.
-    fn witnesses_to_ask(&mut self) -> Vec<NodeId> {
+    fn witnesses_to_ask(&mut self, salvages: bool) -> Vec<NodeId> {
         let now = self.context.now();
         let primary = self.nodes.me().primary().and_then(|id| self.nodes.get(id));
         // The witnesses may have a newer record, which makes this replica a member.
         let is_needed = primary.is_some_and(Node::has_failed)
             && self.in_sync.is_out_of_sync(self.nodes.my_id());
-        let awaited = self.in_sync.awaited_witnesses(is_needed);
+        let awaited = self.in_sync.awaited_witnesses(is_needed || salvages);
         if awaited.is_empty() || now.since(self.in_sync.asked_at) < ASK_EVERY {
             return Vec::new();
         }

@@ -12,6 +12,7 @@
 //!    a quorum has it and has promised nothing higher. Only then may the primary commit writes.
 //! 4. Each change of the members, the witnesses or the slots (`slots.rs`) is a further record.
 //! 5. A record without members makes the shard asynchronous (`mode.rs`, `ending.rs`).
+//! 6. If every member has lost its copy, the best one that is left may stand (`salvage.rs`).
 //!
 //! docs/internals/protocols.md gives the reasons. Not here: the commit of writes, the lease, and
 //! which replicas should be members (`tessera_replication::Commit`); the pings (`core/in_sync.rs`).
@@ -25,6 +26,7 @@ mod own_copy;
 mod register;
 mod removal;
 mod restart;
+mod salvage;
 mod slots;
 mod status;
 mod witnesses;
@@ -40,10 +42,14 @@ pub(crate) use lead::Lead;
 use lead::OVERRIDE_STEP;
 pub(crate) use loads::Loads;
 pub(crate) use marks::CommitMark;
+pub use mode::AutoRule;
 use mode::Mode;
 pub(crate) use own_copy::{Kept, OwnCopy};
 use register::{Record, Register};
 use restart::Restart;
+use salvage::Salvage;
+pub use salvage::SyncLoss;
+pub(crate) use salvage::{OwnData, Remnant};
 pub use status::{SyncFlaw, SyncState, SyncStatus};
 use std::collections::{BTreeMap, BTreeSet};
 use tessera_slot::{
@@ -128,6 +134,9 @@ pub(crate) struct InSync {
     mode: Mode,
     /// The node that keeps this shard asynchronous, or did so last.
     stock_node: Option<NodeId>,
+    /// Under `auto`: the shard is asynchronous, or its first record is not committed yet.
+    awaits_first_set: bool,
+    salvage: Salvage,
     exit: Option<Exit>,
     endings: BTreeMap<ShardId, Ending>,
     /// This primary has ended its shard's durable writes, and has kept its role and its data since.
@@ -159,6 +168,8 @@ impl InSync {
             is_newcomer: false,
             mode: Mode::Asynchronous(SyncFlaw::Off),
             stock_node: saved.stock_node,
+            awaits_first_set: false,
+            salvage: Salvage::default(),
             exit: None,
             endings: saved.endings,
             has_written_ending: false,
@@ -215,8 +226,14 @@ impl InSync {
         self.committed.iter().flat_map(|set| &set.replicas).map(|copy| copy.node).collect()
     }
 
-    /// Looks which nodes of a leader's shard are running.
-    pub(crate) fn note_peers(&mut self, nodes: &Nodes, context: &Context) {
+    /// Looks which nodes of a leader's shard are running. `successor` has asked for a manual
+    /// failover, so it must be let into the set.
+    pub(crate) fn note_peers(
+        &mut self,
+        nodes: &Nodes,
+        successor: Option<NodeId>,
+        context: &Context,
+    ) {
         self.peers.clear();
         if self.wanted.is_none() {
             return;
@@ -233,8 +250,16 @@ impl InSync {
             let has_outlived_primary = self.leads_after_restart
                 && !node.status.has_restarted
                 && node.can_replace(nodes.me());
-            let (node, is_impaired) = (node.id, node.status.is_unfit && !node.status.is_resting);
-            self.peers.push(ShardPeer { node, presence, run, has_outlived_primary, is_impaired });
+            self.peers.push(ShardPeer {
+                node: node.id,
+                presence,
+                run,
+                has_outlived_primary,
+                is_impaired: node.status.is_unfit && !node.status.is_resting,
+                is_second_choice: context.config().is_automatic
+                    && node.is_second_choice()
+                    && successor != Some(node.id),
+            });
         }
     }
 
@@ -436,6 +461,9 @@ impl InSync {
 
     /// An operator has removed a node from the cluster. It is no witness any more.
     pub(crate) fn forget(&mut self, node: NodeId, context: &mut Context) {
+        if self.active().is_some_and(|record| record.has_node(node)) {
+            self.salvage.forgotten.push(node);
+        }
         let record = self.registers.get_mut(&self.shard).and_then(|it| it.record.as_mut());
         if record.is_some_and(|record| record.forget(node)) {
             context.save_durably();

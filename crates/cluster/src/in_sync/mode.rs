@@ -18,12 +18,76 @@ pub(super) enum Mode {
     Asynchronous(SyncFlaw),
 }
 
-/// Chooses the mode of this node's shard. `was_stock` counts as a stock node until it is heard.
-pub(super) fn choose(nodes: &Nodes, config: &ClusterConfig, was_stock: Option<NodeId>) -> Mode {
-    match config.is_durable {
-        true => stock_obstacle(nodes, was_stock).map_or(Mode::Durable, Mode::Asynchronous),
-        false => Mode::Asynchronous(SyncFlaw::Off),
+/// The rule of `target-sync-replicas auto` that applies to a shard.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum AutoRule {
+    /// Writes wait for every replica that keeps up.
+    AllReplicas,
+    /// They do not wait for those that are far away or may not be elected.
+    NearReplicas,
+    /// The shard is asynchronous, because it has no replica.
+    NoReplicas,
+    /// It is asynchronous, because any key may be evicted.
+    Cache,
+    /// It is asynchronous until every member runs Tessera 0.5.0 or later.
+    OlderMember,
+}
+
+impl AutoRule {
+    /// The word of INFO.
+    pub fn word(self) -> &'static str {
+        match self {
+            AutoRule::AllReplicas => "all-replicas",
+            AutoRule::NearReplicas => "near-replicas",
+            AutoRule::NoReplicas => "no-replicas",
+            AutoRule::Cache => "cache",
+            AutoRule::OlderMember => "older-member",
+        }
     }
+}
+
+/// The earlier state on which the choice of a mode depends.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Past {
+    /// This node keeps the shard asynchronous until it is heard again.
+    stock_node: Option<NodeId>,
+    /// The shard has a record with members.
+    is_durable: bool,
+}
+
+/// Chooses the mode of this node's shard.
+pub(super) fn choose(nodes: &Nodes, config: &ClusterConfig, past: Past) -> Mode {
+    let obstacle = match config.is_automatic {
+        _ if !config.is_durable => Some(SyncFlaw::Off),
+        false => stock_obstacle(nodes, past.stock_node),
+        true if config.is_cache => Some(SyncFlaw::Cache),
+        true => automatic_obstacle(nodes, config, past),
+    };
+    obstacle.map_or(Mode::Durable, Mode::Asynchronous)
+}
+
+/// The reason for which `auto` leaves a shard asynchronous that is no cache.
+///
+/// An older node would neither help to restart the shard after a power failure, nor keep it durable
+/// as its primary. A member that is yet to be heard may be one, but that ends no durable writes.
+fn automatic_obstacle(nodes: &Nodes, config: &ClusterConfig, past: Past) -> Option<SyncFlaw> {
+    let others = || nodes.others().filter(|node| !node.in_handshake());
+    let is_older = |node: &&Node| match node.knows_automatic_mode() {
+        Support::Unknown => past.stock_node == Some(node.id),
+        known => known == Support::No,
+    };
+    if let Some(node) = others().find(is_older) {
+        return Some(SyncFlaw::Older(node.id));
+    }
+    let me = nodes.me();
+    // With `min-sync-replicas`, the operator wants no writes rather than a single copy.
+    let needs_replica = me.is_primary() && config.min_sync_replicas == 0;
+    if needs_replica && !others().any(|node| node.shard == me.shard || node.is_replica_of(me.id)) {
+        return Some(SyncFlaw::NoReplicas);
+    }
+    let is_unheard =
+        |node: &&Node| node.knows_automatic_mode() == Support::Unknown && !node.has_failed();
+    others().filter(|_| !past.is_durable).find(is_unheard).map(|node| SyncFlaw::Unheard(node.id))
 }
 
 /// The stock node with which this node's shard cannot be durable.
@@ -50,12 +114,19 @@ pub(super) fn stock_obstacle(nodes: &Nodes, was_stock: Option<NodeId>) -> Option
 impl InSync {
     /// Chooses the mode again, and remembers a stock node until the shard is durable.
     pub(crate) fn choose_mode(&mut self, nodes: &Nodes, context: &mut Context) {
-        let mode = choose(nodes, context.config(), self.stock_node);
+        let is_durable = self.active().is_some() || self.committed.is_some();
+        let mode =
+            choose(nodes, context.config(), Past { stock_node: self.stock_node, is_durable });
         let has_first_record_pending = self.wanted.is_some() && self.committed.is_none();
+        if !has_first_record_pending {
+            self.awaits_first_set = context.config().is_automatic && !is_durable;
+        }
         let stock_node = match mode {
             _ if has_first_record_pending => self.stock_node,
-            _ if self.active().is_some() || self.committed.is_some() => None,
-            Mode::Asynchronous(SyncFlaw::Replica(id) | SyncFlaw::Voter(id)) => Some(id),
+            _ if is_durable => None,
+            Mode::Asynchronous(
+                SyncFlaw::Replica(id) | SyncFlaw::Voter(id) | SyncFlaw::Older(id),
+            ) => Some(id),
             Mode::Asynchronous(_) => None,
             Mode::Durable => self.stock_node,
         };
@@ -77,10 +148,43 @@ impl InSync {
         self.mode == Mode::Durable
     }
 
-    /// Whether a stock node keeps the shard asynchronous, or did so and no in-sync set is committed
-    /// yet. Replies do not wait for that commit, since a witness may have failed meanwhile.
+    /// Whether this node asks for durable writes as the primary of a shard with replicas.
+    pub(crate) fn would_be_durable(&self, config: &ClusterConfig) -> bool {
+        config.is_durable
+            && !matches!(self.mode, Mode::Asynchronous(SyncFlaw::Cache | SyncFlaw::Older(_)))
+    }
+
+    /// Whether the shard has durable writes, or this primary is about to turn them on.
+    pub(crate) fn needs_voters(&self, me: &Node) -> bool {
+        self.is_on() || self.active().is_some() || me.is_primary() && self.wants_durable_writes()
+    }
+
+    /// The replicas that this primary keeps out of its set, because a better one is in it.
+    pub(crate) fn left_out(&self) -> impl Iterator<Item = NodeId> {
+        let is_member =
+            |id| self.committed.iter().flat_map(|it| &it.replicas).any(|it| it.node == id);
+        let has_better = self.peers.iter().any(|it| !it.is_second_choice && is_member(it.node));
+        let others = self.peers.iter().filter(move |it| has_better && it.is_second_choice);
+        others.map(|peer| peer.node).filter(move |id| !is_member(*id))
+    }
+
+    /// The rule that applies, if this node has `auto`.
+    pub(super) fn auto_rule(&self, nodes: &Nodes, config: &ClusterConfig) -> Option<AutoRule> {
+        let primary = nodes.me().primary().and_then(|id| nodes.get(id));
+        let is_left_out = primary.is_some_and(|primary| primary.status.leaves_out);
+        config.is_automatic.then(|| match self.mode {
+            Mode::Asynchronous(SyncFlaw::Cache) => AutoRule::Cache,
+            Mode::Asynchronous(SyncFlaw::NoReplicas) => AutoRule::NoReplicas,
+            Mode::Asynchronous(SyncFlaw::Older(_)) => AutoRule::OlderMember,
+            _ if is_left_out || self.left_out().next().is_some() => AutoRule::NearReplicas,
+            _ => AutoRule::AllReplicas,
+        })
+    }
+
+    /// Whether a stock node or `auto` keeps the shard asynchronous, or did so and no in-sync set is
+    /// committed yet. Replies do not wait for that commit, since a witness may have failed.
     pub(crate) fn is_suspended(&self) -> bool {
-        self.stock_node.is_some() && self.committed.is_none()
+        (self.stock_node.is_some() || self.awaits_first_set) && self.committed.is_none()
     }
 
     /// The copy with which this replica can be in the first set after a suspension.
@@ -124,10 +228,40 @@ mod tests {
         for (me, other, support, was_stock, expected) in cases {
             let mut nodes = three_shards(me);
             node(&mut nodes, other).dialect.durable_writes = support;
-            let was_stock = was_stock.then_some(id(other));
-            assert_eq!(choose(&nodes, &durable, was_stock), expected, "{me}, {other}, {support:?}");
-            let off = choose(&nodes, &ClusterConfig::default(), was_stock);
+            let past = Past { stock_node: was_stock.then_some(id(other)), is_durable: false };
+            assert_eq!(choose(&nodes, &durable, past), expected, "{me}, {other}, {support:?}");
+            let off = choose(&nodes, &ClusterConfig::default(), past);
             assert_eq!(off, Mode::Asynchronous(SyncFlaw::Off));
+        }
+    }
+
+    #[test]
+    fn auto_is_durable_in_a_shard_with_replicas_once_all_members_know_it() {
+        use Support::{No, Unknown, Yes};
+        use SyncFlaw::{Cache, NoReplicas, Older, Unheard};
+        let auto = ClusterConfig { is_durable: true, is_automatic: true, ..Default::default() };
+        let cache = ClusterConfig { is_cache: true, ..auto.clone() };
+        let minimum = ClusterConfig { min_sync_replicas: 1, ..auto.clone() };
+        let (fresh, durable) = (Past::default(), Past { stock_node: None, is_durable: true });
+        let was_older = Past { stock_node: Some(id(3)), is_durable: false };
+        // This node, its directives, whether node 3 knows `auto`, the past, and the obstacle.
+        let cases = [
+            (1, &auto, Yes, fresh, None),
+            (4, &auto, Yes, was_older, None),
+            (2, &auto, Yes, durable, Some(NoReplicas)),
+            (2, &minimum, Yes, fresh, None),
+            (1, &cache, Yes, durable, Some(Cache)),
+            (1, &auto, No, durable, Some(Older(id(3)))),
+            (1, &auto, Unknown, was_older, Some(Older(id(3)))),
+            (1, &auto, Unknown, fresh, Some(Unheard(id(3)))),
+            (1, &auto, Unknown, durable, None),
+        ];
+        for (me, config, support, past, obstacle) in cases {
+            let mut nodes = three_shards(me);
+            nodes.iter_mut().for_each(|node| node.dialect.automatic_mode = Yes);
+            node(&mut nodes, 3).dialect.automatic_mode = support;
+            let expected = obstacle.map_or(Mode::Durable, Mode::Asynchronous);
+            assert_eq!(choose(&nodes, config, past), expected, "{me}, {support:?}, {past:?}");
         }
     }
 }

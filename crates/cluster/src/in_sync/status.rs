@@ -1,6 +1,6 @@
 //! The state of durable writes in this node's shard, for INFO.
 
-use super::{InSync, Mode, mode};
+use super::{AutoRule, InSync, Mode, SyncLoss, mode};
 use crate::context::Context;
 use crate::node::Node;
 use crate::nodes::Nodes;
@@ -53,6 +53,14 @@ pub enum SyncFlaw {
     Replica(NodeId),
     #[error("primary {0} votes but is not a Tessera that knows durable writes")]
     Voter(NodeId),
+    #[error("the shard has no replicas")]
+    NoReplicas,
+    #[error("maxmemory-policy may evict any key")]
+    Cache,
+    #[error("node {0} does not run Tessera 0.5.0 or later")]
+    Older(NodeId),
+    #[error("node {0} has not told its version yet")]
+    Unheard(NodeId),
     #[error("cluster-config-save-behavior best-effort lets this node forget its promises")]
     BestEffort,
     #[error("slots have moved by config epoch because node {0} lacks slot versions")]
@@ -74,6 +82,14 @@ pub struct SyncStatus {
     pub waiting_for: Vec<NodeId>,
     /// Why this node is a poor primary.
     pub impairment: Option<Impairment>,
+    /// `None`: `target-sync-replicas` is not `auto`.
+    pub auto_rule: Option<AutoRule>,
+    /// This primary's replicas that are over 10 ms away.
+    pub far: Vec<NodeId>,
+    /// Its replicas for which writes do not wait, because a better one is in sync.
+    pub left_out: Vec<NodeId>,
+    /// The last time that this process has restarted its shard without a complete copy.
+    pub last_loss: Option<SyncLoss>,
 }
 
 impl InSync {
@@ -95,6 +111,7 @@ impl InSync {
         set.sort_unstable();
         let is_late = self.is_on() && context.now().since(self.changed_at) >= MISSED_AFTER;
         let missed = if is_late { self.awaited_witnesses(false) } else { Vec::new() };
+        let far = nodes.replicas_of(me.id).filter(|node| node.heartbeat.distance.is_far());
         SyncStatus {
             state,
             flaw: self.flaw(nodes),
@@ -102,6 +119,10 @@ impl InSync {
             waiting_for: self.awaited_copies(nodes).unwrap_or(missed),
             set,
             impairment: None,
+            auto_rule: self.auto_rule(nodes, context.config()),
+            far: far.map(|node| node.id).collect(),
+            left_out: self.left_out().collect(),
+            last_loss: self.salvage.last_loss,
         }
     }
 
@@ -123,7 +144,9 @@ impl InSync {
         let is_first = self.committed.is_none() && self.wanted.is_some();
         match self.mode {
             // A shard has the mode of its primary.
-            Mode::Asynchronous(SyncFlaw::Off) if me.is_replica() && self.is_on() => {
+            Mode::Asynchronous(SyncFlaw::Off | SyncFlaw::Cache)
+                if me.is_replica() && self.is_on() =>
+            {
                 mode::stock_obstacle(nodes, None)
             }
             Mode::Asynchronous(flaw) => Some(flaw),

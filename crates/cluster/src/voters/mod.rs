@@ -350,7 +350,8 @@ pub(crate) fn is_founder(nodes: &Nodes, context: &Context, is_fit: impl Fn(&Node
 
 /// The rule that this node's configuration asks for.
 fn configured(nodes: &Nodes, context: &Context) -> WantedVoters {
-    let is_durable = context.config().is_durable || nodes.me().failover.is_durable;
+    let is_explicit = context.config().is_durable && !context.config().is_automatic;
+    let is_durable = is_explicit || nodes.me().failover.needs_voters;
     let has_autopilot = context.config().autopilot.is_some() || nodes.me().failover.has_cluster_id;
     match context.config().voters {
         WantedVoters::Auto if is_durable || has_autopilot => WantedVoters::Named,

@@ -3,7 +3,7 @@
 use super::{COUNT, Effect, FLAG, INT_MAX, LIST, LONG_COUNT, PORT, SECRET, SIZE_MAX, TEXT};
 use super::{bytes, choice, family, integer};
 use crate::special::ReplicaOf;
-use crate::value::{Bytes, Secret, choices};
+use crate::value::{Bytes, Kind, Refused, Secret, Setting, choices, single};
 
 choices! {
     /// How a replica that has data takes that of a full sync. Without data it always loads it as it
@@ -34,8 +34,52 @@ choices! {
     }
 }
 
+/// The replicas that have a write before it is acknowledged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SyncTarget {
+    /// The cluster decides for each shard. It has no effect outside cluster mode.
+    Auto,
+    /// At most so many; -1: all eligible ones; 0: replication is asynchronous.
+    Count(i64),
+}
+
+impl SyncTarget {
+    /// Asynchronous replication.
+    pub const OFF: SyncTarget = SyncTarget::Count(0);
+
+    /// Whether the operator has asked for durable writes with a number.
+    pub fn is_explicit(self) -> bool {
+        self != SyncTarget::Auto && self != SyncTarget::OFF
+    }
+
+    /// The most replicas in an in-sync set. A primary that turns durable writes off keeps its
+    /// replicas until that is stored.
+    pub fn most_replicas(self) -> usize {
+        match self {
+            SyncTarget::Count(count @ 1..) => count as usize,
+            SyncTarget::Count(_) | SyncTarget::Auto => usize::MAX,
+        }
+    }
+}
+
+impl Setting for SyncTarget {
+    fn parse(_: &Self, args: &[Vec<u8>], kind: &Kind) -> Result<Self, Refused> {
+        match single(args)?.eq_ignore_ascii_case(b"auto") {
+            true => Ok(SyncTarget::Auto),
+            false => i64::parse(&0, args, kind).map(SyncTarget::Count),
+        }
+    }
+
+    fn show(&self) -> Vec<u8> {
+        match self {
+            SyncTarget::Auto => b"auto".to_vec(),
+            SyncTarget::Count(count) => count.show(),
+        }
+    }
+}
+
 impl Replication {
-    /// Why `target-sync-replicas` is refused outside cluster mode.
+    /// Why a number other than 0 for `target-sync-replicas` is refused outside cluster mode.
     pub const NEEDS_CLUSTER: &str = "durable writes need cluster mode: the cluster's primaries \
                                      store which replicas are in sync";
 }
@@ -132,9 +176,9 @@ family! {
         /// Seconds of silence after which a replica does not count toward min-replicas-to-write.
         min_replicas_max_lag: u32 = 10,
             "min-replicas-max-lag", COUNT.also(&["min-slaves-max-lag"]).takes(Effect::GoodReplicas);
-        /// Replicas that have a write before it is acknowledged; -1: all eligible ones; 0: writes
-        /// are not durable. Only in cluster mode.
-        target_sync_replicas: i64 = 0,
+        /// Replicas that have a write before it is acknowledged, in cluster mode. auto: the near
+        /// ones, except in a cache; -1: all eligible ones; 0: replication is asynchronous.
+        target_sync_replicas: SyncTarget = SyncTarget::Auto,
             "target-sync-replicas", integer(-1, INT_MAX).takes(Effect::DurableWrites);
         /// In-sync replicas without which durable writes are refused; 0: the primary continues
         /// alone.

@@ -72,6 +72,9 @@ pub struct CommitConfig {
     pub is_eligible: bool,
     /// `appendonly yes` and `appendfsync always`.
     pub syncs_always: bool,
+    /// `target-sync-replicas auto`: a replica acknowledges only what its file has, so that its copy
+    /// survives the end of its process.
+    pub writes_first: bool,
 }
 
 impl CommitConfig {
@@ -435,8 +438,8 @@ impl Commit {
             _ if local.file.is_none() || self.duty.incarnation.is_none() => Stored::Memory,
             SyncRole::Off => Stored::Memory,
             _ if local.config.syncs_always || is_alone => Stored::Synced,
-            SyncRole::Following(_) => Stored::Memory,
-            SyncRole::Leading(_) => Stored::Written,
+            SyncRole::Following(_) if !local.config.writes_first => Stored::Memory,
+            SyncRole::Following(_) | SyncRole::Leading(_) => Stored::Written,
             SyncRole::Starting | SyncRole::Waiting => self.told,
         }
     }

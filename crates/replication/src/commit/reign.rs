@@ -66,6 +66,10 @@ impl Shard<'_> {
         self.peers.iter().any(|peer| peer.node == node && peer.is_impaired)
     }
 
+    fn is_second_choice(self, node: NodeId) -> bool {
+        self.peers.iter().any(|peer| peer.node == node && peer.is_second_choice)
+    }
+
     fn has_outlived_primary(self, node: NodeId) -> bool {
         self.peers.iter().any(|peer| peer.node == node && peer.has_outlived_primary)
     }
@@ -80,7 +84,7 @@ enum Verdict {
     Late,
     /// It or this primary is shutting down. It stays until a client waits.
     Stopped,
-    /// It leaves, by its own word or that of a majority.
+    /// It leaves, by its own word or that of a majority, or because better members keep up.
     Out,
 }
 
@@ -127,6 +131,8 @@ pub(super) struct Reign {
     is_short: bool,
     /// Late members stay for that reason.
     keeps_late: bool,
+    /// Enough members of the first choice keep up, so no others are wanted.
+    has_first_choice: bool,
     /// The recent time in which they have, or have been late in turn, in milliseconds.
     stuck_for: u64,
     /// The separate stalls in that time, and when the last one began.
@@ -156,6 +162,7 @@ impl Reign {
             busy_at: None,
             is_short: false,
             keeps_late: false,
+            has_first_choice: false,
             stuck_for: 0,
             stalls: 0,
             stalled_at: None,
@@ -424,6 +431,8 @@ impl Reign {
         self.note_pace(local, shard);
         self.note_time(local);
         self.is_followed |= self.requested.replicas.iter().any(|copy| self.peer(copy).is_some());
+        self.has_first_choice =
+            self.first_choice(local, shard) >= local.config.least_replicas.max(1);
         let most = local.config.most_replicas.min(DataCopy::MOST - 1);
         let (mut prompt, mut late, mut stopped) = (0, 0, 0);
         for copy in &self.requested.replicas {
@@ -456,6 +465,17 @@ impl Reign {
             peer.lost_at.is_none() || counted.iter().any(|it| it.node == *node)
         });
         has_changed.then(|| self.requested.clone())
+    }
+
+    /// The number of members that are near, could take over, and have shown that they keep up.
+    fn first_choice(&self, local: &Local, shard: Shard<'_>) -> usize {
+        let counts = |copy: &&DataCopy| {
+            !shard.is_second_choice(copy.node)
+                && !shard.is_impaired(copy.node)
+                && self.peer(copy).is_some_and(|peer| peer.lost_at.is_none())
+                && self.judge(copy, local, shard) == Verdict::Prompt
+        };
+        self.requested.replicas.iter().filter(counts).count()
     }
 
     /// Charges the time since the last look to the members for which writers have waited.
@@ -559,7 +579,8 @@ impl Reign {
     fn judge(&self, copy: &DataCopy, local: &Local, shard: Shard<'_>) -> Verdict {
         let disowns =
             |peer: &Peer| peer.ack.incarnation != copy.incarnation || !peer.ack.is_eligible;
-        if self.peers.get(&copy.node).is_some_and(disowns) {
+        let is_unwanted = self.has_first_choice && shard.is_second_choice(copy.node);
+        if is_unwanted || self.peers.get(&copy.node).is_some_and(disowns) {
             return Verdict::Out;
         }
         // If no member can resume from a restarted primary, their full resyncs would leave the only
@@ -615,6 +636,7 @@ impl Reign {
             let is_fit = peer.ack.is_eligible
                 && peer.lost_at.is_none()
                 && shard.may_join(node)
+                && !(self.has_first_choice && shard.is_second_choice(node))
                 && (self.is_short || !self.probation.bars(node, local.now))
                 && is_recent(peer.advanced_at, JOIN_TIMEOUT.min(timeout))
                 && members.iter().all(|copy| copy.node != node);

@@ -5,6 +5,7 @@ use tessera_cluster::{
 };
 use tessera_config::Config;
 use tessera_config::table::cluster::{ClusterEndpointType, ClusterVoters, NoFailover};
+use tessera_config::table::replication::SyncTarget;
 
 /// The cluster directives as the core wants them.
 pub(crate) fn cluster_config(config: &Config) -> ClusterConfig {
@@ -59,20 +60,27 @@ pub(crate) fn cluster_config(config: &Config) -> ClusterConfig {
         manual_failover_timeout: u64::from(cluster.manual_failover_timeout),
         blacklist_ttl: cluster.blacklist_ttl.saturating_mul(1000),
         fast_failover: cluster.fast_failover,
-        is_durable: config.replication.target_sync_replicas != 0,
+        is_durable: config.replication.target_sync_replicas != SyncTarget::OFF,
+        is_automatic: config.replication.target_sync_replicas == SyncTarget::Auto,
+        is_cache: config.memory.maxmemory_policy.evicts_any_key(),
+        has_data_files: config.persistence.appendonly || !config.persistence.save.0.is_empty(),
+        is_sync_eligible: config.replication.sync_eligible,
         min_sync_replicas: config.replication.min_sync_replicas,
         compact_bus: true,
         slot_versions: true,
         durable_writes: true,
+        automatic_mode: true,
         boot_id: tessera_platform::os::boot_id(),
     }
 }
 
 fn autopilot_config(config: &Config) -> AutopilotConfig {
     let replication = &config.replication;
-    let is_durable = replication.target_sync_replicas != 0;
+    let is_durable = match replication.target_sync_replicas {
+        SyncTarget::Auto => !config.memory.maxmemory_policy.evicts_any_key(),
+        target => target.is_explicit(),
+    };
     let in_sync = if is_durable { replication.min_sync_replicas } else { 0 };
-    let limit = usize::try_from(replication.target_sync_replicas).ok();
     AutopilotConfig {
         shards: Some(config.cluster.shards).filter(|shards| *shards > 0),
         replicas: config.cluster.replicas.try_into().ok(),
@@ -82,7 +90,7 @@ fn autopilot_config(config: &Config) -> AutopilotConfig {
             .max(replication.min_replicas_to_write)
             .try_into()
             .unwrap_or(u8::MAX),
-        most_in_sync: limit.filter(|limit| *limit > 0).unwrap_or(usize::MAX),
+        most_in_sync: replication.target_sync_replicas.most_replicas(),
         is_sync_eligible: replication.sync_eligible || !is_durable,
     }
 }

@@ -185,7 +185,8 @@ impl Change {
                 }
             }
             Effect::DurableWrites => {
-                if config.replication.target_sync_replicas != 0 && !config.cluster.enabled {
+                if config.replication.target_sync_replicas.is_explicit() && !config.cluster.enabled
+                {
                     return Err(EffectError::NeedsCluster);
                 }
             }
@@ -385,6 +386,7 @@ impl ConfigChange for Change {
             use Effect::{Cluster, DurableWrites, Encryption, Listen, ListenEncrypted};
             let effect = directive.spec.effect;
             matches!(effect, Some(Cluster | DurableWrites | Encryption | Listen | ListenEncrypted))
+                || matches!(directive.name, "maxmemory-policy" | "appendonly" | "save")
         };
         if let Some(cluster) = &self.server.cluster
             && self.changed.iter().copied().any(is_for_core)

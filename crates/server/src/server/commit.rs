@@ -18,6 +18,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use tessera_cluster::{SyncFlaw, SyncState, SyncStatus};
 use tessera_config::table::cluster::ClusterConfigSave;
 use tessera_config::table::persistence::AppendFsync;
+use tessera_config::table::replication::SyncTarget;
 use tessera_engine::{DurableStatus, Mode};
 use tessera_replication::{Commit, CommitConfig, Gate, Local, Obstacle};
 use tessera_slot::{Impairment, Millis, Stored, SyncRequest};
@@ -250,15 +251,12 @@ impl Server {
         let config = self.engine.config();
         let (wanted, files) = (&config.replication, &config.persistence);
         let config = CommitConfig {
-            // A primary that turns durable writes off keeps its replicas until that is stored.
-            most_replicas: match wanted.target_sync_replicas {
-                ..=0 => usize::MAX,
-                count => count as usize,
-            },
+            most_replicas: wanted.target_sync_replicas.most_replicas(),
             least_replicas: wanted.min_sync_replicas as usize,
             timeout: wanted.sync_replica_timeout.into(),
             is_eligible: wanted.sync_eligible && !self.engine.keys.replica.has_own_changes(),
             syncs_always: files.appendonly && files.appendfsync == AppendFsync::Always,
+            writes_first: wanted.target_sync_replicas == SyncTarget::Auto,
         };
         let file = self.persistence.aof.progress();
         let mode = self.engine.mode();
@@ -285,11 +283,9 @@ impl Server {
             && !state.commit.is_ending()
             && commits.gate.get().offset.is_some();
         let is_forgetful = config.cluster.config_save_behavior == ClusterConfigSave::BestEffort;
+        let is_off = config.replication.target_sync_replicas == SyncTarget::OFF;
         sync.flaw = match sync.flaw {
-            _ if sync.state == SyncState::Off && config.replication.target_sync_replicas == 0 => {
-                Some(SyncFlaw::Off)
-            }
-            _ if is_primary && config.replication.target_sync_replicas == 0 => Some(SyncFlaw::Off),
+            _ if is_off && (is_primary || sync.state == SyncState::Off) => Some(SyncFlaw::Off),
             None if is_primary && !is_committed => Some(SyncFlaw::NotYet),
             None if is_forgetful => Some(SyncFlaw::BestEffort),
             flaw => flaw,

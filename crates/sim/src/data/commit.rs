@@ -24,6 +24,7 @@ impl Node {
             timeout: REPLICA_TIMEOUT,
             is_eligible: true,
             syncs_always: self.options.append_fsync == Some(AppendFsync::Always),
+            writes_first: self.options.is_automatic,
         };
         let (now, end) = (ctx.now.mono, self.engine.log.offset());
         let takes_writes = !self.engine.mode().intersects(Mode::REPLICA);
@@ -120,7 +121,10 @@ impl Simulation {
         let (is_durable, boot_id) = (machine.is_durable, 1 + machine.power_cuts);
         let compact_bus = self.config.compact_bus && !machine.has_full_packets;
         let config = machine.config.as_ref().unwrap_or(&self.config).clone();
-        ClusterConfig { is_durable, boot_id, compact_bus, ..config }
+        let options = self.data.as_ref().map(|data| data.options).unwrap_or_default();
+        let (is_automatic, has_data_files) =
+            (is_durable && options.is_automatic, options.append_fsync.is_some());
+        ClusterConfig { is_durable, is_automatic, has_data_files, boot_id, compact_bus, ..config }
     }
 
     /// Whether the run has begun with durable writes.

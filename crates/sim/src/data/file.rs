@@ -42,6 +42,11 @@ pub(crate) struct DataFile {
 }
 
 impl DataFile {
+    /// The system writes its cache back.
+    pub(crate) fn write_back(&mut self) {
+        self.synced = self.written;
+    }
+
     /// The power fails.
     pub(crate) fn lose_unsynced(&mut self) {
         self.written = self.synced;

@@ -47,6 +47,7 @@ mod load;
 mod node;
 pub(crate) mod oracle;
 mod proxy;
+mod salvage;
 mod search;
 mod sender;
 mod slots;
@@ -136,6 +137,8 @@ pub struct DataOptions {
     pub append_fsync: Option<AppendFsync>,
     /// Whether nodes begin with durable writes.
     pub is_durable: bool,
+    /// Whether durable writes mean `target-sync-replicas auto`.
+    pub is_automatic: bool,
     /// `target-sync-replicas`, while the mode is on.
     pub most_in_sync: usize,
     /// `min-sync-replicas`.
@@ -157,6 +160,7 @@ impl Default for DataOptions {
             workload: Workload::Basic,
             append_fsync: None,
             is_durable: false,
+            is_automatic: false,
             most_in_sync: usize::MAX,
             least_in_sync: 0,
             cache: None,
@@ -172,6 +176,8 @@ pub(crate) struct Data {
     clients: Clients,
     /// They stand in for those clients, if the workload is theirs.
     transactors: Option<Transactors>,
+    /// See [`Simulation::salvages`].
+    salvages: u64,
 }
 
 /// A node's request to the network.
@@ -617,7 +623,7 @@ impl Simulation {
         self.hosts.iter_mut().for_each(|host| host.is_durable = options.is_durable);
         let transactors =
             (options.workload == Workload::Transactions).then(|| Transactors::new(setup, options));
-        self.data = Some(Data { options, oracle, clients, transactors });
+        self.data = Some(Data { options, oracle, clients, transactors, salvages: 0 });
         for number in 0..options.clients {
             let at = 2000 + self.rng.below(500);
             self.schedule(at, 0, net::CLIENTS, Happening::Client { number, alarm: 0 });

@@ -33,7 +33,7 @@ pub fn disagreement(sim: &Simulation) -> Option<String> {
                     theirs.slots
                 ));
             }
-            if mine.flags.contains("fail") {
+            if mine.flags.split(',').any(|flag| flag.starts_with("fail")) {
                 return Some(format!("{} holds {} for failed", snapshot.id, mine.id));
             }
         }

@@ -55,10 +55,10 @@ impl Model {
             Step::Deliver { primary } => deliver(state, node, primary)?,
             Step::LeasesEnd => end_leases(state, node),
             Step::Restart { log } => self.restart(state, node, log),
-            Step::LoseData => {
+            Step::LoseData { log } => {
                 state.used.losses += 1;
                 step_down(state, node);
-                state.node_mut(node).log = Log::EMPTY;
+                state.node_mut(node).log = log;
                 state.node_mut(node).incarnation += u8::from(self.keeps(Rule::Incarnations));
             }
             Step::Forget { witness } => {
@@ -106,6 +106,9 @@ impl Model {
         let ballot = state.node_mut(node).candidacy.take().expect("only a candidate wins").ballot;
         for witness in &mut state.witnesses {
             witness.candidates = witness.candidates.without(node);
+        }
+        if self.salvages && !basis.members.has(state.copy_of(node)) {
+            self.give_up_lost_writes(state);
         }
         let primary = match state.node(node).primary {
             Some(primary) if primary.is_established && basis == state.record_of(node) => {

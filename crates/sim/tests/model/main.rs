@@ -15,14 +15,16 @@
 //! - A lease has no duration. It ends at any time, for its holder no later than for its giver.
 //!
 //! Deliberately not here: the operator's overrides, and whether a shard makes progress. `modes.rs`
-//! adds the switches to and from asynchronous replication. Slots that move and the voters have
-//! models of their own, in `handover/` and `voters/`.
+//! adds the switches to and from asynchronous replication, and `salvage.rs` the restart from the
+//! best copy. Slots that move and the voters have models of their own, in `handover/` and
+//! `voters/`.
 
 mod effects;
 mod handover;
 mod modes;
 mod protocol;
 mod rules;
+mod salvage;
 mod search;
 mod state;
 mod succession;
@@ -47,6 +49,7 @@ const BASE: Model = Model {
     losses: 0,
     leases: false,
     successions: false,
+    salvages: false,
     sick: None,
     without: None,
 };

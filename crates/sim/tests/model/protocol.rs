@@ -38,8 +38,8 @@ pub(crate) enum Step {
     LeasesEnd,
     /// The node restarts or is deposed. It keeps at least what it has acknowledged.
     Restart { log: Log },
-    /// The node drops its data, in a crash or for a full resync.
-    LoseData,
+    /// The node drops the rest of its data, in a crash or for a full resync.
+    LoseData { log: Log },
     /// A witness restarts without what it has told.
     Forget { witness: u8 },
 }
@@ -80,6 +80,7 @@ impl Model {
         let is_member = |record: &Record| record.members.has(me);
         let Some(candidacy) = state.node(node).candidacy else {
             let may_stand = !self.keeps(Rule::OnlyMembersStand)
+                || self.salvages
                 || state.records.iter().any(|record| is_member(record) && *record >= own);
             for ballot in own.ballot + 1..self.elections + 1 {
                 if may_stand && !state.used.ballots.has(ballot) {
@@ -100,11 +101,12 @@ impl Model {
         // Gossip may have brought the candidate any newer record too.
         for basis in 0..state.record_count {
             let record = state.record(basis);
-            if record >= known
+            let has_won = record >= known
                 && record.ballot < candidacy.ballot
-                && self.is_quorum(promises, &record)
-                && (is_member(&record) || !must_be_member)
-            {
+                && self.is_quorum(promises, &record);
+            if has_won && !is_member(&record) && self.may_salvage(state, node, &record) {
+                steps.push(Step::Win { basis, members: Set::EMPTY.with(me) });
+            } else if has_won && (is_member(&record) || !must_be_member) {
                 let continued = state.node(node).primary.filter(|_| record == own);
                 let admitted = continued.map_or(Set::EMPTY, |primary| primary.admitted);
                 let all = record.members.with(me).union(admitted);
@@ -158,7 +160,10 @@ impl Model {
             steps.push(Step::Restart { log: own.log });
         }
         if state.used.losses < self.losses && own.incarnation == 0 {
-            steps.push(Step::LoseData);
+            match self.salvages {
+                true => self.power_failures(state, node, steps),
+                false => steps.push(Step::LoseData { log: Log::EMPTY }),
+            }
         }
         if !self.keeps(Rule::SaveBeforeReply) {
             steps.extend(self.all_witnesses().iter().map(|witness| Step::Forget { witness }));

@@ -71,6 +71,10 @@ pub(crate) enum Rule {
     DeliverFromSameLog,
     /// A successor echoes only a stamp that it has heard before its promotion.
     StampBeforePromotion,
+    /// A node outside the set is elected only if every member has lost its copy.
+    SalvageWithoutMembers,
+    /// No other node has a longer log than that one.
+    SalvageBestCopy,
 }
 
 /// The bounds of a search. Node 0 is the first primary.
@@ -100,6 +104,8 @@ pub(crate) struct Model {
     pub(crate) leases: bool,
     /// Whether replicas fetch from each other, and former primaries release their held replies.
     pub(crate) successions: bool,
+    /// Whether power failures leave parts of logs, and the best of them may be elected.
+    pub(crate) salvages: bool,
     /// The one node that is sick and may never return, if `min-sync-replicas` is 1.
     pub(crate) sick: Option<u8>,
     /// The rule that is left out.

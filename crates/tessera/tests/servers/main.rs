@@ -7,6 +7,7 @@ mod common;
 
 mod addresses;
 mod admin;
+mod automatic;
 mod autopilot;
 mod backup;
 mod bus_secret;

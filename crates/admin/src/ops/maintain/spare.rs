@@ -189,7 +189,10 @@ pub(super) fn is_in_sync(picture: &Picture, node: &NodeStatus) -> bool {
     let target = primary.sync_settings.and_then(|it| usize::try_from(it.target).ok());
     let belongs_in_set = durable(primary).is_some_and(|report| {
         let others = report.members.iter().filter(|id| **id != node.id).count();
-        !primary.slots.is_empty() && is_eligible(node) && target.is_none_or(|it| others <= it)
+        !primary.slots.is_empty()
+            && is_eligible(node)
+            && !report.left_out.contains(&node.id)
+            && target.is_none_or(|it| others <= it)
     });
     has_caught_up(node, primary) && (!belongs_in_set || is_member(node, primary))
 }

@@ -116,7 +116,7 @@ impl Plan {
             if let Some(wanted) = survey::lacks_replicas(node.link())?.filter(|n| *n > replicas) {
                 risks.push(Risk::TooFewReplicas { place: place.clone(), wanted, replicas });
             }
-            if replicas == 0 && has_replicas && Protection::ask(node.link())?.is_durable {
+            if replicas == 0 && has_replicas && Protection::ask(node.link())?.can_be_durable {
                 risks.push(Risk::OnlyCopy { place: place.clone() });
             }
             Ok(risks)

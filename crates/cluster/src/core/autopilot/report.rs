@@ -130,7 +130,10 @@ impl Cluster {
             return Some("this replica has not caught up with its primary");
         }
         let config = self.context.config().autopilot?;
-        let has_place = config.is_sync_eligible && self.in_sync.size() <= config.most_in_sync;
+        let primary = me.primary().and_then(|id| self.nodes.get(id));
+        let has_place = config.is_sync_eligible
+            && self.in_sync.size() <= config.most_in_sync
+            && !primary.is_some_and(|primary| primary.status.leaves_out);
         let is_awaited = has_place && self.in_sync.is_out_of_sync(me.id);
         is_awaited.then_some("this replica is not in the in-sync set yet")
     }
@@ -175,7 +178,7 @@ impl Cluster {
             is_ready: self.unreadiness().is_none(),
             is_eligible: self.is_eligible(),
             hindrance: self.hindrance(),
-            is_durable: self.context.config().is_durable,
+            is_durable: self.in_sync.would_be_durable(self.context.config()),
             is_empty: self.is_empty_primary(),
             is_busy: self.is_changing(),
             is_operated: self.is_operated(),

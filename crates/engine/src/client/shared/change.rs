@@ -59,6 +59,11 @@ pub(crate) fn not_shared() -> Fail {
     )
 }
 
+/// Whether release 0.4.0 knows a directive, but not this value of it.
+fn is_new_value(name: &str, value: &[u8]) -> bool {
+    name == "target-sync-replicas" && value == b"auto"
+}
+
 /// The settings as they would be after a change.
 pub(super) struct Draft<'a> {
     pub(super) engine: &'a Engine,
@@ -113,10 +118,18 @@ impl Draft<'_> {
                 let reason = "it belongs to one node, and cannot be shared".to_owned();
                 return Err(failed(SetError::Refused { name: directive.name.to_owned(), reason }));
             }
+            let value = directive.text(&config);
+            if is_new_value(directive.name, &value)
+                && let Some(figures) = self.engine.host().cluster_figures()
+                && let Some(node) = figures.older_member
+            {
+                let reason =
+                    format!("node {node} may not know this value, which needs Tessera 0.5.0");
+                return Err(failed(SetError::Refused { name: directive.name.to_owned(), reason }));
+            }
             // Each node derives an automatic limit by itself, so `auto` ends the sharing.
             let is_own = directive.name == "maxmemory" && config.memory.maxmemory.is_automatic;
-            let value = (!is_own).then(|| directive.text(&config));
-            self.writes.insert(Key::directive(directive.name), value);
+            self.writes.insert(Key::directive(directive.name), (!is_own).then_some(value));
         }
         // A value that this node could not apply is refused. Dropping undoes the preparations.
         drop(self.engine.host().prepare_config(&changed, &mut config).map_err(failed)?);

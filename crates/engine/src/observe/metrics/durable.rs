@@ -3,6 +3,7 @@
 use super::MetricValue::{Nothing, Whole};
 use super::{Metric, MetricValue, Metrics, Source, Unit};
 use crate::DurableStatus;
+use tessera_cluster::AutoRule;
 
 fn of(source: &Source<'_>, number: impl Fn(&DurableStatus) -> u64) -> MetricValue {
     source.status.durable.as_ref().map_or(Nothing, |status| Whole(number(status)))
@@ -14,7 +15,9 @@ pub(crate) const DURABLE: Metrics = &[
         of(source, |it| it.sync.flaw.is_none().into())
     }),
     Metric::flag("sync_enabled", "Whether target-sync-replicas asks for durability.", |source| {
-        of(source, |_| (source.config.replication.target_sync_replicas != 0).into())
+        let is_explicit = source.config.replication.target_sync_replicas.is_explicit();
+        let is_chosen = |rule| matches!(rule, AutoRule::AllReplicas | AutoRule::NearReplicas);
+        of(source, |it| (is_explicit || it.sync.auto_rule.is_some_and(is_chosen)).into())
     }),
     Metric::flag("sync_impaired", "Whether this node is a poor primary.", |source| {
         of(source, |it| it.sync.impairment.is_some().into())

@@ -11,6 +11,7 @@ const CONFIG: CommitConfig = CommitConfig {
     timeout: 2000,
     is_eligible: true,
     syncs_always: false,
+    writes_first: false,
 };
 
 fn copy(byte: u8) -> DataCopy {
@@ -43,6 +44,7 @@ impl Primary {
             run: None,
             has_outlived_primary: false,
             is_impaired: false,
+            is_second_choice: false,
         };
         let mut primary = Primary {
             commit: Commit::new(Millis(0)),
@@ -103,8 +105,14 @@ impl Primary {
         let node = copy(replica).node;
         self.peers.retain(|peer| peer.node != node);
         let run = Some(RunToken(replica.into()));
-        let (has_outlived_primary, is_impaired) = (false, false);
-        self.peers.push(ShardPeer { node, presence, run, has_outlived_primary, is_impaired });
+        self.peers.push(ShardPeer {
+            node,
+            presence,
+            run,
+            has_outlived_primary: false,
+            is_impaired: false,
+            is_second_choice: false,
+        });
         self.set_role(self.commit.duty.role.clone());
     }
 

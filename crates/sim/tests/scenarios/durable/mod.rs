@@ -11,11 +11,13 @@
 //! `one_machine.rs` mixes those faults at random.
 //! `busy.rs` has heavy work without faults.
 //! `mixed.rs` has nodes that do not know durable writes.
+//! `automatic.rs` has the rules of `target-sync-replicas auto`.
 //! `succession.rs` has the resyncs and the held replies of a primary that hands its role over.
 //! `controls.rs` shows that the checks can fail.
 //! `sweep.rs` runs many seeds on all cores.
 
 mod anomalies;
+mod automatic;
 mod autopilot;
 mod busy;
 mod coincidences;
@@ -39,7 +41,7 @@ mod transactions;
 
 use crate::night::{are_few, seeds};
 use std::cell::Cell;
-use tessera_cluster::{ClusterConfig, SyncFlaw, SyncState};
+use tessera_cluster::{AutoRule, ClusterConfig, SyncFlaw, SyncState};
 use tessera_config::table::persistence::AppendFsync;
 use tessera_sim::invariants::agreement::disagreement;
 use tessera_sim::{DataOptions, HostId, Mark, Rng, Setup, Simulation, Workload};
@@ -58,6 +60,16 @@ thread_local! {
 fn sweep() {
     let seeds = seeds(2);
     let tally = sweep::run(&seeds, sweep::any_run);
+    if !are_few(&seeds) {
+        tally.must_have_tested_something();
+    }
+}
+
+#[test]
+#[ignore = "full tier: long"]
+fn automatic_sweep() {
+    let seeds = seeds(20);
+    let tally = sweep::run(&seeds, random::suffer_with_auto);
     if !are_few(&seeds) {
         tally.must_have_tested_something();
     }
@@ -131,8 +143,9 @@ fn is_promised(sim: &Simulation) -> bool {
 fn is_whole(sim: &Simulation) -> bool {
     let is_well = |host| {
         let Some(status) = sim.cluster(host).map(|it| it.sync_status()) else { return false };
-        let is_spare =
-            status.state == SyncState::OutOfSync && status.set.len() > sim.most_in_sync();
+        let is_left_out = status.auto_rule == Some(AutoRule::NearReplicas);
+        let is_spare = status.state == SyncState::OutOfSync
+            && (is_left_out || status.set.len() > sim.most_in_sync());
         is_spare && status.waiting_for.is_empty()
             || matches!(status.state, SyncState::Leading | SyncState::InSync)
     };

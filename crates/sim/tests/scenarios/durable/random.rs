@@ -38,10 +38,19 @@ impl Work {
         &[Work::None, Work::Switching, Work::WholeSlots, Work::KeyByKey, Work::Joining];
 }
 
+/// The value of `target-sync-replicas`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Target {
+    Off,
+    Explicit,
+    Auto,
+}
+
 /// A run, and the choices that its seed has made.
 pub(super) struct Run {
     setup: Setup,
     append_fsync: Option<AppendFsync>,
+    target: Target,
     work: Work,
     nemesis: Nemesis,
     /// The slots that are moving key by key.
@@ -63,6 +72,26 @@ fn random_config(rng: &mut Rng, allow_replica_migration: bool) -> ClusterConfig 
     }
 }
 
+fn random_options(
+    rng: &mut Rng,
+    append_fsync: Option<AppendFsync>,
+    work: Work,
+    target: Target,
+) -> DataOptions {
+    // Large values get beyond a backlog that keeps nothing, so replicas need full resyncs.
+    let (backlog, value_bytes) = pick(rng, &[(1 << 20, 10), (1 << 20, 10), (0, 5000)]);
+    let (most_in_sync, least_in_sync) = pick(rng, &[(32, 0), (32, 0), (1, 0), (32, 1)]);
+    DataOptions {
+        backlog,
+        value_bytes,
+        is_durable: target != Target::Off,
+        is_automatic: target == Target::Auto,
+        most_in_sync: if target == Target::Auto { 32 } else { most_in_sync },
+        least_in_sync: if work == Work::Joining { 0 } else { least_in_sync },
+        ..options(append_fsync)
+    }
+}
+
 /// A seed that is replayed alone prints its log.
 fn print_if_alone(sim: &mut Simulation, setup: Setup, work: Work, options: DataOptions) {
     if number("TESSERA_SIM_SEED").is_some() {
@@ -77,33 +106,24 @@ impl Run {
         seed: u64,
         workload: Workload,
         works: &[Work],
-        is_durable: bool,
+        target: Target,
     ) -> (Run, Simulation) {
-        let rng = &mut Rng::new(!seed);
+        let (rng, is_durable) = (&mut Rng::new(!seed), target != Target::Off);
         let (shards, replicas) =
             pick(rng, &[(3, 1), (3, 1), (3, 1), (3, 2), (3, 2), (4, 1), (2, 1)]);
         let setup = Setup { shards, replicas };
         let append_fsync = pick(rng, &[Some(Always), Some(Always), Some(Everysec), Some(No), None]);
         let work = pick(rng, works);
-        // Large values get beyond a backlog that keeps nothing, so replicas need full resyncs.
-        let (backlog, value_bytes) = pick(rng, &[(1 << 20, 10), (1 << 20, 10), (0, 5000)]);
-        let (most_in_sync, least_in_sync) = pick(rng, &[(32, 0), (32, 0), (1, 0), (32, 1)]);
-        let least_in_sync = if work == Work::Joining { 0 } else { least_in_sync };
-        let options = DataOptions {
-            backlog,
-            value_bytes,
-            is_durable,
-            most_in_sync,
-            least_in_sync,
-            workload,
-            ..options(append_fsync)
-        };
+        let options = DataOptions { workload, ..random_options(rng, append_fsync, work, target) };
         let options = with_spilling(seed, options);
         let allow_replica_migration = rng.below(4) < if replicas > 1 { 3 } else { 1 };
         let config = random_config(rng, allow_replica_migration);
         let shares_settings = config.settings_key.is_some();
         let mut sim = setup.resumed_with_data(seed, config, options);
         spread(&mut sim, setup, rng.below(2) == 0);
+        if target == Target::Auto && rng.below(2) == 0 {
+            sim.move_away(setup.nodes() - 1, 30);
+        }
         print_if_alone(&mut sim, setup, work, options);
         hosts(&sim).for_each(|host| sim.set_drift(host, rng.below(50)));
         match is_durable {
@@ -134,6 +154,7 @@ impl Run {
         let run = Run {
             setup,
             append_fsync,
+            target,
             work,
             nemesis,
             moving: Vec::new(),
@@ -218,7 +239,11 @@ impl Run {
     }
 
     /// A primary that waits, although the faults may have destroyed every copy that it waits for.
+    /// Under `auto` there is none, since no shard may need an operator.
     pub(super) fn lost_shard(&self, sim: &Simulation) -> Option<HostId> {
+        if self.target == Target::Auto {
+            return None;
+        }
         let is_lost = |host: HostId| {
             sim.has_restarted_empty(host)
                 || sim.has_changed_shard(host)
@@ -290,9 +315,19 @@ impl Run {
 
 /// A run under random faults. Returns the simulation at its end, and whether no shard was lost.
 pub(super) fn suffer(seed: u64, works: &[Work]) -> (Simulation, bool) {
-    let (mut run, mut sim) = Run::begin(seed, Workload::Strict, works, true);
+    let (mut run, mut sim) = Run::begin(seed, Workload::Strict, works, Target::Explicit);
     run.suffer(&mut sim);
     let is_kept = run.end(&mut sim);
+    (sim, is_kept)
+}
+
+/// The same under `auto`. A primary that joins has no replica, and so would promise nothing.
+pub(super) fn suffer_with_auto(seed: u64) -> (Simulation, bool) {
+    let works = [Work::None, Work::Switching, Work::WholeSlots, Work::KeyByKey];
+    let (mut run, mut sim) = Run::begin(seed, Workload::Strict, &works, Target::Auto);
+    run.suffer(&mut sim);
+    run.end(&mut sim);
+    let is_kept = sim.salvages() == 0;
     (sim, is_kept)
 }
 
@@ -312,6 +347,11 @@ fn no_acknowledged_write_is_lost_under_faults() {
 }
 
 #[test]
+fn auto_loses_no_acknowledged_write_that_a_member_has_kept() {
+    seeds(FEW).into_iter().for_each(|seed| drop(suffer_with_auto(seed)));
+}
+
+#[test]
 #[ignore = "full tier: long"]
 fn more_seeds_under_faults() {
     let tally = run_seeds(&Vec::from_iter(FEW..DEFAULT_SEEDS));
@@ -322,7 +362,7 @@ fn more_seeds_under_faults() {
 #[test]
 fn with_the_mode_off_the_oracle_finds_losses() {
     let loses = |seed: &u64| {
-        let (mut run, mut sim) = Run::begin(*seed, Workload::Strict, &[Work::None], false);
+        let (mut run, mut sim) = Run::begin(*seed, Workload::Strict, &[Work::None], Target::Off);
         run.suffer(&mut sim);
         assert_eq!(sim.read_all_keys(WHOLE_WITHIN), [""; 0], "seed {seed}");
         let verdict = sim.verdict();

@@ -1,6 +1,6 @@
 //! Search in a cluster: each key counts once through all faults and moves.
 
-use super::random::{Run, Work};
+use super::random::{Run, Target, Work};
 use super::tally::Tally;
 use super::{await_that, is_whole, sweep};
 use crate::night::{FEW, seeds};
@@ -12,7 +12,7 @@ const WORKS: &[Work] =
 
 /// A run under random faults. Returns the simulation at its end, and whether no shard was lost.
 pub(super) fn suffer(seed: u64) -> (Simulation, bool) {
-    let (mut run, mut sim) = Run::begin(seed, Workload::Transactions, WORKS, true);
+    let (mut run, mut sim) = Run::begin(seed, Workload::Transactions, WORKS, Target::Explicit);
     sim.begin_searches();
     run.suffer(&mut sim);
     sim.run_while_looking_every(100, super::WHOLE_WITHIN, |sim| {
@@ -49,7 +49,8 @@ fn search_sweep() {
 #[ignore = "full tier: long"]
 fn with_durable_writes_off_queries_miss_acknowledged_writes() {
     let misses = |seed: u64| {
-        let (mut run, mut sim) = Run::begin(seed, Workload::Transactions, &[Work::None], false);
+        let (mut run, mut sim) =
+            Run::begin(seed, Workload::Transactions, &[Work::None], Target::Off);
         sim.begin_searches();
         run.suffer(&mut sim);
         sim.run_for(5000);

@@ -47,11 +47,14 @@ pub(super) fn run(seeds: &[u64], run_seed: fn(u64) -> (Simulation, bool)) -> Tal
 }
 
 /// A run in which slots move, or in one case of ten each, one with a sick machine or heavy work.
+/// Two in ten have `target-sync-replicas auto`.
 pub(super) fn any_run(seed: u64) -> (Simulation, bool) {
     if seed % 10 == 9 {
         (one_machine::suffer(seed), true)
     } else if seed % 20 == 7 || seed % 20 == 16 {
         (busy::suffer(seed / 10), true)
+    } else if seed % 10 == 2 || seed % 10 == 5 {
+        random::suffer_with_auto(seed)
     } else if seed.is_multiple_of(2) {
         random::suffer(seed, Work::MOVES)
     } else {

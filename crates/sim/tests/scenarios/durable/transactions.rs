@@ -1,7 +1,7 @@
 //! Transactions that span shards, through the proxy port: strictly serializable through all faults
 //! and moves, and with their keys free again soon after them.
 
-use super::random::{Run, Work};
+use super::random::{Run, Target, Work};
 use super::tally::Tally;
 use super::{WHOLE_WITHIN, await_that, begin, fail, hosts, must_end_well, options, state};
 use crate::night::{FEW, seeds, test_seeds};
@@ -60,7 +60,7 @@ fn must_free_keys(sim: &mut Simulation) {
 
 /// A run under random faults. Gives the simulation at its end, and whether no shard was lost.
 pub(super) fn suffer(seed: u64, works: &[Work]) -> (Simulation, bool) {
-    let (mut run, mut sim) = Run::begin(seed, Workload::Transactions, works, true);
+    let (mut run, mut sim) = Run::begin(seed, Workload::Transactions, works, Target::Explicit);
     run.suffer(&mut sim);
     sim.run_while(WHOLE_WITHIN, |sim| !is_served(sim) && run.lost_shard(sim).is_none());
     // A shard that has lost every copy may hold a decision, even if it has no slot in use.
@@ -158,7 +158,8 @@ fn keys_are_free_soon_after_a_partition_has_swallowed_the_question_to_the_decide
 #[ignore = "full tier: long"]
 fn with_durable_writes_off_the_checker_finds_anomalies() {
     let has_anomaly = |seed: &u64| {
-        let (mut run, mut sim) = Run::begin(*seed, Workload::Transactions, &[Work::None], false);
+        let (mut run, mut sim) =
+            Run::begin(*seed, Workload::Transactions, &[Work::None], Target::Off);
         run.suffer(&mut sim);
         assert_eq!(sim.read_all_keys(WHOLE_WITHIN), [""; 0], "seed {seed}");
         let verdict = sim.verdict();

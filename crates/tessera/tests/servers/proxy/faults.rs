@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 const INCREMENT: &str = "MULTI; INCR a; INCR b; INCR c; EXEC";
 
 pub(super) fn durable() -> Shards {
-    let mut shards = Shards::start("--target-sync-replicas -1 --cluster-node-timeout 3000");
+    let mut shards = Shards::start("--target-sync-replicas auto --cluster-node-timeout 3000");
     for primary in 0..3 {
         shards.add();
         shards.replicate(primary);

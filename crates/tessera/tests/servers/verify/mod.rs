@@ -1,5 +1,6 @@
 //! `tessera cluster verify`, against single servers and against clusters under faults.
 
+mod defaults;
 mod durable;
 pub(crate) mod hosts;
 mod long_cuts;

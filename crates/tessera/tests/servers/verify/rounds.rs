@@ -88,12 +88,19 @@ pub(super) struct Harness {
 }
 
 impl Harness {
-    /// Forms a cluster whose nodes have these directives, too.
+    /// Forms a cluster whose nodes have these directives, too. It is asynchronous unless they say
+    /// otherwise.
     pub(super) fn start(replicas: u8, more: &[&str]) -> Harness {
+        let harness =
+            Harness::with_default_mode(replicas, &[&["target-sync-replicas 0"], more].concat());
+        Harness { is_durable: more.contains(&"target-sync-replicas -1"), ..harness }
+    }
+
+    /// The same without a value for `target-sync-replicas`.
+    pub(super) fn with_default_mode(replicas: u8, more: &[&str]) -> Harness {
         let network = Network::start(tessera("server"), replicas, &[&CONFIG, more].concat());
-        let is_durable = more.contains(&"target-sync-replicas -1");
         let syncs_always = more.contains(&"appendonly yes") && more.contains(&"appendfsync always");
-        Harness { network, is_durable, syncs_always }
+        Harness { network, is_durable: true, syncs_always }
     }
 
     /// Waits until no slot moves and all replicas are in sync. Gives the primaries.

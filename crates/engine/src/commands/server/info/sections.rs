@@ -238,11 +238,22 @@ fn durable_lines(sync: &tessera_cluster::SyncStatus, lines: &mut Lines) {
     if let Some(flaw) = sync.flaw {
         lines.add("durable_writes_reason", flaw);
     }
+    if let Some(rule) = sync.auto_rule {
+        lines.add("sync_auto_rule", rule.word());
+    }
     lines.add("sync_state", sync.state.word());
+    if let Some(loss) = sync.last_loss {
+        lines.add("sync_last_loss", loss);
+    }
     if let Some(impairment) = sync.impairment {
         lines.add("sync_impairment", impairment.word());
     }
-    for (name, nodes) in [("sync_set", &sync.set), ("sync_waiting_for", &sync.waiting_for)] {
+    for (name, nodes) in [
+        ("sync_set", &sync.set),
+        ("sync_waiting_for", &sync.waiting_for),
+        ("sync_far_replicas", &sync.far),
+        ("sync_left_out", &sync.left_out),
+    ] {
         if !nodes.is_empty() {
             lines.add(name, nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(","));
         }
