@@ -10,7 +10,7 @@ const SAMPLES: [&str; 3] = [
     r#"{"format":1,"time_ms":7,"cut":"paused","before_collapse":["b"],"accepts_fewer_keys":true,
         "dated":{"folder":"backup","settings_id":null,"nodes":["a"]},
         "files":[{"name":"a.rdb","bytes":3,"sha256":"ab","node":"a","slots":"0-9,16383",
-        "keys":5,"slot_keys":"0,2,3"}]}"#,
+        "keys":5,"slot_keys":"0,2,3","peak_keys":6}],"peak_keys":6}"#,
     r#"{"directives":[["hz","17"]],"users":[["gone",""],["app",[126,255]]]}"#,
 ];
 

@@ -61,8 +61,10 @@ pub struct Manifest {
     pub(super) files: Vec<Listed>,
     /// Only a dated backup has one.
     pub(super) claim: Option<Claim>,
-    /// The dated backups from before a collapse of the key count, as known when this one began.
+    /// The backups from before a collapse of the key count, as known when this one began.
     pub(super) before_collapse: Vec<String>,
+    /// The highest key count of the backups that this one supersedes.
+    pub(super) peak_keys: Option<u64>,
     /// The user has declared its key count normal.
     pub(super) accepts_fewer_keys: bool,
 }
@@ -124,8 +126,17 @@ pub(super) struct Shard {
     pub(super) slots: SlotSet,
     /// The number of its keys just after the cut. Releases before 0.4.0 do not record it.
     pub(super) keys: Option<u64>,
-    /// The same for each of its slots, in their order. Only dated backups have them.
+    /// The same for each of its slots, in their order. In 0.4.0, only dated backups have them.
     pub(super) slot_keys: Option<Vec<u64>>,
+    /// As [`Manifest::peak_keys`], since the shard has had these slots.
+    pub(super) peak_keys: Option<u64>,
+}
+
+impl Shard {
+    /// The key count by which later backups are measured.
+    pub(super) fn peak(&self) -> Option<u64> {
+        self.keys.max(self.peak_keys)
+    }
 }
 
 /// The size and the checksum of a file.
@@ -180,6 +191,11 @@ impl Manifest {
         self.snapshots().try_fold(0, |sum: u64, (shard, _)| sum.checked_add(shard.keys?))
     }
 
+    /// The key count by which later backups are measured.
+    pub(super) fn peak(&self) -> Option<u64> {
+        self.keys().max(self.peak_keys)
+    }
+
     /// The number of keys in each slot, if that is known for every shard.
     pub(super) fn keys_by_slot(&self) -> Option<Vec<u64>> {
         let mut all = vec![0; SLOT_COUNT];
@@ -228,6 +244,9 @@ impl Manifest {
         if !self.before_collapse.is_empty() {
             json["before_collapse"] = json!(self.before_collapse);
         }
+        if let Some(peak) = self.peak_keys {
+            json["peak_keys"] = json!(peak);
+        }
         if self.accepts_fewer_keys {
             json["accepts_fewer_keys"] = json!(true);
         }
@@ -260,7 +279,8 @@ impl Manifest {
         let cut = cut.unwrap_or(Cut::Separate);
         let before_collapse = Vec::deserialize(&json["before_collapse"]).unwrap_or_default();
         let accepts_fewer_keys = json["accepts_fewer_keys"] == true;
-        Ok(Manifest { time_ms, cut, files, claim, before_collapse, accepts_fewer_keys })
+        let peak_keys = json["peak_keys"].as_u64();
+        Ok(Manifest { time_ms, cut, files, claim, before_collapse, peak_keys, accepts_fewer_keys })
     }
 }
 
@@ -268,10 +288,13 @@ impl Listed {
     fn to_json(&self) -> Value {
         let Listed { name, shard, sum } = self;
         let mut json = json!({ "name": name, "bytes": sum.bytes, "sha256": sum.sha256 });
-        if let Some(Shard { node, slots, keys, slot_keys }) = shard {
+        if let Some(Shard { node, slots, keys, slot_keys, peak_keys }) = shard {
             let ranges = crate::view::show_slots(slots).replace(['[', ']'], "");
             (json["node"], json["slots"]) = (json!(node), json!(ranges));
             json["keys"] = json!(keys);
+            if let Some(peak) = peak_keys {
+                json["peak_keys"] = json!(peak);
+            }
             // An array would take a line for each slot.
             if let Some(counts) = slot_keys {
                 let counts: Vec<String> = counts.iter().map(u64::to_string).collect();
@@ -293,6 +316,7 @@ impl Listed {
                 slots: field(json, "slots", |slots| parse_slots(slots.as_str()?))?,
                 keys: json["keys"].as_u64(),
                 slot_keys: json["slot_keys"].as_str().and_then(parse_counts),
+                peak_keys: json["peak_keys"].as_u64(),
             }),
         };
         let sha256 = field(json, "sha256", Value::as_str)?.to_ascii_lowercase();
@@ -344,12 +368,19 @@ mod tests {
 
     fn example() -> Manifest {
         let slots = parse_slots("0-5460,6000").expect("slots");
-        let shard = Shard { node: "a1".into(), slots, keys: Some(2), slot_keys: Some(vec![0, 2]) };
+        let shard = Shard {
+            node: "a1".into(),
+            slots,
+            keys: Some(2),
+            slot_keys: Some(vec![0, 2]),
+            peak_keys: Some(3),
+        };
         let files = vec![
             Listed { name: "a.rdb".into(), shard: Some(shard), sum: Sum::of(b"abc") },
             Listed { name: "nodes.json".into(), shard: None, sum: Sum::of(b"") },
         ];
         Manifest {
+            peak_keys: Some(4),
             time_ms: 7,
             cut: Cut::Paused,
             files,

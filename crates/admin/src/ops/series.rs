@@ -3,6 +3,9 @@
 //! A folder is named `backup-NUMBER-TIME-RANDOM`. The number orders them, since a clock can step
 //! back. A name alone proves nothing: a folder is ours only if its [`Claim`] repeats that name. The
 //! claim is in the manifest, and in the marker while the backup is being written or removed.
+//!
+//! Without `--keep`, a full backup that is replaced stays as `backup-replaced-TIME-SUM`, which must
+//! match its manifest. Such a folder is no part of the series.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::io::{self, ErrorKind};
@@ -13,10 +16,11 @@ use tessera_client::reason;
 use tessera_rdb::{Item, Limits, Reader, Step};
 
 use super::collapse;
-use super::manifest::{self, Claim, INCOMPLETE, Manifest};
+use super::manifest::{self, Claim, INCOMPLETE, Manifest, Sum};
 use crate::storage::{Listing, Location, if_found};
 
 const TIME: &str = "%Y%m%dT%H%M%SZ";
+const REPLACED: &str = "backup-replaced-";
 
 /// A backup without key counts is read to count them if it has at most so many bytes. The sizes of
 /// small snapshots say little, since an empty one has a header and the functions too.
@@ -101,6 +105,38 @@ pub(super) fn read(destination: &Location) -> io::Result<Vec<Dated>> {
         }
     }
     Ok(series)
+}
+
+/// The folder in which a backup stays when one with fewer keys replaces it.
+pub(super) fn replaced_name(manifest: &Manifest) -> String {
+    let time = i64::try_from(manifest.time_ms).ok().and_then(DateTime::from_timestamp_millis);
+    let sums: String = manifest.files.iter().map(|file| &*file.sum.sha256).collect();
+    let sum = Sum::of(sums.as_bytes()).sha256;
+    format!("{REPLACED}{}-{}", time.unwrap_or_default().format(TIME), &sum[..8])
+}
+
+pub(super) fn is_replaced_name(name: &str) -> bool {
+    name.strip_prefix(REPLACED).is_some_and(is_tag)
+}
+
+/// The names and manifests of such folders in a destination, the newest first.
+pub(super) fn read_replaced(destination: &Location) -> io::Result<Vec<(String, Manifest)>> {
+    let mut found = Vec::new();
+    for name in destination.list()?.folders.into_iter().filter(|it| is_replaced_name(it)) {
+        let manifest = readable_manifest(&destination.join(&name))?;
+        found.extend(manifest.filter(|it| replaced_name(it) == name).map(|it| (name, it)));
+    }
+    found.sort_by_key(|(_, manifest)| std::cmp::Reverse(manifest.time_ms));
+    Ok(found)
+}
+
+/// A folder's manifest, unless it is missing or damaged. A failure of the storage is an error,
+/// since it may hide a backup that must stay.
+pub(super) fn readable_manifest(folder: &Location) -> io::Result<Option<Manifest>> {
+    match Manifest::read(folder) {
+        Err(error) if error.kind() == ErrorKind::InvalidData => Ok(None),
+        manifest => manifest,
+    }
 }
 
 /// The newest complete backup of a cluster.

@@ -239,6 +239,27 @@ impl Location {
         })
     }
 
+    /// Gives a file a second name, or else copies it. A copy fails once `is_cancelled` says so.
+    pub(crate) fn copy_to(&self, to: &Location, is_cancelled: &dyn Fn() -> bool) -> io::Result<()> {
+        if let (Location::Local(from), Location::Local(path)) = (self, to) {
+            to.remove()?;
+            if fs::symlink_metadata(from)?.is_file() && fs::hard_link(from, path).is_ok() {
+                return Ok(());
+            }
+        }
+        // S3's own copy is limited to 5 GB.
+        let (mut file, size) = self.open()?;
+        let never = AtomicBool::new(false);
+        let (mut copy, mut buffer) = (to.create(size, &never)?, vec![0; 1 << 20]);
+        while !is_cancelled() {
+            match file.read(&mut buffer)? {
+                0 => return copy.finish(),
+                count => copy.append(&buffer[..count])?,
+            }
+        }
+        Err(io::Error::other("it was interrupted"))
+    }
+
     /// Removes a file if it exists.
     pub(crate) fn remove(&self) -> io::Result<()> {
         let outcome = match self {

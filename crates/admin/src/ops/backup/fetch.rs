@@ -35,8 +35,7 @@ pub(super) fn all(
     sources: Vec<Source>,
     output: &mut Output,
 ) -> Result<Vec<Listed>, Setback> {
-    let is_dated = cx.options.keep.is_some();
-    let shards = cluster.ask_primaries(|node| describe(node, is_dated))?;
+    let shards = cluster.ask_primaries(describe)?;
     let mut shards: BTreeMap<usize, Shard> = shards.into_iter().collect();
     let product = cx.connector.product.to_lowercase();
     let counts: Vec<(usize, AtomicU64)> = sources.iter().map(|it| (it.node, 0.into())).collect();
@@ -99,12 +98,13 @@ pub(super) fn all(
     Ok(fetched)
 }
 
-fn describe(node: &mut Node, counts_slots: bool) -> Result<Shard, Error> {
+fn describe(node: &mut Node) -> Result<Shard, Error> {
     Ok(Shard {
         node: node.id.clone(),
         slots: node.slots.clone(),
         keys: key_count(node)?,
-        slot_keys: if counts_slots { slot_counts(node)? } else { None },
+        slot_keys: slot_counts(node)?,
+        peak_keys: None,
     })
 }
 

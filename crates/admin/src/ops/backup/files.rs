@@ -7,6 +7,7 @@ use tessera_client::reason;
 
 use super::cut::Taken;
 use super::output::Output;
+use super::replaced;
 use super::shared::Shared;
 use crate::ops::manifest::{Listed, Manifest, NODES, SETTINGS, Sum};
 use crate::ops::nodes::{Cluster, Node};
@@ -63,10 +64,15 @@ pub(super) fn complete(
         files,
         claim: output.claim().cloned(),
         before_collapse: Vec::new(),
+        peak_keys: None,
         accepts_fewer_keys: cx.options.accepts_fewer_keys,
     };
-    if let Some(claim) = output.claim() {
-        manifest.before_collapse = collapse::backups_before(output.older(), claim, &manifest);
+    match output.claim() {
+        Some(claim) => {
+            let earlier = collapse::earlier_of(output.older(), claim, &manifest);
+            collapse::inherit(&earlier, &mut manifest);
+        }
+        None => replaced::keep_if_fuller(cx, &output.folder, &mut manifest).map_err(failed)?,
     }
     output.commit(&manifest).map_err(failed)?;
     Ok(manifest)

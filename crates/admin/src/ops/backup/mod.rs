@@ -8,6 +8,7 @@ mod fetch;
 mod files;
 mod output;
 mod record;
+mod replaced;
 mod retention;
 mod shared;
 

@@ -7,10 +7,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use super::retention;
+use super::{replaced, retention};
+use crate::ops::Context;
 use crate::ops::manifest::{self, Claim, INCOMPLETE, Manifest};
 use crate::ops::series::{self, Dated};
-use crate::ops::{Context, collapse};
 use crate::storage::Location;
 
 /// The ending of a local file that is not yet in its place.
@@ -176,16 +176,8 @@ impl Output {
                 retention::prune(cx, destination, claim, *keep)
             }
             Layout::Renamed(_) | Layout::Tagged(_) => {
-                if let Some(before) = &self.replaced
-                    && !manifest.accepts_fewer_keys
-                    && collapse::has_collapsed(before, manifest)
-                {
-                    cx.warn(&format!(
-                        "{} It has replaced the earlier backup, which only --keep would have kept.",
-                        collapse::describe(before, manifest)
-                    ));
-                }
-                self.remove_replaced(manifest)
+                self.remove_replaced(manifest)?;
+                replaced::prune(cx, &self.folder, manifest)
             }
         }
     }

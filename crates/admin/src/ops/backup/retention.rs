@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use tessera_client::reason;
 
-use crate::ops::manifest::{self, Claim, INCOMPLETE};
+use crate::ops::manifest::{self, Claim, INCOMPLETE, Manifest};
 use crate::ops::series::{self, Dated, State};
 use crate::ops::{Context, collapse};
 use crate::storage::{Entry, Location, if_found};
@@ -87,13 +87,23 @@ fn announce_collapse<'a>(cx: &Context<'_>, series: &'a [Dated], own: &Claim) -> 
     let Some((newest, after)) = series::newest_of(series, own) else { return &[] };
     for name in &newest.before_collapse {
         let Some((folder, before)) = series::finished(series, name) else { continue };
-        cx.warn(&format!(
-            "{} Keeping the last backup from before, {folder}, until the count recovers. If the \
-             drop is intended, take one backup with --accept-fewer-keys.",
-            collapse::describe(before, after)
-        ));
+        announce_kept(cx, folder, before, after);
     }
     &newest.before_collapse
+}
+
+/// Warns that the backup in `folder` stays.
+pub(super) fn announce_kept(
+    cx: &Context<'_>,
+    folder: &Location,
+    before: &Manifest,
+    after: &Manifest,
+) {
+    cx.warn(&format!(
+        "{} Keeping the last backup from before, {folder}, until the count recovers. If the drop \
+         is intended, take one backup with --accept-fewer-keys.",
+        collapse::describe(before, after)
+    ));
 }
 
 /// The marker lets a later run finish a removal that is interrupted.

@@ -38,7 +38,7 @@ pub struct Overview {
     /// Whether `--keep` may remove it.
     #[serde(rename = "dated")]
     pub is_dated: bool,
-    /// Whether `--keep` spares it as the last backup before a collapse of the key count.
+    /// Whether it is kept as the last backup before a collapse of the key count.
     #[serde(rename = "kept")]
     pub is_kept: bool,
     /// The backups from before the collapses that this one has not recovered from.
@@ -74,6 +74,9 @@ pub fn list(
     }
     let own = undated(manifest::NAME, &place, &place.join(manifest::NAME)).map_err(failed)?;
     let is_default = chosen == Some(place.to_string());
+    for backup in backups.iter_mut().filter(|it| !it.is_dated) {
+        backup.is_kept = own.as_ref().is_some_and(|own| own.before_collapse.contains(&backup.name));
+    }
     backups.extend(own.map(|own| Overview { is_default, ..own }));
     choice.iter().flat_map(|choice| &choice.warnings).cloned().for_each(warn);
     Ok(backups)
@@ -132,6 +135,7 @@ fn finished(manifest: &Manifest, listing: &Listing) -> Overview {
         cut: Some(manifest.cut.name()),
         keys: manifest.keys(),
         bytes: Some(manifest.bytes()),
+        before_collapse: manifest.before_collapse.clone(),
         ..Overview::default()
     }
 }

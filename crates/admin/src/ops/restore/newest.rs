@@ -38,7 +38,7 @@ impl Choice {
     pub(super) fn newest(place: &Location) -> Result<Choice, Error> {
         let (folder, name) = place.split();
         if name == manifest::NAME {
-            return Ok(Choice::of(folder));
+            return Ok(Choice::of(folder).with_replaced());
         }
         if !place.is_folder().map_err(|error| unreadable(place, &error))? {
             return Ok(Choice::of(place.clone()));
@@ -50,7 +50,7 @@ impl Choice {
     pub(super) fn among(place: &Location, series: &[Dated]) -> Result<Choice, Error> {
         let mut choice = Choice::of(place.clone());
         if series.is_empty() {
-            return Ok(choice);
+            return Ok(choice.with_replaced());
         }
         let file = place.join(manifest::NAME);
         // A manifest that cannot be read may be another program's.
@@ -81,7 +81,7 @@ impl Choice {
                 for name in collapse::backups_before(series, claim, &undated) {
                     choice.note_collapse(series, &name, &undated);
                 }
-                return Ok(choice);
+                return Ok(choice.with_replaced());
             }
             choice.warnings.push(format!("There is an undated backup too. Name {file} to use it."));
         }
@@ -95,8 +95,28 @@ impl Choice {
         Ok(Choice { place: newest.folder.clone(), is_dated: true, ..choice })
     }
 
+    /// Notes the fuller backups that an undated one has replaced. The check of the backup itself
+    /// reports a failure of the storage.
+    fn with_replaced(mut self) -> Choice {
+        let Ok(Some(after)) = Manifest::read(&self.place) else { return self };
+        for name in &after.before_collapse {
+            let folder = self.place.join(name);
+            if series::is_replaced_name(name)
+                && let Ok(Some(before)) = Manifest::read(&folder)
+            {
+                self.note_kept(&folder, &before, &after);
+            }
+        }
+        self
+    }
+
     fn note_collapse(&mut self, series: &[Dated], name: &str, after: &Manifest) {
-        let Some((folder, before)) = series::finished(series, name) else { return };
+        if let Some((folder, before)) = series::finished(series, name) {
+            self.note_kept(folder, before, after);
+        }
+    }
+
+    fn note_kept(&mut self, folder: &Location, before: &Manifest, after: &Manifest) {
         let sizes = collapse::describe(before, after);
         self.warnings.push(format!("{sizes} The last backup from before is {folder}."));
         self.before_collapse.push(folder.to_string());

@@ -80,6 +80,54 @@ fn the_last_full_backup_in_s3_outlasts_a_flush() {
     outlasts_a_flush("s3://bkt/p");
 }
 
+/// With and without `--keep`, in steps that are each far from a collapse.
+fn outlasts_a_decline(place: &str) {
+    let temp = tempfile::tempdir().unwrap();
+    let mock = Mock::start();
+    let tool = |line: &str| mock.tool(temp.path(), line);
+    let [node] = cluster(temp.path(), "");
+    for (folder, options) in [("dated", " --keep 1"), ("single", "")] {
+        let place = format!("{place}/{folder}");
+        let list = || json_of(tool(&format!("cluster list-backups {place} --json")));
+        let back_up = |keys, more: &str| {
+            node.run_all(&["FLUSHALL"]);
+            if keys > 0 {
+                fill(&node, "a", keys);
+            }
+            tool(&backup(&node, &format!("{place}{options}{more}"))).says("Backup created")
+        };
+        back_up(100, "");
+        back_up(93, "");
+        assert_eq!(column(&list(), "keys"), json!([93]));
+        assert!(back_up(86, "").contains("declined: the backup has 86 keys, down from 93"));
+        assert!(back_up(0, "").contains("collapsed: the backup has 0 keys, down from 93"));
+        back_up(0, "");
+        let listed = list();
+        let mut kept = listed["backups"].as_array().unwrap().clone();
+        kept.retain(|backup| backup["kept"] == true);
+        kept.sort_by_key(|backup| backup["keys"].as_u64());
+        assert_eq!(column(&json!({ "backups": kept }), "keys"), json!([86, 93]), "{listed}");
+        let full = kept[1]["place"].as_str().unwrap();
+        tool(&format!("check-backup {place}")).says(&format!("from before is {full}."));
+        tool(&restore(&node, full)).says("Restored 93 keys");
+
+        back_up(90, "");
+        assert_eq!(column(&list(), "keys"), json!([90]));
+        back_up(0, " --accept-fewer-keys");
+        assert_eq!(column(&list(), "keys"), json!([0]));
+    }
+}
+
+#[test]
+fn the_last_full_backup_in_a_directory_outlasts_a_decline() {
+    outlasts_a_decline("b");
+}
+
+#[test]
+fn the_last_full_backup_in_s3_outlasts_a_decline() {
+    outlasts_a_decline("s3://bkt/p");
+}
+
 /// Removes the fields that release 0.3.0 does not write.
 fn downgrade(folder: &Path) {
     let file = folder.join("manifest.json");
@@ -112,7 +160,7 @@ fn a_flush_of_one_shard_is_noticed_in_the_backups_of_an_earlier_release() {
     }
     let list = json_of(tool("cluster list-backups b --json"));
     assert_eq!(column(&list, "keys"), json!([100, 80]));
-    tool(&backup(&first, "single")).says("80 keys, down from 100. It has replaced");
+    tool(&backup(&first, "single")).says("80 keys, down from 100. Keeping the last backup");
     tool(&backup(&first, "b")).creates();
     tool("check-backup b").says(&format!("The last backup from before is b/{full}."));
 }
