@@ -47,7 +47,8 @@ impl Production {
         let root = files.path().join("cluster");
         let host = root.join(HOSTS[0]);
         let mut init = Command::new(&tessera.path);
-        init.args(["cluster", "init", "--shards", "1", "--config-dir"]).args([&host, &root]);
+        init.args(["cluster", "init", "--shards", "1", "--replicas", "1", "--config-dir"]);
+        init.args([&host, &root]);
         let output = init.args(HOSTS).output().with_context(|| tessera.name.clone())?;
         let complaint = String::from_utf8_lossy(&output.stderr);
         ensure!(output.status.success(), "{} cluster init failed: {complaint}", tessera.name);

@@ -78,7 +78,7 @@ copy_folder() {
 # The guest is host1, and stands in for the other two. So each node needs its own address, and
 # those of host2 and host3 need their own directories. Nothing else differs from the files of init.
 start_cluster() {
-    tessera cluster init prod host1 host2 host3 --shards 1 --replicas 2 --min-sync-replicas 1
+    tessera cluster init prod host1 host2 host3 --shards 1
     copy_folder host1 /etc/tessera
     cat extra >> /etc/tessera/common.conf
     local n

@@ -78,12 +78,11 @@ pub(super) struct Choices {
     /// Shards [default: one for each host]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=16_384))]
     shards: Option<u16>,
-    /// Replicas of each shard [default: 1]
+    /// Replicas of each shard [default: 2]
     #[arg(long, alias = "cluster-replicas", value_name = "N")]
     #[arg(value_parser = clap::value_parser!(u8).range(1..=16))]
     replicas: Option<u8>,
-    /// Refuse writes that fewer replicas would have. With --replicas 2, a value of 1 lets any one
-    /// host fail in any way [default: 0]
+    /// Refuse writes that fewer replicas would have [default: 1, or 0 with --replicas 1]
     #[arg(long, value_name = "N")]
     min_sync_replicas: Option<u8>,
     /// The port of each host's first node. Its proxy port is 1000 above [default: 6379]
@@ -133,11 +132,13 @@ pub(super) struct Ports {
 
 impl Layout {
     pub(super) fn new(hosts: &[Host], choices: &Choices) -> Result<Layout, InitError> {
+        let replicas = choices.replicas.unwrap_or(2);
         let layout = Layout {
             first_hosts: hosts.iter().map(|host| host.name.clone()).collect(),
             shards: choices.shards.unwrap_or(u16::try_from(hosts.len()).unwrap_or(u16::MAX)),
-            replicas: choices.replicas.unwrap_or(1),
-            min_sync_replicas: choices.min_sync_replicas.unwrap_or(0),
+            replicas,
+            // Two copies with a minimum would refuse writes while either is down.
+            min_sync_replicas: choices.min_sync_replicas.unwrap_or((replicas > 1).into()),
             port: choices.port.unwrap_or(PORT),
             metrics_port: choices.metrics_port.unwrap_or(METRICS_PORT),
             names: choices.names.clone(),

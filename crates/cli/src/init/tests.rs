@@ -106,16 +106,24 @@ fn a_later_host_changes_no_file_and_gets_the_edits_and_all_seeds() {
 }
 
 #[test]
-fn the_minimum_is_written_only_if_it_is_asked_for() {
+fn three_copies_and_a_minimum_are_the_default_of_a_new_directory() {
     let temp = tempfile::tempdir().unwrap();
     let dir = temp.path();
-    init(&dir.join("two"), "a b c").unwrap();
-    init(&dir.join("three"), "a b c --replicas 2 --min-sync-replicas 1").unwrap();
-    init(&dir.join("three"), "d").unwrap();
-    let all = files(dir);
-    assert!(!all[&dir.join("two/a/common.conf")].contains("min-sync-replicas"));
-    assert!(all[&dir.join("three/d/common.conf")].contains("\nmin-sync-replicas 1\n"));
-    assert!(all.contains_key(&dir.join("three/d/6381.conf")));
+    for (options, replicas, has_minimum) in [
+        ("", 2, true),
+        (" --replicas 2", 2, true),
+        (" --replicas 1", 1, false),
+        (" --min-sync-replicas 0", 2, false),
+    ] {
+        let dir = dir.join(format!("cluster{options}"));
+        init(&dir, &format!("a b c{options}")).unwrap();
+        init(&dir, "d").unwrap();
+        let all = files(&dir);
+        let common = &all[&dir.join("d/common.conf")];
+        assert!(common.contains(&format!("\ncluster-replicas {replicas}\n")), "{common}");
+        assert_eq!(common.contains("\nmin-sync-replicas 1\n"), has_minimum, "{common}");
+        assert_eq!(all.contains_key(&dir.join("d/6381.conf")), replicas == 2);
+    }
 }
 
 #[test]
@@ -158,7 +166,7 @@ fn a_mistake_is_named_and_writes_nothing() {
     refuses("a b c:7000", "--port");
     refuses("a b 10.0.0.3", "all be names");
     refuses("a b c --replicas 3", "4 hosts");
-    refuses("a b c --min-sync-replicas 2", "needs --replicas 2");
+    refuses("a b c --min-sync-replicas 3", "needs --replicas 3");
     refuses("a b c --port 9120", "do not fit");
     refuses("a b c --port 60000", "do not fit");
     refuses("a b c --data-dir data", "absolute");
@@ -170,7 +178,7 @@ fn a_mistake_is_named_and_writes_nothing() {
     refuses("d --metrics-port 9200", "--metrics-port differs");
     refuses("d=west a=east", "a/6379.conf has no zone");
     refuses("--renew a=east", "`availability-zone east`");
-    refuses("d --min-sync-replicas 1", "cluster config");
+    refuses("d --min-sync-replicas 0", "cluster config");
     refuses("--renew a d", "no folder");
     fs::write(dir.join("c/node.key"), "").unwrap();
     refuses("--renew", "c/node.key");
