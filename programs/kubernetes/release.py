@@ -93,6 +93,12 @@ class Release:
         assert not self.autopilot()["draining"]
         assert not any(pod.restarts for pod in self.pods().values())
 
+    def await_minimum(self, wanted: int) -> None:
+        def has_it() -> bool:
+            return all(self.config(at, "min-sync-replicas") == str(wanted) for at in self.pods())
+
+        eventually(f"min-sync-replicas is {wanted}", has_it)
+
     def assert_copies_apart(self) -> None:
         pods = self.pods().items()
         places = [(self.ask(at, "CLUSTER MYSHARDID"), pod.spec["nodeName"]) for at, pod in pods]

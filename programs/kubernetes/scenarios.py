@@ -75,8 +75,9 @@ def restarts(kubelet: Kubelet) -> None:
     cluster = install(kubelet, "roll", "config.cluster-replace-after=30")
     secrets = {name: secret(f"roll-tessera-{name}") for name in ("auth", "ca", "tls")}
     with cluster.under_load("install"):
-        cluster.await_idle(3, 7)
+        cluster.await_idle(3, 10)
         cluster.assert_copies_apart()
+        cluster.await_minimum(1)
         assert "durable_writes:yes" in cluster.ask(cluster.primary(), "INFO replication")
         for at, pod in cluster.pods().items():
             assert cluster.config(at, "cluster-host-id") == pod.spec["nodeName"]
@@ -87,7 +88,7 @@ def restarts(kubelet: Kubelet) -> None:
         limits = "resources.limits.memory=2Gi,resources.limits.cpu=1500m"
         helm("upgrade", "roll", f"image.tag=next,{limits}")
         assert {it.container["image"] for it in cluster.pods().values()} == {"tessera:next"}
-        cluster.await_idle(3, 7)
+        cluster.await_idle(3, 10)
         cluster.assert_copies_apart()
         assert cluster.config(0, "maxmemory") == str(1488 << 20)
         assert cluster.config(0, "io-threads") == "2"
@@ -97,30 +98,30 @@ def restarts(kubelet: Kubelet) -> None:
         kubectl(f"delete pvc data-roll-tessera-{at} --wait=false")
         kubectl(f"delete pod roll-tessera-{at} --grace-period=1")
         eventually("it has a new id", lambda: cluster.ask(at, "CLUSTER MYID") != old)
-        cluster.await_idle(3, 7)
+        cluster.await_idle(3, 10)
         cluster.assert_copies_apart()
     with cluster.under_load("a machine is drained"):
         kubectl("drain machine-a --timeout=5m")
-        cluster.await_idle(3, 7)
+        cluster.await_idle(3, 10)
         kubectl("uncordon machine-a")
         cluster.assert_copies_apart()
     with cluster.under_load("eviction of an unready pod"):
         evict_unready(cluster)
-        cluster.await_idle(3, 7)
+        cluster.await_idle(3, 10)
     with cluster.under_load("all pods are killed, and get each other's addresses"):
         kubectl("delete pod -l app.kubernetes.io/instance=roll --grace-period=1")
-        cluster.await_idle(3, 7)
+        cluster.await_idle(3, 10)
         cluster.assert_copies_apart()
     with cluster.under_load("uninstall, and install on the old volumes"):
         uninstall("roll", cluster)
         helm("install", "roll", "shards=3")
-        cluster.await_idle(3, 7)
+        cluster.await_idle(3, 10)
     assert secrets == {name: secret(f"roll-tessera-{name}") for name in secrets}
     uninstall("roll", cluster)
 
 
 def scaling(kubelet: Kubelet) -> None:
-    cluster = install(kubelet, "scale", "shards=3")
+    cluster = install(kubelet, "scale", "shards=3,replicas=1")
     first = cluster.pods()
     with cluster.under_load("scale out"):
         helm("upgrade", "scale", "shards=4")
@@ -169,7 +170,7 @@ def fail_to_scale_in(cluster: Release) -> None:
 
 
 def options(kubelet: Kubelet) -> None:
-    cluster = install(kubelet, "one", "shards=1,dashboard.enabled=true")
+    cluster = install(kubelet, "one", "shards=1,spares=0,dashboard.enabled=true")
     with cluster.under_load("the dashboard"):
         log_in(cluster)
     with cluster.under_load("a wrong directive, and a rollback"):

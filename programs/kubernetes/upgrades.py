@@ -99,7 +99,8 @@ def from_0_4_0(kubelet: Kubelet) -> None:
         assert {it.container["image"] for it in cluster.pods().values()} == {"tessera:0.4.0"}
         helm("upgrade", "old", "shards=3")
         assert all(it.container["image"] != "tessera:0.4.0" for it in cluster.pods().values())
-        cluster.await_idle(3, 7)
+        cluster.await_idle(3, 10)
+        cluster.await_minimum(1)
         cluster.assert_copies_apart()
         assert secrets(cluster) == old
     with cluster.under_load("an upgrade renews the certificate, without a restart"):
@@ -116,7 +117,7 @@ def from_0_4_0(kubelet: Kubelet) -> None:
 
 
 def applies(kubelet: Kubelet) -> None:
-    values = "shards=1,dashboard.enabled=true"
+    values = "shards=1,spares=0,dashboard.enabled=true"
     kubectl("apply -f -", render("piped", values))
     kubectl("rollout status statefulset/piped-tessera --timeout=5m")
     cluster = connect(kubelet, "piped")
@@ -148,14 +149,15 @@ def syncs(kubelet: Kubelet) -> None:
     old = secrets(cluster)
     with cluster.under_load("a sync from 0.4.0"):
         sync("argo", values)
-        cluster.await_idle(1, 3)
+        cluster.await_idle(1, 4)
+        cluster.await_minimum(1)
         assert secrets(cluster) == old
     with cluster.under_load("syncs that scale out and in, restarts, and a backup"):
         sync("argo", f"{values},shards=2")
-        cluster.await_idle(2, 5)
-        restart_a_primary_and_the_dashboard(cluster, 2, 5)
+        cluster.await_idle(2, 7)
+        restart_a_primary_and_the_dashboard(cluster, 2, 7)
         sync("argo", values)
-        cluster.await_idle(1, 3)
+        cluster.await_idle(1, 4)
         kubectl("create job synced --from=cronjob/argo-tessera-backup")
         kubectl("wait --for=condition=complete job/synced --timeout=2m")
         assert secrets(cluster) == old

@@ -41,7 +41,7 @@ pub use client::registry::{
 pub use client::remote::{Job, Work};
 pub use client::session::{ReplyMode, Session, SharedReply};
 pub use client::shared::SharedSettings;
-pub use client::shared::apply::{apply_shared, retry_shared};
+pub use client::shared::apply::{apply_shared, retry_shared, set_own_directive};
 pub use client::shared::saved::SavedSettings;
 pub use commands::human_bytes;
 pub use commands::{WITHOUT_AOF, reply_to_wait};

@@ -11,10 +11,11 @@ image:
 
 # There are shards * (1 + replicas) + spares pods, and at least three, so that a majority survives.
 shards: 3
-replicas: 1
-# Writes are refused if fewer replicas would have them. For production, set this to 1 and replicas
-# to 2: any one machine may then fail in any way. At 0, a primary can go on as the only copy.
-minSyncReplicas: 0
+# With three copies on three machines, any one may fail in any way. For fewer machines, set 1.
+replicas: 2
+# Writes are refused if fewer replicas would have them. At 0, a primary can go on as the only copy.
+# auto: 1 once all shards have had three copies in sync, and 0 with `replicas: 1`.
+minSyncReplicas: auto
 # A spare replaces a pod whose machine is down, and lets autopilot separate copies that share one.
 spares: 1
 # Moves slots away from a shard that is much fuller or busier than the others. Set it for production.

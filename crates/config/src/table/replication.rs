@@ -183,6 +183,9 @@ family! {
         /// In-sync replicas without which durable writes are refused; 0: the primary continues
         /// alone.
         min_sync_replicas: u32 = 0, "min-sync-replicas", COUNT.takes(Effect::DurableWrites);
+        /// Sets `min-sync-replicas` to 1 once autopilot has had three copies of every shard in
+        /// sync, and back to 0 if `cluster-replicas` falls below 2. A shared value overrides it.
+        min_sync_replicas_auto: bool = false, "min-sync-replicas-auto", FLAG.immutable().effective();
         /// This replica may be in the in-sync set of its shard.
         sync_eligible: bool = true, "sync-eligible", FLAG.takes(Effect::DurableWrites);
         /// Milliseconds after which a silent replica leaves the in-sync set.

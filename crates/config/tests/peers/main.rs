@@ -81,6 +81,7 @@ const OURS_ONLY: &[&str] = &[
     "rdb-save-version",
     "target-sync-replicas",
     "min-sync-replicas",
+    "min-sync-replicas-auto",
     "sync-eligible",
     "sync-replica-timeout",
     "proxy-port",

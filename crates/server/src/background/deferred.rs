@@ -7,6 +7,7 @@
 //!
 //! The first thread also applies the cluster's shared settings, ahead of any client's command.
 
+use super::minimum::{self, Copies};
 use super::shared_changes::{Request, SharedChanges};
 use crate::server::Server;
 use crate::server::searches::SearchJob;
@@ -27,6 +28,7 @@ pub(crate) enum SettingsTask {
     Apply { revision: Revision, changes: Vec<(Vec<u8>, Option<Vec<u8>>)> },
     Finish { ticket: u64, outcome: Result<(), ChangeError> },
     AdmitLogins,
+    Follow(Copies),
 }
 
 /// The queue of deferred tasks.
@@ -41,6 +43,8 @@ pub(crate) struct DeferredQueue {
 struct State {
     waiting: VecDeque<(Arc<ClientInfo>, Deferred)>,
     settings: VecDeque<SettingsTask>,
+    /// The last value of [`DeferredQueue::note_copies`].
+    copies: Option<Copies>,
     /// Certificates are to be read again.
     renews_certificates: bool,
     is_closed: bool,
@@ -57,6 +61,13 @@ impl DeferredQueue {
     pub(crate) fn push_settings(&self, task: SettingsTask) {
         self.state.lock().settings.push_back(task);
         self.changed.notify_one();
+    }
+
+    /// Has `min-sync-replicas` follow the copies, if they have changed.
+    pub(crate) fn note_copies(&self, copies: Copies) {
+        if self.state.lock().copies.replace(copies) != Some(copies) {
+            self.push_settings(SettingsTask::Follow(copies));
+        }
     }
 
     /// Makes logins wait, until the next [`SettingsTask::AdmitLogins`] that is pushed.
@@ -191,6 +202,7 @@ impl Worker<'_> {
                 }
             }
             SettingsTask::AdmitLogins => self.server.wake_waiting(),
+            SettingsTask::Follow(copies) => minimum::follow(&self.server.engine, copies),
         }
     }
 

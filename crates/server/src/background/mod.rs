@@ -4,6 +4,7 @@ pub(crate) mod deferred;
 pub(crate) mod defrag;
 pub(crate) mod expire;
 mod huge_pages;
+pub(crate) mod minimum;
 pub(crate) mod purge;
 pub(crate) mod search;
 pub(crate) mod share;

@@ -294,6 +294,13 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     ("min-replicas-max-lag", Started(min_replicas_max_lag)),
     ("target-sync-replicas", By(IN_DURABLE, "all_that_tells_of_a_write_waits_for_the_replica")),
     ("min-sync-replicas", By(IN_DURABLE, SILENT_REPLICA)),
+    (
+        "min-sync-replicas-auto",
+        By(
+            "crates/tessera/tests/servers/autopilot/minimum.rs",
+            "the_minimum_rises_only_with_the_third_copy_and_outlasts_its_loss",
+        ),
+    ),
     ("sync-eligible", By(IN_DURABLE, SILENT_REPLICA)),
     ("sync-replica-timeout", By(IN_DURABLE, SILENT_REPLICA)),
     // proxy

@@ -79,11 +79,32 @@ fn all_pods_are_restricted_and_evictable_and_run_this_version() {
 #[test]
 fn a_new_shape_restarts_no_pod_but_a_new_directive_does() {
     let set = |values| find(&render(values), "StatefulSet")["spec"].clone();
-    let small = set("shards=1,spares=0");
+    let small = set("shards=1,replicas=1,spares=0");
     let large = set("shards=4,replicas=2");
     assert_eq!([&small["replicas"], &large["replicas"]], [3, 13]);
     assert_eq!(small["template"], large["template"]);
     assert_ne!(small["template"], set("config.hz=20")["template"]);
+}
+
+#[test]
+fn three_copies_get_their_minimum_from_the_nodes_unless_values_say_otherwise() {
+    assert_eq!(find(&render("shards=3"), "StatefulSet")["spec"]["replicas"], 10);
+    for (values, is_raised) in [
+        ("shards=3", true),
+        ("image.tag=0.10.0,config.target-sync-replicas=-1", true),
+        ("minSyncReplicas=0", false),
+        ("image.tag=0.4.0", false),
+        ("config.target-sync-replicas=1", false),
+    ] {
+        let objects = render(values);
+        let set = find(&objects, "StatefulSet").to_string();
+        assert_eq!(set.contains(r#""--min-sync-replicas-auto","yes""#), is_raised, "{values}");
+        // Pods of 0.4.0 read it too, and still have two copies.
+        assert!(!find(&objects, "ConfigMap").to_string().contains("min-sync"), "{values}");
+    }
+    assert!(
+        !find(&render("config.min-sync-replicas=0"), "StatefulSet").to_string().contains("-auto")
+    );
 }
 
 #[test]
@@ -156,7 +177,8 @@ fn wrong_values_are_refused() {
     for (values, why) in [
         ("shard=4", "shard"),
         ("shards=0", "shards"),
-        ("minSyncReplicas=2", "exceeds replicas"),
+        ("minSyncReplicas=3", "exceeds replicas"),
+        ("minSyncReplicas=some", "minSyncReplicas"),
         ("resources.limits.memory=512m", "memory"),
         ("resources.limits.memory=64Mi", "at least 128Mi"),
         ("config.requirepass=x", "set by the chart"),

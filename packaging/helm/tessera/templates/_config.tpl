@@ -49,8 +49,8 @@ cluster-balance yes
 cluster-preferred-endpoint-type hostname
 cluster-databases 16
 target-sync-replicas -1
-{{- with .Values.minSyncReplicas }}
-{{- if gt (int .) (int $.Values.replicas) }}
+{{- with int .Values.minSyncReplicas }}
+{{- if gt . (int $.Values.replicas) }}
 {{- fail "minSyncReplicas exceeds replicas, so every write would be refused" }}
 {{- end }}
 min-sync-replicas {{ . }}
@@ -74,6 +74,20 @@ maxmemory {{ include "tessera.maxmemory" . }}
 {{- end }}
 {{- end }}
 {{- end }}
+{{- end -}}
+
+{{/*
+Not empty if the nodes raise min-sync-replicas by themselves. An image before 0.5.0 cannot, and a
+limit on the in-sync set may leave no room for a minimum.
+*/}}
+{{- define "tessera.raisesMinimum" -}}
+{{- $isOld := regexMatch "^v?0[.][0-4]([^0-9]|$)" (toString .Values.image.tag) -}}
+{{- $own := pick .Values.config "min-sync-replicas" "target-sync-replicas" -}}
+{{- $isAll := eq (toString (get $own "target-sync-replicas")) "-1" -}}
+{{- if $isAll }}{{ $own = omit $own "target-sync-replicas" }}{{ end -}}
+{{- if and (eq (toString .Values.minSyncReplicas) "auto") (not $isOld) (not $own) -}}
+true
+{{- end -}}
 {{- end -}}
 
 {{/* Not empty if pods may lack the label with their Node's zone. */}}

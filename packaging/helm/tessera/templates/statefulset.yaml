@@ -89,6 +89,11 @@ spec:
             - --include
             - /etc/tessera/$(NODE_NAME).zon[e]
             {{- end }}
+            {{- if include "tessera.raisesMinimum" . }}
+            # Not in the ConfigMap, which a pod of 0.4.0 reads if it restarts during an upgrade.
+            - --min-sync-replicas-auto
+            - "yes"
+            {{- end }}
             {{- if not (hasKey .Values.config "io-threads") }}
             - --io-threads
             - $(CORES)

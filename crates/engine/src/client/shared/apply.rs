@@ -59,6 +59,19 @@ pub fn retry_shared(engine: &Engine) -> bool {
     !waiting().is_empty()
 }
 
+/// Changes this node's own value of a directive, which a shared one may hide. Called like
+/// [`apply_shared`].
+///
+/// # Errors
+/// As CONFIG SET.
+pub fn set_own_directive(engine: &Engine, name: &str, value: &str) -> Result<(), SetError> {
+    if let Some(own) = engine.shared.state.lock().own_directives.get_mut(name) {
+        *own = value.into();
+        return Ok(());
+    }
+    set_values(engine, &[(name, value.into())])
+}
+
 /// Updates an entry. Returns whether it has changed.
 fn record(engine: &Engine, key: &Key, stored: Option<Vec<u8>>) -> bool {
     let mut state = engine.shared.state.lock();
@@ -115,7 +128,7 @@ fn set_directive(engine: &Engine, key: &Key) {
 
 /// Gives directives their shared values, or else the node's own: all or none.
 fn set_directives(engine: &Engine, keys: &[Key]) -> Result<(), SetError> {
-    let mut config = (*engine.config()).clone();
+    let config = engine.config();
     let mut pairs = Vec::new();
     for key in keys {
         if let Some((directive, value)) = wanted_value(engine, key)?
@@ -124,12 +137,7 @@ fn set_directives(engine: &Engine, keys: &[Key]) -> Result<(), SetError> {
             pairs.push((directive.name, value));
         }
     }
-    let loading = engine.mode().intersects(Mode::LOADING | Mode::ASYNC_LOADING);
-    let changed = config.set(&pairs, SetContext { loading, local_client: false })?;
-    let change = engine.host().prepare_config(&changed, &mut config)?;
-    // A shared `requirepass` comes with a shared default user, which may have changed since.
-    engine.set_directives(config);
-    change.commit();
+    set_values(engine, &pairs)?;
     let mut state = engine.shared.state.lock();
     for key in keys {
         state.failures.remove(key);
@@ -139,6 +147,17 @@ fn set_directives(engine: &Engine, keys: &[Key]) -> Result<(), SetError> {
             state.own_directives.remove(directive.name);
         }
     }
+    Ok(())
+}
+
+fn set_values(engine: &Engine, pairs: &[(&str, Vec<u8>)]) -> Result<(), SetError> {
+    let mut config = (*engine.config()).clone();
+    let loading = engine.mode().intersects(Mode::LOADING | Mode::ASYNC_LOADING);
+    let changed = config.set(pairs, SetContext { loading, local_client: false })?;
+    let change = engine.host().prepare_config(&changed, &mut config)?;
+    // A shared `requirepass` comes with a shared default user, which may have changed since.
+    engine.set_directives(config);
+    change.commit();
     Ok(())
 }
 

@@ -1,11 +1,16 @@
 //! The control thread's part in autopilot: it tells the core about the data.
 
 use super::{ClusterHandle, Control};
+use crate::background::minimum::Copies;
 use crate::system::cgroup;
 use tessera_cluster::{Event, Hindrance};
 
 impl Control {
     pub(super) fn serve_autopilot(&mut self, cluster: &ClusterHandle) {
+        let config = self.server.engine.config();
+        if config.replication.min_sync_replicas_auto {
+            self.server.deferred.note_copies(Copies::of(&config, &cluster.autopilot_status()));
+        }
         if self.server.persistence.loading.is_under_way() {
             return;
         }

@@ -2,6 +2,7 @@
 
 mod balance;
 mod hosts;
+mod minimum;
 mod resize;
 pub(crate) mod restart;
 mod roles;
