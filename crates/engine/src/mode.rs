@@ -80,6 +80,13 @@ impl Mode {
     /// The modes in which keys that have expired are hidden, and not removed.
     pub(crate) const KEEPS_EXPIRED: Mode = Mode::IMPORTS.union(Mode::SETTLING);
 
+    /// The faults that refuse commands, but do not stop a transaction that has begun.
+    pub(crate) const OUTAGES: Mode = Mode::CLUSTER_DOWN
+        .union(Mode::DISK_ERROR)
+        .union(Mode::FEW_REPLICAS)
+        .union(Mode::FEW_IN_SYNC)
+        .union(Mode::NO_WITNESSES);
+
     /// The modes that do not restrict the commands of every client.
     const PLAIN: Mode = Mode::CLUSTER
         .union(Mode::DURABLE)

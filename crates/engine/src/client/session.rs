@@ -73,6 +73,8 @@ pub struct Session {
     pub(crate) failed_in_exec: Vec<(usize, crate::NotApplied)>,
     /// The command was rolled back, and needs the write token to run again.
     pub(crate) was_rolled_back: bool,
+    /// The node's state when its last EXEC began.
+    pub(crate) mode_at_exec: crate::Mode,
     /// Its script has given way for lack of working memory.
     pub(crate) script_wait: Option<super::script_wait::ScriptWait>,
     /// Its command waits behind an intent. [`crate::Host::end_wait`] announces its turn.
@@ -158,6 +160,7 @@ impl Session {
             transaction: None,
             failed_in_exec: Vec::new(),
             was_rolled_back: false,
+            mode_at_exec: crate::Mode::empty(),
             script_wait: None,
             is_queued: false,
             watched: BTreeMap::new(),

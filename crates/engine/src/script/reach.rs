@@ -12,10 +12,8 @@
 //! A script that has locked a further slot and then had to give way takes the write token first
 //! from then on. A script that keeps to its declared keys is never marked like this.
 //!
-//! In a cluster a script's keys are expected in one slot. It takes the write token only if it has
-//! the flag `allow-cross-slot-keys`, or has used another slot before. A run that has neither the
-//! token nor an undo log fails after waiting for some seconds. A script of a proxy port never takes
-//! the token (`run/forwarded.rs`).
+//! In a cluster and on a replica, the token comes with the exclusive global lock, so each script
+//! tries an undo log first. A script of a proxy port never takes the token (`run/forwarded.rs`).
 
 use crate::table::command::{Command, Role, ScriptBy};
 use crate::{Args, Db, Engine, Mode};
@@ -37,6 +35,10 @@ pub(crate) enum Reach {
     /// The whole keyspace. The script begins with the exclusive global lock.
     Everything = 2,
 }
+
+/// The modes in which a background thread may keep slots, or wait for one under the global lock.
+/// The holder of the write token could not wait for that thread.
+pub(super) const TOKEN_IS_EXCLUSIVE: Mode = Mode::REPLICA.union(Mode::CLUSTER);
 
 /// How long a thread waits for the write token.
 const WAIT: Duration = Duration::from_micros(200);
@@ -89,39 +91,32 @@ impl Reach {
     }
 }
 
-/// Prepares a script or a transaction to run without an undo log. Gives the write token if it
-/// needs that. `slot`: the slot of its keys so far.
+/// Prepares a script or a transaction to run without an undo log. Returns the write token.
+/// `slot`: the slot of its keys so far.
 ///
 /// # Errors
 /// The obstacle. The caller runs again later.
 #[cold]
 pub(crate) fn admit_reach<'e>(
     engine: &'e Engine,
-    reach: Reach,
     db: &mut Db<'_, '_>,
     slot: Option<Slot>,
-) -> Result<Option<ReachingGuard<'e>>, Busy> {
-    if reach == Reach::Unknown && engine.mode().intersects(Mode::CLUSTER) {
-        let held = slot.filter(|&slot| {
-            engine.migration.held_keys.may_be_in(slot)
-                || engine.waits_for_transactions(Some(slot), db.now)
-        });
-        return held.map_or(Ok(None), |slot| Err(Busy::slot(slot)));
-    }
+) -> Result<ReachingGuard<'e>, Busy> {
     // The slow script that this thread has interrupted could never give up its slots.
     if engine.keyspace.is_interrupted(db.thread) {
         return Err(Busy::GLOBAL);
     }
     let write_token =
         engine.scripting.scripts.reaching.write_token().ok_or_else(|| busy_token(engine, slot))?;
-    if engine.mode().intersects(Mode::HOLDS_KEYS) || engine.waits_for_transactions(None, db.now) {
+    // Later holds wait for this run, since they need the token or the exclusive global lock.
+    let holds = Mode::HOLDS_KEYS.union(Mode::HOLDS_SLOTS);
+    if engine.mode().intersects(holds) || engine.waits_for_transactions(None, db.now) {
         return Err(Busy::slot(slot.unwrap_or(Slot::MIN)));
     }
-    // The thread that applies a primary's stream keeps its slots while it waits for more.
-    if engine.mode().intersects(Mode::REPLICA) {
+    if engine.mode().intersects(TOKEN_IS_EXCLUSIVE) {
         db.locks.upgrade(db.keyspace, db.thread)?;
     }
-    Ok(Some(write_token))
+    Ok(write_token)
 }
 
 /// The obstacle of a command that waits for the write token. `slot`: a slot of its own.

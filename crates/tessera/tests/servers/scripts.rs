@@ -68,27 +68,59 @@ fn a_slow_script_holds_its_own_keys_and_nobody_else() {
 
 #[test]
 fn a_script_that_has_written_finishes_although_the_cluster_goes_down() {
-    finishes_although_the_cluster_goes_down(false);
+    finishes_although_the_cluster_goes_down(None);
 }
 
 #[test]
 fn a_script_inside_exec_finishes_although_the_cluster_goes_down() {
-    finishes_although_the_cluster_goes_down(true);
+    finishes_although_the_cluster_goes_down(Some("1"));
 }
 
-fn finishes_although_the_cluster_goes_down(is_in_exec: bool) {
+#[test]
+fn a_script_without_declared_keys_inside_exec_finishes_although_the_cluster_goes_down() {
+    finishes_although_the_cluster_goes_down(Some("0"));
+}
+
+#[test]
+fn a_transaction_that_cannot_be_undone_waits_for_a_migrating_key_of_its_script() {
+    let (_temp, server) = start(&["--cluster-enabled", "yes"]);
+    join(&[&server]);
+    server.run_all(&["SET b 10"]);
+    let target = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = target.local_addr().unwrap().port().to_string();
+    let [mut migrating, mut client] = [(); 2].map(|()| server.wire());
+    migrating.send(&command(&["MIGRATE", "127.0.0.1", &port, "b", "0", "60000"])).unwrap();
+    let (link, _) = target.accept().unwrap();
+
+    client.say("MULTI");
+    client.say("CLIENT SETNAME final");
+    client.ask(&["EVAL", "redis.call('incr', KEYS[1]) return redis.call('incr', 'b')", "1", "a"]);
+    client.send(&command(&["EXEC"])).unwrap();
+    eventually("EXEC has arrived", || {
+        let clients = server.say("CLIENT LIST").text();
+        if clients.contains("cmd=exec") { Ok(()) } else { Err(clients) }
+    });
+    assert_eq!(server.say("EXISTS a").integer(), 0);
+    drop((link, target));
+    assert!(migrating.read_reply().unwrap().is_error("IOERR"));
+    assert_eq!(client.read_reply().unwrap().array()[1].integer(), 11);
+    assert_eq!(server.say("GET a").text(), "1");
+}
+
+/// `keys_in_exec`: how many keys the script declares, if it is in a transaction.
+fn finishes_although_the_cluster_goes_down(keys_in_exec: Option<&str>) {
     let directives = "--cluster-enabled yes --cluster-node-timeout 1000 --busy-reply-threshold 10";
     let directives: Vec<&str> = directives.split(' ').collect();
     let (temp, server) = start(&directives);
     let mut other = Server::tessera(temp.path(), &directives);
     join(&[&server, &other]);
     let script = "while redis.call('pubsub', 'numpat') == 0 do end
-        return redis.call('incr', KEYS[1])";
+        return redis.call('incr', 'b')";
     let mut client = server.wire();
-    if is_in_exec {
+    if let Some(keys) = keys_in_exec {
         client.say("MULTI");
         client.say("INCR b");
-        client.ask(&["EVAL", script, "1", "b"]);
+        client.ask(&["EVAL", script, keys, "b"]);
         client.send(&command(&["EXEC"])).unwrap();
     } else {
         let script = format!("redis.call('incr', KEYS[1]) {script}");
@@ -97,14 +129,14 @@ fn finishes_although_the_cluster_goes_down(is_in_exec: bool) {
     await_busy(&mut server.wire(), "b");
 
     other.kill();
-    eventually("the cluster is down", || match server.say("GET c") {
-        reply if reply.is_error("CLUSTERDOWN") => Ok(()),
-        reply => Err(format!("{reply:?}")),
+    eventually("the cluster is down", || {
+        let info = server.say("CLUSTER INFO").text();
+        if info.contains("cluster_state:fail") { Ok(()) } else { Err(info) }
     });
     let mut subscriber = server.wire();
     subscriber.say("PSUBSCRIBE continue");
     let reply = client.read_reply().unwrap();
-    let result = if is_in_exec { &reply.array()[1] } else { &reply };
+    let result = if keys_in_exec.is_some() { &reply.array()[1] } else { &reply };
     assert_eq!(result.integer(), 2);
 
     let reply = client.ask(&["EVAL", "return redis.call('incr', 'b')", "0"]);

@@ -484,7 +484,7 @@ fn run_plan<'w>(
     mode: Mode,
 ) -> (Result<Outcome, Busy>, bool, After) {
     let (mut outcome, mut has_changed, mut all) = (Outcome::Next, false, After::default());
-    db.batch = Some(Box::default());
+    (db.batch, session.mode_at_exec) = (Some(Box::default()), mode);
     let is_heard = session.reply_mode == ReplyMode::On;
     let own_name = session.info.activity.last_command.load(Relaxed);
     reply.array(plan.len());

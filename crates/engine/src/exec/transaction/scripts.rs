@@ -60,13 +60,15 @@ pub(super) fn admit_scripts<'e>(
         _ => reach::script_reach(engine, queued.command, queued.args()),
     };
     let Some(reach) = scripts.map(reach_of).max() else { return Ok(None) };
+    let tries_log =
+        reach == Reach::Unknown || reach == Reach::Slots && engine.mode().intersects(Mode::CLUSTER);
     let may_undo = session.remote.is_some()
-        || reach == Reach::Unknown && transaction.queue.iter().all(Queued::can_be_undone);
+        || tries_log && transaction.queue.iter().all(Queued::can_be_undone);
     if session.is_primary || may_undo && undo::begin(engine, db, session) {
         return Ok(None);
     }
     let slot = db.hashes.first().map(|hash| hash.slot());
-    reach::admit_reach(engine, reach, db, slot)
+    reach::admit_reach(engine, db, slot).map(Some)
 }
 
 /// Locks the slots to which the values of a transaction's keys link, while it can still give way.

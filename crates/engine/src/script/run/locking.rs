@@ -38,11 +38,11 @@ pub(super) fn admit_early<'c>(
         cx.engine.scripting.scripts.has_walkers.store(true, Relaxed);
         return Err(Busy::GLOBAL);
     }
-    if read_only || cx.engine.mode().intersects(Mode::REPLICA) {
+    if read_only || cx.engine.mode().intersects(reach::TOKEN_IS_EXCLUSIVE) {
         return Ok(None);
     }
     let slot = db.hashes.first().map(|hash| hash.slot());
-    reach::admit_reach(cx.engine, reach, db, slot)
+    reach::admit_reach(cx.engine, db, slot).map(Some)
 }
 
 impl Run<'_, '_, '_, '_> {
@@ -115,9 +115,18 @@ impl Run<'_, '_, '_, '_> {
             // too.
             return Err(reach::busy_token(engine, slot));
         }
-        self.reaching = reach::admit_reach(engine, Reach::known(self.about.reach), self.db, slot)?;
+        self.reaching = Some(reach::admit_reach(engine, self.db, slot)?);
         undo::commit(engine, self.db);
         Ok(())
+    }
+
+    /// The slot whose hold waits for this run. With the write token it began before every hold.
+    #[cold]
+    pub(super) fn admitted_slot(&self) -> Option<Slot> {
+        match self.db.undo.is_none() && self.cx.engine.scripting.scripts.reaching.is_mine() {
+            true => self.db.hashes.first().map(|hash| hash.slot()),
+            false => self.admitted,
+        }
     }
 
     /// Takes the exclusive global lock, for a command that may lock any slot.
@@ -128,7 +137,7 @@ impl Run<'_, '_, '_, '_> {
         }
         // There a background thread may wait for this script's slots without releasing the global
         // lock.
-        let may_deadlock = self.cx.engine.mode().intersects(Mode::REPLICA.union(Mode::CLUSTER));
+        let may_deadlock = self.cx.engine.mode().intersects(reach::TOKEN_IS_EXCLUSIVE);
         self.wait_for(may_deadlock, |db| db.locks.upgrade(db.keyspace, db.thread))?;
         if self.db.undo.is_some() {
             self.need_token()?;
@@ -141,10 +150,6 @@ impl Run<'_, '_, '_, '_> {
     #[cold]
     pub(super) fn reach_for(&mut self, slot: Slot) -> Result<(), Refusal> {
         self.has_reached = true;
-        let is_second = self.cx.engine.mode().intersects(Mode::CLUSTER) && self.slot.is_some();
-        if is_second && self.cx.session.remote.is_none() {
-            Reach::Slots.note(self.about.reach);
-        }
         self.wait_for(false, |db| db.locks.extend(db.keyspace, slot))
     }
 

@@ -271,7 +271,7 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
         if cx.engine.mode().intersects(Obstacles::MONITORED) {
             cx.engine.monitor_script(cx.session, args, cx.now);
         }
-        let rights = rights(cx, about.flags, read_only)?;
+        let rights = rights(cx, about.flags, read_only, db.batch.is_some())?;
         let slot = db.hashes.first().map(|hash| hash.slot());
         let reaching = match Reach::known(about.reach) {
             Reach::Unknown => None,
@@ -426,7 +426,8 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
         self.admit(command)?;
         if engine.mode().intersects(Obstacles::HOLDS_KEYS.union(Obstacles::HOLDS_SLOTS))
             && !self.cx.session.is_primary
-            && let Some(busy) = engine.waits_for_held(command, args, &self.db.hashes, self.admitted)
+            && let Some(busy) =
+                engine.waits_for_held(command, args, &self.db.hashes, self.admitted_slot())
         {
             return Err(self.give_up(busy));
         }
@@ -500,7 +501,7 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
         if mode.is_plain() || self.cx.session.is_primary {
             return Ok(());
         }
-        self.check_mode(command, mode)
+        self.check_mode(command, obstacles(self.cx, !self.begins_batch))
     }
 
     #[cold]
@@ -608,8 +609,9 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
                 "Command '{name}' in script attempted to access keys that don't hash to the same slot"
             )));
         }
-        // EXEC has admitted the declared keys, and its other commands take effect in any case.
-        let is_admitted = !self.begins_batch && !self.outer.is_empty();
+        // The other commands of EXEC take effect in any case.
+        let was_up = !self.cx.session.mode_at_exec.intersects(Obstacles::CLUSTER_DOWN);
+        let is_admitted = !self.begins_batch && (was_up || !self.outer.is_empty());
         let holds = if self.has_changed || is_admitted { Holds::Finish } else { Holds::Ignore };
         match self.cx.engine.redirect(self.db, self.cx.session, command, args, holds) {
             None => {}
@@ -667,10 +669,21 @@ fn elsewhere(redirection: &str, command: &'static Command) -> Cow<'static, str> 
     }
 }
 
+/// The state of the node, less the outages that have begun during the script's transaction.
+fn obstacles(cx: &Cx<'_>, is_in_exec: bool) -> Obstacles {
+    let mode = cx.engine.mode();
+    if is_in_exec { mode - (Obstacles::OUTAGES - cx.session.mode_at_exec) } else { mode }
+}
+
 /// The permissions of a script, if it may run at all. A script that declares flags, in its shebang
 /// line or its registration, is checked like a command with those flags.
-fn rights(cx: &mut Cx<'_>, flags: Option<ScriptFlags>, read_only: bool) -> Result<Rights, Fail> {
-    let mode = cx.engine.mode();
+fn rights(
+    cx: &mut Cx<'_>,
+    flags: Option<ScriptFlags>,
+    read_only: bool,
+    is_in_exec: bool,
+) -> Result<Rights, Fail> {
+    let mode = obstacles(cx, is_in_exec);
     let is_primary = cx.session.is_primary;
     let lacks_memory = cx.session.lacks_memory;
     let allows = |flag| flags.is_some_and(|flags| flags.contains(flag));
