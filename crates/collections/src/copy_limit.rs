@@ -29,7 +29,14 @@ impl CopyLimit {
     /// Reports that so many more bytes are kept.
     pub fn note(&self, bytes: usize) {
         let before = self.copied.fetch_add(bytes, Relaxed);
-        if before % CHECK_EVERY + bytes >= CHECK_EVERY && !(self.has_room)() {
+        if before % CHECK_EVERY + bytes >= CHECK_EVERY {
+            self.check();
+        }
+    }
+
+    /// Gives the snapshot up if there is no room for what is kept.
+    pub fn check(&self) {
+        if !self.is_exceeded() && !(self.has_room)() {
             self.is_exceeded.store(true, Relaxed);
         }
     }

@@ -64,6 +64,8 @@ bitflags::bitflags! {
         const HOLDS_LOGINS = 1 << 25;
         /// Data in transit is over its memory budget: writes wait until some of it is on disk.
         const SPILL_BEHIND = 1 << 26;
+        /// A save has lacked the memory for old values again and again: writes wait until it ends.
+        const SAVE_BEHIND = 1 << 31;
         /// The node is shutting down, and prepares no further part of a transaction across shards.
         const STOPPING = 1 << 27;
         /// The search indexes do not keep up: writes to the keys that they cover wait.
@@ -75,7 +77,8 @@ bitflags::bitflags! {
 
 impl Mode {
     /// The modes in which writes wait for the disk.
-    pub const AWAITS_DISK: Mode = Mode::DISK_BEHIND.union(Mode::SPILL_BEHIND);
+    pub const AWAITS_DISK: Mode =
+        Mode::DISK_BEHIND.union(Mode::SPILL_BEHIND).union(Mode::SAVE_BEHIND);
 
     /// The modes in which keys that have expired are hidden, and not removed.
     pub(crate) const KEEPS_EXPIRED: Mode = Mode::IMPORTS.union(Mode::SETTLING);

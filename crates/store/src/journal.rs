@@ -93,6 +93,12 @@ impl Journal {
         self.bytes
     }
 
+    /// The approximate bytes of old values and inverses that it keeps, whether copied or moved.
+    #[inline]
+    pub fn kept(&self) -> usize {
+        self.departed
+    }
+
     /// The keys that have changed.
     pub fn keys(&self) -> impl Iterator<Item = &[u8]> {
         self.keys.iter().map(|key| &self.names[key.name.clone()])

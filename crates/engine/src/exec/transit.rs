@@ -45,16 +45,27 @@ impl Engine {
         self.old_values.load(Relaxed) + self.keyspace.kept_for_snapshot() > MemoryUse::LEAST_BUDGET
     }
 
-    /// The limit for a snapshot. Only a transfer is given up: a failed save can stop all writes.
+    /// Checks a snapshot's limit between the commands of a script or transaction.
+    #[inline]
+    pub(crate) fn limit_old_values(&self) {
+        if self.keeps_much_for_snapshot() {
+            self.keyspace.check_snapshot_limit();
+        }
+    }
+
+    /// The limit for a snapshot. Without spilling, writers wait only on a machine that is nearly
+    /// full, so a save has that limit.
     pub(super) fn copy_limit(self: &Arc<Engine>, is_transfer: bool) -> CopyLimit {
         let engine = Arc::downgrade(self);
         CopyLimit::new(move || {
             let Some(engine) = engine.upgrade() else { return true };
-            if engine.log.spill_limit().is_none() || !engine.keeps_much_for_snapshot() {
+            if !engine.keeps_much_for_snapshot() {
                 return true;
             }
-            let memory = engine.check_transit();
-            !(is_transfer && memory.is_exhausted())
+            let spills = engine.log.spill_limit().is_some();
+            let free = engine.budget.ceiling().saturating_sub(engine.budget.usage().total());
+            let fills_machine = !is_transfer && free < MemoryUse::LEAST_BUDGET;
+            !(fills_machine || spills && engine.check_transit().is_exhausted())
         })
     }
 

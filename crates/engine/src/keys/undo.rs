@@ -32,6 +32,12 @@ impl Undo {
         self.0.bytes()
     }
 
+    /// The approximate bytes of old data that it keeps, including what was moved aside.
+    #[inline]
+    pub(crate) fn kept(&self) -> usize {
+        self.0.kept()
+    }
+
     /// The keys that have changed.
     pub(crate) fn keys(&self) -> impl Iterator<Item = &[u8]> {
         self.0.keys()

@@ -16,6 +16,7 @@ use crate::push::outbox;
 use crate::table::command::{ChannelUse, Command, Role};
 use crate::{Db, Engine, Mode, Session};
 use std::cell::Cell;
+use tessera_log::MemoryUse;
 
 /// The bytes of inverses and messages from which a script needs the write token to go on.
 const LARGEST: usize = 64 << 20;
@@ -50,9 +51,19 @@ pub(crate) fn covers(db: &Db<'_, '_>, command: &Command) -> bool {
 
 /// Whether a command may run under the log, if there is one: it can be undone, and there is room.
 #[inline]
-pub(crate) fn admits(db: &Db<'_, '_>, command: &Command) -> bool {
+pub(crate) fn admits(engine: &Engine, db: &Db<'_, '_>, command: &Command) -> bool {
     let Some(undo) = &db.undo else { return true };
-    covers(db, command) && undo.bytes() + outbox::memory() <= LARGEST
+    covers(db, command) && undo.bytes() + outbox::memory() <= LARGEST && !crowds(engine, undo)
+}
+
+/// Whether the values that a script has replaced take memory that the node does not have.
+#[inline]
+fn crowds(engine: &Engine, undo: &Undo) -> bool {
+    let is_over_budget = || {
+        let MemoryUse { limit, budget, used, .. } = engine.transit_memory(&engine.config());
+        limit > 0 && used > limit + budget || engine.budget.is_nearly_full()
+    };
+    undo.kept() as u64 > MemoryUse::LEAST_BUDGET && is_over_budget()
 }
 
 /// Ends the log, if there is one: keeps all writes, and sends what was held back. The slots are

@@ -86,7 +86,7 @@ impl MemoryUse {
         self.exceeds(self.budget)
     }
 
-    /// Whether a transfer must be given up, because a write that cannot wait is copying data for
+    /// Whether a snapshot must be given up, because a write that cannot wait is copying data for
     /// it. The Helm chart leaves a third of `maxmemory`, and this is at a quarter.
     pub fn is_exhausted(&self) -> bool {
         self.limit > 0 && self.exceeds(4 * self.budget)

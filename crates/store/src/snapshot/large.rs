@@ -399,6 +399,15 @@ impl LargeValues {
         }
     }
 
+    /// Frees the values that have left the keyspace. The walk must not read any further.
+    pub(super) fn free_kept(&self) {
+        let mut values = self.values.write();
+        let is_kept = |_: &usize, large: &mut Large| matches!(large.place, Place::Kept(_));
+        let kept: Vec<(usize, Large)> = values.by_address.extract_if(.., is_kept).collect();
+        drop(values);
+        self.count.fetch_sub(kept.len(), Relaxed);
+    }
+
     /// Gives the list up. No other thread is under the global lock. The values that are left may
     /// take long to free.
     pub(super) fn drain(&self) -> LeftValues {

@@ -606,6 +606,20 @@ impl Snapshot {
 }
 
 impl Keyspace {
+    /// Checks the limit of the snapshot under way, between the commands of a script or transaction.
+    /// Deleted values cost nothing until new ones take their room, which no copy reports. If the
+    /// snapshot is given up, they are freed now, since its end waits for the running commands.
+    #[cold]
+    pub fn check_snapshot_limit(&self) {
+        let snapshots = self.snapshots();
+        let limit = snapshots.present.read().as_ref().and_then(|present| present.limit.clone());
+        if limit.inspect(|limit| limit.check()).is_some_and(|limit| limit.is_exceeded()) {
+            let flushed = std::mem::take(&mut *snapshots.flushed.lock());
+            drop(flushed);
+            snapshots.large.free_kept();
+        }
+    }
+
     /// How many snapshots were ever begun. The number changes only with the exclusive global lock,
     /// and wraps.
     pub fn snapshots_begun(&self) -> u32 {

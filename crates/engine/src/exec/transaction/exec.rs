@@ -567,6 +567,7 @@ fn call_queued(
     reply: &mut Reply,
     may_wait: bool,
 ) -> Called {
+    engine.limit_old_values();
     let (context, entry) = (iteration.context(engine), (queued.command, queued.index));
     let expired = db.expired;
     if let Source::Forwarded(_, Origin::Effect) = queued.source {

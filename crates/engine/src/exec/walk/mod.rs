@@ -74,6 +74,11 @@ pub enum WalkError {
          there is no memory for the old values. Change less at once, or raise maxmemory."
     )]
     NoMemory,
+    #[error(
+        "A save starts again: one command, transaction or script has changed so much data that \
+         there is no memory for the old values"
+    )]
+    NoMemoryToSave,
 }
 
 /// A snapshot under way. Dropping it gives it up.
@@ -92,6 +97,7 @@ pub struct Walk {
     writer: Option<Writer<Vec<u8>>>,
     db: Option<usize>,
     has_more: bool,
+    is_transfer: bool,
     shown_keys: u64,
 }
 
@@ -144,6 +150,7 @@ impl Walk {
             writer: None,
             db: None,
             has_more: true,
+            is_transfer: plan.is_transfer,
             shown_keys: 0,
         })
     }
@@ -161,6 +168,11 @@ impl Walk {
     /// The keys that were written, or are about to be.
     pub fn keys(&self) -> u64 {
         self.shown_keys + self.preserved.keys()
+    }
+
+    /// Whether it cannot be completed, since there is no memory for its old values.
+    pub fn exceeds_limit(&self) -> bool {
+        self.snapshot.exceeds_limit()
     }
 
     /// The bytes that were made and not taken yet. The first call writes the head, so nothing may
@@ -270,6 +282,9 @@ impl Walk {
     pub fn finish(&mut self) -> Result<Vec<u8>, WalkError> {
         if self.snapshot.is_abandoned() {
             return Err(WalkError::Abandoned);
+        }
+        if self.snapshot.exceeds_limit() && !self.is_transfer {
+            return Err(WalkError::NoMemoryToSave);
         }
         if self.snapshot.exceeds_limit() {
             self.engine.spill.count_aborted();

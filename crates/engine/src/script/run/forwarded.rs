@@ -68,7 +68,7 @@ impl Run<'_, '_, '_, '_> {
         if self.db.undo.is_some() && !undo::covers(self.db, command) || self.holds_too_much() {
             return Err(self.leave(Detour::Refused(TOO_MANY_BYTES.to_owned())));
         }
-        Ok(())
+        self.check_undo()
     }
 
     /// Replaces the reply to PUBLISH, which begins at `start`.

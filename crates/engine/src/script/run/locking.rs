@@ -85,7 +85,7 @@ impl Run<'_, '_, '_, '_> {
                 return self.need_token();
             }
         }
-        if undo::admits(self.db, command) { Ok(()) } else { self.need_token() }
+        if undo::admits(self.cx.engine, self.db, command) { Ok(()) } else { self.need_token() }
     }
 
     /// Takes the write token, or ends the run.

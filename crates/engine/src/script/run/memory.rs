@@ -5,6 +5,7 @@ use crate::client::script_wait::ScriptWait;
 use crate::peer::wire::Detour;
 use crate::script::memory::{ScriptMemory, machine_has};
 use crate::{Cx, Engine, Fail};
+use tessera_log::MemoryUse;
 use tessera_memory::{Consumer, Owner, Shortage};
 use tessera_resp::Reply;
 use tessera_script::{Grant, Refusal};
@@ -76,6 +77,18 @@ impl Run<'_, '_, '_, '_> {
         }
         self.shortage = Some(Shortage::Machine);
         Grant::End(ENDED)
+    }
+
+    /// Ends a forwarded run whose undo log, which it cannot do without, fills the machine.
+    #[inline]
+    pub(super) fn check_undo(&mut self) -> Result<(), Refusal> {
+        let reserve = MemoryUse::LEAST_BUDGET;
+        let keeps_much = self.db.undo.as_ref().is_some_and(|undo| undo.kept() as u64 > reserve);
+        if !keeps_much || !self.begins_batch || machine_has(self.cx.engine, reserve) {
+            return Ok(());
+        }
+        (self.ended, self.shortage) = (Some(Shortage::Machine.into()), Some(Shortage::Machine));
+        Err(Refusal::End(ENDED))
     }
 
     /// Whether there is room for its large reply, here and at its coordinator. If not, the run ends

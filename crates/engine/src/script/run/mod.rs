@@ -398,6 +398,7 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
         }
         if called.has_changed {
             self.has_changed = true;
+            engine.limit_old_values();
             if !self.is_replicated
                 && !self.cx.session.is_on_copies()
                 && let Some(batch) = &mut self.db.batch

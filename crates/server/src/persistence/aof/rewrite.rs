@@ -415,6 +415,14 @@ impl FileOwner for BaseFile {
         }
     }
 
+    fn restarted(&mut self) {
+        if std::mem::take(&mut self.base.has_begun)
+            && let Some(server) = self.base.server.upgrade()
+        {
+            server.persistence.aof.order(Order::NoBase);
+        }
+    }
+
     fn complete(&mut self, file: SnapshotFile) -> Result<()> {
         file.keep()?;
         let mut base = self.base.clone();

@@ -67,6 +67,9 @@ pub(crate) trait FileOwner: Send {
     /// block.
     fn begun(&mut self, moment: &Moment);
 
+    /// The snapshot that has begun is dropped. Another follows, from [`FileOwner::open`] on.
+    fn restarted(&mut self) {}
+
     /// The snapshot is whole. Takes the file, which is still under its temporary name.
     ///
     /// # Errors
@@ -118,6 +121,15 @@ impl Sink for FileSink {
     fn refuse(&mut self, reason: &str) {
         self.fault = Some(SaveError::Refused(reason.to_owned()));
         self.end(false);
+    }
+
+    fn restart(&mut self) -> bool {
+        self.file = None;
+        if self.is_wanted() {
+            self.owner.restarted();
+            self.file = self.owner.open().map_err(|error| self.fault = Some(error.into())).ok();
+        }
+        self.file.is_some()
     }
 
     fn needs_log(&self) -> bool {

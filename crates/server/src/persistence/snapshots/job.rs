@@ -8,7 +8,7 @@ use crate::system::logging::limited;
 use std::sync::Arc;
 use std::time::Duration;
 use tessera_dataset::Versions;
-use tessera_engine::{Encoding, Engine, Extent, Walk, WalkError, WalkPlan};
+use tessera_engine::{Encoding, Engine, Extent, Mode, Walk, WalkError, WalkPlan};
 use tessera_rdb::Version;
 use tessera_store::WaitBudget;
 
@@ -92,33 +92,44 @@ impl Job {
         Some(Job { engine: Arc::clone(engine), sinks, stall, walk })
     }
 
-    /// Walks and writes, and tells the sinks how it ended.
+    /// Walks and writes, and tells the sinks how it ended. Returns the files that need another
+    /// snapshot, since there was no memory for the old values of this one.
     pub(super) fn run(
         mut self,
         thread: usize,
         others_wait: &dyn Fn() -> bool,
         progress: &Progress,
-    ) {
+    ) -> Vec<Box<dyn Sink>> {
         let dbs = 0..self.engine.keyspace.databases();
         let counted = self.engine.keyspace.enter(thread).count(dbs, &WaitBudget::none());
         let is_for_replicas = self.sinks.iter().any(|sink| sink.is_for_replicas());
         progress.begin(counted.iter().map(|db| db.keys as u64).sum(), is_for_replicas);
-        let complete = self.write_all(thread, others_wait, progress);
+        let outcome = self.write_all(thread, others_wait, progress);
         progress.end();
-        self.sinks.iter_mut().for_each(|sink| sink.end(complete));
+        match outcome {
+            Ok(_) => {}
+            Err(error @ WalkError::LostValue) => tracing::error!("{error}"),
+            Err(error) => tracing::warn!("{error}"),
+        }
+        if outcome == Err(WalkError::NoMemoryToSave) {
+            self.keep_sinks(|sink| sink.restart());
+            return self.sinks;
+        }
+        self.sinks.iter_mut().for_each(|sink| sink.end(outcome == Ok(true)));
+        Vec::new()
     }
 
-    /// Walks and writes; true if the payload is complete.
+    /// Walks and writes; false if no sink takes the whole payload.
     fn write_all(
         &mut self,
         thread: usize,
         others_wait: &dyn Fn() -> bool,
         progress: &Progress,
-    ) -> bool {
+    ) -> Result<bool, WalkError> {
         // The head goes out at once: it shows whose file this is.
         let mut chunk = std::mem::take(self.walk.output());
         if !self.push(&chunk, others_wait) {
-            return false;
+            return Ok(false);
         }
         let mut pushed = chunk.len();
         self.walk.write_slot_sizes(thread);
@@ -128,24 +139,22 @@ impl Job {
         while let Some(keys) = self.walk.step(thread, usize::MAX) {
             progress.note(self.walk.keys(), (pushed + self.walk.output().len()) as u64);
             if !self.delay(keys) {
-                return false;
+                return Ok(false);
             }
             if self.walk.output().len() >= CHUNK {
                 chunk = std::mem::replace(self.walk.output(), Vec::with_capacity(2 * CHUNK));
                 pushed += chunk.len();
                 self.sinks.iter_mut().for_each(|sink| sink.note_walked(progress.walked()));
                 if !self.push(&chunk, others_wait) {
-                    return false;
+                    return Ok(false);
                 }
             }
-            share.rest(&self.engine);
+            if !self.engine.mode().intersects(Mode::SAVE_BEHIND) {
+                share.rest(&self.engine);
+            }
         }
-        match self.walk.finish() {
-            Ok(tail) => return self.push(&tail, others_wait),
-            Err(error @ (WalkError::Abandoned | WalkError::NoMemory)) => tracing::warn!("{error}"),
-            Err(error @ WalkError::LostValue) => tracing::error!("{error}"),
-        }
-        false
+        let tail = self.walk.finish()?;
+        Ok(self.push(&tail, others_wait))
     }
 
     /// Waits as `rdb-key-save-delay` wants it for so many keys. False if nobody wants the snapshot
@@ -153,7 +162,9 @@ impl Job {
     fn delay(&mut self, keys: u64) -> bool {
         let engine = Arc::clone(&self.engine);
         let micros = || engine.config().persistence.rdb_key_save_delay;
-        crate::persistence::delay::delay(keys, micros, || self.has_sinks())
+        crate::persistence::delay::delay(keys, micros, || {
+            self.has_sinks() && !self.walk.exceeds_limit()
+        }) || !self.sinks.is_empty()
     }
 
     /// Whether anybody wants the snapshot still.

@@ -3,6 +3,9 @@
 //! meanwhile shares the next walk. None makes another fail. Slots that move to another node have a
 //! walk of their own, and so has the cut of a backup. If the node spills, files have one too.
 //!
+//! A snapshot is given up if one write leaves no memory for its old values. A receiver asks again,
+//! and a file starts again here, so that its owner sees no failure.
+//!
 //! Not here: how values are written (`dataset`), what a replica's connection does with what it gets
 //! (`sender.rs`), when files are wanted and what becomes of them (`persistence/`).
 
@@ -32,7 +35,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use tessera_config::table::replication::Replication;
 use tessera_dataset::Versions;
-use tessera_engine::{Engine, Extent, Head};
+use tessera_engine::{Engine, Extent, Head, Mode};
 use tessera_rdb::Version;
 use tessera_replication::Contents;
 use tessera_slot::SlotSet;
@@ -178,8 +181,8 @@ impl SnapshotService {
             let files = files.into_iter().filter_map(|(owner, cancelled)| {
                 FileSink::open(owner, cancelled).map(|file| Box::new(file) as Box<dyn Sink>)
             });
-            // A file of a fixed, newer version is no payload for replicas. A node that spills
-            // limits the old values kept for replicas, which it cannot do in a walk for a file.
+            // A file of a fixed, newer version is no payload for replicas. On a node that spills,
+            // a replica that stalls must not use up the memory of a file's old values.
             let spills = engine.log.spill_limit().is_some();
             let (apart, shared): (Vec<_>, Vec<_>) =
                 files.partition(|file| spills || file.versions().plain != Version::V10);
@@ -229,11 +232,49 @@ impl SnapshotService {
         mut sinks: Vec<Box<dyn Sink>>,
     ) {
         while !sinks.is_empty() {
-            let job = Job::start(engine, extent, &mut sinks, STALL);
-            let has_more = !sinks.is_empty();
-            let others_wait = || has_more || !self.waiting.lock().is_empty();
-            job.into_iter().for_each(|job| job.run(thread, &others_wait, &self.progress));
+            let mut files = self.attempt(engine, thread, extent, &mut sinks);
+            if !files.is_empty() {
+                let again = self.attempt(engine, thread, extent, &mut files);
+                files.extend(again);
+            }
+            if !files.is_empty() {
+                self.save_without_writes(engine, thread, files);
+            }
         }
+    }
+
+    /// Takes a snapshot for the sinks that can share one. Returns the files that start again.
+    fn attempt(
+        &self,
+        engine: &Arc<Engine>,
+        thread: usize,
+        extent: Extent<'_>,
+        sinks: &mut Vec<Box<dyn Sink>>,
+    ) -> Vec<Box<dyn Sink>> {
+        let job = Job::start(engine, extent, sinks, STALL);
+        let has_more = !sinks.is_empty();
+        let others_wait = || has_more || !self.waiting.lock().is_empty();
+        job.map_or_default(|job| job.run(thread, &others_wait, &self.progress))
+    }
+
+    /// Writes files whose snapshot has lacked memory twice. Nothing tells a wide write before it
+    /// runs, so all writes wait.
+    fn save_without_writes(
+        &self,
+        engine: &Arc<Engine>,
+        thread: usize,
+        mut files: Vec<Box<dyn Sink>>,
+    ) {
+        tracing::warn!(
+            "Writes wait until this save has ended. Change less at once, or raise maxmemory."
+        );
+        engine.set_mode(Mode::SAVE_BEHIND, true);
+        while !files.is_empty() {
+            let again = self.attempt(engine, thread, Extent::All, &mut files);
+            files.extend(again);
+        }
+        engine.set_mode(Mode::SAVE_BEHIND, false);
+        engine.host().wake_waiting();
     }
 }
 

@@ -32,6 +32,11 @@ pub(super) trait Sink {
         self.end(false);
     }
 
+    /// Drops what it has got, to take a later snapshot instead. False: it cannot.
+    fn restart(&mut self) -> bool {
+        false
+    }
+
     /// Whether the replication log must be kept from the moment of the snapshot on.
     fn needs_log(&self) -> bool;
 

@@ -1,6 +1,7 @@
-//! Short writes that change data all over the keyspace, while a backup is stalled.
+//! Short writes that change data all over the keyspace, while a backup or a save is stalled.
 
 use super::{MIB, Receiver, SMALL_LIMITS, VALUE, digest, number};
+use crate::common::eventually;
 use crate::common::server::{Server, start};
 use crate::common::wire::{Reply, Wire, command};
 use crate::slot_pieces::peak;
@@ -128,19 +129,71 @@ fn a_script_that_changes_all_keys_ends_the_backup() {
     assert_eq!(Receiver::new(&server, true).digest_of_snapshot(), digest(&server));
 }
 
-#[test]
-fn a_script_that_changes_all_keys_does_not_end_a_save() {
-    let (_temp, mut server) = start_with(&SLOW_WALK);
-    fill_keys(&server);
-    let old = digest(&server);
-    server.run_all(&["BGSAVE"]);
-    server.await_info("current_save_keys_total", &PARTS.to_string());
-    pipeline(&mut server.wire(), &script_for_all_keys());
+/// A slow save stays within the memory under a write that comes three times, and its file loads.
+fn assert_save_survives(server: &mut Server, save: &str, write: &[Words]) {
+    let count = |server: &Server, text: &str| server.log_text().matches(text).count();
+    let resident = peak(server);
+    server.run_all(&["CONFIG SET rdb-key-save-delay 1000000", save]);
+    for attempt in 1..=2 {
+        eventually("the walk has begun", || {
+            let has_begun = number(server, "current_save_keys_total") > 0;
+            has_begun.then_some(()).ok_or_else(|| server.log_text())
+        });
+        pipeline(&mut server.wire(), write);
+        let growth = (peak(server) - resident) / MIB;
+        assert!(growth < 80, "memory has grown by {growth} MiB");
+        eventually("the save starts again", || {
+            (count(server, "A save starts again") == attempt).then_some(()).ok_or(String::new())
+        });
+    }
+    server.await_log("Writes wait until this save has ended");
+    let before = digest(server);
+    let mut writer = server.wire();
+    writer.send(&command(&write[0])).unwrap();
     server.run_all(&["CONFIG SET rdb-key-save-delay 0"]);
-    server.await_info("rdb_bgsave_in_progress", "0");
+    assert_succeeded(&writer.read_reply().unwrap());
+    let is_rewrite = save == "BGREWRITEAOF";
+    server.await_info(
+        if is_rewrite { "aof_rewrite_in_progress" } else { "rdb_bgsave_in_progress" },
+        "0",
+    );
+    server.await_info("aof_last_bgrewrite_status", "ok");
+    server.await_info("rdb_last_bgsave_status", "ok");
+    assert_eq!(count(server, "A save starts again"), 2);
+    assert_eq!(number(server, "spill_aborted_transfers"), 0);
+    let saved = if is_rewrite { digest(server) } else { before };
     server.kill();
     server.restart();
-    assert_eq!(digest(&server), old);
+    assert_eq!(digest(server), saved);
+}
+
+#[test]
+fn a_save_finishes_under_scripts_that_change_all_keys() {
+    let (_temp, mut server) = start_with(&["--save", "3600 1"]);
+    fill_keys(&server);
+    let text = format!(
+        "local mark = redis.call('INCR', 'runs')
+         for key = 0, {} do redis.call('SETRANGE', key, 0, mark) end",
+        PARTS - 1
+    );
+    assert_save_survives(&mut server, "BGSAVE", &script(&text));
+}
+
+#[test]
+fn a_rewrite_finishes_under_scripts_that_replace_all_large_values() {
+    let files = ["--appendonly", "yes", "--appendfsync", "always"];
+    let (_temp, mut server) =
+        start_with(&[&files[..], &["--auto-aof-rewrite-percentage", "0"]].concat());
+    // Without an undo log, which would keep the old values too.
+    let text = "redis.call('DBSIZE')
+        local mark = redis.call('INCR', 'runs')
+        for key = 1, 100 do
+            redis.call('DEL', key)
+            redis.call('SETRANGE', key, 1000000, mark)
+            for at = 0, 999999, 4096 do redis.call('SETRANGE', key, at, mark) end
+        end";
+    pipeline(&mut server.wire(), &script(text));
+    assert_save_survives(&mut server, "BGREWRITEAOF", &script(text));
 }
 
 #[test]
