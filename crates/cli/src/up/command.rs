@@ -57,7 +57,7 @@ pub struct UpArgs {
     /// reboot loses it; the directory remembers this
     #[arg(long, overrides_with = "no_durable")]
     pub durable: bool,
-    /// Make the cluster of an existing directory replicate asynchronously
+    /// Replicate asynchronously, as Redis does
     #[arg(long, overrides_with = "durable")]
     pub no_durable: bool,
     /// The nodes of a new cluster form, heal and resize it by themselves

@@ -175,6 +175,8 @@ impl Directory {
             more.insert(0, format!("{} {}", durable::DIRECTIVE, durable::ALL_REPLICAS));
             // After a reboot a node trusts its append-only file only if every write was synced.
             more.insert(0, "appendfsync always".to_owned());
+        } else if options.durable == Some(false) {
+            more.insert(0, format!("{} 0", durable::DIRECTIVE));
         }
         for port in plan.ports() {
             let files = self.node(port);
