@@ -26,3 +26,8 @@ pub mod up;
 pub use console::session::Disk;
 
 pub use console::screen::print;
+
+/// The `maxmemory-auto-percent` of so many nodes that share a host.
+fn memory_percent(nodes: usize) -> usize {
+    (100 / nodes.max(1)).max(1)
+}

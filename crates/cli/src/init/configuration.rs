@@ -21,6 +21,7 @@ pub(super) fn common(layout: &Layout, password: &str, bus_secret: &str) -> Strin
         0 => String::new(),
         count => format!("min-sync-replicas {count}\n"),
     };
+    let share = crate::memory_percent(layout.nodes().count());
     let endpoint = if layout.has_names() { "hostname" } else { "ip" };
     let certificate = installed(layout, "node.crt");
     let key = installed(layout, "node.key");
@@ -42,6 +43,9 @@ target-sync-replicas -1
 {minimum}appendonly yes
 appendfsync always
 save \"\"
+
+# Without maxmemory, a node refuses writes before it outgrows this share of its host's memory.
+maxmemory-auto-percent {share}
 
 requirepass {password}
 primaryauth {password}

@@ -122,6 +122,8 @@ fn three_copies_and_a_minimum_are_the_default_of_a_new_directory() {
         let common = &all[&dir.join("d/common.conf")];
         assert!(common.contains(&format!("\ncluster-replicas {replicas}\n")), "{common}");
         assert_eq!(common.contains("\nmin-sync-replicas 1\n"), has_minimum, "{common}");
+        let share = if replicas == 2 { 33 } else { 50 };
+        assert!(common.contains(&format!("\nmaxmemory-auto-percent {share}\n")), "{common}");
         assert_eq!(all.contains_key(&dir.join("d/6381.conf")), replicas == 2);
     }
 }

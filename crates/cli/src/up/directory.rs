@@ -219,6 +219,11 @@ impl Directory {
     }
 }
 
+/// The number of nodes that a node's cluster has now.
+pub(super) fn node_count(files: &NodeFiles) -> Option<usize> {
+    Some(read_marker(files.dir.parent()?).ok()??.plan.node_count().into())
+}
+
 /// Writes a new node's redis.conf. It holds secrets, so only its owner may read it.
 pub(super) fn write_config(path: &Path, text: &[u8]) -> Result<(), UpError> {
     let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path);

@@ -23,6 +23,7 @@ mod durable;
 pub mod form;
 mod live;
 mod login;
+mod memory;
 mod orphans;
 mod persistence;
 pub mod plan;

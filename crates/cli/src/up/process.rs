@@ -197,7 +197,10 @@ impl Node {
             .metrics_port
             .iter()
             .flat_map(|port| ["--metrics-port".to_owned(), port.to_string()]);
-        self.directives.iter().cloned().chain(proxy).chain(metrics).collect()
+        // Only Tessera's nodes have a proxy port, and know the directive.
+        let nodes = self.proxy_port.and_then(|_| super::directory::node_count(&self.files));
+        let memory = nodes.map_or_default(|nodes| super::memory::arguments(&self.files, nodes));
+        self.directives.iter().cloned().chain(proxy).chain(metrics).chain(memory).collect()
     }
 
     /// The line for the user if it was started without its proxy port.

@@ -80,6 +80,7 @@ pub(super) fn run(
 }
 
 fn show_result(nodes: &mut [Node], wanted: &Plan, out: &mut dyn Write) -> Result<(), UpError> {
+    super::memory::divide(nodes)?;
     let mut formation = Formation::new(nodes, WAIT_TIMEOUT, &|| false);
     formation.await_ok(wanted)?;
     let shards = formation.await_agreement()?;

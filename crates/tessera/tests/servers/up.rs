@@ -728,8 +728,10 @@ fn durable_writes_hold_when_it_is_ready_and_are_remembered_until_they_are_turned
         let text = act(temp.path(), &["scale", "4"]);
         assert!(text.contains("\nThe cluster has 4 shards:\n"), "{text}");
         assert_durable(first..first + 8);
+        assert_memory_percent(first..first + 8, "12");
     }));
     assert!(!run("off", &["--no-durable"], &|| {
+        assert_memory_percent(first..first + 8, "12");
         for port in first..first + 8 {
             eventually("the mode is off", || {
                 let state = Wire::connect(port).expect("it runs").info("replication", "sync_state");
@@ -767,4 +769,12 @@ fn only_the_user_accepts_the_loss_of_durable_writes() {
         assert!(!reply.is_error(""), "{reply:?}");
     }
     write_and_stop(up);
+}
+
+/// The nodes have divided the machine's memory among them.
+fn assert_memory_percent(ports: std::ops::Range<u16>, percent: &str) {
+    for port in ports {
+        let reply = Wire::connect(port).expect("it runs").say("CONFIG GET maxmemory-auto-percent");
+        assert_eq!(reply.array()[1].text(), percent, "{port}");
+    }
 }

@@ -119,18 +119,18 @@ fn nodes_from(first: u16, root: &Path, options: &Options) -> Result<Vec<Node>, U
     // persistence must undo an earlier --no-persistence.
     let appends = if options.persistence { "yes" } else { "no" };
     let node = |port: u16| {
-        let (name, arguments): (&str, &[&str]) = match port - first < SERVERS {
-            true => ("redis.conf", &["--appendonly", appends]),
-            false => ("sentinel.conf", &["--sentinel"]),
-        };
+        let is_server = port - first < SERVERS;
+        let name = if is_server { "redis.conf" } else { "sentinel.conf" };
         let dir = root.join(port.to_string());
         let (config, log) = (dir.join(name), dir.join("server.log"));
-        Node::standalone(
-            port,
-            NodeFiles { dir, config, log, certificates: None },
-            options,
-            arguments,
-        )
+        let files = NodeFiles { dir, config, log, certificates: None };
+        let share = crate::up::memory::arguments(&files, SERVERS.into());
+        let share = share.iter().map(String::as_str).filter(|_| options.metrics);
+        let arguments: Vec<&str> = match is_server {
+            true => ["--appendonly", appends].into_iter().chain(share).collect(),
+            false => vec!["--sentinel"],
+        };
+        Node::standalone(port, files, options, &arguments)
     };
     Ok(ports_from(first)?.map(node).collect())
 }
