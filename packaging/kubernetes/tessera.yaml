@@ -1,5 +1,5 @@
-# A cluster of three primaries with a replica each, which autopilot forms. The Helm chart adds TLS
-# and safe scaling. docs/guides/kubernetes.md describes both.
+# A cluster of three primaries with a replica each, which autopilot forms. The Helm chart adds TLS,
+# a third copy and safe scaling. docs/guides/kubernetes.md describes both.
 #
 #   kubectl create secret generic tessera --from-literal=password=... --from-literal=bus-secret=...
 #   kubectl apply -f tessera.yaml
@@ -20,7 +20,7 @@ data:
     cluster-seeds tessera-nodes:6379
     appendonly yes
     save ""
-    # With this line, even a power failure on all hosts loses no acknowledged write.
+    # To survive a power loss on all machines, uncomment this line and restart the pods.
     # appendfsync always
     # Beyond this, writes are refused; beyond the pod's limit, the pod is killed. Change them
     # together: the difference is for buffers, fragmentation and full resyncs. The volumes need

@@ -248,7 +248,13 @@ def plain(kubelet: Kubelet) -> None:
         kubectl("rollout restart statefulset/tessera")
         kubectl("rollout status statefulset/tessera --timeout=5m")
         cluster.await_idle(3, 6)
-    assert "durable_writes:yes" in cluster.ask(cluster.primary(), "INFO replication")
+    with cluster.under_load("the plain manifest syncs every write, as its comment says"):
+        assert "durable_writes:yes" in cluster.ask(cluster.primary(), "INFO replication")
+        kubectl("apply -f -", manifest.replace("# appendfsync ", "appendfsync "))
+        kubectl("rollout restart statefulset/tessera")
+        kubectl("rollout status statefulset/tessera --timeout=5m")
+        cluster.await_idle(3, 6)
+        assert cluster.config(0, "appendfsync") == "always"
     kubectl("delete -f -", manifest)
     kubectl("delete secret tessera")
     kubectl("delete pvc -l app=tessera")

@@ -21,6 +21,7 @@ mod crashes;
 mod dashboard;
 mod data_files;
 mod defaults;
+mod deployments;
 mod durable;
 mod failover;
 mod faults;
