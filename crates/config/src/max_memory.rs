@@ -1,4 +1,4 @@
-//! The value of `maxmemory`: a number of bytes, or a limit that the server derives from its machine.
+//! The value of `maxmemory`: bytes, or a limit that the server derives from its machine.
 
 use crate::value::{Bytes, Kind, Refused, Setting, single};
 
@@ -15,7 +15,7 @@ pub struct MaxMemory {
 
 impl MaxMemory {
     /// The default, before a server has looked at its machine.
-    pub const AUTO: MaxMemory = MaxMemory { bytes: 0, is_automatic: true };
+    pub(crate) const AUTO: MaxMemory = MaxMemory { bytes: 0, is_automatic: true };
 
     /// A limit that a person has set.
     pub const fn of(bytes: u64) -> MaxMemory {

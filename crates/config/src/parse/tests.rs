@@ -3,7 +3,6 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::value::Bytes;
 
 fn no_include(path: &str) -> Result<Vec<Source>, IncludeError> {
     Err(IncludeError(format!("no file {path}")))
@@ -26,7 +25,7 @@ fn a_file_as_the_guides_have_it() {
     assert_eq!(config.cluster.node_timeout, 5000);
     assert_eq!(config.general.requirepass.reveal(), Some(b"pa ss".as_slice()));
     assert_eq!(config.replication.masterauth, config.general.requirepass);
-    assert_eq!(config.memory.maxmemory, Bytes(100 << 20));
+    assert_eq!(config.memory.maxmemory.explicit(), 100 << 20);
     assert_eq!(config.network.bind.0, ["127.0.0.1", "-::1"]);
     assert_eq!(config.general.databases, 1, "a cluster has one database");
 }

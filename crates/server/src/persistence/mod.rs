@@ -1,6 +1,6 @@
 //! The data on disk: snapshots in files (`saves.rs`), the append-only file (`aof/`), and loading
-//! when the server starts (`choice.rs`, `load.rs`). Data in transit may use the disk too (`spill.rs`), and
-//! so may data that must not be lost (`set_aside.rs`).
+//! when the server starts (`choice.rs`, `load.rs`). Data in transit may use the disk too
+//! (`spill.rs`), and so may data that must not be lost (`set_aside.rs`).
 //!
 //! All of it is written by threads of its own. The walk through the keyspace is the snapshot
 //! thread's (`snapshots/`), the files' names and their safe replacement are `tessera-persist`'s.

@@ -1,7 +1,7 @@
 //! Data that a node keeps before it drops it: damaged files, or a snapshot of keys that no other
 //! node is known to have. Each copy is a folder in `set-aside`, named after its time, with the
-//! reason in a text file. Only a person deletes it, unless it is a *precaution*. Those are made on a
-//! mere suspicion, so their number is limited and they give way when the disk is full.
+//! reason in a text file. Only a person deletes it, unless it is a *precaution*. Those are made on
+//! a mere suspicion, so their number is limited and they give way when the disk is full.
 //!
 //! Not here: when that is needed (`damage.rs`, `load.rs`, the receiver, and `only_copy.rs` of the
 //! cluster core).

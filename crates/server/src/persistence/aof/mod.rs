@@ -1,7 +1,7 @@
 //! The append-only file: a reader of the log that writes to disk.
 //!
-//! The log's bytes are copied to the last increment (`writing.rs`, `file.rs`), and synced on another
-//! thread as `appendfsync` wants it (`syncing.rs`). Replies wait for the offsets that
+//! The log's bytes are copied to the last increment (`writing.rs`, `file.rs`), and synced on
+//! another thread as `appendfsync` wants it (`syncing.rs`). Replies wait for the offsets that
 //! [`Aof::progress`] says. A rewrite (`rewrite.rs`) is a snapshot that becomes the base of a new
 //! increment.
 //!
@@ -34,6 +34,7 @@ use tessera_persist::{AofDir, AofWriter, BaseKind, LogMark};
 use tessera_replication::FileProgress;
 use tessera_slot::Offset;
 use tessera_store::ExclusiveGuard;
+use writing::Inline;
 
 pub(crate) use rewrite::Rewrites;
 pub(crate) use writing::run;
@@ -171,21 +172,21 @@ impl Aof {
         self.is_on().then(|| Offset(self.synced.load(Ordering::Acquire)))
     }
 
-    /// As [`Aof::note_growth`], on the I/O thread `own` with nothing locked. If replies wait for the
-    /// write, that thread may do it.
+    /// As [`Aof::note_growth`], on the I/O thread `own` or the receiver (`usize::MAX`), with
+    /// nothing locked. If replies wait for the write, that thread may do it.
     #[inline]
     pub(crate) fn write_for_replies(&self, server: &Server, own: usize, config: &Config) {
         if !self.is_on() || self.written.load(Ordering::Acquire) >= server.engine.log.offset().0 {
             return;
         }
         let write = || self.writing.try_lock()?.as_mut().map(|it| it.write_inline(own, config));
-        let may_write = server.commits.awaits_file() && own < server.io_threads;
-        if !may_write || write() != Some(true) {
-            self.note_growth(server);
-        } else if self.is_behind(server, MOST_BEHIND, MOST_KEPT) {
-            self.hold_writes(server);
+        // The threads for administrators and replicas must outlast a disk that hangs.
+        let may_write =
+            server.commits.awaits_file() && !(server.io_threads..usize::MAX).contains(&own);
+        if may_write && write() == Some(Inline::WantsSync) {
             self.wake();
         }
+        self.note_growth(server);
     }
 
     /// The log has grown, perhaps.
@@ -199,7 +200,10 @@ impl Aof {
         }
         // Pairs with the one of the thread, before it looks at the log for the last time.
         fence(Ordering::SeqCst);
-        if self.is_idle.load(Ordering::Relaxed) && self.is_idle.swap(false, Ordering::AcqRel) {
+        if self.is_idle.load(Ordering::Relaxed)
+            && self.written.load(Ordering::Acquire) < server.engine.log.offset().0
+            && self.is_idle.swap(false, Ordering::AcqRel)
+        {
             drop(self.orders.lock());
             self.changed.notify_one();
         }

@@ -1,6 +1,6 @@
-//! Writing the append-only file. Its thread carries out orders, begins syncs, and writes what nobody
-//! else has. An I/O thread whose replies wait writes by itself if it can, which saves two switches
-//! of threads.
+//! Writing the append-only file. Its thread carries out orders, begins syncs, and writes what
+//! nobody else has. An I/O thread whose replies wait writes by itself if it can, which saves two
+//! switches of threads.
 
 use super::file::{File, NextBase};
 use super::syncing::{Synced, Syncer};
@@ -90,6 +90,16 @@ pub(super) struct Writing {
     slow_at: Option<Instant>,
 }
 
+/// The outcome of [`Writing::write_inline`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Inline {
+    Written,
+    /// So much is written that the file's thread should look whether a sync is due.
+    WantsSync,
+    /// The write is left to that thread.
+    Left,
+}
+
 /// The thread's next action after a step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Next {
@@ -130,14 +140,14 @@ impl Aof {
 }
 
 impl Writing {
-    /// Writes the log on the I/O thread `own`. False: that is left to the file's thread.
-    pub(super) fn write_inline(&mut self, own: usize, config: &Config) -> bool {
+    /// Writes the log on the thread `own`, unless that could take long.
+    pub(super) fn write_inline(&mut self, own: usize, config: &Config) -> Inline {
         let (server, now) = (&self.server, Instant::now());
         let aof = &server.persistence.aof;
         // The end first: an order that comes later is about a later place.
         let end = server.engine.log.offset();
         let is_usable = |file: &&mut File| !file.is_cut_off && !file.writer.is_without_base();
-        let Some(file) = self.file.as_mut().filter(is_usable) else { return false };
+        let Some(file) = self.file.as_mut().filter(is_usable) else { return Inline::Left };
         let before = file.writer.written();
         if end.0.saturating_sub(before.0) > INLINE_BYTES
             || self.slow_at.is_some_and(|at| now < at + RETRY)
@@ -145,18 +155,20 @@ impl Writing {
             || aof.sleep.load(Ordering::Relaxed) > 0
             || !aof.orders.lock().queue.is_empty()
         {
-            return false;
+            return Inline::Left;
         }
         if let Some(seconds) = present_time(config).filter(|_| before < end) {
             file.writer.annotate_time(seconds);
         }
         if let Err(fault) = self.write_until(end) {
             self.note_fault(&fault);
-            return false;
+            return Inline::Left;
         }
         self.publish(own, config);
-        // The thread looks whether a sync is due.
-        before.0 / SYNC_EARLY == end.0 / SYNC_EARLY
+        match before.0 / SYNC_EARLY == end.0 / SYNC_EARLY {
+            true => Inline::Written,
+            false => Inline::WantsSync,
+        }
     }
 
     /// Does what there is to do.

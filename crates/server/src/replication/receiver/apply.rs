@@ -150,6 +150,10 @@ impl Receiver {
             });
             notice.stamp
         });
+        if self.server.commits.awaits_file() {
+            // The acknowledgement below waits for that.
+            self.server.persistence.aof.write_for_replies(&self.server, usize::MAX, &timing.config);
+        }
         self.server.wake_senders(usize::MAX);
         let Applied { ack_requested, concerns_cluster, .. } = applied;
         self.event(FollowEvent::Applied { offset, stamp, ack_requested, concerns_cluster }, &[]);
