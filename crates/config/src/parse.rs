@@ -267,7 +267,7 @@ pub fn check(
     let last = loader.read(sources, include, &mut keep).err();
     errors.extend(last);
     errors.extend(loader.conflict());
-    let places = std::mem::take(&mut loader.places);
+    let places = loader.places.clone();
     let user_places = std::mem::take(&mut loader.user_places);
     let included_users = std::mem::take(&mut loader.included_users);
     Checked { config: loader.finish().config, errors, included_users, places, user_places }

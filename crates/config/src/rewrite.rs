@@ -305,7 +305,7 @@ mod tests {
         let included = |_: &str| Ok(vec![Source::new("other", "hz 20")]);
         let load = |texts: &[&[u8]]| {
             let sources = texts.iter().map(|text| Source::new("file", *text));
-            crate::load(Config::default(), sources, &mut { included }).expect("it is valid").config
+            crate::check(Config::default(), sources, &mut { included }).config
         };
         // The file, the command line, a change, whether the file is on, and only by default.
         let cases = [
@@ -381,7 +381,7 @@ mod tests {
     fn defaults_are_written_if_that_is_wanted() {
         let config = read(b"port 7000\n");
         let text = config.rewrite_all(b"port 7000\n");
-        assert_eq!(read(&text), config);
+        assert_eq!(read(&text), Config { has_default_files: false, ..config });
         let text = String::from_utf8(text).expect("text");
         assert!(text.starts_with("port 7000\n") && text.contains("\ntimeout 0\n"), "{text}");
         let written = |name: &str| text.lines().any(|line| line.split(' ').next() == Some(name));
@@ -444,8 +444,7 @@ mod tests {
 
     #[test]
     fn unreadable_lines_become_comments() {
-        let config = Config::default();
-        let text = config.rewrite(b"nonsense 1\nport \"1\n");
+        let text = read(b"").rewrite(b"nonsense 1\nport \"1\n");
         assert_eq!(text, b"# ??? nonsense 1\n# ??? port \"1\n");
     }
 

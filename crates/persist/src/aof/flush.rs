@@ -157,7 +157,7 @@ pub struct Flush<D: Disk> {
 
 /// The outcome of a [`Flush`], for [`AofWriter::end_sync`](super::AofWriter::end_sync).
 pub struct Flushed<D> {
-    /// That of each increment.
+    /// The outcome of each increment's sync.
     pub(super) synced: Vec<io::Result<()>>,
     /// The directory afterward, unless it was not to change.
     pub(super) changed: Option<(Files<D>, Result<(), Fault>)>,

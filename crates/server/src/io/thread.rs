@@ -344,24 +344,7 @@ impl IoThread {
         self.lists.touched = touched;
         // A waiter's reply was written by another thread, which may not have fed the replicas yet.
         let has_news = std::mem::take(&mut self.lists.replies_to_waiters);
-        let has_grown = has_news || self.server.engine.log.offset() != before;
-        if has_grown {
-            self.server.wake_senders(self.index);
-        }
-        // Replicas first: whoever has read a reply here and asks a replica next is to find it
-        // there.
-        self.pump_senders();
-        if has_grown {
-            self.write_for_replies();
-        }
-        self.spare.holding.forget_time();
-        self.deliver();
-        self.flush_dirty();
-        if !has_grown && self.spare.holding.count() > 0 {
-            self.write_for_replies();
-        }
-        self.server.note_parked(self.index, self.parked_count());
-        self.look_at_held();
+        self.send_out(has_news || self.server.engine.log.offset() != before);
         self.review_holders();
         if self.throttle.has_large_requests() {
             self.review_large_requests();
@@ -379,6 +362,27 @@ impl IoThread {
             self.wake_itself();
         }
         self.conns.end_iteration();
+    }
+
+    /// Sends the log to the replicas and the append-only file, and the replies to their clients.
+    fn send_out(&mut self, has_grown: bool) {
+        if has_grown {
+            self.server.wake_senders(self.index);
+        }
+        // Replicas first: whoever has read a reply here and asks a replica next is to find it
+        // there.
+        self.pump_senders();
+        if has_grown {
+            self.write_for_replies();
+        }
+        self.spare.holding.forget_time();
+        self.deliver();
+        self.flush_dirty();
+        if !has_grown && self.spare.holding.count() > 0 {
+            self.write_for_replies();
+        }
+        self.server.note_parked(self.index, self.parked_count());
+        self.look_at_held();
     }
 
     /// Has the next iteration come at once.
