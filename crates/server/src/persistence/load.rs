@@ -20,7 +20,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 use tessera_cluster::Event;
-use tessera_config::Config;
 use tessera_dataset::{Existing, Expired, LoadOptions, Loaded, ModuleDialect, Progress};
 use tessera_engine::{ExpireCursor, Fail, Mode, StagedLibraries};
 use tessera_log::{Identity, ReplId};
@@ -89,7 +88,9 @@ fn load_files(server: &Arc<Server>, choice: &Choice, thread: usize) -> Result<Op
     if server.persistence.set_aside.has_damaged_identity() {
         return Ok(None);
     }
-    if choice.loads_append_only && !gives_way(server, &config)? {
+    let gives_way = config.has_default_files
+        && Pairing::of(&config).has_other_snapshot().context("Can't read the snapshot")?;
+    if choice.loads_append_only && !gives_way {
         let replayed = replay(server, thread)
             .context("Fatal error loading the DB from the append only file")?;
         if replayed.is_some() {
@@ -101,21 +102,15 @@ fn load_files(server: &Arc<Server>, choice: &Choice, thread: usize) -> Result<Op
     load_snapshot(server, &disk, name, thread).with_context(|| {
         format!("Fatal error loading the DB from {}", disk.path(name).display())
     })?;
-    Ok(None)
-}
-
-/// Whether the snapshot is loaded instead of the append-only file, which is then set aside.
-fn gives_way(server: &Server, config: &Config) -> Result<bool> {
-    let other = || Pairing::of(config).has_other_snapshot().context("Can't read the snapshot");
-    if !config.has_default_files || !other()? {
-        return Ok(false);
-    }
-    if config.persistence.appendonly
-        && let Err(error) = set_aside::move_append_only_file(server)
+    // Only now, so that a damaged snapshot leaves the append-only file in its place.
+    let reason = "A snapshot from elsewhere was loaded instead of the append-only file.";
+    if gives_way
+        && config.persistence.appendonly
+        && let Err(error) = set_aside::move_append_only_file(server, reason)
     {
         run_without_append_only_file(server, &format!("the old one cannot be set aside: {error}"));
     }
-    Ok(true)
+    Ok(None)
 }
 
 /// Writes the first base. Clients wait for that, since a write before it would not survive a kill.

@@ -105,6 +105,18 @@ impl Persistence {
         self.claims.lock().take(Claimed::AppendOnly, config)
     }
 
+    /// `dir` has changed. The append-only file begins again there, where the next start looks.
+    pub(crate) fn follow_directory(&self, server: &Arc<Server>) {
+        if !self.aof.is_on() {
+            return;
+        }
+        self.aof.turn_off(server);
+        if let Err(error) = set_aside::move_append_only_file(server, "The server has moved here.") {
+            tracing::warn!("The append-only file in the new directory is replaced: {error}");
+        }
+        self.aof.turn_on(server);
+    }
+
     /// The append-only file has all that the present snapshot has. No save replaces that while the
     /// result lives.
     fn pair_with_snapshot(&self, config: &Config) -> MutexGuard<'_, ()> {

@@ -181,7 +181,7 @@ fn size_of(path: &Path) -> u64 {
 ///
 /// # Errors
 /// The file system's.
-pub(super) fn move_append_only_file(server: &Server) -> Result<()> {
+pub(super) fn move_append_only_file(server: &Server, reason: &str) -> Result<()> {
     let config = server.engine.config();
     let (data, files) = (Path::new(&config.general.dir), &config.persistence);
     let manifest =
@@ -189,13 +189,9 @@ pub(super) fn move_append_only_file(server: &Server) -> Result<()> {
     if !data.join(manifest).exists() && !data.join(&files.appendfilename).exists() {
         return Ok(());
     }
-    let reason = format!("{} was not saved beside this append-only file.", files.dbfilename);
-    let folder = new_folder(&config, PRECAUTION, &reason)?;
+    let folder = new_folder(&config, PRECAUTION, reason)?;
     move_into(&folder, data, &[&files.appendfilename, &files.appenddirname])?;
-    tracing::warn!(
-        "{reason} It is loaded instead, and the append-only file was set aside in {}.",
-        folder.display()
-    );
+    tracing::warn!("{reason} The append-only file was set aside in {}.", folder.display());
     remove_precautions(&config, |_| MOST_PRECAUTIONS);
     Ok(())
 }

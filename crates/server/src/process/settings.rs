@@ -174,7 +174,10 @@ impl Change {
             }
             Effect::Monitoring => self.prepare_listeners(ListenerKind::Monitoring, config)?,
             Effect::OomScore => self.prepare_oom_score(config)?,
-            Effect::Directory => self.directory = Some(open_directory(config)?),
+            Effect::Directory => {
+                self.directory = Some(open_directory(config)?);
+                self.prepare(Effect::AppendOnly, config)?;
+            }
             Effect::Descriptors => self.raised = Some(descriptors_for_clients(config)?),
             Effect::AppendOnly => {
                 if config.persistence.appendonly {
@@ -333,6 +336,7 @@ impl Change {
                     // It was searchable a moment ago.
                     tracing::warn!("Can't chdir to '{}': {error}", config.general.dir);
                 }
+                self.server.persistence.follow_directory(&self.server);
             }
             Effect::Descriptors => self.raised.take().into_iter().for_each(Raised::keep),
             Effect::Log => crate::system::logging::configure(&config.general),

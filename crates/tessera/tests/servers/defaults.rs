@@ -75,7 +75,14 @@ fn the_default_file_gives_way_to_a_snapshot_from_elsewhere() {
     assert_eq!(server.say("DBSIZE").integer(), 3);
     assert!(copies(temp.path()).is_empty());
 
+    server.signal(rustix::process::Signal::TERM);
+    server.await_end();
+    server.restart();
     server.kill();
+    fs::write(&dump, "damaged").expect("it is writable");
+    assert!(!run_to_end(&["--port", &server.port.to_string()], temp.path()).0.success());
+    assert!(copies(temp.path()).is_empty());
+
     fs::rename(&backup, &dump).expect("it is writable");
     server.restart();
     assert_eq!((get(&server, "a").as_deref(), get(&server, "c")), (Some("old"), None));
@@ -84,6 +91,21 @@ fn the_default_file_gives_way_to_a_snapshot_from_elsewhere() {
     assert_eq!(get(&server, "d").as_deref(), Some("restored"));
     let kept = start_in(&copies(temp.path())[0], &[]);
     assert_eq!(get(&kept, "c").as_deref(), Some("last"));
+}
+
+#[test]
+fn the_append_only_file_follows_a_change_of_directory() {
+    let [first, second] = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
+    start_in(second.path(), &[]).run_all(&["SET other 1"]);
+    let mut server = start_in(first.path(), &["--enable-protected-configs", "yes"]);
+    let path = second.path().display().to_string();
+    server.run_all(&["SET a 1", &format!("CONFIG SET dir {path}")]);
+    server.await_info("aof_rewrites", "2");
+    server.run_all(&["INCR a"]);
+    server.kill();
+    server.restart_with(&["--dir", &path]);
+    assert_eq!((get(&server, "a").as_deref(), get(&server, "other")), (Some("2"), None));
+    assert_eq!(copies(second.path()).len(), 1);
 }
 
 #[test]
