@@ -151,9 +151,16 @@ impl Deployment {
         rule("-s 127.0.0.9 -j DROP");
         rule(&format!("-m multiport --ports {port} -j DROP"));
         let sockets = run("ss -Htanp");
-        let addresses = sockets.lines().filter(|line| line.contains(&own));
-        for address in addresses.filter_map(|line| line.split_whitespace().nth(3)) {
-            rule(&format!("-m multiport --ports {} -j DROP", address.rsplit(':').next().unwrap()));
+        for line in sockets.lines().filter(|line| line.contains(&own)) {
+            let port = |at| line.split_whitespace().nth(at).unwrap().rsplit(':').next().unwrap();
+            if port(4) == "*" {
+                rule(&format!("-m multiport --ports {} -j DROP", port(3)));
+                continue;
+            }
+            // A connection to another node may get the same source port.
+            for (from, to) in [(port(3), port(4)), (port(4), port(3))] {
+                rule(&format!("--sport {from} --dport {to} -j DROP"));
+            }
         }
         // All at once, or the primary would remove its replica from the in-sync set first.
         run("iptables -w -A INPUT -j cut");

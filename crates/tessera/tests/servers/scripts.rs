@@ -91,6 +91,8 @@ fn a_transaction_that_cannot_be_undone_waits_for_a_migrating_key_of_its_script()
     let [mut migrating, mut client] = [(); 2].map(|()| server.wire());
     migrating.send(&command(&["MIGRATE", "127.0.0.1", &port, "b", "0", "60000"])).unwrap();
     let (link, _) = target.accept().unwrap();
+    // The key is held only once MIGRATE has connected.
+    link.peek(&mut [0]).unwrap();
 
     client.say("MULTI");
     client.say("CLIENT SETNAME final");

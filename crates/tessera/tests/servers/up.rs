@@ -268,7 +268,7 @@ fn nodes_are_stopped_and_started_from_another_terminal_and_the_cluster_still_sca
 }
 
 #[test]
-fn a_directory_of_an_older_version_gets_its_append_only_files_without_a_loss() {
+fn a_directory_without_append_only_files_gets_them_without_a_loss() {
     let temp = tempfile::tempdir().expect("a directory");
     let first = free_ports(3);
     let run = |more: &[&str], inside: &dyn Fn()| {
@@ -283,7 +283,8 @@ fn a_directory_of_an_older_version_gets_its_append_only_files_without_a_loss() {
     let file = |port: u16, name: &str| temp.path().join(format!("data/{port}/{name}"));
     for config in (first..first + 3).map(|port| file(port, "redis.conf")) {
         let text = std::fs::read_to_string(&config).expect("it is there");
-        std::fs::write(config, text.replace("appendonly yes\nsave \"\"\n", "")).expect("writable");
+        std::fs::write(config, text.replace("appendonly yes\nsave \"\"\n", "appendonly no\n"))
+            .expect("writable");
     }
     let text = run(&[], &|| assert!(key_is_set(first)));
     assert!(text.contains(" have `appendonly no`: a crash loses writes."), "{text}");

@@ -211,7 +211,7 @@ fn a_node_with_foreign_keys_stays_out() {
 
 #[test]
 fn a_new_shard_has_the_functions_and_a_shrink_waits_for_memory() {
-    let mut fleet = Fleet::start(3, "--cluster-shards 1 --cluster-replicas 0");
+    let mut fleet = Fleet::start(3, "--cluster-shards 1 --cluster-replicas 0 --appendonly no");
     fleet.await_idle(1);
     let library = "#!lua name=lib\nredis.register_function('one', function() return 1 end)";
     assert_eq!(

@@ -76,7 +76,10 @@ fn a_node_that_shuts_down_still_redirects_writes_for_other_nodes() {
 
 #[test]
 fn after_a_crash_of_all_nodes_doctor_names_the_cause_and_no_ports() {
-    let mut fleet = Fleet::start(4, &format!("--cluster-shards 2 --cluster-replicas 1 {DURABLE}"));
+    let mut fleet = Fleet::start(
+        4,
+        &format!("--cluster-shards 2 --cluster-replicas 1 {DURABLE} --appendonly no"),
+    );
     fleet.await_idle(2);
     fleet.nodes[fleet.owner("k")].run_all(&["SET k v"]);
     fleet.nodes.iter().for_each(|node| node.signal(rustix::process::Signal::STOP));
