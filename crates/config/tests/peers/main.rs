@@ -60,6 +60,7 @@ const OURS_ONLY: &[&str] = &[
     "repl-spill-limit",
     "admin-port",
     "collapse-huge-pages",
+    "maxmemory-auto-percent",
     "admin-socket",
     "cluster-bus-secret",
     "cluster-bus-trusted",
