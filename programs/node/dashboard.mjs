@@ -210,12 +210,12 @@ async function aKilledPrimaryIsReplaced() {
   await row(primary)
     .getByText(/^(failed|no answer)$/)
     .waitFor();
-  await cell(replica, "primary").waitFor();
+  await cell(replica, /^primary( votes)?$/).waitFor();
   await card("Events").getByText(replica).first().waitFor();
 
   await run("up", ...dir, "start", primary.split(":")[1]);
-  await cell(primary, "replica").waitFor();
-  await cell(primary, "up").waitFor();
+  await cell(primary, /^replica( votes)?$/).waitFor();
+  await cell(primary, "in sync").waitFor();
   await health("Healthy");
   await awaitKnownAsReplica(primary);
 }
@@ -231,7 +231,7 @@ async function aFailoverAsksFirst() {
   await page.keyboard.press("Enter");
   await runPlan();
   assert.equal(await roleAt(replica), "master");
-  await cell(replica, "primary").waitFor();
+  await cell(replica, /^primary( votes)?$/).waitFor();
   await health("Healthy");
   // The shard keeps its number.
   await row(replica).locator(".tile").getByText("3", { exact: true }).waitFor();
