@@ -113,7 +113,7 @@ const open = (name) => page.getByRole("link", { name, exact: true }).click();
 const health = (title) => page.locator(".health").getByText(title, { exact: true }).waitFor();
 /** @param {string} address */
 const row = (address) => card("Shards").getByRole("row").filter({ hasText: address });
-/** @param {string} address @param {string} name */
+/** @param {string} address @param {string | RegExp} name */
 const cell = (address, name) => row(address).getByRole("cell", { name, exact: true });
 /** The primary and the replica of the last shard. */
 const lastShard = () => page.locator(".shards tbody").last().locator(".address").allInnerTexts();
