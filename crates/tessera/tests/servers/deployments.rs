@@ -122,10 +122,14 @@ impl Deployment {
         eventually("writes succeed", || (replies().len() > 100).then_some(()).ok_or(String::new()));
 
         let left = fault(self, primary);
-        let (_, value) = self.counter(&left);
+        self.counter(&left);
+        // The writer may have reconnected to a restarted node. A loss then shows as a repetition.
         drop(writer);
-        let acknowledged = replies().into_iter().max().unwrap();
-        assert!(value >= acknowledged, "{} writes are lost", acknowledged - value);
+        let (node, value) = self.counter(&left);
+        let mut values = replies();
+        values.push(value + 1);
+        let lost = values.array_windows().find(|[before, after]| after <= before);
+        assert_eq!(lost, None, "writes to {primary:?} are lost on {node:?}, among {left:?}");
     }
 
     /// Cuts a node off from all others. Its clients still reach it.
@@ -168,6 +172,12 @@ impl Deployment {
 
     fn assert_loses_nothing(mut self) {
         self.start();
+        // Until `up` has announced a new cluster, its next run forms another.
+        eventually("up is ready", || {
+            let log = fs::read_to_string(self.dir(1).join("log")).unwrap();
+            let is_up = self.commands[0].last().is_some_and(|word| word == "up");
+            (!is_up || log.contains("Connect with")).then_some(()).ok_or(log)
+        });
         self.assert_survives(|this, _| {
             this.kill();
             this.start();
