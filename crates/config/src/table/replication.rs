@@ -185,7 +185,8 @@ family! {
         min_sync_replicas: u32 = 0, "min-sync-replicas", COUNT.takes(Effect::DurableWrites);
         /// Sets `min-sync-replicas` to 1 once autopilot has had three copies of every shard in
         /// sync, and back to 0 if `cluster-replicas` falls below 2. A shared value overrides it.
-        min_sync_replicas_auto: bool = false, "min-sync-replicas-auto", FLAG.immutable().effective();
+        min_sync_replicas_auto: bool = false, "min-sync-replicas-auto",
+            FLAG.recently_immutable().effective();
         /// This replica may be in the in-sync set of its shard.
         sync_eligible: bool = true, "sync-eligible", FLAG.takes(Effect::DurableWrites);
         /// Milliseconds after which a silent replica leaves the in-sync set.
