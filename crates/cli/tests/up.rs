@@ -120,6 +120,35 @@ fn a_cluster_is_formed_survives_a_kill_and_is_resumed() {
 }
 
 #[test]
+fn a_cluster_that_was_left_half_formed_is_finished_with_its_keys() {
+    let _turn = turn();
+    let temp = tempfile::tempdir().expect("a directory");
+    let mut options = Options { persistence: true, ..options(temp.path()) };
+    options.config.push("cluster-require-full-coverage no".to_owned());
+    let port = options.port.expect("set above");
+    let run = |port: u16, words: &[&str]| {
+        let reply = Client::connect(("127.0.0.1", port), TIMEOUT).ok()?.command(words).ok()?;
+        reply.text()
+    };
+
+    // Each run is given up a step later: before the slots, before the replicas, and at the end.
+    let has_node = || run(port + 5, &["PING"]).is_some();
+    let has_key = || run(port, &["SET", "b", "kept"]).is_some_and(|reply| reply == "OK");
+    let has_replica = || run(port, &["CLUSTER", "NODES"]).is_some_and(|it| it.contains("slave"));
+    for interrupted in [&has_node as &dyn Fn() -> bool, &has_key, &has_replica] {
+        let checked = up::check(&options).expect("it is ours");
+        let outcome = checked.start(&options, interrupted, &mut |_| {});
+        assert!(matches!(outcome, Err(UpError::Interrupted)), "{outcome:?}");
+    }
+
+    let mut cluster = up::start(&options).expect("it is finished");
+    let shards = cluster.shards().expect("a node answers");
+    assert_eq!(shards.iter().map(|shard| shard.replicas.len()).collect::<Vec<_>>(), [1, 1, 1]);
+    assert_eq!(run(shards[0].primary, &["GET", "b"]).as_deref(), Some("kept"));
+    assert_eq!(cluster.stop(), Vec::<u16>::new());
+}
+
+#[test]
 fn the_command_tells_what_it_does_and_ends_on_ctrl_c() {
     let _turn = turn();
     let temp = tempfile::tempdir().expect("a directory");

@@ -13,8 +13,9 @@
 //! ```
 //!
 //! The marker is written before anything else and says `formed yes` only once the cluster is
-//! formed: what a run that failed half-way left is made anew by the next. Later only `up scale`
-//! changes the plan ([`Shared`]), and the `up` that runs follows it.
+//! formed. Clients may write before that, so the next run finishes a cluster whose nodes have run,
+//! and makes it anew only if none has. Later only `up scale` changes the plan ([`Shared`]), and the
+//! `up` that runs follows it.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{Read as _, Write as _};
@@ -53,6 +54,8 @@ pub struct NodeFiles {
 pub enum Found {
     /// Nothing to go on with; a cluster is to be made by this plan.
     Nothing(Plan),
+    /// A cluster whose nodes have run, but may lack slots, members or replicas.
+    Begun(Plan),
     /// A cluster that was formed.
     Formed(Plan),
 }
@@ -73,14 +76,14 @@ pub struct Directory {
 pub(super) fn plan_for(options: &Options) -> Result<Option<Plan>, UpError> {
     let marker = read_marker(&root_of(options)?)?;
     match marker {
-        Some(marker) if marker.formed && !options.reset => Ok(None),
+        Some(marker) if marker.has_run && !options.reset => Ok(None),
         marker => asked(options, marker.as_ref()).map(Some),
     }
 }
 
 /// A reset keeps what the options do not change.
 fn asked(options: &Options, marker: Option<&Marker>) -> Result<Plan, UpError> {
-    let before = marker.filter(|marker| marker.formed).map(|marker| &marker.plan);
+    let before = marker.filter(|marker| marker.has_run).map(|marker| &marker.plan);
     Plan::asked(options, before)
 }
 
@@ -89,8 +92,8 @@ pub(super) fn root_of(options: &Options) -> Result<PathBuf, UpError> {
 }
 
 impl Directory {
-    /// Makes or finds the directory, and locks it. With `reset`, or if a former run did not come
-    /// to its end, what `up` had made there is removed.
+    /// Makes or finds the directory, and locks it. With `reset`, or if a former run started no
+    /// node, what `up` had made there is removed.
     ///
     /// A directory that is locked is refused before ports are looked at: they are in use there.
     pub fn open(options: &Options) -> Result<(Directory, Found), UpError> {
@@ -100,27 +103,27 @@ impl Directory {
         if marker.is_none() && !is_empty_or_absent(&root)? {
             return Err(UpError::NotOurs(root));
         }
-        let formed = marker.as_ref().filter(|marker| marker.formed && !options.reset);
-        if let Some(marker) = formed
+        let kept = marker.as_ref().filter(|marker| marker.has_run && !options.reset);
+        if let Some(marker) = kept
             && differs(options, &marker.plan)
         {
             return Err(UpError::Different { dir: root, found: marker.plan.clone() });
         }
-        if formed.is_some() && options.tls && Certificates::find(&root).is_none() {
+        if kept.is_some() && options.tls && Certificates::find(&root).is_none() {
             return Err(UpError::Plain(root));
         }
-        if options.autopilot && formed.is_some_and(|marker| !marker.plan.autopilot) {
+        if options.autopilot && kept.is_some_and(|marker| !marker.plan.autopilot) {
             return Err(UpError::Manual(root));
         }
         let asked = asked(options, marker.as_ref())?;
         let locked = root.join(LOCK).exists().then(|| lock(&root, LOCK)).transpose()?;
         let left = marker.as_ref().map_or(Vec::new(), |marker| left(&root, &marker.plan, options));
-        if formed.is_none() && !left.is_empty() {
-            return Err(still_running(root, left, marker.is_some_and(|marker| marker.formed)));
+        if kept.is_none() && !left.is_empty() {
+            return Err(still_running(root, left, marker.is_some_and(|marker| marker.has_run)));
         }
         // Ports are looked at before anything is written or removed.
         let there: Vec<u16> = left.iter().map(|node| node.port).collect();
-        formed.map_or(&asked, |marker| &marker.plan).check_ports(&there)?;
+        kept.map_or(&asked, |marker| &marker.plan).check_ports(&there)?;
         fs::create_dir_all(&root).map_err(UpError::file(&root))?;
         let mut locked = locked.map_or_else(|| lock(&root, LOCK), Ok)?;
         if !options.persistence {
@@ -131,6 +134,9 @@ impl Directory {
         match marker {
             Some(marker) if marker.formed && !options.reset => {
                 Ok((directory, Found::Formed(marker.plan)))
+            }
+            Some(marker) if marker.has_run && !options.reset => {
+                Ok((directory, Found::Begun(marker.plan)))
             }
             Some(marker) => {
                 directory.remove_nodes(&marker.plan)?;
@@ -199,9 +205,9 @@ impl Directory {
         certificates.map_or(Ok(false), |files| files.renew_if_due(SystemTime::now()))
     }
 
-    /// Notes that the cluster is formed: from now on it is resumed.
-    pub(crate) fn mark_formed(&mut self, plan: &Plan) -> Result<(), UpError> {
-        write_marker(&self.root, plan, true)?;
+    /// Notes the plan, and whether its cluster is formed.
+    pub(crate) fn mark(&mut self, plan: &Plan, is_formed: bool) -> Result<(), UpError> {
+        write_marker(&self.root, plan, is_formed)?;
         self.marker = version(&self.root);
         Ok(())
     }
@@ -412,6 +418,14 @@ pub(super) fn still_running(dir: PathBuf, mut left: Vec<Node>, formed: bool) -> 
 struct Marker {
     plan: Plan,
     formed: bool,
+    /// A node has run, so the directory may hold data.
+    has_run: bool,
+}
+
+/// Whether a node has written files of its own. One that rejects its configuration writes none.
+fn has_own_files(files: &NodeFiles) -> bool {
+    let mut entries = fs::read_dir(&files.dir).into_iter().flatten().flatten();
+    entries.any(|entry| ![&files.config, &files.log].contains(&&entry.path()))
 }
 
 /// The marker, `None` if there is none; a file of its name which `up` has not written belongs to
@@ -430,10 +444,11 @@ fn read_marker(root: &Path) -> Result<Option<Marker>, UpError> {
         Err(source) => return Err(UpError::File { path, source }),
     };
     let plan = Plan::from_text(&text).filter(|_| text.contains(FIRST_LINE));
-    // The nodes of a cluster that is not formed are removed, so only a plain `no` counts as that.
     match (plan, marker_value(&text, "formed")) {
         (Some(plan), Some(word @ ("yes" | "no"))) => {
-            Ok(Some(Marker { plan, formed: word == "yes" }))
+            let formed = word == "yes";
+            let has_run = formed || plan.ports().any(|port| has_own_files(&files_of(root, port)));
+            Ok(Some(Marker { plan, formed, has_run }))
         }
         _ => Err(UpError::NotOurs(root.to_owned())),
     }
@@ -604,14 +619,19 @@ mod tests {
         let who = format!("another `up` (process {}) runs in ", std::process::id());
         assert!(error.starts_with(&who), "{error}");
 
-        // The cluster was not formed, so the next run begins anew.
+        // No node has run, so the next run begins anew.
         drop(directory);
-        let (mut directory, found) = open(&options).expect("ours");
+        let (directory, found) = open(&options).expect("ours");
         assert_eq!(found, Found::Nothing(plan.clone()));
         assert!(!config.exists());
 
         directory.prepare(&plan, &options).expect("writable");
-        directory.mark_formed(&plan).expect("writable");
+        fs::write(config.with_file_name("nodes.conf"), "").expect("writable");
+        drop(directory);
+        let (mut directory, found) = open(&options).expect("ours");
+        assert_eq!(found, Found::Begun(plan.clone()));
+
+        directory.mark(&plan, true).expect("writable");
         drop(directory);
         options.port = None;
         let (directory, found) = open(&options).expect("ours");

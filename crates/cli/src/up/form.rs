@@ -8,6 +8,7 @@
 use std::time::{Duration, Instant};
 
 use tessera_admin::create::{self, NewNodes, Stage};
+use tessera_admin::plan::Step;
 use tessera_admin::view::{self, SeenNode, Shard};
 use tessera_client::{ClientError, Reply, info_field, restore_functions};
 
@@ -60,12 +61,21 @@ impl<'a> Formation<'a> {
         })
     }
 
-    /// Makes them the cluster of the plan.
-    pub fn form(&mut self, plan: &Plan) -> Result<(), UpError> {
+    /// Makes them the cluster of the plan. If an earlier run `has_begun` with that, roles may have
+    /// changed since, so the replicas are left to [`Formation::settle`].
+    pub fn form(&mut self, plan: &Plan, has_begun: bool) -> Result<(), UpError> {
         if plan.autopilot {
             return autopilot::await_shape(self, plan);
         }
-        create::form(self, &plan.layout().steps())
+        let views = self.views()?;
+        let mut steps = plan.layout().steps();
+        steps.retain(|step| match step {
+            // All slots are assigned before any nodes meet.
+            Step::Serve { node, .. } => matches!(&views[*node][..], [own] if is_empty(own)),
+            Step::Replicate { .. } => !has_begun,
+            _ => true,
+        });
+        create::form(self, &steps)
     }
 
     /// Whether a node knows nobody, or is a primary without slots.
@@ -358,9 +368,11 @@ impl NewNodes for Formation<'_> {
         self.command(node as u16, words).map(drop)
     }
 
-    /// These nodes were just started, so none has a reason to refuse.
     fn try_run(&mut self, node: usize, words: &[&str]) -> Result<(), UpError> {
-        self.run(node, words)
+        match self.run(node, words) {
+            Err(UpError::Node { source: ClientError::Refused(_), .. }) => Ok(()),
+            outcome => outcome,
+        }
     }
 
     fn meet(&mut self, node: usize) -> Result<(), UpError> {

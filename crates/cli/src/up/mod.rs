@@ -360,6 +360,8 @@ pub struct Checked {
     pub plan: Plan,
     /// Whether the directory holds it already, so that it is resumed and not formed.
     pub resumed: bool,
+    /// Whether an earlier run has come as far as to announce it.
+    is_formed: bool,
     /// Nodes that an earlier `up`, which was killed, has left running.
     left: Vec<Node>,
     directory: Directory,
@@ -376,10 +378,12 @@ pub(crate) fn nodes_to_make(options: &Options) -> Result<u16, UpError> {
 pub fn check(options: &Options) -> Result<Checked, UpError> {
     let (mut directory, found) = Directory::open(options)?;
     let left = directory.take_left();
-    Ok(match found {
-        Found::Formed(plan) => Checked { plan, resumed: true, left, directory },
-        Found::Nothing(plan) => Checked { plan, resumed: false, left, directory },
-    })
+    let (plan, resumed, is_formed) = match found {
+        Found::Formed(plan) => (plan, true, true),
+        Found::Begun(plan) => (plan, true, false),
+        Found::Nothing(plan) => (plan, false, false),
+    };
+    Ok(Checked { plan, resumed, is_formed, left, directory })
 }
 
 /// Starts a cluster, or resumes the one in the directory, and waits until every node says
@@ -402,7 +406,7 @@ impl Checked {
         interrupted: &dyn Fn() -> bool,
         progress: &mut dyn FnMut(&str),
     ) -> Result<RunningCluster, UpError> {
-        let Checked { mut plan, resumed, mut left, mut directory } = self;
+        let Checked { mut plan, resumed, is_formed, mut left, mut directory } = self;
         if !resumed {
             directory.prepare(&plan, options)?;
         } else if left.is_empty() && directory.renew_certificates()? {
@@ -415,10 +419,10 @@ impl Checked {
                 durable::switch(&directory.node(port), running, is_on)?;
             }
             plan.durable = is_on;
-            directory.mark_formed(&plan)?;
+            directory.mark(&plan, is_formed)?;
         }
         ports::move_buses(plan.ports(), |port| directory.node(port))?;
-        if plan.autopilot && !resumed {
+        if plan.autopilot && !is_formed {
             autopilot::configure(&directory, &plan)?;
         }
         let starts_empty = !options.persistence && left.is_empty();
@@ -433,18 +437,19 @@ impl Checked {
         let formation = form::Formation::new(&mut cluster.nodes, WAIT_TIMEOUT, interrupted);
         let mut formation = formation.reporting_to(progress);
         formation.await_replies()?;
-        if !resumed {
-            formation.form(&cluster.plan)?;
-        } else {
+        if !is_formed {
+            formation.form(&cluster.plan, resumed)?;
+        }
+        if resumed {
             formation.await_in_sync_copies(starts_empty)?;
             if !cluster.plan.autopilot && formation.has_newcomers()? {
-                // `up scale` had not come to its end.
+                // The formation, or `up scale`, had not come to its end.
                 formation.settle(&cluster.plan)?;
             }
         }
         formation.await_ok(&cluster.plan)?;
-        if !resumed {
-            cluster.directory.mark_formed(&cluster.plan)?;
+        if !is_formed {
+            cluster.directory.mark(&cluster.plan, true)?;
         }
         Ok(cluster)
     }

@@ -172,12 +172,6 @@ impl Deployment {
 
     fn assert_loses_nothing(mut self) {
         self.start();
-        // Until `up` has announced a new cluster, its next run forms another.
-        eventually("up is ready", || {
-            let log = fs::read_to_string(self.dir(1).join("log")).unwrap();
-            let is_up = self.commands[0].last().is_some_and(|word| word == "up");
-            (!is_up || log.contains("Connect with")).then_some(()).ok_or(log)
-        });
         self.assert_survives(|this, _| {
             this.kill();
             this.start();
