@@ -139,6 +139,11 @@ impl Config {
         self.sentinel.is_none() && !(self.cluster.enabled && self.cluster.arbiter)
     }
 
+    /// Whether the server writes its data to disk by itself.
+    pub fn has_data_files(&self) -> bool {
+        self.persistence.appendonly || !self.persistence.save.0.is_empty()
+    }
+
     /// The reply of CONFIG GET to these patterns: names and values, each name once, in the order of
     /// the table.
     ///

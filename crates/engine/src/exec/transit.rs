@@ -16,11 +16,11 @@ impl Engine {
             ReplSpill::Yes => true,
             ReplSpill::No => false,
             ReplSpill::Auto => {
-                let persistence = &config.persistence;
-                let has_files = persistence.appendonly || !persistence.save.0.is_empty();
                 let is_durable = config.replication.target_sync_replicas.is_explicit()
                     || self.mode().intersects(Mode::IN_SYNC);
-                has_files && config.cluster.enabled && (is_durable || config.cluster.autopilot)
+                config.has_data_files()
+                    && config.cluster.enabled
+                    && (is_durable || config.cluster.autopilot)
             }
         }
     }

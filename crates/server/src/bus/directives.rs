@@ -63,7 +63,7 @@ pub(crate) fn cluster_config(config: &Config) -> ClusterConfig {
         is_durable: config.replication.target_sync_replicas != SyncTarget::OFF,
         is_automatic: config.replication.target_sync_replicas == SyncTarget::Auto,
         is_cache: config.memory.maxmemory_policy.evicts_any_key(),
-        has_data_files: config.persistence.appendonly || !config.persistence.save.0.is_empty(),
+        has_data_files: config.has_data_files(),
         is_sync_eligible: config.replication.sync_eligible,
         min_sync_replicas: config.replication.min_sync_replicas,
         compact_bus: true,

@@ -45,7 +45,7 @@ pub(crate) fn choose(config: &mut Config, warnings: &mut Vec<String>) -> Result<
     let is_explicit = files.appendonly && !config.has_default_files;
     let own = OwnNames::of(config);
     own.continue_with(config);
-    if config.persistence.appendonly || !config.persistence.save.0.is_empty() {
+    if config.has_data_files() {
         let deadline = Instant::now() + if is_explicit { EXIT_TIME } else { Duration::ZERO };
         while choice.claims.take(Claimed::Address, config).is_err() && !choice.has_predecessor {
             choice.has_predecessor = Instant::now() >= deadline;

@@ -100,16 +100,12 @@ pub(crate) fn keep_slots(server: &Arc<Server>, slots: &SlotSet) {
     let config = server.engine.config();
     if slots.iter().all(|slot| server.engine.keyspace.peek_len(slot) == 0) {
         tell_core(server);
-    } else if has_files(&config) {
+    } else if config.has_data_files() {
         begin_snapshot(server);
     } else {
         tracing::warn!("{NO_FILES}");
         tell_core(server);
     }
-}
-
-fn has_files(config: &Config) -> bool {
-    config.persistence.appendonly || !config.persistence.save.0.is_empty()
 }
 
 fn begin_snapshot(server: &Arc<Server>) {
@@ -125,7 +121,7 @@ pub(crate) struct Precaution {
 impl Precaution {
     /// `None`: this node has no data files.
     pub(crate) fn begin(server: &Arc<Server>) -> Option<Precaution> {
-        if !has_files(&server.engine.config()) {
+        if !server.engine.config().has_data_files() {
             tracing::warn!("{NO_FILES}");
             return None;
         }
