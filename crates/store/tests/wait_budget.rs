@@ -6,7 +6,7 @@ use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 use tessera_slot::{Slot, SlotState};
 use tessera_store::{
-    Busy, Counted, Keyspace, KeyspaceOptions, Lookup, NewValue, Placement, WaitBudget,
+    AllSlots, Busy, Counted, Keyspace, KeyspaceOptions, Lookup, NewValue, Placement, WaitBudget,
 };
 
 const THREADS: usize = 4;
@@ -270,4 +270,20 @@ fn many_threads_with_and_without_a_wait_budget_come_through() {
         }
     });
     assert!(got.load(SeqCst) > EACH / 16, "only {} were alone", got.load(SeqCst));
+}
+
+#[test]
+fn a_thread_that_waits_for_a_slot_lets_the_holder_of_all_be_alone_again() {
+    let keyspace = keyspace();
+    let mut all = AllSlots::new(keyspace.enter_exclusive());
+    all.let_others_in(0);
+    std::thread::scope(|scope| {
+        let waiter = scope.spawn(|| keyspace.enter_to_wait(1).lock(slot(7)).slot());
+        std::thread::sleep(Duration::from_millis(50));
+        assert!(!waiter.is_finished());
+        let is_alone = (0..1000).any(|_| all.be_alone_again(0).is_ok());
+        drop(all);
+        assert!(is_alone);
+        assert_eq!(waiter.join().unwrap(), slot(7));
+    });
 }

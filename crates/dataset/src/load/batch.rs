@@ -270,7 +270,7 @@ fn put(
     let mut entered;
     let global: &mut SharedGuard<'_> = match target {
         Target::Shared { keyspace, thread } => {
-            entered = keyspace.enter(*thread);
+            entered = keyspace.enter_to_wait(*thread);
             &mut entered
         }
         Target::Alone(global) => global.as_shared(),

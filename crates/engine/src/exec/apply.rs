@@ -257,7 +257,7 @@ impl Applier {
                 }
                 if done - global_since >= GLOBAL_HOLD_BYTES && self.transaction.is_none() {
                     run.release();
-                    run.global = Some(engine.keyspace.enter(thread));
+                    run.global = Some(engine.keyspace.enter_to_wait(thread));
                     global_since = done;
                 }
             }
@@ -335,7 +335,7 @@ impl<'a, H: ApplyHooks> Run<'a, H> {
             stopwatch: hooks.stopwatch(),
             hooks,
             config: engine.config(),
-            global: Some(engine.keyspace.enter(thread)),
+            global: Some(engine.keyspace.enter_to_wait(thread)),
             thread,
             now,
             reply: Reply::default(),

@@ -88,7 +88,7 @@ impl<'e> Deletion<'e> {
             self.snapshots = engine.keyspace.snapshots_begun();
         }
         // Even a closed log gets the deletion, or its readers would keep the keys.
-        let databases = engine.keyspace.enter(self.thread).lock(slot).databases();
+        let databases = engine.keyspace.enter_to_wait(self.thread).lock(slot).databases();
         (0..databases).for_each(|db| self.propagate_deletion(slot, db));
         self.propagated.push(slot);
         let is_batch_full = self.propagated.len() == SLOTS_AT_ONCE || self.pending.is_empty();
@@ -128,7 +128,7 @@ impl<'e> Deletion<'e> {
         let verb = crate::deletion(engine.config().memory.lazyfree_lazy_server_del);
         let mut cursor = 0;
         loop {
-            let mut global = engine.keyspace.enter(self.thread);
+            let mut global = engine.keyspace.enter_to_wait(self.thread);
             if engine.mode().intersects(Mode::REPLICA) || !engine.log.is_active() {
                 return;
             }

@@ -244,7 +244,7 @@ impl<'a> Replay<'a> {
             self.prepared.push(prepared);
         }
         lookahead.prefetch(engine);
-        let mut global = Some(engine.keyspace.enter(self.into.thread));
+        let mut global = Some(engine.keyspace.enter_to_wait(self.into.thread));
         let now = time::unix();
         let mut failures = Vec::new();
         for (command, &prepared) in batch.commands().zip(&self.prepared) {

@@ -4,7 +4,7 @@ use super::{ExclusiveGuard, Hold, Keyspace, SharedGuard};
 use crate::held::Held;
 use crate::many_slots::ManySlots;
 use crate::slot::SlotGuard;
-use crate::wait_budget::{Busy, GLOBAL_WAIT, LONG_GLOBAL_WAIT};
+use crate::wait_budget::{Busy, GLOBAL_WAIT, LONG_GLOBAL_WAIT, LONGEST_GLOBAL_WAIT};
 use tessera_slot::Slot;
 
 /// The exclusive global lock, whose slots are locked as they are asked for: as good as all of them.
@@ -92,6 +92,20 @@ impl<'w, 'k: 'w> AllSlots<'w, 'k> {
 }
 
 impl Keyspace {
+    /// As [`Keyspace::enter`], for a thread that then waits for slots without a limit. It stays
+    /// outside while another has [all of them](AllSlots::let_others_in), since that one could not
+    /// [be alone again](AllSlots::be_alone_again) otherwise.
+    pub fn enter_to_wait(&self, thread: usize) -> SharedGuard<'_> {
+        loop {
+            let global = self.enter(thread);
+            if Slot::all().any(|slot| global.try_lock(slot).is_some()) {
+                return global;
+            }
+            drop(global);
+            std::thread::sleep(LONGEST_GLOBAL_WAIT);
+        }
+    }
+
     /// The exclusive global lock, for a thread that is under the global lock already and keeps its
     /// slots.
     ///
