@@ -90,11 +90,14 @@ pub(super) fn inherit(earlier: &[Earlier<'_>], manifest: &mut Manifest) {
 fn kept_of(earlier: &[Earlier<'_>], manifest: &Manifest) -> Vec<String> {
     let mut kept = earlier.to_vec();
     kept.retain(|it| !manifest.accepts_fewer_keys && is_below(FULL_PERCENT, it.1, manifest));
-    // The latest collapse may be the accident, however small the cluster had become.
+    // The accident may be the latest fall, the latest collapse or the deepest fall.
     let collapsed = kept.iter().find(|it| is_below(COLLAPSED_PERCENT, it.1, manifest));
-    let latest = collapsed.or(kept.first()).map(|it| it.0);
+    let successors = std::iter::once(manifest).chain(kept.iter().map(|it| it.1));
+    let falls = kept.iter().zip(successors);
+    let deepest = falls.max_by_key(|(it, next)| it.1.bytes().saturating_sub(next.bytes()));
+    let suspects = [kept.first(), collapsed, deepest.map(|it| it.0)].map(|it| it.map(|it| it.0));
     while kept.len() > KEPT_MAX {
-        let others = (0..kept.len()).filter(|&at| Some(kept[at].0) != latest);
+        let others = (0..kept.len()).filter(|&at| !suspects.contains(&Some(kept[at].0)));
         kept.remove(others.min_by_key(|&at| kept[at].1.bytes()).expect("there are several"));
     }
     kept.into_iter().map(|(name, _)| name.to_owned()).collect()
@@ -174,8 +177,10 @@ mod tests {
             ("1000 950 910 870 905", ""),
             ("1000 870 905 880", "905"),
             ("1000 950 910! 870", ""),
-            ("1000 850 700 550 400 300", "700 850 1000"),
-            ("1000 400 100 10 8", "100 400 1000"),
+            ("1000 850 700 550 400 300", "400 700 1000"),
+            ("1000 850 700 600 330", "600 700 1000"),
+            ("1000 850 700 600 0 10 4", "10 600 1000"),
+            ("1000 400 100 10 8", "10 100 1000"),
             ("100+900 95+910 91+920 87+930", "91+920"),
             ("1000 0 950 1", "950"),
             ("1000 0 5! 6", ""),
