@@ -156,7 +156,7 @@ pub(super) fn introduce(cx: &Context<'_>, cluster: &mut Cluster, new: usize) -> 
 }
 
 /// Whether a node runs Tessera 0.5.0 or later, which asks for and gives proofs of the password.
-fn guards_bus(node: &mut Node) -> Result<bool, Error> {
+pub(super) fn guards_bus(node: &mut Node) -> Result<bool, Error> {
     let info = node.try_ask(&["INFO", "server"])?.text().unwrap_or_default();
     let version = info_field(&info, "tessera_version").unwrap_or_default();
     let numbers = version.split('.').map_while(|number| number.parse::<u32>().ok());

@@ -3,8 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::nodes::Cluster;
+use super::create::guards_bus;
+use super::nodes::{Cluster, Node};
 use super::{Context, Error, Obstacle, Risk};
+use crate::durability::Durability;
 use crate::handover::Handover;
 use crate::protection::Protection;
 
@@ -99,5 +101,24 @@ pub(super) fn check(
     downgrades.check_handover(cluster, &pairs)?;
     downgrades.enforce(cx)?;
     downgrades.warn(cx);
+    Ok(())
+}
+
+/// Warns if a node that is about to join would end the durable writes of `auto`.
+pub(super) fn warn_of_older(
+    cx: &Context<'_>,
+    cluster: &mut Cluster,
+    new: &mut Node,
+) -> Result<(), Error> {
+    if guards_bus(new)? {
+        return Ok(());
+    }
+    for node in &mut cluster.nodes {
+        let info = node.try_ask(&["INFO", "replication"])?.text().unwrap_or_default();
+        if Durability::read(&info).is_some_and(|it| it.is_on() && !it.auto_rule.is_empty()) {
+            cx.risk(Risk::OlderMember { place: new.place() });
+            break;
+        }
+    }
     Ok(())
 }

@@ -64,6 +64,11 @@ pub enum Risk {
     )]
     ByEpoch,
     #[error(
+        "{place} does not run Tessera 0.5.0 or later. While it is a member, shards with \
+         target-sync-replicas auto replicate asynchronously, so a failover can lose writes."
+    )]
+    OlderMember { place: String },
+    #[error(
         "{place} lacks {count} of the cluster's users, such as {example}. Their clients cannot \
          log in there: create the users first."
     )]

@@ -6,7 +6,7 @@ use tessera_client::{Reply, restore_functions};
 
 use super::check::check;
 use super::create::{await_join, expect_empty, introduce};
-use super::downgrade::Downgrades;
+use super::downgrade::{Downgrades, warn_of_older};
 use super::nodes::{Cluster, Node};
 use super::replicas::warn_of_unlinked;
 use super::{Context, Error, Obstacle, Place, released, text, voters};
@@ -39,6 +39,7 @@ pub fn add(cx: &Context<'_>, entry: &Place, (host, port): Place) -> Result<(), E
         let source = function_source(&cluster);
         copy_functions(cx, &mut cluster.nodes[source], &mut node)?;
     }
+    warn_of_older(cx, &mut cluster, &mut node)?;
     cx.step(&format!("Send CLUSTER MEET to node {host}:{port} to make it join the cluster."));
     let new = cluster.nodes.len();
     cluster.nodes.push(node);

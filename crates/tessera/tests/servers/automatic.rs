@@ -45,7 +45,8 @@ fn info_names_the_rule_and_only_durable_keys_stay_put_in_a_mixed_cluster() {
     first.await_info("durable_writes", "yes");
 
     let valkey = Server::peer(&valkey_server(), temp.path(), &["--cluster-enabled", "yes"]);
-    run_well(&format!("add-node {} {}", place(&valkey), place(first)));
+    let text = run_well(&format!("add-node {} {}", place(&valkey), place(first)));
+    assert!(text.contains("auto replicate asynchronously"), "{text}");
     first.await_info("sync_auto_rule", "older-member");
     first.await_info("sync_state", "off");
     await_text(&format!("doctor {}", place(first)), "Replication is asynchronous: node");
