@@ -65,6 +65,8 @@ pub struct AutopilotStatus {
     pub shards: usize,
     /// The wanted replicas of each shard.
     pub replicas: usize,
+    /// Each shard with slots has that many in sync.
+    pub is_replicated: bool,
     /// The empty nodes that no shard needs.
     pub spares: Vec<NodeId>,
     /// The nodes that an operator wants empty.

@@ -7,7 +7,7 @@
 use std::fs::{self, File};
 use std::io;
 use std::path::Path;
-use tessera_cluster::{AutopilotState, AutopilotStatus};
+use tessera_cluster::AutopilotStatus;
 use tessera_config::Config;
 use tessera_engine::Engine;
 
@@ -26,7 +26,7 @@ impl Copies {
     pub(crate) fn of(config: &Config, status: &AutopilotStatus) -> Copies {
         if (0..2).contains(&config.cluster.replicas) {
             Copies::Few
-        } else if status.state == AutopilotState::Idle && status.replicas >= 2 {
+        } else if status.is_replicated && status.replicas >= 2 {
             Copies::Enough
         } else {
             Copies::Unsettled

@@ -20,7 +20,8 @@ impl Cluster {
         let summary = self.summary();
         let draining = &self.autopilot.record.draining;
         let not_ready = self.why_not_placed(&summary);
-        let Summary { state, text, leader, shards, replicas, spares, mut drained, .. } = summary;
+        let Summary { state, text, leader, shards, replicas, spares, mut drained, is_replicated } =
+            summary;
         drained.retain(|id| draining.contains(id));
         AutopilotStatus {
             state,
@@ -29,6 +30,7 @@ impl Cluster {
             leader,
             shards,
             replicas,
+            is_replicated,
             spares,
             draining: draining.iter().copied().filter(|id| self.nodes.get(*id).is_some()).collect(),
             drained,

@@ -36,6 +36,12 @@ fn the_minimum_rises_only_with_the_third_copy_and_outlasts_its_loss() {
     fleet.add("");
     fleet.nodes.iter().for_each(|node| await_minimum(node, "1"));
 
+    // A new node has it too, although autopilot waits for more nodes.
+    run_well(&fleet.line("config", "set cluster-shards 3"));
+    fleet.add("");
+    await_minimum(&fleet.nodes[6], "1");
+    run_well(&fleet.line("config", "set cluster-shards 2"));
+
     // A shared value hides it.
     run_well(&fleet.line("config", "set min-sync-replicas 0"));
     await_minimum(&fleet.nodes[1], "0");
