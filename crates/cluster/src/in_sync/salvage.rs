@@ -112,7 +112,14 @@ impl InSync {
         let (before, now) = (self.salvage.own, context.now());
         let remnant = self.find_remnant(data, nodes, context);
         let since = |new: Remnant| before.filter(|(old, _)| old.record == new.record);
-        self.salvage.own = remnant.map(|new| (new, since(new).map_or(now, |(_, at)| at)));
+        self.salvage.own = remnant.map(|new| match since(new) {
+            // A primary that waits may log writes without keys. They do not make its copy better.
+            Some((old, at)) if nodes.me().is_primary() => {
+                (Remnant { offset: old.offset.min(new.offset), ..new }, at)
+            }
+            Some((_, at)) => (new, at),
+            None => (new, now),
+        });
         remnant.is_some_and(|new| since(new).is_none())
     }
 
