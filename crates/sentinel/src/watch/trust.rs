@@ -13,9 +13,13 @@ impl Watch {
     /// Whether the operator has named this Sentinel in the file.
     pub(super) fn is_configured(&self, cx: &mut Context, at: usize) -> bool {
         let address = &self.peers[at].address;
-        self.configured_peers.iter().any(|known| {
-            known.is(address)
-                || cx.resolve(&known.host, known.port).is_some_and(|it| it.is(address))
+        self.configured_peers.iter().any(|known| match address.has_name() {
+            // Another name may have the same address now, and point elsewhere later.
+            true => known.port == address.port && known.host.eq_ignore_ascii_case(&address.host),
+            false => {
+                known.is(address)
+                    || cx.resolve(&known.host, known.port).is_some_and(|it| it.is(address))
+            }
         })
     }
 
