@@ -426,7 +426,8 @@ impl Commit {
             // Every acknowledged write is synced. Were the rest of the log required too, a power
             // cut before a slow disk has it would leave the shard without a member.
             false if was_off && syncs => local.file.map_or(local.end, |file| file.synced),
-            false => local.end,
+            // The same holds for a kill. The last note covers what was acknowledged from memory.
+            false => stored.max(self.noted.1.min(local.end)),
         };
         (self.told, self.noted) = (wanted, (local.now, offset));
         Some(SyncRequest::Stores(wanted, offset))

@@ -355,6 +355,22 @@ fn turning_durable_writes_on_requires_only_what_a_slow_disk_has_acknowledged() {
 }
 
 #[test]
+fn a_primary_that_goes_on_alone_requires_only_what_its_file_has_acknowledged() {
+    for (written, required) in [(150, 150), (70, 100)] {
+        let mut primary = Primary::leading(&[1]);
+        let file = |at| {
+            Some(FileProgress { written: Offset(at), synced: Offset(50), durable: Offset(50) })
+        };
+        primary.local.file = file(60);
+        assert_eq!(primary.ack(1, 100), [SyncRequest::Stores(Stored::Written, Offset(100))]);
+        primary.confirm(0, &[1]);
+        primary.commit.lost(1, primary.local.now);
+        (primary.local.end, primary.local.file) = (Offset(200), file(written));
+        assert_eq!(primary.pass(500)[0], SyncRequest::Stores(Stored::Synced, Offset(required)));
+    }
+}
+
+#[test]
 fn the_note_of_the_file_follows_its_growth() {
     let mut primary = Primary::leading(&[]);
     let file = |at| Some(FileProgress { written: at, synced: at, durable: at });

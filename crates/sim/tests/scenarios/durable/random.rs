@@ -321,9 +321,13 @@ pub(super) fn suffer(seed: u64, works: &[Work]) -> (Simulation, bool) {
     (sim, is_kept)
 }
 
-/// The same under `auto`. A primary that joins has no replica, and so would promise nothing.
+/// The same under `auto`, and for one seed in three with transactions across shards. A primary
+/// that joins has no replica, and so would promise nothing.
 pub(super) fn suffer_with_auto(seed: u64) -> (Simulation, bool) {
     let works = [Work::None, Work::Switching, Work::WholeSlots, Work::KeyByKey];
+    if seed.is_multiple_of(3) {
+        return super::transactions::suffer_with(seed, &works, Target::Auto);
+    }
     let (mut run, mut sim) = Run::begin(seed, Workload::Strict, &works, Target::Auto);
     run.suffer(&mut sim);
     run.end(&mut sim);

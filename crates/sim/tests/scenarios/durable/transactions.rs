@@ -60,14 +60,19 @@ fn must_free_keys(sim: &mut Simulation) {
 
 /// A run under random faults. Gives the simulation at its end, and whether no shard was lost.
 pub(super) fn suffer(seed: u64, works: &[Work]) -> (Simulation, bool) {
-    let (mut run, mut sim) = Run::begin(seed, Workload::Transactions, works, Target::Explicit);
+    suffer_with(seed, works, Target::Explicit)
+}
+
+/// The same, for a value of `target-sync-replicas`.
+pub(super) fn suffer_with(seed: u64, works: &[Work], target: Target) -> (Simulation, bool) {
+    let (mut run, mut sim) = Run::begin(seed, Workload::Transactions, works, target);
     run.suffer(&mut sim);
     sim.run_while(WHOLE_WITHIN, |sim| !is_served(sim) && run.lost_shard(sim).is_none());
     // A shard that has lost every copy may hold a decision, even if it has no slot in use.
     if is_served(&sim) && run.lost_shard(&sim).is_none() {
         must_free_keys(&mut sim);
     }
-    let is_kept = run.end(&mut sim);
+    let is_kept = run.end(&mut sim) && sim.salvages() == 0;
     (sim, is_kept)
 }
 
