@@ -89,7 +89,6 @@ fn upgrade_under_load(mode: Mode) {
     search::write(&mut nodes.all[0].proxy());
     let verifiers = start_verifiers(temp.path(), &nodes.all[0], &[]);
     let counter = search::Counter::start(&nodes);
-    let rule = if mode == Mode::Durable { "named" } else { "primaries" };
     let mut count = 0;
     await_load(&nodes, &mut count);
 
@@ -111,13 +110,13 @@ fn upgrade_under_load(mode: Mode) {
         // in the last round.
         moves::exchange_slots(&nodes, shard, (shard + 1) % 3);
         nodes.await_promise();
-        nodes.await_rule(rule);
+        nodes.await_rule(nodes.usual_rule());
         nodes.upgrade_replica(shard);
         await_load(&nodes, &mut count);
     }
     moves::exchange_slots(&nodes, 0, 1);
     nodes.await_promise();
-    nodes.await_rule(rule);
+    nodes.await_rule(nodes.usual_rule());
     downgrade_and_return(&mut nodes, &program, &mut count);
 
     // Then no client has seen a lost write or a part of a transaction, and all data is there.
@@ -128,6 +127,7 @@ fn upgrade_under_load(mode: Mode) {
     data::assert_intact(&nodes, count);
     for node in &nodes.all {
         assert!(node.is_upgraded());
+        node.server.await_info("aof_enabled", "1");
         assert_eq!(id(&node.server), ids[&node.address()]);
     }
 }
@@ -140,4 +140,9 @@ fn a_durable_cluster_loses_nothing_in_a_rolling_upgrade() {
 #[test]
 fn an_asynchronous_cluster_loses_nothing_in_a_rolling_upgrade() {
     upgrade_under_load(Mode::Asynchronous);
+}
+
+#[test]
+fn a_default_cluster_becomes_durable_with_its_last_upgraded_node() {
+    upgrade_under_load(Mode::Default);
 }

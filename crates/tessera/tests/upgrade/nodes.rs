@@ -17,6 +17,8 @@ use crate::common::{TESSERA, eventually, free_ports, http};
 /// How the cluster replicates.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Mode {
+    /// No directive for files or replication, so the upgrade changes both.
+    Default,
     Asynchronous,
     Durable,
     /// Durable writes, in a cluster that autopilot forms.
@@ -37,13 +39,14 @@ impl Node {
         let dir = root.join(port.to_string());
         let mut config = format!(
             "port {port}\nproxy-port {}\nmetrics-port {}\nbind 127.0.0.1\ncluster-enabled yes\n\
-             appendonly yes\nenable-debug-command yes\n",
+             enable-debug-command yes\n",
             port + 1,
             port + 2
         );
         config += match mode {
-            Mode::Asynchronous => "target-sync-replicas 0\n",
-            _ => "target-sync-replicas -1\nappendfsync always\n",
+            Mode::Default => "",
+            Mode::Asynchronous => "appendonly yes\ntarget-sync-replicas 0\n",
+            _ => "appendonly yes\ntarget-sync-replicas -1\nappendfsync always\n",
         };
         if mode == Mode::Autopilot {
             config += &format!(
@@ -176,7 +179,7 @@ impl Nodes {
                 Ok((200, _)) => Ok(()),
                 other => Err(format!("{}: {other:?}", node.address())),
             });
-            if self.mode != Mode::Asynchronous {
+            if self.is_durable() {
                 node.server.await_info("sync_replicas", "1");
                 node.server.await_info("durable_writes", "yes");
             }
@@ -184,9 +187,22 @@ impl Nodes {
         self.await_agreement();
     }
 
+    /// Whether the cluster should have durable writes now.
+    fn is_durable(&self) -> bool {
+        match self.mode {
+            Mode::Default => self.all.iter().all(Node::is_upgraded),
+            mode => mode != Mode::Asynchronous,
+        }
+    }
+
+    /// The voter rule that the cluster should have now, unless it was told another.
+    pub(crate) fn usual_rule(&self) -> &'static str {
+        if self.is_durable() { "named" } else { "primaries" }
+    }
+
     /// Waits until all nodes report durable writes, or none in an asynchronous cluster.
     pub(crate) fn await_promise(&self) {
-        let word = if self.mode == Mode::Asynchronous { "no" } else { "yes" };
+        let word = if self.is_durable() { "yes" } else { "no" };
         self.all.iter().for_each(|node| node.server.await_info("durable_writes", word));
     }
 
