@@ -76,10 +76,15 @@ pub(crate) fn renew_automatic_limit(engine: &Engine) {
     }
     let (percent, backlog) =
         (config.memory.maxmemory_auto_percent, config.replication.repl_backlog_size.0);
-    let data = engine.budget.usage().data;
-    let above_data = (data + data / 10).min(engine.budget.ceiling());
-    engine
-        .set_automatic_limit(memory_limit().automatic_maxmemory(percent, backlog).max(above_data));
+    let limit = memory_limit();
+    let above_data = above(engine.budget.usage().data, limit).min(engine.budget.ceiling());
+    engine.set_automatic_limit(limit.automatic_maxmemory(percent, backlog).max(above_data));
+}
+
+/// A tenth more than the data, within half of the room that the sizing rule leaves. Without that
+/// bound a full node would grow with each restart, until it could not load its files.
+fn above(data: u64, limit: MemoryLimit) -> u64 {
+    (data + data / 10).min(limit.highest_maxmemory() / 8 * 9)
 }
 
 /// Applies `repl-backlog-size`, as far as the backlog fits beside `maxmemory`.
@@ -101,6 +106,13 @@ pub(crate) fn limit_backlog(engine: &Engine, config: &Config) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn restarts_of_a_full_node_do_not_raise_its_limit_without_end() {
+        let machine = MemoryLimit(1032 << 20);
+        assert_eq!(above(800 << 20, machine), 880 << 20);
+        assert_eq!((0..10).fold(800 << 20, |data, _| above(data, machine)), 900 << 20);
+    }
 
     #[test]
     fn the_ceiling_leaves_a_margin_and_counts_no_page_twice() {
