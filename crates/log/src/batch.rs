@@ -7,7 +7,7 @@ use crate::inner::CHUNK;
 use crate::omission::is_for_nodes;
 
 /// Encoded writes, in their order.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WriteBatch {
     bytes: Vec<u8>,
     /// The database of each write, and its place in `bytes`.

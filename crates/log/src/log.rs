@@ -186,13 +186,18 @@ impl Log {
         self.append_writes(batch, batch.len() > 1)
     }
 
+    /// As [`Log::append_transaction`], for one that is too large to grow in a single buffer.
+    pub fn append_parts(&self, parts: &mut [WriteBatch]) -> Offset {
+        if self.is_active() { self.append_locked(parts, true) } else { self.offset() }
+    }
+
     #[inline]
     fn append_writes(&self, batch: &mut WriteBatch, is_framed: bool) -> Offset {
         let end = if batch.is_empty() || !self.is_active() {
             self.offset()
         } else {
             self.try_append_reserved(batch, is_framed)
-                .unwrap_or_else(|| self.append_locked(batch, is_framed))
+                .unwrap_or_else(|| self.append_locked(std::slice::from_mut(batch), is_framed))
         };
         batch.clear();
         end
@@ -214,21 +219,25 @@ impl Log {
         self.shared.tail.append(&self.shared.inner, (db, len), fill).map(Offset)
     }
 
-    fn append_locked(&self, batch: &mut WriteBatch, is_framed: bool) -> Offset {
-        let has_omissions = batch.may_have_omissions();
-        let is_large = batch.bytes().len() >= ENCODE_BEFOREHAND && !has_omissions;
-        let large = if is_large { batch.take_runs() } else { Vec::new() };
+    fn append_locked(&self, parts: &mut [WriteBatch], is_framed: bool) -> Offset {
+        let is_large =
+            |it: &WriteBatch| it.bytes().len() >= ENCODE_BEFOREHAND && !it.may_have_omissions();
+        let large = parts.iter_mut().enumerate().filter(|(_, part)| is_large(part));
+        let large: Vec<_> = large.map(|(at, part)| (at, part.take_runs())).collect();
+        let mut large = large.into_iter().peekable();
         // MULTI comes before the SELECT of the first write, as in Redis' own stream.
         self.append(|to| {
             if is_framed {
                 to.control(MULTI);
             }
-            if is_large {
-                large.into_iter().for_each(|(db, bytes)| to.encoded(db, bytes));
-            } else if has_omissions {
-                batch.writes().for_each(|(db, words)| to.command(db, &words));
-            } else {
-                batch.runs().for_each(|(db, bytes)| to.copied(db, bytes));
+            for (at, part) in parts.iter().enumerate() {
+                if let Some((_, runs)) = large.next_if(|it| it.0 == at) {
+                    runs.into_iter().for_each(|(db, bytes)| to.encoded(db, bytes));
+                } else if part.may_have_omissions() {
+                    part.writes().for_each(|(db, words)| to.command(db, &words));
+                } else {
+                    part.runs().for_each(|(db, bytes)| to.copied(db, bytes));
+                }
             }
             if is_framed {
                 to.control(EXEC);

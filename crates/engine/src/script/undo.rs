@@ -49,11 +49,18 @@ pub(crate) fn covers(db: &Db<'_, '_>, command: &Command) -> bool {
     !(writes && db.hashes.is_empty() || command.role == Role::Migrate)
 }
 
-/// Whether a command may run under the log, if there is one: it can be undone, and there is room.
+/// Whether there is a log, and it can take the inverse of a command.
+#[inline]
+pub(crate) fn has_room(db: &Db<'_, '_>, command: &Command) -> bool {
+    let fits = |undo: &Undo| undo.bytes() + outbox::memory() <= LARGEST;
+    covers(db, command) && db.undo.as_deref().is_some_and(fits)
+}
+
+/// Whether a command may run under the log, if there is one, and the node has the memory for that.
 #[inline]
 pub(crate) fn admits(engine: &Engine, db: &Db<'_, '_>, command: &Command) -> bool {
     let Some(undo) = &db.undo else { return true };
-    covers(db, command) && undo.bytes() + outbox::memory() <= LARGEST && !crowds(engine, undo)
+    has_room(db, command) && !crowds(engine, undo)
 }
 
 /// Whether the values that a script has replaced take memory that the node does not have.

@@ -85,7 +85,9 @@ impl Run<'_, '_, '_, '_> {
                 return self.need_token();
             }
         }
-        if undo::admits(self.cx.engine, self.db, command) { Ok(()) } else { self.need_token() }
+        let keeps_log = undo::admits(self.cx.engine, self.db, command)
+            || undo::has_room(self.db, command) && self.logs_much();
+        if keeps_log { Ok(()) } else { self.need_token() }
     }
 
     /// Takes the write token, or ends the run.
@@ -101,7 +103,10 @@ impl Run<'_, '_, '_, '_> {
             return;
         }
         match self.ended {
-            Some(_) => undo::roll_back(self.db, self.cx.session),
+            Some(_) => {
+                self.parts.clear();
+                undo::roll_back(self.db, self.cx.session);
+            }
             None => undo::commit(self.cx.engine, self.db),
         }
     }

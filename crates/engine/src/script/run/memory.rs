@@ -5,10 +5,13 @@ use crate::client::script_wait::ScriptWait;
 use crate::peer::wire::Detour;
 use crate::script::memory::{ScriptMemory, machine_has};
 use crate::{Cx, Engine, Fail};
-use tessera_log::MemoryUse;
+use tessera_log::{MemoryUse, WriteBatch};
 use tessera_memory::{Consumer, Owner, Shortage};
 use tessera_resp::Reply;
 use tessera_script::{Grant, Refusal};
+
+/// The bytes of writes that end a part. A buffer that went on growing would be copied whole.
+const PART: usize = 1 << 20;
 
 /// The memory with which the script of this name begins.
 ///
@@ -71,12 +74,54 @@ impl Run<'_, '_, '_, '_> {
             self.memory.force(engine, bytes);
             return Grant::Granted;
         }
+        self.fail_for_memory();
+        Grant::End(ENDED)
+    }
+
+    /// The machine has no more memory. The run is rolled back if it can be.
+    fn fail_for_memory(&mut self) {
         // A transaction's undo log also has the writes of its other commands.
         if self.begins_batch && self.db.undo.is_some() {
             self.ended = Some(Shortage::Machine.into());
         }
         self.shortage = Some(Shortage::Machine);
-        Grant::End(ENDED)
+    }
+
+    /// Ends the run if its writes, which wait for the log until its end, fill the machine.
+    #[inline]
+    pub(super) fn check_writes(&mut self) -> Result<(), Refusal> {
+        match self.db.batch.as_ref().is_some_and(|batch| batch.bytes().len() >= PART) {
+            true => self.end_part(),
+            false => Ok(()),
+        }
+    }
+
+    #[cold]
+    fn end_part(&mut self) -> Result<(), Refusal> {
+        // Deletions of expired keys before its first write are never undone, unlike the parts.
+        let Some(batch) = self.db.batch.as_mut().filter(|_| self.has_changed) else {
+            return Ok(());
+        };
+        // A transaction's batch stays in one buffer, whose next growth copies it.
+        let needed = batch.bytes().len() as u64;
+        if self.begins_batch {
+            self.parts.push(WriteBatch::clone(batch));
+            batch.clear();
+        }
+        let is_small = self.parts.len() as u64 * PART as u64 + needed <= MemoryUse::LEAST_BUDGET;
+        if is_small || self.cx.session.is_primary || machine_has(self.cx.engine, needed) {
+            return Ok(());
+        }
+        self.fail_for_memory();
+        Err(Refusal::End(ENDED))
+    }
+
+    /// Whether its writes take about as much memory as the values that they have replaced. It then
+    /// keeps its undo log, since it might fill the machine even without that, and fail half-way.
+    #[cold]
+    pub(super) fn logs_much(&self) -> bool {
+        let logged: usize = self.parts.iter().map(|part| part.bytes().len()).sum();
+        self.db.undo.as_ref().is_some_and(|undo| undo.kept() <= 2 * logged)
     }
 
     /// Ends a forwarded run whose undo log, which it cannot do without, fills the machine.

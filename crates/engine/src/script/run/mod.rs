@@ -102,6 +102,8 @@ struct Run<'r, 'w, 'k, 'c> {
     memory: ScriptMemory,
     /// The lack of working memory that has ended the run.
     shortage: Option<Shortage>,
+    /// The writes that come before those in the database's batch.
+    parts: Vec<WriteBatch>,
     /// When others ran last, by the monotonic clock, microseconds; 0: not yet.
     others_ran: u64,
     /// How many commands the script has run.
@@ -305,6 +307,7 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
             ended: None,
             memory,
             shortage: None,
+            parts: Vec::new(),
             commands: 0,
             others_ran: 0,
             slow: None,
@@ -345,7 +348,12 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
         if self.begins_batch
             && let Some(mut batch) = db.batch.take()
         {
-            cx.engine.log.append_transaction(&mut batch);
+            if self.parts.is_empty() {
+                cx.engine.log.append_transaction(&mut batch);
+            } else {
+                self.parts.push(std::mem::take(&mut *batch));
+                cx.engine.log.append_parts(&mut self.parts);
+            }
             spare.batch = Some(batch);
         }
         if self.has_changed {
@@ -411,7 +419,7 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
         }
         self.commands += 1;
         self.settle(called);
-        Ok(())
+        self.check_writes()
     }
 
     /// Locks the keys of a command, and sees to it that the script may use them now.
