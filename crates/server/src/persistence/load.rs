@@ -108,36 +108,44 @@ fn load_files(server: &Arc<Server>, choice: &Choice, thread: usize) -> Result<Op
         && config.persistence.appendonly
         && let Err(error) = set_aside::move_append_only_file(server, reason)
     {
-        run_without_append_only_file(server, &format!("the old one cannot be set aside: {error}"));
+        tracing::warn!(
+            "WARNING: this server runs without an append-only file, because the old one cannot be \
+             set aside: {error}."
+        );
+        server.engine.edit_config(|config| config.persistence.appendonly = false);
+    }
+    if !choice.loads_append_only && Pairing::of(&config).is_superseded() {
+        tracing::warn!(
+            "WARNING: {} may have later writes than the snapshot, but this configuration has no \
+             append-only file. To load them, stop without a save, and start with 'appendonly yes'.",
+            config.persistence.appenddirname
+        );
     }
     Ok(None)
 }
 
 /// Writes the first base. Clients wait for that, since a write before it would not survive a kill.
+/// If it fails, the server serves reads and goes on trying.
 fn begin_append_only_file(server: &Arc<Server>) -> Result<()> {
     let (aof, config) = (&server.persistence.aof, server.engine.config());
     directory(&config)?.remove_leftovers()?.iter().for_each(|name| note_removed(name));
     aof.begin(server, &mut server.engine.enter_exclusive());
-    aof.rewrites.ask(server);
+    if !aof.rewrites.is_under_way() {
+        aof.rewrites.ask(server);
+    }
     while aof.is_without_base() {
-        let has_failed = aof.fault().is_some() || aof.status(server).failed_rewrites > 0;
-        if has_failed && config.has_default_files {
-            aof.turn_off(server);
-            run_without_append_only_file(server, "its first snapshot has failed");
-            server.persistence.note_disk(server);
-        }
         ensure!(!server.stop.is_asked(), "the server was told to stop");
-        if has_failed {
+        if aof.fault().is_some() || aof.status(server).failed_rewrites > 0 {
+            tracing::warn!(
+                "Writes are refused until the first snapshot of the append-only file is written. \
+                 Free some room, or run CONFIG SET appendonly no."
+            );
+            aof.refuse_writes_until_base(server);
             break;
         }
         std::thread::sleep(Duration::from_millis(1));
     }
     Ok(())
-}
-
-fn run_without_append_only_file(server: &Server, reason: &str) {
-    tracing::warn!("WARNING: this server runs without an append-only file, because {reason}.");
-    server.engine.edit_config(|config| config.persistence.appendonly = false);
 }
 
 /// Commands are served from now on.

@@ -19,6 +19,7 @@ const ENDS: u64 = 4096;
 /// The note of one append-only file.
 pub(super) struct Pairing {
     disk: OsDisk,
+    manifest: String,
     note: String,
     snapshot: String,
 }
@@ -28,6 +29,7 @@ impl Pairing {
         let files = &config.persistence;
         Pairing {
             disk: OsDisk::at(&config.general.dir),
+            manifest: format!("{}/{}.manifest", files.appenddirname, files.appendfilename),
             note: format!("{}/{}.snapshot", files.appenddirname, files.appendfilename),
             snapshot: files.dbfilename.clone(),
         }
@@ -37,6 +39,11 @@ impl Pairing {
     pub(super) fn has_other_snapshot(&self) -> Result<bool> {
         let line = self.fingerprint(&self.snapshot)?;
         Ok(!self.read()?.contains(&line))
+    }
+
+    /// Whether there is an append-only file, and it supersedes the snapshot or there is none.
+    pub(super) fn is_superseded(&self) -> bool {
+        self.disk.len(&self.manifest).is_ok() && self.has_other_snapshot().is_ok_and(|it| !it)
     }
 
     /// The append-only file supersedes the present snapshot, and the one in the file `next`.

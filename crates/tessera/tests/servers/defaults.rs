@@ -190,6 +190,47 @@ fn a_directory_that_may_not_be_written_stops_only_an_explicit_file() {
 }
 
 #[test]
+fn a_first_start_on_a_full_disk_takes_writes_only_when_the_file_has_its_base() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let dir = temp.path().join("disk");
+    let _disk = crate::faults::SmallDisk::mount(&dir, "4m");
+    let plain = ["--rdbcompression", "no", "--dir", dir.to_str().expect("it is text")];
+    let old = start_in(temp.path(), &[&plain[..], &["--appendonly", "no"]].concat());
+    old.run_all(&["SETRANGE large 1000000 x", "SAVE"]);
+    drop(old);
+    // There is room for writes, but not for the base.
+    fs::write(dir.join("ballast"), vec![1; 2_700_000]).expect("it fits");
+    let mut server = start_in(temp.path(), &plain);
+    assert_eq!(server.say("STRLEN large").integer(), 1_000_001);
+    assert!(server.say("SET a 1").is_error("MISCONF"));
+
+    fs::remove_file(dir.join("ballast")).expect("it is there");
+    eventually("writes are taken", || match server.say("SET a 2") {
+        Reply::Error(text) => Err(text),
+        _ => Ok(()),
+    });
+    crash(&mut server);
+    assert_eq!((get(&server, "a").as_deref(), server.say("DBSIZE").integer()), (Some("2"), 2));
+}
+
+#[test]
+fn a_script_with_megabytes_of_writes_is_one_transaction_in_the_file() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let mut server = start_in(temp.path(), &[]);
+    let script = "for at = 1, 3000 do
+        redis.call('SELECT', math.floor(at / 2000))
+        redis.call('RPUSH', 'list', at .. string.rep('x', 1000))
+    end";
+    server.wire().ask(&["EVAL", script, "0"]);
+    crash(&mut server);
+    let text = fs::read_to_string(temp.path().join(INCREMENT)).expect("it is text");
+    assert_eq!([text.matches("MULTI").count(), text.matches("EXEC").count()], [1, 1]);
+    let elements = server.say("LRANGE list 0 -1");
+    let numbers = elements.array().iter().map(|it| it.text().replace('x', "").parse().unwrap_or(0));
+    assert!(numbers.eq(1..2000));
+}
+
+#[test]
 fn damage_to_the_last_write_before_a_kill_is_found() {
     let temp = tempfile::tempdir().expect("a directory");
     let mut server = start_in(temp.path(), &["--appendfsync", "no"]);

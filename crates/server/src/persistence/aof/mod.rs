@@ -90,6 +90,8 @@ pub(crate) struct Aof {
     wants_sync: AtomicBool,
     /// Without a base what is written is of no use.
     is_without_base: AtomicBool,
+    /// The base that the server should have started with has failed, so it takes no writes.
+    is_base_overdue: AtomicBool,
     /// The manifest is changing, so a rotation would have to wait.
     is_changing_files: AtomicBool,
     /// It comes before the other locks of the file. I/O threads never wait for it.
@@ -135,6 +137,7 @@ impl Aof {
             synced: AtomicU64::new(0),
             wants_sync: AtomicBool::new(false),
             is_without_base: AtomicBool::new(false),
+            is_base_overdue: AtomicBool::new(false),
             is_changing_files: AtomicBool::new(false),
             writing: Mutex::new(None),
             sleep: AtomicU64::new(0),
@@ -381,9 +384,17 @@ impl Aof {
         }
     }
 
-    /// Why the last write or sync failed, if it did.
+    /// Why the file takes no writes, such as the failure of the last write or sync.
     pub(crate) fn fault(&self) -> Option<String> {
-        if self.is_on() { self.writer_status.lock().fault.clone() } else { None }
+        let is_overdue = self.is_base_overdue.load(Ordering::Acquire) && self.is_without_base();
+        let overdue = || is_overdue.then(|| "its first snapshot has failed".to_owned());
+        if self.is_on() { self.writer_status.lock().fault.clone().or_else(overdue) } else { None }
+    }
+
+    /// Makes the lack of the first base a fault, since a kill would lose all writes until then.
+    pub(crate) fn refuse_writes_until_base(&self, server: &Server) {
+        self.is_base_overdue.store(true, Ordering::Release);
+        server.persistence.note_disk(server);
     }
 
     pub(super) fn status(&self, server: &Server) -> AofStatus {
@@ -404,6 +415,11 @@ impl Aof {
 
     /// Once a second or so: begins a rewrite if one is due.
     pub(super) fn tick(&self, server: &Arc<Server>) {
+        if !self.is_without_base() && self.is_base_overdue.swap(false, Ordering::AcqRel) {
+            // Replies wait for the file before writes are admitted.
+            server.look_at_commit();
+            server.persistence.note_disk(server);
+        }
         if self.is_on() {
             let size = self.writer_status.lock().size;
             self.rewrites.tick(server, size);
