@@ -167,6 +167,8 @@ pub struct SyncDuty {
     pub stored: Stored,
     /// A replica that is about to leave the shard, and must not be in the set.
     pub dismissed: Option<NodeId>,
+    /// Replies do not wait yet, but the shard's first record may already name this primary.
+    pub is_beginning: bool,
     /// The shard is becoming asynchronous. The core waits for [`SyncRequest::Ended`].
     pub is_ending: bool,
     /// This process.

@@ -496,7 +496,10 @@ impl InSync {
         if begins {
             self.publish_role(SyncRole::Starting, context);
         }
-        self.publish_role(role, context);
+        let may_be_named =
+            self.wants_durable_writes() || self.wanted.is_some() || self.active().is_some();
+        let is_beginning = role == SyncRole::Off && me.is_primary() && may_be_named;
+        self.publish_duty(role, is_beginning, context);
     }
 
     fn role(&self, me: &Node) -> SyncRole {
@@ -526,13 +529,18 @@ impl InSync {
     }
 
     fn publish_role(&mut self, role: SyncRole, context: &mut Context) {
+        self.publish_duty(role, false, context);
+    }
+
+    fn publish_duty(&mut self, role: SyncRole, is_beginning: bool, context: &mut Context) {
         let duty = match role {
-            SyncRole::Off if self.copy.kept().is_none() => SyncDuty::default(),
+            SyncRole::Off if self.copy.kept().is_none() && !is_beginning => SyncDuty::default(),
             role => SyncDuty {
                 role,
                 incarnation: self.copy.incarnation(),
                 stored: self.copy.stored(),
                 dismissed: self.dismissal.map(|(id, _)| id),
+                is_beginning,
                 is_ending: self.exit.is_some(),
                 run: context.run(),
                 peers: self.peers.clone(),

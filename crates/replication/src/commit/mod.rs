@@ -426,6 +426,9 @@ impl Commit {
             // Every acknowledged write is synced. Were the rest of the log required too, a power
             // cut before a slow disk has it would leave the shard without a member.
             false if was_off && syncs => local.file.map_or(local.end, |file| file.synced),
+            false if self.duty.role == SyncRole::Off => {
+                local.file.map_or(local.end, |it| it.written)
+            }
             // The same holds for a kill. The last note covers what was acknowledged from memory.
             false => stored.max(self.noted.1.min(local.end)),
         };
@@ -437,10 +440,10 @@ impl Commit {
         let is_alone = self.reign.as_ref().is_some_and(Reign::wants_to_be_alone);
         match self.duty.role {
             _ if local.file.is_none() || self.duty.incarnation.is_none() => Stored::Memory,
-            SyncRole::Off => Stored::Memory,
+            SyncRole::Off if !self.duty.is_beginning => Stored::Memory,
             _ if local.config.syncs_always || is_alone => Stored::Synced,
             SyncRole::Following(_) if !local.config.writes_first => Stored::Memory,
-            SyncRole::Following(_) | SyncRole::Leading(_) => Stored::Written,
+            SyncRole::Off | SyncRole::Following(_) | SyncRole::Leading(_) => Stored::Written,
             SyncRole::Starting | SyncRole::Waiting => self.told,
         }
     }

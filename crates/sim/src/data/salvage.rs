@@ -32,7 +32,9 @@ impl Simulation {
         let is_explained = append_fsync.is_none()
             || members.iter().any(has_lost_files) && members.iter().all(has_excuse);
         let (slots, now) = (self.slots_with_keys_in_shard_of(host), self.now);
-        self.allow_loss(&slots);
+        if is_explained {
+            self.allow_loss(&slots);
+        }
         let Some(data) = &mut self.data else { return };
         data.salvages += 1;
         if !is_explained {
@@ -48,6 +50,9 @@ impl Simulation {
             slots = slots.combined(node.claims().slots, |all, own| all | own);
             let Some(view) = node.routing_view() else { continue };
             slots = slots.combined(&view.undecided, |all, undecided| all | undecided);
+            // The primary that claims them may be down.
+            let followed: SlotSet = Slot::all().filter(|&it| view.is_replicated_here(it)).collect();
+            slots = slots.combined(&followed, |all, followed| all | followed);
             let open = node.open_slots();
             let is_imported =
                 |slot: &Slot| open.split(',').any(|it| it.starts_with(&format!("{slot}<")));

@@ -68,6 +68,7 @@ impl Primary {
             incarnation: Some(Incarnation(9)),
             stored: self.commit.told,
             dismissed: None,
+            is_beginning: false,
             is_ending: false,
             run: RunToken(9),
             peers: self.peers.clone(),

@@ -356,6 +356,13 @@ fn auto_loses_no_acknowledged_write_that_a_member_has_kept() {
 }
 
 #[test]
+fn a_primary_that_is_killed_while_its_promise_changes_reports_no_loss() {
+    for seed in [3_000_015, 3_000_021, 3_100_311] {
+        assert_eq!(suffer_with_auto(seed).0.salvages(), 0, "seed {seed}");
+    }
+}
+
+#[test]
 #[ignore = "full tier: long"]
 fn more_seeds_under_faults() {
     let tally = run_seeds(&Vec::from_iter(FEW..DEFAULT_SEEDS));
