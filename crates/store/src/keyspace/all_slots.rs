@@ -102,7 +102,7 @@ impl Keyspace {
                 return global;
             }
             drop(global);
-            std::thread::sleep(LONGEST_GLOBAL_WAIT);
+            drop(self.cell(Slot::MIN).try_lock_for(LONGEST_GLOBAL_WAIT));
         }
     }
 
