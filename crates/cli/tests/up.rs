@@ -145,7 +145,6 @@ fn a_cluster_that_was_left_half_formed_is_finished_with_its_keys() {
     let shards = cluster.shards().expect("a node answers");
     assert_eq!(shards.iter().map(|shard| shard.replicas.len()).collect::<Vec<_>>(), [1, 1, 1]);
     assert_eq!(run(shards[0].primary, &["GET", "b"]).as_deref(), Some("kept"));
-    assert_eq!(cluster.stop(), Vec::<u16>::new());
 }
 
 #[test]

@@ -20,7 +20,7 @@ use crate::common::server::Server;
 use crate::common::{TESSERA, eventually, free_ports};
 use crate::voters::{await_text, cluster_info, is_primary, place, run, run_well};
 
-const NODES_MAX: u16 = 6;
+const NODES_MAX: u16 = 7;
 
 /// One shard of three nodes. A failed voter is replaced only after the node timeout.
 const REPLACEABLE: &str = "--cluster-shards 1 --cluster-replicas 2 --cluster-node-timeout 4000";
