@@ -122,8 +122,9 @@ fn far_members(
         find(
             false,
             format!("{} is in sync, but over 10 ms away from {}", replica.place, primary.place),
-            "Each write waits for that round trip. With target-sync-replicas auto, a nearer \
-             replica takes its place. sync-eligible no keeps it out, and it is never elected then.",
+            "Each write waits for that round trip, which an overloaded host also lengthens. With \
+             target-sync-replicas auto, a nearer replica takes its place. If another replica can \
+             take over, sync-eligible no keeps this one out, and it is never elected then.",
         );
     }
 }
