@@ -18,8 +18,9 @@ fn sentinels_of_all_makes_log_in_to_each_other_and_fail_over() {
     let temp = tempfile::tempdir().expect("a directory");
     let options = ["--requirepass", "secret", "--masterauth", "secret"];
     let [mut primary, replica] = [(); 2].map(|()| Server::tessera(temp.path(), &options));
-    login(&replica).say(&format!("REPLICAOF 127.0.0.1 {}", primary.port));
     eventually("the replica is in sync", || {
+        // It refuses this while it is loading.
+        login(&replica).say(&format!("REPLICAOF 127.0.0.1 {}", primary.port));
         let status = login(&replica).info("replication", "master_link_status");
         if status == "up" { Ok(()) } else { Err(status) }
     });
