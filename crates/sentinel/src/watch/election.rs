@@ -160,10 +160,14 @@ impl Watch {
         };
         let epoch = Epoch(u64::try_from(*epoch).unwrap_or(0));
         let leader = std::str::from_utf8(leader).ok().filter(|id| crate::hello::is_id(id));
+        let is_heeded = self.heeds(cx, who);
         let Instance { id, opinion, .. } = self.at_mut(who);
-        opinion.down_at = (*is_down == 1).then_some(cx.now);
+        opinion.down_at = (*is_down == 1 && is_heeded).then_some(cx.now);
         let Some(election) = election else { return };
         opinion.answered_epoch = opinion.answered_epoch.max(election);
+        if !is_heeded {
+            return;
+        }
         let vote = Some((leader.unwrap_or("*").to_owned(), epoch));
         if let Some(leader) = leader.filter(|_| opinion.vote != vote) {
             cx.log(Level::Notice, format!("{id} voted for {leader} {epoch}"));

@@ -198,7 +198,7 @@ impl Watch {
         Some(login)
     }
 
-    fn warn_of_login(&mut self, cx: &mut Context, who: Who, reason: &str) {
+    pub(super) fn warn_of_login(&mut self, cx: &mut Context, who: Who, reason: &str) {
         if !std::mem::replace(&mut self.at_mut(who).has_login_warning, true) {
             let text = format!("Not logged in to {}: {reason}", self.describe(cx, who));
             cx.log(Level::Warning, text);
@@ -256,9 +256,7 @@ impl Watch {
                 if !self.awaits_proof(cx, who) {
                     self.warn_of_login(cx, who, &error);
                 } else if waited > PROOF_WITHIN {
-                    let reason = "it has not shown that it has the password. If it is a real \
-                                  Sentinel, list it in 'sentinel allow-credentials-to'";
-                    self.warn_of_login(cx, who, reason);
+                    self.warn_of_login(cx, who, super::trust::UNPROVEN);
                 }
             }
             (Some(Awaited::Subscribe), Value::Error(error)) => {

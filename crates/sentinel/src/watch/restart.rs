@@ -84,10 +84,11 @@ impl Watch {
     }
 
     /// Whether the serving primary and a majority of the Sentinels have replied recently.
-    fn is_in_touch(&self, cx: &Context) -> bool {
-        let limit = cx.periods.ping.saturating_mul(IN_TOUCH_PERIODS);
-        let replies = |it: &Instance| !it.is_down() && cx.since(it.health.good_reply_at) <= limit;
-        let sentinels = 1 + self.peers.iter().filter(|peer| replies(peer)).count() as u64;
+    fn is_in_touch(&self, cx: &mut Context) -> bool {
+        let (now, limit) = (cx.now, cx.periods.ping.saturating_mul(IN_TOUCH_PERIODS));
+        let replies = |it: &Instance| !it.is_down() && now.since(it.health.good_reply_at) <= limit;
+        let counts = |who: &Who| replies(self.at(*who)) && !self.awaits_proof(cx, *who);
+        let sentinels = 1 + (0..self.peers.len()).map(Who::Peer).filter(counts).count() as u64;
         cx.tilt_since.is_none() && replies(self.at(self.serving())) && sentinels >= self.majority()
     }
 }

@@ -1,4 +1,4 @@
-//! Which other Sentinels get a password.
+//! Which other Sentinels get a password, and have a say.
 //!
 //! A forged hello can name any address, and the Sentinels' password is often that of the servers.
 //! So a Sentinel gets it only after it has shown that it has it. Redis, Valkey and Tessera 0.4.0
@@ -8,6 +8,10 @@ use super::{Watch, Who};
 use crate::address::Address;
 use crate::context::Context;
 use crate::voucher::Voucher;
+
+/// Why a Sentinel gets no login.
+pub(super) const UNPROVEN: &str = "it has not shown that it has the password, so its votes do not \
+    count. If it is a real Sentinel, list it in 'sentinel allow-credentials-to'";
 
 impl Watch {
     /// Whether the operator has named this Sentinel in the file.
@@ -30,6 +34,16 @@ impl Watch {
             && !cx.peer_password().is_empty()
             && cx.globals.allowed.is_empty()
             && !self.is_configured(cx, at)
+    }
+
+    /// Whether a Sentinel's opinion and vote count. One that awaits proof still raises the
+    /// majority: it may be a real one, which backs another leader.
+    pub(super) fn heeds(&mut self, cx: &mut Context, who: Who) -> bool {
+        let is_unproven = self.awaits_proof(cx, who);
+        if is_unproven {
+            self.warn_of_login(cx, who, UNPROVEN);
+        }
+        !is_unproven
     }
 
     /// A Sentinel that has the password has named this address as its own.

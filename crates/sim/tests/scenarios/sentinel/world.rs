@@ -10,7 +10,8 @@ use tessera_sim::Rng;
 use tessera_slot::Millis;
 
 pub(super) const SERVERS: usize = 3;
-/// A host that replies to SENTINEL MASTER with its own address, and accepts all else.
+/// A host that replies to SENTINEL MASTER with its own address, backs every failover, and accepts
+/// all else.
 pub(super) const FAKE: usize = 66;
 /// The virtual milliseconds of a step. A message takes one or two.
 const STEP: u64 = 25;
@@ -251,6 +252,10 @@ impl World {
             ["SENTINEL", "master", _] if at == FAKE => {
                 let fields = ["ip", &format!("10.0.0.{FAKE}"), "port", "6379"];
                 return Value::Array(fields.map(Value::bulk).into());
+            }
+            ["SENTINEL", "is-master-down-by-addr", _, _, epoch, id] if at == FAKE => {
+                let epoch = Value::Integer(epoch.parse().unwrap());
+                return Value::Array(vec![Value::Integer(1), Value::bulk(id), epoch]);
             }
             _ if at == FAKE => {}
             ["SENTINEL" | "PUBLISH", ..] if at >= SERVERS => {
