@@ -237,6 +237,9 @@ fn a_replica_that_may_not_be_elected_does_not_keep_its_restarted_primary_down() 
         sim.lose_disk(PRIMARY);
         sim.start(PRIMARY);
         must_wait(sim, PRIMARY);
+        // A write without keys does not make it a copy with data.
+        ask(sim, PRIMARY, "FUNCTION FLUSH");
+        must_wait(sim, PRIMARY);
         sim.command(FIRST, "FAILOVER FORCE");
         must_keep(sim, "old");
     }
