@@ -143,26 +143,29 @@ impl Drop for Precaution {
     }
 }
 
-/// The disk is too full for replication, so one precaution goes.
-pub(crate) fn make_room(config: &Config) {
-    remove_precautions(config, |count| count.saturating_sub(1));
+/// The disk is too full for replication, so one precaution goes. False if none has.
+pub(crate) fn make_room(config: &Config) -> bool {
+    remove_precautions(config, |count| count.saturating_sub(1)) > 0
 }
 
 /// Removes precautions down to a number, which is derived from the present one. The largest goes
 /// last, since a primary that restarts empty again and again leaves only small ones after it.
-fn remove_precautions(config: &Config, most: impl FnOnce(usize) -> usize) {
+/// Returns how many are gone.
+fn remove_precautions(config: &Config, most: impl FnOnce(usize) -> usize) -> usize {
     let folders = fs::read_dir(directory(config)).into_iter().flatten().flatten();
     let is_precaution = |path: &PathBuf| path.to_string_lossy().ends_with(PRECAUTION);
     let mut folders: Vec<_> = folders.map(|it| it.path()).filter(is_precaution).collect();
     folders.sort();
     let largest = folders.iter().rev().max_by_key(|folder| size_of(folder)).cloned();
     folders.sort_by_key(|folder| Some(folder) == largest.as_ref());
-    for folder in &folders[..folders.len().saturating_sub(most(folders.len()))] {
+    folders.truncate(folders.len().saturating_sub(most(folders.len())));
+    for folder in &folders {
         match fs::remove_dir_all(folder) {
             Ok(()) => tracing::warn!("The copy in {} was removed to make room.", folder.display()),
             Err(error) => tracing::warn!("{} cannot be removed: {error}", folder.display()),
         }
     }
+    folders.iter().filter(|folder| !folder.exists()).count()
 }
 
 /// The bytes of a file, or of all files below a folder.
@@ -186,7 +189,13 @@ pub(super) fn move_append_only_file(server: &Server, reason: &str) -> Result<()>
         return Ok(());
     }
     let folder = new_folder(&config, PRECAUTION, reason)?;
-    move_into(&folder, data, &[&files.appendfilename, &files.appenddirname])?;
+    let names = [&files.appendfilename, &files.appenddirname];
+    move_into(&folder, data, &names).inspect_err(|_| {
+        // Each attempt would leave a folder.
+        if !names.iter().any(|name| folder.join(name).exists()) {
+            drop(fs::remove_dir_all(&folder));
+        }
+    })?;
     tracing::warn!("{reason} The append-only file was set aside in {}.", folder.display());
     remove_precautions(&config, |_| MOST_PRECAUTIONS);
     Ok(())

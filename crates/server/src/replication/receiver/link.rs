@@ -79,6 +79,8 @@ pub(crate) struct Receiver {
     /// No connection is made before this time, and the wait after the next load that fails.
     pub(super) retry_at: Millis,
     pub(super) retry_delay_ms: u64,
+    /// The disk had no room for the last payload, and none could be made.
+    pub(super) lacks_disk: bool,
     /// The last round of giving memory back that this thread took part in.
     purged: u64,
     /// When nearly all was applied that had come.
@@ -155,6 +157,7 @@ impl Receiver {
             can_skip: false,
             retry_at: Millis(0),
             retry_delay_ms: 0,
+            lacks_disk: false,
             purged: 0,
             rate: Rate::default(),
             level_at: time::monotonic(),

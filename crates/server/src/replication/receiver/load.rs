@@ -7,7 +7,8 @@
 //! | `flush-before-load` | the old data is dropped, loaded as it comes | loaded as it comes |
 //!
 //! So a primary that fails meanwhile leaves a replica with its data, unless it was to be dropped
-//! first. The append-only file begins anew with the payload as its base, if it could be kept.
+//! first, or the disk has no room for the file. The append-only file begins anew with the payload
+//! as its base, if it could be kept.
 
 use super::Receiver;
 use super::keepalive::{Source, while_loading};
@@ -178,16 +179,21 @@ impl Watch for Taking {
 impl Receiver {
     /// Replaces all data by the payload's, which is about to come.
     pub(super) fn synchronise(&mut self) {
+        let lacks_disk = std::mem::take(&mut self.lacks_disk);
         match self.way() {
+            Way::File if lacks_disk => {
+                tracing::warn!("The disk is full, so the PRIMARY's data is loaded as it comes.");
+                self.load(None);
+            }
             Way::Direct => self.load(None),
             Way::Staged => self.load_staged(),
             Way::File => match self.receive() {
                 Ok(file) => self.load(Some(file)),
                 Err(error) => {
                     tracing::warn!("The PRIMARY's data was not received whole: {error}");
-                    if matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) {
-                        make_room(&self.server.engine.config());
-                    }
+                    self.lacks_disk =
+                        matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
+                            && !make_room(&self.server.engine.config());
                     self.event(FollowEvent::Failed, &[]);
                     self.end_load();
                 }
