@@ -5,11 +5,11 @@
 
 use super::aof::directory;
 use super::choice::{Choice, await_predecessor};
+use super::damage;
 use super::fill::{Into, Watch, fill};
 use super::pairing::Pairing;
 use super::replay::{Replayed, replay};
 use super::temporary::{note_removed, remove_leftovers};
-use super::{damage, set_aside};
 use crate::persistence::disk::OsDisk;
 use crate::server::{Server, random_id};
 use anyhow::{Context, Result, ensure};
@@ -29,6 +29,14 @@ use tessera_store::WaitBudget;
 /// How long DEBUG LOADAOF waits for the disk.
 const FLUSH_TIME: Duration = Duration::from_secs(10);
 
+/// What has become of the append-only file at the start.
+#[derive(Default)]
+struct Found {
+    replayed: Option<Replayed>,
+    /// A snapshot was loaded that it does not supersede.
+    gives_way: bool,
+}
+
 /// Loads what there is, and lets the server serve it. `thread` is a shard of the global lock that
 /// nobody else uses meanwhile.
 ///
@@ -42,11 +50,11 @@ pub(crate) fn load(server: &Arc<Server>, choice: &Choice, thread: usize) -> Resu
     let config = engine.config();
     let disk = OsDisk::at(&config.general.dir);
     remove_leftovers(&disk, &config.persistence.dbfilename);
-    let replayed = match load_files(server, choice, thread) {
-        Ok(replayed) if !server.persistence.set_aside.has_damaged_identity() => replayed,
+    let Found { replayed, gives_way } = match load_files(server, choice, thread) {
+        Ok(found) if !server.persistence.set_aside.has_damaged_identity() => found,
         outcome => {
             damage::start_empty(server, outcome.err())?;
-            None
+            Found::default()
         }
     };
     let is_replayed = replayed.is_some();
@@ -56,10 +64,14 @@ pub(crate) fn load(server: &Arc<Server>, choice: &Choice, thread: usize) -> Resu
     }
     match writer {
         Some(writer) => {
-            let _pairing = server.persistence.pair_with_snapshot(&config);
+            let _pairing = server.persistence.pair_with_snapshot(&config).inspect_err(|error| {
+                tracing::warn!("The snapshot's fingerprint cannot be saved: {error}");
+            });
             server.persistence.aof.resume(server, writer, &mut engine.enter_exclusive());
         }
-        None if engine.config().persistence.appendonly => begin_append_only_file(server)?,
+        None if engine.config().persistence.appendonly => {
+            begin_append_only_file(server, gives_way)?
+        }
         None => {}
     }
     if let Some(cluster) = &server.cluster {
@@ -83,10 +95,10 @@ pub(crate) fn load(server: &Arc<Server>, choice: &Choice, thread: usize) -> Resu
 
 /// Loads the append-only file, or else the snapshot. The files of a node without a name are not
 /// loaded.
-fn load_files(server: &Arc<Server>, choice: &Choice, thread: usize) -> Result<Option<Replayed>> {
+fn load_files(server: &Arc<Server>, choice: &Choice, thread: usize) -> Result<Found> {
     let config = server.engine.config();
     if server.persistence.set_aside.has_damaged_identity() {
-        return Ok(None);
+        return Ok(Found::default());
     }
     let gives_way = config.has_default_files
         && Pairing::of(&config).has_other_snapshot().context("Can't read the snapshot")?;
@@ -94,7 +106,7 @@ fn load_files(server: &Arc<Server>, choice: &Choice, thread: usize) -> Result<Op
         let replayed = replay(server, thread)
             .context("Fatal error loading the DB from the append only file")?;
         if replayed.is_some() {
-            return Ok(replayed);
+            return Ok(Found { replayed, gives_way });
         }
     }
     let (disk, own) = (OsDisk::at(&config.general.dir), &config.persistence.dbfilename);
@@ -102,18 +114,6 @@ fn load_files(server: &Arc<Server>, choice: &Choice, thread: usize) -> Result<Op
     load_snapshot(server, &disk, name, thread).with_context(|| {
         format!("Fatal error loading the DB from {}", disk.path(name).display())
     })?;
-    // Only now, so that a damaged snapshot leaves the append-only file in its place.
-    let reason = "A snapshot from elsewhere was loaded instead of the append-only file.";
-    if gives_way
-        && config.persistence.appendonly
-        && let Err(error) = set_aside::move_append_only_file(server, reason)
-    {
-        tracing::warn!(
-            "WARNING: this server runs without an append-only file, because the old one cannot be \
-             set aside: {error}."
-        );
-        server.engine.edit_config(|config| config.persistence.appendonly = false);
-    }
     if !choice.loads_append_only && Pairing::of(&config).is_superseded() {
         tracing::warn!(
             "WARNING: {} may have later writes than the snapshot, but this configuration has no \
@@ -121,14 +121,18 @@ fn load_files(server: &Arc<Server>, choice: &Choice, thread: usize) -> Result<Op
             config.persistence.appenddirname
         );
     }
-    Ok(None)
+    Ok(Found { replayed: None, gives_way })
 }
 
 /// Writes the first base. Clients wait for that, since a write before it would not survive a kill.
 /// If it fails, the server serves reads and goes on trying.
-fn begin_append_only_file(server: &Arc<Server>) -> Result<()> {
+fn begin_append_only_file(server: &Arc<Server>, old_one_gives_way: bool) -> Result<()> {
     let (aof, config) = (&server.persistence.aof, server.engine.config());
-    directory(&config)?.remove_leftovers()?.iter().for_each(|name| note_removed(name));
+    if old_one_gives_way {
+        aof.displace("A snapshot from elsewhere was loaded instead of the append-only file.");
+    } else {
+        directory(&config)?.remove_leftovers()?.iter().for_each(|name| note_removed(name));
+    }
     aof.begin(server, &mut server.engine.enter_exclusive());
     if !aof.rewrites.is_under_way() {
         aof.rewrites.ask(server);

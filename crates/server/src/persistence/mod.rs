@@ -37,7 +37,6 @@ pub(crate) use spill::run as run_spill;
 pub(crate) use temporary::temporary_name;
 
 use crate::server::Server;
-use crate::system::logging::limited;
 use pairing::Pairing;
 use parking_lot::{Mutex, MutexGuard};
 use sharing::Claimed;
@@ -111,20 +110,16 @@ impl Persistence {
             return;
         }
         self.aof.turn_off(server);
-        if let Err(error) = set_aside::move_append_only_file(server, "The server has moved here.") {
-            tracing::warn!("The append-only file in the new directory is replaced: {error}");
-        }
+        self.aof.displace("The server has moved here.");
         self.aof.turn_on(server);
     }
 
     /// The append-only file has all that the present snapshot has. No save replaces that while the
-    /// result lives.
-    fn pair_with_snapshot(&self, config: &Config) -> MutexGuard<'_, ()> {
+    /// result lives. After an error, the next start might load the snapshot instead.
+    fn pair_with_snapshot(&self, config: &Config) -> std::io::Result<MutexGuard<'_, ()>> {
         let pairing = self.pairing.lock();
-        if let Err(error) = Pairing::of(config).note(None) {
-            limited!(warn, "The snapshot's fingerprint cannot be saved: {error}");
-        }
-        pairing
+        Pairing::of(config).note(None)?;
+        Ok(pairing)
     }
 
     /// Has writes know whether the disk takes what is to be kept.

@@ -56,7 +56,11 @@ impl Pairing {
         let temporary = temporary_name("snapshot.aof");
         let mut file = DataFile::create(self.disk.clone(), &temporary, false)?;
         file.write(text.as_bytes())?;
-        file.finish(&self.note)
+        match file.finish(&self.note) {
+            // Somebody has removed the append-only file.
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            finished => finished,
+        }
     }
 
     fn read(&self) -> Result<String> {

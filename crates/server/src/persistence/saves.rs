@@ -467,11 +467,7 @@ impl FileOwner for RdbFile {
         }
         // A crash must not leave a snapshot to which the append-only file would give way.
         let pairing = Pairing::of(&self.config);
-        pairing.note(Some(&snapshot_name())).or_else(|error| match error.kind() {
-            // Somebody has removed the append-only file.
-            std::io::ErrorKind::NotFound => Ok(()),
-            _ => Err(error),
-        })?;
+        pairing.note(Some(&snapshot_name()))?;
         file.finish(name)?;
         // At worst, the snapshot before this one would not be recognized as a backup.
         let _ = pairing.note(None);

@@ -36,6 +36,13 @@ fn get(server: &Server, key: &str) -> Option<String> {
     Some(server.say(&format!("GET {key}"))).filter(|it| *it != Reply::Null).map(|it| it.text())
 }
 
+fn await_write(server: &Server, write: &str) {
+    eventually("writes are taken", || match server.say(write) {
+        Reply::Error(text) => Err(text),
+        _ => Ok(()),
+    });
+}
+
 fn copies(dir: &Path) -> Vec<PathBuf> {
     let folders = fs::read_dir(dir.join("set-aside")).into_iter().flatten();
     folders.map(|folder| folder.expect("it can be read").path()).collect()
@@ -205,12 +212,86 @@ fn a_first_start_on_a_full_disk_takes_writes_only_when_the_file_has_its_base() {
     assert!(server.say("SET a 1").is_error("MISCONF"));
 
     fs::remove_file(dir.join("ballast")).expect("it is there");
-    eventually("writes are taken", || match server.say("SET a 2") {
-        Reply::Error(text) => Err(text),
-        _ => Ok(()),
-    });
+    await_write(&server, "SET a 2");
     crash(&mut server);
     assert_eq!((get(&server, "a").as_deref(), server.say("DBSIZE").integer()), (Some("2"), 2));
+}
+
+#[test]
+fn writes_are_refused_while_the_old_file_cannot_be_set_aside() {
+    for is_turned_off in [false, true] {
+        let temp = tempfile::tempdir().expect("a directory");
+        let (dump, obstacle) = (temp.path().join("dump.rdb"), temp.path().join("set-aside"));
+        let mut server = start_in(temp.path(), &[]);
+        server.run_all(&["SET a backup", "SAVE"]);
+        let backup = fs::read(&dump).expect("it is there");
+        server.run_all(&["SET a old", "SAVE"]);
+        server.kill();
+        fs::write(&dump, backup).expect("it is writable");
+        fs::write(&obstacle, "").expect("it is writable");
+        server.restart();
+        assert_eq!(get(&server, "a").as_deref(), Some("backup"));
+        assert!(server.say("SET b 1").is_error("MISCONF"));
+
+        if is_turned_off {
+            server.run_all(&["CONFIG SET appendonly no", "SET b 2", "SAVE"]);
+            server.await_info("aof_rewrite_in_progress", "0");
+            server.kill();
+            fs::remove_file(&obstacle).expect("it is there");
+        } else {
+            fs::remove_file(&obstacle).expect("it is there");
+            await_write(&server, "SET b 2");
+            server.kill();
+        }
+        server.restart();
+        assert_eq!(get(&server, "b").as_deref(), Some("2"));
+        let [folder] = &copies(temp.path())[..] else { panic!("not one copy") };
+        assert_eq!(get(&start_in(folder, &[]), "a").as_deref(), Some("old"));
+    }
+}
+
+#[test]
+fn writes_are_refused_while_the_next_start_would_prefer_the_snapshot() {
+    let temp = tempfile::tempdir().expect("a directory");
+    start_in(temp.path(), &["--appendonly", "no"]).run_all(&["SET a 1", "SAVE"]);
+    let obstacle = temp.path().join("appendonlydir/appendonly.aof.snapshot");
+    let mut server = start_in(temp.path(), &["--appendonly", "no"]);
+    fs::create_dir_all(&obstacle).expect("it is writable");
+    server.run_all(&["CONFIG SET appendonly yes"]);
+    server.await_info("aof_last_write_status", "err");
+    assert!(server.say("SET a 2").is_error("MISCONF"));
+
+    fs::remove_dir(&obstacle).expect("it is there");
+    await_write(&server, "SET a 3");
+    server.kill();
+    assert_eq!(get(&start_in(temp.path(), &[]), "a").as_deref(), Some("3"));
+}
+
+#[test]
+fn a_replica_without_a_free_byte_resyncs() {
+    let [of_primary, temp] = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
+    let dir = temp.path().join("disk");
+    let _disk = crate::faults::SmallDisk::mount(&dir, "1m");
+    let mut primary = start_in(of_primary.path(), &["--save", ""]);
+    primary.run_all(&["SET old 1"]);
+    let mut replica = start_in(temp.path(), &["--dir", dir.to_str().expect("it is text")]);
+    replica.follow(&primary);
+    assert!(fs::write(dir.join("ballast"), vec![1; 1 << 20]).is_err());
+
+    crash(&mut primary);
+    primary.run_all(&["SET new 1"]);
+    eventually("the replica has the new data", || match replica.say("GET new") {
+        reply @ (Reply::Null | Reply::Error(_)) => Err(format!("{reply:?}")),
+        _ => Ok(()),
+    });
+    assert_eq!(get(&replica, "old"), None);
+
+    fs::remove_file(dir.join("ballast")).expect("it is there");
+    let mut wire = primary.wire();
+    wire.say("SET newer 1");
+    assert_eq!(wire.say("WAITAOF 0 1 0").array()[1].integer(), 1);
+    crash(&mut replica);
+    assert_eq!(replica.say("EXISTS new newer").integer(), 2);
 }
 
 #[test]

@@ -47,6 +47,8 @@ const MOST_KEPT: u64 = 512 << 20;
 
 /// An order for the thread. Orders run in sequence, each once the log is written up to its offset.
 enum Order {
+    /// The files in the directory hold other data, and are set aside for this reason.
+    SetAside(&'static str),
     /// The append-only file begins, or begins anew with another replication log.
     Begin(Box<Beginning>),
     /// A snapshot was taken at this moment: what follows goes into another increment.
@@ -233,12 +235,19 @@ impl Aof {
         );
     }
 
+    /// Has the files that are there set aside before the next one begins. Until that succeeds, the
+    /// next one has a fault.
+    pub(super) fn displace(&self, reason: &'static str) {
+        self.order(Order::SetAside(reason));
+    }
+
     /// Turns the file on, for the data as it is. It is of use when the first snapshot is in it,
     /// which is asked for here. Called with nothing locked.
     pub(crate) fn turn_on(&self, server: &Arc<Server>) {
         let mut global = server.engine.enter_exclusive();
         self.begin(server, &mut global);
         drop(global);
+        server.persistence.note_disk(server);
         tracing::info!("The append-only file is on. AOF background was scheduled.");
         self.rewrites.ask(server);
     }
@@ -298,6 +307,7 @@ impl Aof {
         }
         server.engine.set_mode(Mode::DISK_BEHIND, false);
         self.order(Order::End);
+        server.persistence.note_disk(server);
         server.wake_waiting();
     }
 

@@ -6,17 +6,19 @@ use super::file::{File, NextBase};
 use super::syncing::{Synced, Syncer};
 use super::{Aof, Beginning, MOST_BEHIND, MOST_KEPT, Order, directory};
 use crate::persistence::disk::OsDisk;
+use crate::persistence::set_aside::move_append_only_file;
 use crate::persistence::snapshots::SaveError;
 use crate::server::Server;
 use crate::system::logging::limited;
 use crate::system::time;
+use std::io::Error;
 use std::sync::Arc;
 use std::sync::atomic::{Ordering, fence};
 use std::time::{Duration, Instant};
 use tessera_config::Config;
 use tessera_config::table::persistence::AppendFsync;
 use tessera_engine::Mode;
-use tessera_persist::{AofWriter, BaseKind, Disk, DiskFile, Fault, Flush, LogMark};
+use tessera_persist::{Action, AofWriter, BaseKind, Disk, DiskFile, Fault, Flush, LogMark};
 use tessera_replication::FileProgress;
 use tessera_slot::{Millis, Offset, Stored};
 
@@ -160,11 +162,10 @@ impl Writing {
         if let Some(seconds) = present_time(config).filter(|_| before < end) {
             file.writer.annotate_time(seconds);
         }
-        if let Err(fault) = self.write_until(end) {
+        if let Err(fault) = self.write_until(end).and_then(|()| self.publish(own, config)) {
             self.note_fault(&fault);
             return Inline::Left;
         }
-        self.publish(own, config);
         match before.0 / SYNC_EARLY == end.0 / SYNC_EARLY {
             true => Inline::Written,
             false => Inline::WantsSync,
@@ -219,7 +220,7 @@ impl Writing {
         } else if self.is_sync_due(policy == AppendFsync::Everysec) {
             self.begin_sync()?;
         }
-        self.publish(usize::MAX, &config);
+        self.publish(usize::MAX, &config)?;
         self.note_good();
         let Some(file) = &self.file else { return Ok(Next::GoOn) };
         if is_quit && self.is_settled() {
@@ -272,14 +273,21 @@ impl Writing {
     fn next_order(&mut self) -> Result<Option<Order>, Fault> {
         let server = Arc::clone(&self.server);
         loop {
+            let mut displaces = None;
             let (place, rotates, ends) = match server.persistence.aof.orders.lock().queue.front() {
                 None => return Ok(None),
+                Some(Order::SetAside(reason)) => {
+                    displaces = Some(*reason);
+                    (Offset(0), false, false)
+                }
                 Some(Order::Snapshot(mark)) => (mark.offset, true, false),
                 Some(Order::Renamed(offset, _)) => (*offset, false, false),
                 Some(Order::Begin(_) | Order::End) => (Offset(0), false, true),
                 Some(Order::Base(..) | Order::NoBase) => (Offset(0), false, false),
             };
-            if ends {
+            if let Some(reason) = displaces {
+                self.set_aside(reason)?;
+            } else if ends {
                 self.finish_sync()?;
             } else if rotates {
                 self.prepare_rotation()?;
@@ -291,6 +299,23 @@ impl Writing {
             }
             self.write_until(place)?;
         }
+    }
+
+    fn set_aside(&self, reason: &str) -> Result<(), Fault> {
+        let Err(error) = move_append_only_file(&self.server, reason) else { return Ok(()) };
+        let text = format!("the old one cannot be moved into the folder set-aside: {error}");
+        let fault = self.fault_in_directory(Action::CreateDir, Error::new(error.kind(), text));
+        let queue = &mut self.server.persistence.aof.orders.lock().queue;
+        let end = queue.iter().position(|order| matches!(order, Order::End)).ok_or(fault)?;
+        // The file has been turned off since, and must not replace the old one first.
+        let mut later = queue.split_off(end);
+        queue.retain(|order| !matches!(order, Order::Begin(_)));
+        queue.append(&mut later);
+        Ok(())
+    }
+
+    fn fault_in_directory(&self, action: Action, error: Error) -> Fault {
+        Fault { action, file: self.server.engine.config().persistence.appenddirname.clone(), error }
     }
 
     /// Waits for the disk in the rare cases that need it. [`Aof::await_manifest`] avoids most.
@@ -307,6 +332,7 @@ impl Writing {
 
     fn carry_out(&mut self, order: Order) -> Result<(), Fault> {
         match order {
+            Order::SetAside(_) => {}
             Order::Begin(beginning) => return self.begin(*beginning),
             Order::Snapshot(mark) => return self.rotate(mark),
             Order::Base(temporary, kind) => self.take_base(temporary, kind),
@@ -482,8 +508,8 @@ impl Writing {
             file.base = NextBase::None;
             let size = ended.as_ref().map(|()| file.writer.total_size()).map_err(SaveError::from);
             let has_lost_files = file.writer.has_lost_files() && !file.writer.is_without_base();
-            // Whoever sees the rewrite end must find the file in force.
-            self.publish(usize::MAX, &self.server.engine.config());
+            // Whoever sees the rewrite end must find the file in force. The step reports a fault.
+            let _ = self.publish(usize::MAX, &self.server.engine.config());
             self.end_rewrite(size);
             if has_lost_files {
                 // They were removed during the rewrite, so nothing that is written is kept.
@@ -513,18 +539,20 @@ impl Writing {
     }
 
     /// Tells others how far the file is. The I/O thread `own` looks at the gate by itself.
-    fn publish(&mut self, own: usize, config: &Config) {
+    fn publish(&mut self, own: usize, config: &Config) -> Result<(), Fault> {
         let skips_sync = self.skips_sync(config);
-        let Some(file) = &mut self.file else { return };
+        self.file.iter_mut().for_each(File::keep_from_synced);
+        let Some(file) = &self.file else { return Ok(()) };
         let aof = &self.server.persistence.aof;
-        file.keep_from_synced();
         let is_first_base = aof.progress().is_none() && !file.writer.is_without_base();
         // No save may end between the note and the news that it has to keep the note current.
-        let _pairing = is_first_base.then(|| self.server.persistence.pair_with_snapshot(config));
+        let pairing = is_first_base.then(|| self.server.persistence.pair_with_snapshot(config));
+        let _pairing =
+            pairing.transpose().map_err(|error| self.fault_in_directory(Action::Write, error))?;
         let orders = aof.orders.lock();
         if orders.queue.iter().any(|order| matches!(order, Order::Begin(_))) {
             // The numbers are those of another replication log by now.
-            return;
+            return Ok(());
         }
         let is_changing = file.writer.is_changing_files() || file.writer.changes_files();
         aof.is_changing_files.store(is_changing, Ordering::Release);
@@ -555,6 +583,7 @@ impl Writing {
             self.server.engine.set_mode(Mode::DISK_BEHIND, false);
             self.server.wake_waiting();
         }
+        Ok(())
     }
 
     /// How long until `appendfsync everysec` wants a sync; `None`: nothing is to be synced.
