@@ -29,14 +29,6 @@ use tessera_store::WaitBudget;
 /// How long DEBUG LOADAOF waits for the disk.
 const FLUSH_TIME: Duration = Duration::from_secs(10);
 
-/// What has become of the append-only file at the start.
-#[derive(Default)]
-struct Found {
-    replayed: Option<Replayed>,
-    /// A snapshot was loaded that it does not supersede.
-    gives_way: bool,
-}
-
 /// Loads what there is, and lets the server serve it. `thread` is a shard of the global lock that
 /// nobody else uses meanwhile.
 ///
@@ -50,11 +42,11 @@ pub(crate) fn load(server: &Arc<Server>, choice: &Choice, thread: usize) -> Resu
     let config = engine.config();
     let disk = OsDisk::at(&config.general.dir);
     remove_leftovers(&disk, &config.persistence.dbfilename);
-    let Found { replayed, gives_way } = match load_files(server, choice, thread) {
-        Ok(found) if !server.persistence.set_aside.has_damaged_identity() => found,
+    let replayed = match load_files(server, choice, thread) {
+        Ok(replayed) if !server.persistence.set_aside.has_damaged_identity() => replayed,
         outcome => {
             damage::start_empty(server, outcome.err())?;
-            Found::default()
+            None
         }
     };
     let is_replayed = replayed.is_some();
@@ -69,9 +61,7 @@ pub(crate) fn load(server: &Arc<Server>, choice: &Choice, thread: usize) -> Resu
             });
             server.persistence.aof.resume(server, writer, &mut engine.enter_exclusive());
         }
-        None if engine.config().persistence.appendonly => {
-            begin_append_only_file(server, gives_way)?
-        }
+        None if engine.config().persistence.appendonly => begin_append_only_file(server)?,
         None => {}
     }
     if let Some(cluster) = &server.cluster {
@@ -95,10 +85,10 @@ pub(crate) fn load(server: &Arc<Server>, choice: &Choice, thread: usize) -> Resu
 
 /// Loads the append-only file, or else the snapshot. The files of a node without a name are not
 /// loaded.
-fn load_files(server: &Arc<Server>, choice: &Choice, thread: usize) -> Result<Found> {
+fn load_files(server: &Arc<Server>, choice: &Choice, thread: usize) -> Result<Option<Replayed>> {
     let config = server.engine.config();
     if server.persistence.set_aside.has_damaged_identity() {
-        return Ok(Found::default());
+        return Ok(None);
     }
     let gives_way = config.has_default_files
         && Pairing::of(&config).has_other_snapshot().context("Can't read the snapshot")?;
@@ -106,7 +96,7 @@ fn load_files(server: &Arc<Server>, choice: &Choice, thread: usize) -> Result<Fo
         let replayed = replay(server, thread)
             .context("Fatal error loading the DB from the append only file")?;
         if replayed.is_some() {
-            return Ok(Found { replayed, gives_way });
+            return Ok(replayed);
         }
     }
     let (disk, own) = (OsDisk::at(&config.general.dir), &config.persistence.dbfilename);
@@ -114,6 +104,11 @@ fn load_files(server: &Arc<Server>, choice: &Choice, thread: usize) -> Result<Fo
     load_snapshot(server, &disk, name, thread).with_context(|| {
         format!("Fatal error loading the DB from {}", disk.path(name).display())
     })?;
+    // Only now, so that a damaged snapshot leaves the append-only file in its place.
+    if gives_way {
+        let reason = "A snapshot from elsewhere was loaded instead of the append-only file.";
+        server.persistence.set_aside.displace(reason);
+    }
     if !choice.loads_append_only && Pairing::of(&config).is_superseded() {
         tracing::warn!(
             "WARNING: {} may have later writes than the snapshot, but this configuration has no \
@@ -121,16 +116,15 @@ fn load_files(server: &Arc<Server>, choice: &Choice, thread: usize) -> Result<Fo
             config.persistence.appenddirname
         );
     }
-    Ok(Found { replayed: None, gives_way })
+    Ok(None)
 }
 
 /// Writes the first base. Clients wait for that, since a write before it would not survive a kill.
 /// If it fails, the server serves reads and goes on trying.
-fn begin_append_only_file(server: &Arc<Server>, old_one_gives_way: bool) -> Result<()> {
+fn begin_append_only_file(server: &Arc<Server>) -> Result<()> {
     let (aof, config) = (&server.persistence.aof, server.engine.config());
-    if old_one_gives_way {
-        aof.displace("A snapshot from elsewhere was loaded instead of the append-only file.");
-    } else {
+    // The file's thread reports a failure, and tries again.
+    if server.persistence.set_aside.move_displaced(server).is_ok() {
         directory(&config)?.remove_leftovers()?.iter().for_each(|name| note_removed(name));
     }
     aof.begin(server, &mut server.engine.enter_exclusive());

@@ -110,7 +110,7 @@ impl Persistence {
             return;
         }
         self.aof.turn_off(server);
-        self.aof.displace("The server has moved here.");
+        self.set_aside.displace("The server has moved here.");
         self.aof.turn_on(server);
     }
 

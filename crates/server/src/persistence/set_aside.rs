@@ -14,7 +14,7 @@ use crate::system::logging::limited;
 use crate::system::time;
 use parking_lot::Mutex;
 use std::fs::{self, File};
-use std::io::{ErrorKind, Result};
+use std::io::{Error, ErrorKind, Result};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering::Acquire, Ordering::Release};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
@@ -47,6 +47,9 @@ pub(crate) struct SetAside {
     /// nodes.conf or the file of the shared settings is damaged and still in place, so this
     /// process must write neither.
     has_damaged_identity: AtomicBool,
+    /// Why the append-only file in the directory must be set aside before another replaces it.
+    /// Held while it is moved.
+    displaced: Mutex<Option<&'static str>>,
 }
 
 #[derive(Default)]
@@ -66,6 +69,26 @@ impl SetAside {
     /// This process runs under a new name, since it cannot read its promises.
     pub(crate) fn note_damaged_identity(&self) {
         self.has_damaged_identity.store(true, Release);
+    }
+
+    /// The append-only file in the directory, if there is one, holds other data than this server.
+    pub(super) fn displace(&self, reason: &'static str) {
+        *self.displaced.lock() = Some(reason);
+    }
+
+    /// Moves a displaced append-only file into a new precaution.
+    ///
+    /// # Errors
+    /// The file system's. No other append-only file may be written then.
+    pub(super) fn move_displaced(&self, server: &Server) -> Result<()> {
+        let mut displaced = self.displaced.lock();
+        let Some(reason) = *displaced else { return Ok(()) };
+        move_append_only_file(server, reason).map_err(|error| {
+            let text = format!("the old one cannot be moved into the folder {DIRECTORY}: {error}");
+            Error::new(error.kind(), text)
+        })?;
+        *displaced = None;
+        Ok(())
     }
 
     pub(super) fn status(&self) -> SetAsideStatus {
@@ -176,11 +199,7 @@ fn size_of(path: &Path) -> u64 {
     }
 }
 
-/// Moves the append-only file into a new precaution, if there is one.
-///
-/// # Errors
-/// The file system's.
-pub(super) fn move_append_only_file(server: &Server, reason: &str) -> Result<()> {
+fn move_append_only_file(server: &Server, reason: &str) -> Result<()> {
     let config = server.engine.config();
     let (data, files) = (Path::new(&config.general.dir), &config.persistence);
     let manifest =

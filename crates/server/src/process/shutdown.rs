@@ -493,7 +493,7 @@ fn bring_to_disk(server: &Arc<Server>, ending: Ending) -> Option<Files> {
     let mut appended = None;
     if server.persistence.aof.is_without_base() {
         // The files on disk are still incomplete, or hold other data.
-        if !request.force {
+        if !request.force && !server.persistence.aof.is_overdue() {
             tracing::warn!("Writing initial AOF, can't exit.");
             return None;
         }

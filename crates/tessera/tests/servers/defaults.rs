@@ -232,18 +232,21 @@ fn writes_are_refused_while_the_old_file_cannot_be_set_aside() {
         server.restart();
         assert_eq!(get(&server, "a").as_deref(), Some("backup"));
         assert!(server.say("SET b 1").is_error("MISCONF"));
+        server.signal(rustix::process::Signal::TERM);
+        server.await_end();
+        server.restart();
 
         if is_turned_off {
-            server.run_all(&["CONFIG SET appendonly no", "SET b 2", "SAVE"]);
-            server.await_info("aof_rewrite_in_progress", "0");
-            server.kill();
-            fs::remove_file(&obstacle).expect("it is there");
-        } else {
-            fs::remove_file(&obstacle).expect("it is there");
-            await_write(&server, "SET b 2");
-            server.kill();
+            server.run_all(&["CONFIG SET appendonly no", "SET b 1"]);
+            await_write(&server, "BGREWRITEAOF");
+            server.await_info("aof_last_bgrewrite_status", "err");
+            server.run_all(&["CONFIG SET appendonly yes"]);
+            server.await_info("aof_last_write_status", "err");
         }
-        server.restart();
+        fs::remove_file(&obstacle).expect("it is there");
+        server.await_info("aof_rewrites", "1");
+        await_write(&server, "SET b 2");
+        crash(&mut server);
         assert_eq!(get(&server, "b").as_deref(), Some("2"));
         let [folder] = &copies(temp.path())[..] else { panic!("not one copy") };
         assert_eq!(get(&start_in(folder, &[]), "a").as_deref(), Some("old"));

@@ -47,8 +47,6 @@ const MOST_KEPT: u64 = 512 << 20;
 
 /// An order for the thread. Orders run in sequence, each once the log is written up to its offset.
 enum Order {
-    /// The files in the directory hold other data, and are set aside for this reason.
-    SetAside(&'static str),
     /// The append-only file begins, or begins anew with another replication log.
     Begin(Box<Beginning>),
     /// A snapshot was taken at this moment: what follows goes into another increment.
@@ -235,12 +233,6 @@ impl Aof {
         );
     }
 
-    /// Has the files that are there set aside before the next one begins. Until that succeeds, the
-    /// next one has a fault.
-    pub(super) fn displace(&self, reason: &'static str) {
-        self.order(Order::SetAside(reason));
-    }
-
     /// Turns the file on, for the data as it is. It is of use when the first snapshot is in it,
     /// which is asked for here. Called with nothing locked.
     pub(crate) fn turn_on(&self, server: &Arc<Server>) {
@@ -301,6 +293,7 @@ impl Aof {
     /// Turns the file off. What was written so far is brought to disk.
     pub(crate) fn turn_off(&self, server: &Server) {
         self.is_on.store(false, Ordering::Release);
+        self.is_base_overdue.store(false, Ordering::Release);
         self.note_policy(server);
         if self.rewrites.cancel() {
             tracing::info!("Killing AOF child: the rewrite under way is given up");
@@ -396,9 +389,13 @@ impl Aof {
 
     /// Why the file takes no writes, such as the failure of the last write or sync.
     pub(crate) fn fault(&self) -> Option<String> {
-        let is_overdue = self.is_base_overdue.load(Ordering::Acquire) && self.is_without_base();
-        let overdue = || is_overdue.then(|| "its first snapshot has failed".to_owned());
+        let overdue = || self.is_overdue().then(|| "its first snapshot has failed".to_owned());
         if self.is_on() { self.writer_status.lock().fault.clone().or_else(overdue) } else { None }
+    }
+
+    /// Whether the server has refused writes since its start, for lack of the first base.
+    pub(crate) fn is_overdue(&self) -> bool {
+        self.is_base_overdue.load(Ordering::Acquire) && self.is_without_base()
     }
 
     /// Makes the lack of the first base a fault, since a kill would lose all writes until then.

@@ -298,6 +298,8 @@ impl Base {
     /// Makes the base all that there is; gives its bytes.
     fn put_in_place(&self, server: &Server) -> std::result::Result<u64, SaveError> {
         let size = self.disk.len(&self.temporary)?;
+        let moved = server.persistence.set_aside.move_displaced(server);
+        moved.inspect_err(|_| drop(self.disk.remove(&self.temporary)))?;
         let mut dir = directory(&server.engine.config())?;
         dir.replace_by(&self.temporary, self.kind)?;
         Ok(size)

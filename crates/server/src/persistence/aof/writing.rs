@@ -5,8 +5,8 @@
 use super::file::{File, NextBase};
 use super::syncing::{Synced, Syncer};
 use super::{Aof, Beginning, MOST_BEHIND, MOST_KEPT, Order, directory};
+use crate::persistence::Persistence;
 use crate::persistence::disk::OsDisk;
-use crate::persistence::set_aside::move_append_only_file;
 use crate::persistence::snapshots::SaveError;
 use crate::server::Server;
 use crate::system::logging::limited;
@@ -273,22 +273,16 @@ impl Writing {
     fn next_order(&mut self) -> Result<Option<Order>, Fault> {
         let server = Arc::clone(&self.server);
         loop {
-            let mut displaces = None;
             let (place, rotates, ends) = match server.persistence.aof.orders.lock().queue.front() {
                 None => return Ok(None),
-                Some(Order::SetAside(reason)) => {
-                    displaces = Some(*reason);
-                    (Offset(0), false, false)
-                }
                 Some(Order::Snapshot(mark)) => (mark.offset, true, false),
                 Some(Order::Renamed(offset, _)) => (*offset, false, false),
                 Some(Order::Begin(_) | Order::End) => (Offset(0), false, true),
                 Some(Order::Base(..) | Order::NoBase) => (Offset(0), false, false),
             };
-            if let Some(reason) = displaces {
-                self.set_aside(reason)?;
-            } else if ends {
+            if ends {
                 self.finish_sync()?;
+                self.clear_directory()?;
             } else if rotates {
                 self.prepare_rotation()?;
             }
@@ -301,13 +295,17 @@ impl Writing {
         }
     }
 
-    fn set_aside(&self, reason: &str) -> Result<(), Fault> {
-        let Err(error) = move_append_only_file(&self.server, reason) else { return Ok(()) };
-        let text = format!("the old one cannot be moved into the folder set-aside: {error}");
-        let fault = self.fault_in_directory(Action::CreateDir, Error::new(error.kind(), text));
-        let queue = &mut self.server.persistence.aof.orders.lock().queue;
+    /// Before a file begins, one with other data must be out of its way.
+    fn clear_directory(&self) -> Result<(), Fault> {
+        let Persistence { aof, set_aside, .. } = &self.server.persistence;
+        if !matches!(aof.orders.lock().queue.front(), Some(Order::Begin(_))) {
+            return Ok(());
+        }
+        let Err(error) = set_aside.move_displaced(&self.server) else { return Ok(()) };
+        let fault = self.fault_in_directory(Action::CreateDir, error);
+        let queue = &mut aof.orders.lock().queue;
         let end = queue.iter().position(|order| matches!(order, Order::End)).ok_or(fault)?;
-        // The file has been turned off since, and must not replace the old one first.
+        // The file has been turned off since, so it need not begin.
         let mut later = queue.split_off(end);
         queue.retain(|order| !matches!(order, Order::Begin(_)));
         queue.append(&mut later);
@@ -332,7 +330,6 @@ impl Writing {
 
     fn carry_out(&mut self, order: Order) -> Result<(), Fault> {
         match order {
-            Order::SetAside(_) => {}
             Order::Begin(beginning) => return self.begin(*beginning),
             Order::Snapshot(mark) => return self.rotate(mark),
             Order::Base(temporary, kind) => self.take_base(temporary, kind),
