@@ -492,8 +492,11 @@ fn bring_to_disk(server: &Arc<Server>, ending: Ending) -> Option<Files> {
     // A start prefers the append-only file to the snapshot.
     let mut appended = None;
     if server.persistence.aof.is_without_base() {
-        // The files on disk are still incomplete, or hold other data.
-        if !request.force && !server.persistence.aof.is_overdue() {
+        // The files on disk are still incomplete, or hold other data. A default one gives way to
+        // the last snapshot, and has cost no write if it is overdue.
+        let is_dispensable =
+            server.engine.config().has_default_files && server.persistence.aof.is_overdue();
+        if !request.force && !is_dispensable {
             tracing::warn!("Writing initial AOF, can't exit.");
             return None;
         }

@@ -298,6 +298,29 @@ fn a_replica_without_a_free_byte_resyncs() {
 }
 
 #[test]
+fn a_promoted_replica_takes_writes_only_when_the_file_has_its_base() {
+    let [of_primary, temp] = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
+    let dir = temp.path().join("disk");
+    let _disk = crate::faults::SmallDisk::mount(&dir, "4m");
+    let primary = start_in(of_primary.path(), &["--rdbcompression", "no"]);
+    primary.run_all(&["SETRANGE large 1000000 x"]);
+    // There is room for writes, but not for the base. No failed save hides that.
+    fs::write(dir.join("ballast"), vec![1; 3_700_000]).expect("it fits");
+    let plain = ["--rdbcompression", "no", "--dir", dir.to_str().expect("it is text")];
+    let mut replica = start_in(temp.path(), &plain);
+    replica.run_all(&["CONFIG SET stop-writes-on-bgsave-error no"]);
+    replica.run_all(&[&format!("REPLICAOF 127.0.0.1 {}", primary.port)]);
+    replica.await_info("master_link_status", "up");
+    replica.run_all(&["REPLICAOF NO ONE"]);
+    assert!(replica.say("SET a 1").is_error("MISCONF"));
+
+    fs::remove_file(dir.join("ballast")).expect("it is there");
+    await_write(&replica, "SET a 2");
+    crash(&mut replica);
+    assert_eq!(replica.say("EXISTS a large").integer(), 2);
+}
+
+#[test]
 fn a_script_with_megabytes_of_writes_is_one_transaction_in_the_file() {
     let temp = tempfile::tempdir().expect("a directory");
     let mut server = start_in(temp.path(), &[]);

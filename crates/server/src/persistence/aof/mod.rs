@@ -90,7 +90,7 @@ pub(crate) struct Aof {
     wants_sync: AtomicBool,
     /// Without a base what is written is of no use.
     is_without_base: AtomicBool,
-    /// The base that the server should have started with has failed, so it takes no writes.
+    /// The base that a start or a full resync should have left has failed. Writes are refused.
     is_base_overdue: AtomicBool,
     /// The manifest is changing, so a rotation would have to wait.
     is_changing_files: AtomicBool,
@@ -393,7 +393,7 @@ impl Aof {
         if self.is_on() { self.writer_status.lock().fault.clone().or_else(overdue) } else { None }
     }
 
-    /// Whether the server has refused writes since its start, for lack of the first base.
+    /// Whether the server has refused all writes to its data, for lack of the first base.
     pub(crate) fn is_overdue(&self) -> bool {
         self.is_base_overdue.load(Ordering::Acquire) && self.is_without_base()
     }

@@ -408,8 +408,10 @@ impl Writing {
         self.file = File::new(writer, reader);
         if let Some((file, base)) = self.file.as_mut().zip(base) {
             // If it fails, a rewrite takes its place.
-            file.writer.install_base(&base.take(), BaseKind::Rdb)?;
-            self.server.persistence.aof.rewrites.note_base(file.writer.total_size());
+            let aof = &self.server.persistence.aof;
+            let installed = file.writer.install_base(&base.take(), BaseKind::Rdb);
+            installed.inspect_err(|_| aof.refuse_writes_until_base(&self.server))?;
+            aof.rewrites.note_base(file.writer.total_size());
         }
         Ok(())
     }

@@ -81,6 +81,8 @@ pub(crate) struct Receiver {
     pub(super) retry_delay_ms: u64,
     /// The disk had no room for the last payload, and none could be made.
     pub(super) lacks_disk: bool,
+    /// The append-only file was on when the last payload began, so it should have a copy.
+    pub(super) owes_base: bool,
     /// The last round of giving memory back that this thread took part in.
     purged: u64,
     /// When nearly all was applied that had come.
@@ -158,6 +160,7 @@ impl Receiver {
             retry_at: Millis(0),
             retry_delay_ms: 0,
             lacks_disk: false,
+            owes_base: false,
             purged: 0,
             rate: Rate::default(),
             level_at: time::monotonic(),

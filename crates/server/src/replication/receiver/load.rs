@@ -179,6 +179,7 @@ impl Watch for Taking {
 impl Receiver {
     /// Replaces all data by the payload's, which is about to come.
     pub(super) fn synchronise(&mut self) {
+        self.owes_base = self.server.persistence.aof.is_on();
         let lacks_disk = std::mem::take(&mut self.lacks_disk);
         match self.way() {
             Way::File if lacks_disk => {
@@ -423,6 +424,10 @@ impl Receiver {
         self.event(FollowEvent::Replaced, &[]);
         self.server.receiver.state.lock().load_error = None;
         if needs_base {
+            if self.owes_base {
+                // This node may be promoted before the disk has room.
+                self.server.persistence.aof.refuse_writes_until_base(&self.server);
+            }
             self.server.persistence.aof.rewrites.ask(&self.server);
         }
         self.server.persistence.saves.note_replaced(&self.server);
