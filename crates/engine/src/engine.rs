@@ -262,16 +262,10 @@ impl Engine {
 
     /// Sets the bytes that `maxmemory auto` stands for. Any thread may do so.
     pub fn set_automatic_limit(&self, bytes: u64) {
-        *self.automatic_limit.lock() = bytes;
-        self.edit_config(|_| {});
-    }
-
-    /// Changes the configuration without any of the effects of CONFIG SET.
-    pub fn edit_config(&self, edit: impl FnOnce(&mut Config)) {
-        let limit = self.automatic_limit.lock();
-        let mut config = (*self.config()).clone();
-        edit(&mut config);
-        self.store_config(config, *limit);
+        // Held until the configuration is stored, so that no other change is lost.
+        let mut limit = self.automatic_limit.lock();
+        *limit = bytes;
+        self.store_config((*self.config()).clone(), *limit);
     }
 
     fn store_config(&self, mut config: Config, automatic_limit: u64) {
