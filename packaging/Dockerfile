@@ -28,7 +28,7 @@ WORKDIR /data
 
 FROM ${BASE}
 COPY --from=chosen /tessera /usr/bin/tessera
-COPY crates/dashboard/page/vendor/LICENSE /usr/share/doc/tessera/LICENSE-uPlot
+COPY crates/tools/dashboard/page/vendor/LICENSE /usr/share/doc/tessera/LICENSE-uPlot
 # This is distroless' user `nonroot`, which the Helm chart names too.
 COPY --from=chosen --chown=65532:65532 /data /data
 USER 65532

@@ -16,7 +16,7 @@ pub(crate) enum Seen {
 }
 use Seen::{By, Running, Started, Unseen};
 
-const IN_SYSLOG: &str = "crates/server/src/system/syslog.rs";
+const IN_SYSLOG: &str = "crates/node/server/src/system/syslog.rs";
 const SYSLOG: &str = "lines_reach_the_daemon_also_after_its_restart";
 const IN_SERVER: &str = "crates/tessera/tests/servers/server.rs";
 const IN_START: &str = "crates/tessera/tests/servers/start.rs";
@@ -36,28 +36,28 @@ const IN_ADDRESSES: &str = "crates/tessera/tests/servers/addresses.rs";
 const IN_OBSERVING: &str = "crates/tessera/tests/servers/observing.rs";
 const IN_MODULES: &str = "crates/tessera/tests/servers/modules.rs";
 const DEFAULTS: &str = "a_replica_with_other_defaults_has_the_same_values";
-const IN_CUCKOO: &str = "crates/sketch/tests/sketch/cuckoo.rs";
+const IN_CUCKOO: &str = "crates/data/sketch/tests/sketch/cuckoo.rs";
 const CUCKOO_DEFAULTS: &str = "directives_do_not_make_a_replica_differ";
-const IN_SERIES: &str = "crates/timeseries/tests/series/directives.rs";
+const IN_SERIES: &str = "crates/data/timeseries/tests/series/directives.rs";
 const SERIES_DEFAULTS: &str = "directives_give_defaults_to_new_series";
 const POLICY: &str = "a_compaction_policy_gives_rules_to_a_series_that_a_sample_creates";
-const IN_SEARCH: &str = "crates/engine/tests/commands/search_clients.rs";
+const IN_SEARCH: &str = "crates/node/engine/tests/commands/search_clients.rs";
 const SEARCH_DEFAULTS: &str = "directives_are_the_defaults_of_the_options";
-const IN_NEWER: &str = "crates/engine/tests/commands/newer.rs";
+const IN_NEWER: &str = "crates/node/engine/tests/commands/newer.rs";
 const DUPLICATES: &str = "a_message_is_a_duplicate_until_it_is_forgotten";
 const SLOW: &str = "single_slow_commands_are_logged_among_quick_ones";
 const LARGE: &str = "large_requests_and_answers_are_logged";
-const IN_EVICTION: &str = "crates/engine/tests/eviction.rs";
+const IN_EVICTION: &str = "crates/node/engine/tests/eviction.rs";
 const IN_CACHE: &str = "crates/tessera/tests/servers/full_cache.rs";
-const IN_DEFRAG: &str = "crates/server/src/background/defrag.rs";
-const IN_CORE: &str = "crates/cluster/tests/core/commands.rs";
+const IN_DEFRAG: &str = "crates/node/server/src/background/defrag.rs";
+const IN_CORE: &str = "crates/cluster/cluster/tests/core/commands.rs";
 const IN_TLS: &str = "crates/tessera/tests/servers/tls.rs";
 const IN_TLS_NODES: &str = "crates/tessera/tests/servers/tls_nodes.rs";
-const IN_CONNECTIONS: &str = "crates/tls/tests/connections/main.rs";
+const IN_CONNECTIONS: &str = "crates/base/tls/tests/connections/main.rs";
 const IN_BUS_SECRET: &str = "crates/tessera/tests/peers/bus_secret.rs";
-const IN_AUTOPILOT: &str = "crates/sim/tests/scenarios/autopilot/shape.rs";
-const IN_OUTAGES: &str = "crates/sim/tests/scenarios/voters/outages.rs";
-const IN_SIM: &str = "crates/sim/tests/scenarios/failover.rs";
+const IN_AUTOPILOT: &str = "crates/dev/sim/tests/scenarios/autopilot/shape.rs";
+const IN_OUTAGES: &str = "crates/dev/sim/tests/scenarios/voters/outages.rs";
+const IN_SIM: &str = "crates/dev/sim/tests/scenarios/failover.rs";
 
 /// The directives that have an effect, and where it is seen.
 pub(crate) const EFFECTS: &[(&str, Seen)] = &[
@@ -103,17 +103,23 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     ("aclfile", By("crates/tessera/tests/servers/users.rs", "users_are_kept_in_a_file")),
     (
         "acllog-max-len",
-        By("crates/engine/tests/commands/acl.rs", "what_was_denied_is_logged_once_for_all_alike"),
+        By(
+            "crates/node/engine/tests/commands/acl.rs",
+            "what_was_denied_is_logged_once_for_all_alike",
+        ),
     ),
     ("acl-pubsub-default", Running(acl_pubsub_default)),
-    ("enable-protected-configs", By("crates/config/src/set.rs", "protected_and_loading")),
+    ("enable-protected-configs", By("crates/base/config/src/set.rs", "protected_and_loading")),
     (
         "enable-debug-command",
-        By("crates/engine/tests/commands/server.rs", "debugging_must_be_allowed"),
+        By("crates/node/engine/tests/commands/server.rs", "debugging_must_be_allowed"),
     ),
     (
         "import-mode",
-        By("crates/engine/tests/commands/importing.rs", "an_import_source_sees_what_has_expired"),
+        By(
+            "crates/node/engine/tests/commands/importing.rs",
+            "an_import_source_sees_what_has_expired",
+        ),
     ),
     // network
     ("port", By(IN_SERVER, "a_unix_socket_serves_like_a_port")),
@@ -181,7 +187,7 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     ),
     (
         "active-expire-effort",
-        By("crates/server/src/background/expire.rs", "hz_and_effort_set_the_pace"),
+        By("crates/node/server/src/background/expire.rs", "hz_and_effort_set_the_pace"),
     ),
     ("collapse-huge-pages", Started(collapse_huge_pages)),
     ("activedefrag", By(IN_CACHE, "memory_of_all_types_comes_back_during_a_snapshot")),
@@ -198,20 +204,20 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     (
         "lazyfree-lazy-user-flush",
         By(
-            "crates/engine/tests/commands/keys.rs",
+            "crates/node/engine/tests/commands/keys.rs",
             "a_flushed_slot_is_propagated_as_the_directive_says",
         ),
     ),
     (
         "lazyfree-lazy-expire",
         By(
-            "crates/engine/tests/commands/propagation.rs",
+            "crates/node/engine/tests/commands/propagation.rs",
             "how_expired_keys_are_deleted_is_configured",
         ),
     ),
     (
         "lazyfree-lazy-server-del",
-        By("crates/engine/tests/commands/sets.rs", "replicas_do_what_was_done"),
+        By("crates/node/engine/tests/commands/sets.rs", "replicas_do_what_was_done"),
     ),
     // persistence
     ("rdbcompression", Running(rdbcompression)),
@@ -236,7 +242,7 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     (
         "rdb-del-sync-files",
         By(
-            "crates/server/src/persistence/snapshots/spool.rs",
+            "crates/node/server/src/persistence/snapshots/spool.rs",
             "every_reader_gets_the_whole_payload_and_no_file_stays",
         ),
     ),
@@ -246,7 +252,7 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     ),
     (
         "sanitize-dump-payload",
-        By("crates/engine/tests/commands/payloads.rs", "what_is_corrupt_is_refused"),
+        By("crates/node/engine/tests/commands/payloads.rs", "what_is_corrupt_is_refused"),
     ),
     ("appendonly", By(IN_PERSISTENCE, "the_append_only_file_brings_everything_back")),
     ("appendfilename", By(IN_PERSISTENCE, "the_files_have_the_names_that_are_wanted")),
@@ -321,12 +327,12 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     ("cluster-seeds", By(IN_ADDRESSES, "a_cluster_with_new_addresses_finds_itself_at_the_seeds")),
     (
         "cluster-link-sendbuf-limit",
-        By("crates/server/src/bus/link.rs", "a_link_takes_no_more_than_it_is_allowed_to"),
+        By("crates/node/server/src/bus/link.rs", "a_link_takes_no_more_than_it_is_allowed_to"),
     ),
     (
         "cluster-config-save-behavior",
         By(
-            "crates/server/src/bus/control/saving/tests.rs",
+            "crates/node/server/src/bus/control/saving/tests.rs",
             "a_node_that_does_its_best_goes_on_without_its_file",
         ),
     ),
@@ -342,7 +348,7 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     (
         "cluster-balance",
         By(
-            "crates/sim/tests/scenarios/autopilot/skew.rs",
+            "crates/dev/sim/tests/scenarios/autopilot/skew.rs",
             "a_full_shard_and_a_busy_shard_are_relieved_once",
         ),
     ),
@@ -370,7 +376,7 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     ("cluster-allow-reads-when-down", Started(cluster)),
     (
         "cluster-allow-pubsubshard-when-down",
-        By("crates/cluster/src/view.rs", "refusals_by_state_and_kind_of_command"),
+        By("crates/cluster/cluster/src/view.rs", "refusals_by_state_and_kind_of_command"),
     ),
     (
         "cluster-node-timeout",
@@ -382,26 +388,29 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     ),
     (
         "cluster-replica-validity-factor",
-        By("crates/cluster/tests/core/validity.rs", "the_silence_of_a_link_that_is_up_counts"),
+        By(
+            "crates/cluster/cluster/tests/core/validity.rs",
+            "the_silence_of_a_link_that_is_up_counts",
+        ),
     ),
     (
         "cluster-replica-no-failover",
         By(
-            "crates/sim/tests/scenarios/lost_data.rs",
+            "crates/dev/sim/tests/scenarios/lost_data.rs",
             "a_replica_that_may_not_take_over_keeps_its_data_until_the_operator_decides",
         ),
     ),
     (
         "cluster-allow-replica-migration",
         By(
-            "crates/sim/tests/scenarios/migration.rs",
+            "crates/dev/sim/tests/scenarios/migration.rs",
             "a_spare_replica_goes_to_a_primary_without_one_if_it_may",
         ),
     ),
     (
         "cluster-migration-barrier",
         By(
-            "crates/sim/tests/scenarios/migration.rs",
+            "crates/dev/sim/tests/scenarios/migration.rs",
             "a_spare_replica_goes_to_a_primary_without_one_if_it_may",
         ),
     ),
@@ -420,7 +429,7 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     (
         "slot-migration-max-failover-repl-bytes",
         By(
-            "crates/engine/src/migration/atomic/source/tests.rs",
+            "crates/node/engine/src/migration/atomic/source/tests.rs",
             "a_target_may_lack_as_much_as_is_configured_and_always_a_little",
         ),
     ),
@@ -468,7 +477,10 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     ),
     (
         "tracking-table-max-keys",
-        By("crates/engine/tests/commands/tracking.rs", "expiry_eviction_and_flushing_are_changes"),
+        By(
+            "crates/node/engine/tests/commands/tracking.rs",
+            "expiry_eviction_and_flushing_are_changes",
+        ),
     ),
     // data
     ("hash-seed", Started(hash_seed)),

@@ -8,12 +8,12 @@ use crate::{crate_of, none, sources};
 
 /// Tests without assertion, by path and name, and the reason.
 const WITHOUT_ASSERTION: &[(&str, &str, &str)] = &[
-    ("crates/cluster/src/bus/tests.rs", "arbitrary_bytes_never_panic", "fails by a panic"),
-    ("crates/cluster/src/bus/tests.rs", "damaged_packets_never_panic", "fails by a panic"),
-    ("crates/config/src/glob.rs", "any_bytes_are_harmless", "fails by a panic"),
-    ("crates/config/src/parse/tests.rs", "any_text_is_harmless", "fails by a panic"),
-    ("crates/config/src/rewrite.rs", "any_file_is_harmless", "fails by a panic"),
-    ("crates/config/src/rewrite.rs", "any_directive_lines_are_harmless", "fails by a panic"),
+    ("crates/cluster/cluster/src/bus/tests.rs", "arbitrary_bytes_never_panic", "fails by a panic"),
+    ("crates/cluster/cluster/src/bus/tests.rs", "damaged_packets_never_panic", "fails by a panic"),
+    ("crates/base/config/src/glob.rs", "any_bytes_are_harmless", "fails by a panic"),
+    ("crates/base/config/src/parse/tests.rs", "any_text_is_harmless", "fails by a panic"),
+    ("crates/base/config/src/rewrite.rs", "any_file_is_harmless", "fails by a panic"),
+    ("crates/base/config/src/rewrite.rs", "any_directive_lines_are_harmless", "fails by a panic"),
 ];
 
 /// The beginnings of what can fail in a test.

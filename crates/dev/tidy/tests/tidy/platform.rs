@@ -45,8 +45,12 @@ const PATHS: &[&str] = &["\"/proc", "\"/sys/", "\"/dev/log", "\"/dev/shm"];
 
 /// The exceptions: path, name or path, and the reason.
 const ALLOWED: &[(&str, &str, &str)] = &[
-    ("crates/server/src/system/crash.rs", "libc", "a signal handler makes bare POSIX calls"),
-    ("crates/config/src/cgroup.rs", "\"/proc", "its caller reads, and a missing file is no limit"),
+    ("crates/node/server/src/system/crash.rs", "libc", "a signal handler makes bare POSIX calls"),
+    (
+        "crates/base/config/src/cgroup.rs",
+        "\"/proc",
+        "its caller reads, and a missing file is no limit",
+    ),
 ];
 
 /// The lines and words of a file that belong in `platform`.
@@ -98,6 +102,6 @@ fn other() {}
 #[cfg(test)]
 mod tests { fn read() { eventfd("/proc/self"); } }
 "#;
-    let found = findings(&Source::new("crates/server/src/a.rs", text));
+    let found = findings(&Source::new("crates/node/server/src/a.rs", text));
     assert_eq!(found, [(5, "target_os"), (2, "epoll"), (4, "\"/proc")]);
 }

@@ -1,7 +1,7 @@
 //! Replicas, and theirs, have what their primary has, whatever has just expired there: their clocks
 //! differ, and they remove nothing by themselves.
 
-#[path = "../../../tessera/tests/differential/random.rs"]
+#[path = "../../../../tessera/tests/differential/random.rs"]
 mod random;
 
 use crate::harness::{Client, START};

@@ -13,7 +13,7 @@ const ENTRIES_MAX: usize = 20;
 const CHANCE: &[&str] = &["seed", "random", "chance", "rng", "proptest", "bolero", "fuzz"];
 
 /// Parts of the paths of tests that look for rare faults.
-const SEARCHES: &[&str] = &["crates/sim/", "hostile", "crash", "faults", "differential"];
+const SEARCHES: &[&str] = &["crates/dev/sim/", "hostile", "crash", "faults", "differential"];
 
 /// The terms of the filters that grant retries. Each should be the exact name of a test.
 fn entries() -> Vec<String> {

@@ -99,7 +99,7 @@ mod tests {
 
     #[test]
     fn the_file_is_as_it_is_written_by_the_program() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tessera.conf");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tessera.conf");
         let file = std::fs::read_to_string(path).unwrap_or_default();
         let how = "cargo run -- server --default-config > tessera.conf";
         assert!(file == reference(), "tessera.conf is not up to date; regenerate it: {how}");

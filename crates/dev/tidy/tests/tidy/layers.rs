@@ -18,7 +18,7 @@ const LAYERS: &[(&str, &str)] = &[
 ];
 
 /// The imports that still run upwards, one on each line. The list may only shrink.
-const UPWARD_IMPORTS: &str = "crates/tidy/upward-imports.txt";
+const UPWARD_IMPORTS: &str = "crates/dev/tidy/upward-imports.txt";
 
 /// The command index is how lower layers find a command by its name.
 const COMMAND_INDEX: &str = "commands::index";

@@ -161,7 +161,7 @@ fn is_at(path: &str, name: &str) -> bool {
 
 #[test]
 fn a_name_is_the_end_of_a_path_or_a_folder() {
-    let path = "crates/store/src/slot.rs";
+    let path = "crates/data/store/src/slot.rs";
     for name in ["slot.rs", "store/src/slot.rs", "store/src", "crates"] {
         assert!(is_at(path, name), "{name}");
     }

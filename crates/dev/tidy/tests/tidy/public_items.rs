@@ -9,11 +9,15 @@ use crate::{crate_of, none, sources};
 /// The items that are public all the same: path, name, and the reason.
 const PUBLIC_ALLOWED: &[(&str, &str, &str)] = &[
     (
-        "crates/cluster/src/bus/mod.rs",
+        "crates/cluster/cluster/src/bus/mod.rs",
         "LIGHT_HEADERS",
         "the flags of the protocol are listed in full",
     ),
-    ("crates/replication/src/session/mod.rs", "set_timeout", "for repl-timeout at run time"),
+    (
+        "crates/durability/replication/src/session/mod.rs",
+        "set_timeout",
+        "for repl-timeout at run time",
+    ),
 ];
 
 /// Whether a file belongs to the library of its crate, and not to its program or its tests.
