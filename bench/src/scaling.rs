@@ -8,14 +8,13 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use tessera_cli::table::{Table, ratio, thousands};
-use tessera_engine::{
-    Args, ClientInfo, Engine, EngineOptions, Iteration, Lookahead, Mode, Session,
-};
+use tessera_engine::{ClientInfo, Engine, EngineOptions, Iteration, Lookahead, Mode, Session};
 use tessera_load::Random;
 use tessera_log::{Reader, ReplId, encode_command};
 use tessera_resp::{Limits, Reply, RequestParser, Span};
 use tessera_slot::Millis;
 use tessera_store::WaitBudget;
+use tessera_table::Args;
 
 use crate::compare::median;
 
@@ -80,6 +79,7 @@ pub fn run(plan: &Plan) {
     for (name, fill, command, logging) in CASES {
         let id = ReplId::from_random([7; 20]);
         let engine = &Engine::new(EngineOptions {
+            handlers: tessera_commands::install(),
             config: Default::default(),
             threads: plan.threads,
             seed: 7,

@@ -10,7 +10,7 @@ use std::path::Path;
 
 use common::server::start;
 use common::{eventually, free_ports, http};
-use tessera_engine::commands;
+use tessera_table::index;
 
 const UPDATE: &str = "UPDATE_DOCS=1 cargo test --workspace --test references";
 
@@ -35,7 +35,8 @@ fn row(cells: &[&str]) -> String {
 #[test]
 fn the_page_of_commands_is_up_to_date() {
     let mut groups: BTreeMap<&str, BTreeMap<String, String>> = BTreeMap::new();
-    for (command, parent) in commands::all().filter(|(command, _)| command.subcommands.is_empty()) {
+    tessera_commands::install();
+    for (command, parent) in index::all().filter(|(command, _)| command.subcommands == 0) {
         let name = format!("{} {}", parent.map_or("", |parent| parent.name), command.name);
         let call = format!("`{}`", format!("{} {}", name.to_uppercase(), command.syntax).trim());
         let group = groups.entry(parent.unwrap_or(command).group.name()).or_default();
@@ -86,7 +87,7 @@ fn the_page_of_metrics_is_up_to_date() {
                     Fields that INFO keeps only for compatibility are left out.\n"
             .to_owned();
     let mut last = "";
-    for (section, metrics) in tessera_engine::metrics() {
+    for (section, metrics) in tessera_metrics::metrics() {
         if std::mem::replace(&mut last, section) != *section {
             body += &format!("\n## {section}\n| INFO | Prometheus | type | meaning |\n");
             body += &row(&["---"; 4]);

@@ -2,8 +2,8 @@
 
 use crate::{Meter, Vary};
 use std::sync::LazyLock;
-use tessera_engine::search::wire::{self, Command, Extras, PartRequest, Request, Response, Slots};
-use tessera_engine::wire::{Call, Origin};
+use tessera_peer::search::{self as wire, Command, Extras, PartRequest, Request, Response, Slots};
+use tessera_peer::wire::{Call, Origin};
 use tessera_search::Catalog;
 use tessera_slot::SlotSet;
 

@@ -2,7 +2,7 @@
 
 use crate::Vary;
 use std::sync::LazyLock;
-use tessera_engine::hll::{Encoding, Hll, HllError, HllMut, REGISTERS, Registers, empty};
+use tessera_hyperloglog::{Encoding, Hll, HllError, HllMut, REGISTERS, Registers, empty};
 
 /// Bytes of a dense one.
 const DENSE: usize = 16 + REGISTERS * 6 / 8;

@@ -34,7 +34,7 @@ pub fn restored_values(bytes: &[u8]) {
         data.zset_max_listpack_entries = 0;
         data.list_max_listpack_size = 1;
     }
-    let thresholds = Thresholds::of(&config, tessera_engine::modules::loaders());
+    let thresholds = Thresholds::of(&config, tessera_types::modules::loaders());
     let meter = Meter::start();
     let taken = take_in(value, &thresholds);
     let allowed = FIXED_BYTES + UNPACKED_MAX * input.len();

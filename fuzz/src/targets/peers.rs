@@ -4,7 +4,7 @@ use crate::{Meter, Vary};
 use std::borrow::Cow;
 use std::sync::LazyLock;
 use tessera_engine::Route;
-use tessera_engine::wire::{
+use tessera_peer::wire::{
     self, Anchor, Call, Detour, Ended, Frame, Name, Note, Origin, Part, Relay, Request, Response,
     TransactionId, Unsettled, Verb, Want,
 };
@@ -54,12 +54,13 @@ static NOTES: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
     let note = b"transactions-1 \x04\
         \x00\x07\x09\x00\x00\x01\x03\x00\x02\x04INCR\x01k\x00\x01\x01k\x00\x01\xff\x7f\x01\x05\x01\
         \x01\x07\x0a\x00\x00\x01\xff\x7f\x01\x02\x07\x08\x00\x00\x01\x01\x02*0\x03\x07\x09";
-    assert!(tessera_engine::Transactions::of_note(note).note().is_some());
+    assert!(tessera_peer::transactions::Transactions::of_note(note).note().is_some());
     vec![note.to_vec()]
 });
 
 /// Requests, responses and records: refused, or written again as what they were read as.
 pub fn peer_messages(bytes: &[u8]) {
+    tessera_commands::install();
     let mut vary = Vary::new(bytes);
     let (message, note) = (vary.input(&MESSAGES), vary.input(&NOTES));
     let (meter, mut again) = (Meter::start(), Vec::new());
@@ -75,8 +76,8 @@ pub fn peer_messages(bytes: &[u8]) {
         wire::encode(&frame, &mut again);
         assert_eq!(wire::decode(&again), Some(frame));
     }
-    if let Some(kept) = tessera_engine::Transactions::of_note(&note).note() {
-        assert_eq!(tessera_engine::Transactions::of_note(&kept).note(), Some(kept));
+    if let Some(kept) = tessera_peer::transactions::Transactions::of_note(&note).note() {
+        assert_eq!(tessera_peer::transactions::Transactions::of_note(&kept).note(), Some(kept));
     }
     let allowed = FIXED_BYTES + BYTES_PER_BYTE * (message.len() + note.len());
     assert!(meter.peak() <= allowed, "{} bytes", meter.peak());

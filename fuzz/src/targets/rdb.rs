@@ -233,7 +233,7 @@ pub fn compressed_files(bytes: &[u8]) {
         // Something may follow the frame.
         let _ = unwrapped.check_end();
     }
-    let _ = check(&text[..], Millis(0), tessera_engine::modules::loaders(), |_| {});
+    let _ = check(&text[..], Millis(0), tessera_types::modules::loaders(), |_| {});
 }
 
 fn shown(error: &Option<Error>) -> Option<String> {

@@ -169,7 +169,7 @@ mod tests {
             let checked = tessera_rdb::check(
                 *file,
                 tessera_slot::Millis(0),
-                tessera_engine::modules::loaders(),
+                tessera_types::modules::loaders(),
                 |_| {},
             );
             checked.unwrap_or_else(|failure| panic!("{} ({:?})", failure.error, failure.key));
@@ -182,7 +182,7 @@ mod tests {
             let value = tessera_rdb::parse_dump(payload, LIMITS).expect("a valid payload");
             let thresholds = tessera_dataset::Thresholds::of(
                 &Default::default(),
-                tessera_engine::modules::loaders(),
+                tessera_types::modules::loaders(),
             );
             tessera_dataset::take_in(value, &thresholds).expect("a valid value");
         }

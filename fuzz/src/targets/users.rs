@@ -2,8 +2,8 @@
 
 use crate::Vary;
 use std::sync::LazyLock;
+use tessera_acl::Users;
 use tessera_config::Config;
-use tessera_engine::Users;
 
 static VALID: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
     [
@@ -19,6 +19,7 @@ static VALID: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
 
 /// Texts of ACL files.
 pub fn acl_files(bytes: &[u8]) {
+    tessera_commands::install();
     let input = Vary::new(bytes).input(&VALID);
     let config = Config::default();
     let Ok(users) = Users::of_file("x", &input, &config) else { return };

@@ -1,12 +1,11 @@
 //! The engine: everything that commands share.
 
-use crate::commands::index::loaders;
+use crate::handlers::Handlers;
+use crate::handlers::renamed::Renamed;
 use crate::keys::KeyRemoval;
 use crate::keys::undo::Undo;
 use crate::migration::Migrations;
 use crate::observe::peak::MemoryMarks;
-use crate::peer::transactions::Transactions;
-use crate::peer::wire::TransactionId;
 use crate::push::Push;
 use crate::script::Scripting;
 use crate::wait::Waits;
@@ -21,6 +20,8 @@ use tessera_config::Config;
 use tessera_dataset::{ModuleDialect, Versions};
 use tessera_log::{Log, ReplId, Spill};
 use tessera_memory::Budget;
+use tessera_peer::transactions::Transactions;
+use tessera_peer::wire::TransactionId;
 use tessera_slot::Millis;
 use tessera_store::{Keyspace, KeyspaceOptions, Placement};
 
@@ -28,6 +29,8 @@ use tessera_store::{Keyspace, KeyspaceOptions, Placement};
 pub struct EngineOptions {
     /// The configuration.
     pub config: Config,
+    /// The commands, from `tessera_commands::install`.
+    pub handlers: &'static Handlers,
     /// Threads that run commands: I/O threads, then others.
     pub threads: usize,
     /// A random secret.
@@ -53,14 +56,15 @@ pub struct Engine {
     /// The connected clients.
     pub clients: Clients,
     /// The memory of what the proxy port and its links forward.
-    pub forwarding: crate::Forwarding,
+    pub forwarding: tessera_peer::Forwarding,
     /// A link of the proxy port has failed or stalled, and the control thread has yet to see that.
     pub has_bad_link: AtomicBool,
     /// When the server started, Unix ms.
     pub started: Millis,
     /// The name of this run of the server, as INFO shows it.
     pub run_id: ReplId,
-    pub(crate) debug: DebugSwitches,
+    /// The switches of DEBUG.
+    pub debug: DebugSwitches,
     /// The last snapshot that was loaded has come from Redis. So the data may go back there.
     pub is_of_redis: AtomicBool,
     /// How the commands of the primary, or of the append-only file, are meant. A leaf.
@@ -76,7 +80,7 @@ pub struct Engine {
     /// The sources of messages that clients get unasked.
     pub push: Push,
     /// Stands in where no client is.
-    pub(crate) nobody: Arc<crate::ClientInfo>,
+    pub nobody: Arc<crate::ClientInfo>,
     /// The state of eviction, and of expiry on a writable replica.
     pub keys: KeyRemoval,
     /// The keys and slots that move between nodes.
@@ -97,8 +101,9 @@ pub struct Engine {
     pub shared: crate::client::shared::SharedSettings,
     /// Slow calls, delays, hot keys and the clients in MONITOR.
     pub observed: crate::observe::Observed,
+    pub(crate) handlers: &'static Handlers,
     /// The names of commands here; `None`: as in the table.
-    pub(crate) renamed: Option<crate::commands::Renamed>,
+    pub(crate) renamed: Option<Renamed>,
     config: ArcSwap<Config>,
     /// Counts changes of the configuration, so that threads see when to load it anew.
     config_version: AtomicU64,
@@ -107,18 +112,19 @@ pub struct Engine {
     mode: AtomicU32,
     host: OnceLock<Arc<dyn Host>>,
     random: AtomicU64,
-    pub(crate) memory: MemoryMarks,
+    /// The memory in use at startup, and at its peak.
+    pub memory: MemoryMarks,
 }
 
 /// The switches of DEBUG.
-pub(crate) struct DebugSwitches {
+pub struct DebugSwitches {
     /// Whether expired keys are looked for (DEBUG SET-ACTIVE-EXPIRE).
-    pub(crate) active_expiry: AtomicBool,
+    pub active_expiry: AtomicBool,
     /// Bytes from which a list's element has a node for itself (DEBUG QUICKLIST-PACKED-THRESHOLD);
     /// 0: as configured.
-    pub(crate) list_packed_threshold: AtomicUsize,
+    pub list_packed_threshold: AtomicUsize,
     /// DEBUG SET-SKIP-CHECKSUM-VALIDATION: RESTORE takes payloads with wrong checksums.
-    pub(crate) skip_checksums: AtomicBool,
+    pub skip_checksums: AtomicBool,
 }
 
 /// The seed of the hash tables: `hash-seed`, or else the random one.
@@ -136,10 +142,10 @@ impl Engine {
     /// A new engine with an empty keyspace.
     ///
     /// # Panics
-    /// If [`check_renamed`](crate::commands::check_renamed) refuses the configuration's renamed
+    /// If [`check_renamed`](crate::check_renamed) refuses the configuration's renamed
     /// commands.
     pub fn new(options: EngineOptions) -> Engine {
-        let renamed = crate::commands::Renamed::new(&options.config);
+        let renamed = Renamed::new(&options.config);
         let renamed = renamed.expect("they were checked before");
         let cluster = options.config.cluster.enabled;
         let seed = hash_seed(&options);
@@ -160,7 +166,7 @@ impl Engine {
         let mode = mode_of(&options.config);
         let budget = Arc::<Budget>::default();
         budget.set_maxmemory(options.config.memory.maxmemory.bytes);
-        let forwarding = crate::Forwarding::new(&budget);
+        let forwarding = tessera_peer::Forwarding::new(&budget);
         let epoch = xxhash_rust::xxh3::xxh3_64(options.replication_id.as_bytes());
         let transactions = Transactions::new(epoch, Some(forwarding.claim()));
         Engine {
@@ -182,7 +188,12 @@ impl Engine {
             is_of_redis: AtomicBool::new(false),
             module_dialect: Mutex::default(),
             old_values: Arc::default(),
-            replicas_lacking: loaders().iter().map(|_| AtomicUsize::new(0)).collect(),
+            replicas_lacking: options
+                .handlers
+                .loaders
+                .iter()
+                .map(|_| AtomicUsize::new(0))
+                .collect(),
             waits: Waits::new(),
             push: Push::new(options.threads, options.replication_id),
             nobody: Arc::new(crate::ClientInfo::new(0, String::new(), String::new(), -1, 0, 0)),
@@ -196,6 +207,7 @@ impl Engine {
             acl: crate::client::acl::Acl::new(&options.config),
             shared: Default::default(),
             observed: Default::default(),
+            handlers: options.handlers,
             renamed,
             config: ArcSwap::from_pointee(options.config),
             config_version: AtomicU64::new(0),
@@ -230,7 +242,7 @@ impl Engine {
     }
 
     /// The versions of RDB for a single value, which do not depend on the types of other keys.
-    pub(crate) fn dump_versions(&self, config: &Config) -> Versions {
+    pub fn dump_versions(&self, config: &Config) -> Versions {
         Versions::of(config.persistence.rdb_save_version, self.is_of_redis.load(Relaxed))
     }
 
@@ -241,7 +253,7 @@ impl Engine {
     }
 
     /// Has threads look anew at which calls stand out ([`crate::Observed::limits`]).
-    pub(crate) fn renew_limits(&self) {
+    pub fn renew_limits(&self) {
         self.config_version.fetch_add(1, Relaxed);
     }
 
@@ -312,7 +324,7 @@ impl Engine {
     }
 
     /// The same, with the bytes in use by account.
-    pub(crate) fn accounts(&self) -> (tessera_memory::Usage, u64) {
+    pub fn accounts(&self) -> (tessera_memory::Usage, u64) {
         let usage = self.budget.usage();
         (usage, self.memory.peak.fetch_max(usage.total(), Relaxed).max(usage.total()))
     }

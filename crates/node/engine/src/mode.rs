@@ -115,7 +115,7 @@ impl Mode {
     }
 
     /// The error for a write, if a primary in this mode lacks replicas for it.
-    pub(crate) fn lack_of_replicas(self) -> Option<&'static str> {
+    pub fn lack_of_replicas(self) -> Option<&'static str> {
         let errors = [
             (Mode::FEW_REPLICAS, "NOREPLICAS Not enough good replicas to write."),
             (Mode::FEW_IN_SYNC, "CLUSTERDOWN Fewer replicas are in sync than min-sync-replicas"),

@@ -10,7 +10,7 @@ use crate::reply;
 use crate::task::{Failure, Task, name};
 use tessera_cluster::RoutingView;
 use tessera_engine::Route;
-use tessera_engine::wire::Call;
+use tessera_peer::wire::Call;
 use tessera_slot::NodeId;
 
 /// The most nodes that an error names.

@@ -10,8 +10,8 @@ use crate::task::{Failure, Lost, Task, Ticket, lost_link, name, owners, primarie
 use crate::transaction::{self, Merge};
 use crate::{LinkId, access, reply, slow_log};
 use std::collections::BTreeSet;
-use tessera_engine::wire::{Call, Detour, Response, Verb};
 use tessera_engine::{Route, changes_access};
+use tessera_peer::wire::{Call, Detour, Response, Verb};
 use tessera_slot::{Millis, NodeId};
 
 /// How long a node is waited for that can be left out, in milliseconds.

@@ -11,12 +11,12 @@ use crate::task::{Failure, Lost, Task, lost_link, name};
 use crate::transaction::{self, Setback};
 use crate::{LinkId, everywhere, foreign, forward, query, reply, route_of};
 use std::collections::BTreeSet;
-use tessera_engine::Flags;
 use tessera_engine::Route;
-use tessera_engine::order::{self, Holding, Order};
-use tessera_engine::search::Catalog;
-use tessera_engine::wire::{Call, Name, Origin, Response, Verb};
+use tessera_engine::exec::transaction::order::{self, Holding, Order};
+use tessera_peer::wire::{Call, Name, Origin, Response, Verb};
+use tessera_search::Catalog;
 use tessera_slot::NodeId;
+use tessera_table::Flags;
 
 pub(crate) async fn watch(task: &Task, call: &Call) -> Result<Vec<u8>, Failure> {
     let mut task = task.clone();

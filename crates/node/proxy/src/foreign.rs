@@ -11,7 +11,7 @@ use crate::transaction::Setback;
 use crate::{LinkId, reply};
 use std::collections::BTreeMap;
 use tessera_cluster::{NodeView, RoutingView};
-use tessera_engine::wire::{Call, Detour, Name, Note};
+use tessera_peer::wire::{Call, Detour, Name, Note};
 use tessera_slot::{NodeId, Slot};
 
 /// How long a withdrawn command waits for the link that unblocks it, in milliseconds.

@@ -13,10 +13,10 @@ use crate::transaction::batch;
 use crate::{everywhere, foreign, transaction};
 use std::borrow::Cow;
 use tessera_config::table::proxy::ProxyOrder;
-use tessera_engine::Flags;
-use tessera_engine::wire::{Call, Detour, Response, Verb};
 use tessera_memory::Shortage;
+use tessera_peer::wire::{Call, Detour, Response, Verb};
 use tessera_slot::{NodeId, Slot};
+use tessera_table::Flags;
 
 /// Replies of this many bytes go to the client before further commands run.
 const MUCH_OUTPUT: usize = 256 << 10;

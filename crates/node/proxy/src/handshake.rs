@@ -8,7 +8,7 @@ use crate::reply;
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 use tessera_config::Config;
-use tessera_engine::wire;
+use tessera_peer::wire;
 use tessera_slot::NodeId;
 
 /// A command whose reply is still to come.

@@ -13,8 +13,8 @@ use std::sync::Arc;
 use tessera_cluster::RoutingView;
 use tessera_config::Config;
 use tessera_engine::Engine;
-use tessera_engine::wire::{Name, Note, TransactionId, Unsettled, Verb};
 use tessera_memory::Reservation;
+use tessera_peer::wire::{Name, Note, TransactionId, Unsettled, Verb};
 use tessera_slot::{Millis, NodeId, Slot};
 
 /// The least time for which a command waits for a shard by default, in milliseconds.
@@ -74,7 +74,7 @@ pub(crate) struct Client {
     pub(crate) watches: BTreeMap<Name, Watch>,
     pub(crate) interests: Interests,
     /// The slow calls that participants have reported for its job.
-    pub(crate) timings: Vec<tessera_engine::wire::Timing>,
+    pub(crate) timings: Vec<tessera_peer::wire::Timing>,
     /// The nodes that it has written to, each with one of the slots.
     pub(crate) written: BTreeMap<NodeId, Slot>,
     /// The links that are its own, or whose nodes keep a session for it.

@@ -70,7 +70,7 @@ fn total(name: &str, sums: &BTreeMap<&str, i64>) -> Option<String> {
     let ratio = |part: i64, whole: i64| format!("{:.2}", part as f64 / whole.max(1) as f64);
     let percent = |part: i64, whole: i64| ratio(part.saturating_mul(100), whole) + "%";
     if let Some(bytes) = name.strip_suffix("_human") {
-        return Some(tessera_engine::human_bytes(sum(bytes)?.try_into().ok()?));
+        return Some(tessera_commands::human_bytes(sum(bytes)?.try_into().ok()?));
     }
     Some(match name {
         "mem_fragmentation_ratio" => ratio(sum("used_memory_rss")?, sum("used_memory")?),

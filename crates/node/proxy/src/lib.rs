@@ -2,7 +2,7 @@
 //!
 //! Each I/O thread has one [`Proxy`]. It takes the jobs of parked clients, the bytes of its links
 //! and the time. It gives [`Effect`]s. A link leads to one node, this one included, and serves all
-//! clients of the thread. `tessera_engine::wire` has its messages.
+//! clients of the thread. `tessera_peer::wire` has its messages.
 //!
 //! A job is an `async` function, so that a protocol reads from top to bottom. Its task is polled
 //! only by [`Proxy::poll`], in a fixed order. So a run is a function of its events.
@@ -64,8 +64,8 @@ use std::sync::Arc;
 use std::task::{Context, Waker};
 use task::Task;
 use tessera_engine::taken_by_thread;
-use tessera_engine::wire::{Call, STOPPING};
 use tessera_engine::{Engine, Job, Route, Work};
+use tessera_peer::wire::{Call, STOPPING};
 use tessera_slot::{Millis, NodeId};
 
 /// A connection of a [`Proxy`] to a node. Numbers are not used again.

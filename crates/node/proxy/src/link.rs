@@ -18,10 +18,8 @@ use tessera_cluster::{ClusterState, FailReason, RoutingView, ViewRole};
 use tessera_config::Config;
 use tessera_engine::Engine;
 use tessera_engine::taken_by_thread;
-use tessera_engine::wire::{
-    self, Caller, Conditions, Detour, Frame, Note, Request, Response, Verb,
-};
 use tessera_log::encode_command;
+use tessera_peer::wire::{self, Caller, Conditions, Detour, Frame, Note, Request, Response, Verb};
 use tessera_slot::{Millis, NodeId, Slot};
 
 /// The times of links, in milliseconds. A link is stalled after so long.
@@ -751,7 +749,14 @@ mod tests {
     #[test]
     fn a_query_learns_the_length_of_a_part_from_its_first_bytes() {
         let (config, replication_id) = (Config::default(), ReplId::from_random([1; 20]));
-        let options = EngineOptions { config, threads: 1, seed: 0, replication_id, now: Millis(0) };
+        let options = EngineOptions {
+            handlers: tessera_commands::install(),
+            config,
+            threads: 1,
+            seed: 0,
+            replication_id,
+            now: Millis(0),
+        };
         let engine = Engine::new(options);
         let mut hub = Hub::new(&engine, 0);
         let link = hub.open(NodeId::default(), Lane::Search(0));

@@ -10,7 +10,7 @@ use crate::task::{Task, Ticket, primaries};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tessera_engine::Engine;
-use tessera_engine::wire::{
+use tessera_peer::wire::{
     ByteBuf, Caller, Conditions, Interest, Note, OBSERVE_VERSION, Space, Timing, Verb,
 };
 use tessera_slot::NodeId;

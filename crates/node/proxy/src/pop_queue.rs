@@ -7,7 +7,7 @@ use crate::cancellation::Wait;
 use crate::task::{Failure, Task};
 use crate::{forward, reply};
 use std::collections::{BTreeSet, VecDeque};
-use tessera_engine::wire::{Call, Name};
+use tessera_peer::wire::{Call, Name};
 use tessera_slot::Millis;
 
 /// The most keys of a pop for which [`busy_prefix`] looks, since that takes quadratic time.

@@ -11,7 +11,7 @@ use crate::transaction::seek;
 use crate::{Effect, LinkId};
 use std::collections::BTreeMap;
 use tessera_cluster::RoutingView;
-use tessera_engine::wire::{
+use tessera_peer::wire::{
     Anchor, Ended, RELAY_VERSION, Relay, Response, TransactionId, Unsettled, Verb,
 };
 use tessera_slot::{Millis, NodeId};

@@ -9,8 +9,8 @@
 
 use crate::cancellation::Wait;
 use crate::task::{Failure, Task};
-use tessera_engine::wire::LARGE_REPLY;
 use tessera_memory::{Consumer, LONGEST_WAIT_MS, Owner, Reservation, Shortage};
+use tessera_peer::wire::LARGE_REPLY;
 use tessera_slot::Millis;
 
 /// The pause between two tries grows by a millisecond with so many waiters, up to the longest.

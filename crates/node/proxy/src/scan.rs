@@ -11,7 +11,7 @@ use crate::task::{Failure, Task, lost_link, owners};
 use crate::transaction::Setback;
 use crate::{foreign, reply};
 use tessera_cluster::{ClusterState, RoutingView};
-use tessera_engine::wire::{Call, Detour};
+use tessera_peer::wire::{Call, Detour};
 use tessera_slot::{NodeId, Slot};
 
 const SLOT_BITS: u32 = 14;

@@ -7,9 +7,9 @@ use crate::hub::Client;
 use crate::task::{Failure, Task, home};
 use std::collections::BTreeMap;
 use tessera_cluster::RoutingView;
-use tessera_engine::Flags;
-use tessera_engine::wire::{ByteBuf, Call, Conditions, Detour, Name, RENEW_TICKET};
+use tessera_peer::wire::{ByteBuf, Call, Conditions, Detour, Name, RENEW_TICKET};
 use tessera_slot::{Millis, NodeId, Slot};
+use tessera_table::Flags;
 
 /// The most redirections in a row that are followed without a pause.
 const HOPS: u32 = 8;
@@ -243,5 +243,5 @@ impl Search {
 
 /// The error of a command whose keys were not free in time.
 pub(crate) fn busy() -> String {
-    tessera_engine::wire::NOT_FREE.to_owned()
+    tessera_peer::wire::NOT_FREE.to_owned()
 }

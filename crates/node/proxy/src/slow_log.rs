@@ -8,7 +8,7 @@ use crate::task::{Failure, Task, name, primaries};
 use std::borrow::Cow;
 use std::cmp::Reverse;
 use tessera_engine::Work;
-use tessera_engine::wire::{Call, Detour, Name, OBSERVE_VERSION, Response, Timing, Verb};
+use tessera_peer::wire::{Call, Detour, Name, OBSERVE_VERSION, Response, Timing, Verb};
 
 /// The number of entries that SLOWLOG GET returns by default.
 const DEFAULT_COUNT: usize = 10;

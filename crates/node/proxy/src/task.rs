@@ -10,7 +10,7 @@ use std::sync::atomic::AtomicU64;
 use std::task::Poll;
 use tessera_cluster::{NodeView, RoutingView, ViewRole};
 use tessera_engine::ThreadStats;
-use tessera_engine::wire::{Call, Caller, Conditions, Detour, Response, STOPPING, Verb};
+use tessera_peer::wire::{Call, Caller, Conditions, Detour, Response, STOPPING, Verb};
 use tessera_slot::{Millis, NodeId, Slot};
 
 /// A task that waits for a link looks at the cluster again after so many milliseconds.
@@ -444,7 +444,7 @@ pub(crate) fn home(view: &RoutingView) -> NodeId {
 
 /// Whether a full server refuses a call.
 pub(crate) fn takes_memory(call: &Call) -> bool {
-    call.entry().is_some_and(|it| it.0.flags.contains(tessera_engine::Flags::DENYOOM))
+    call.entry().is_some_and(|it| it.0.flags.contains(tessera_table::Flags::DENYOOM))
 }
 
 /// The name of a call's command in lower case; a subcommand's without its parent's.

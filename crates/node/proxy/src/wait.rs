@@ -8,7 +8,7 @@ use crate::search::Search;
 use crate::task::{Failure, Lost, Task, home, primaries};
 use crate::{LinkId, reply};
 use std::collections::BTreeSet;
-use tessera_engine::wire::Call;
+use tessera_peer::wire::Call;
 use tessera_slot::NodeId;
 
 /// A shard without links is asked for so many milliseconds at a time, since others share that lane.

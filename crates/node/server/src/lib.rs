@@ -27,4 +27,4 @@ pub use persistence::CommandTrial;
 pub use process::start::{StartError, run};
 pub use process::usage::CalledAs;
 pub use system::VERSION;
-pub use tessera_engine::COMPATIBLE_VERSION;
+pub use tessera_table::COMPATIBLE_VERSION;

@@ -159,6 +159,7 @@ impl Server {
         mailboxes: Vec<Arc<Mailbox>>,
     ) -> Arc<Server> {
         let engine = Arc::new(Engine::new(tessera_engine::EngineOptions {
+            handlers: tessera_commands::install(),
             config,
             threads: 2,
             seed: 1,

@@ -16,7 +16,7 @@ mod differences;
 mod draw;
 mod forms;
 mod grammar;
-#[path = "../../../node/engine/tests/harness/mod.rs"]
+#[path = "../../../node/commands/tests/harness/mod.rs"]
 mod harness;
 mod pair;
 mod peer;

@@ -41,13 +41,13 @@ const CUCKOO_DEFAULTS: &str = "directives_do_not_make_a_replica_differ";
 const IN_SERIES: &str = "crates/data/timeseries/tests/series/directives.rs";
 const SERIES_DEFAULTS: &str = "directives_give_defaults_to_new_series";
 const POLICY: &str = "a_compaction_policy_gives_rules_to_a_series_that_a_sample_creates";
-const IN_SEARCH: &str = "crates/node/engine/tests/commands/search_clients.rs";
+const IN_SEARCH: &str = "crates/node/commands/tests/commands/search_clients.rs";
 const SEARCH_DEFAULTS: &str = "directives_are_the_defaults_of_the_options";
-const IN_NEWER: &str = "crates/node/engine/tests/commands/newer.rs";
+const IN_NEWER: &str = "crates/node/commands/tests/commands/newer.rs";
 const DUPLICATES: &str = "a_message_is_a_duplicate_until_it_is_forgotten";
 const SLOW: &str = "single_slow_commands_are_logged_among_quick_ones";
 const LARGE: &str = "large_requests_and_answers_are_logged";
-const IN_EVICTION: &str = "crates/node/engine/tests/eviction.rs";
+const IN_EVICTION: &str = "crates/node/commands/tests/eviction.rs";
 const IN_CACHE: &str = "crates/tessera/tests/servers/full_cache.rs";
 const IN_DEFRAG: &str = "crates/node/server/src/background/defrag.rs";
 const IN_CORE: &str = "crates/cluster/cluster/tests/core/commands.rs";
@@ -104,7 +104,7 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     (
         "acllog-max-len",
         By(
-            "crates/node/engine/tests/commands/acl.rs",
+            "crates/node/commands/tests/commands/acl.rs",
             "what_was_denied_is_logged_once_for_all_alike",
         ),
     ),
@@ -112,12 +112,12 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     ("enable-protected-configs", By("crates/base/config/src/set.rs", "protected_and_loading")),
     (
         "enable-debug-command",
-        By("crates/node/engine/tests/commands/server.rs", "debugging_must_be_allowed"),
+        By("crates/node/commands/tests/commands/server.rs", "debugging_must_be_allowed"),
     ),
     (
         "import-mode",
         By(
-            "crates/node/engine/tests/commands/importing.rs",
+            "crates/node/commands/tests/commands/importing.rs",
             "an_import_source_sees_what_has_expired",
         ),
     ),
@@ -204,20 +204,20 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     (
         "lazyfree-lazy-user-flush",
         By(
-            "crates/node/engine/tests/commands/keys.rs",
+            "crates/node/commands/tests/commands/keys.rs",
             "a_flushed_slot_is_propagated_as_the_directive_says",
         ),
     ),
     (
         "lazyfree-lazy-expire",
         By(
-            "crates/node/engine/tests/commands/propagation.rs",
+            "crates/node/commands/tests/commands/propagation.rs",
             "how_expired_keys_are_deleted_is_configured",
         ),
     ),
     (
         "lazyfree-lazy-server-del",
-        By("crates/node/engine/tests/commands/sets.rs", "replicas_do_what_was_done"),
+        By("crates/node/commands/tests/commands/sets.rs", "replicas_do_what_was_done"),
     ),
     // persistence
     ("rdbcompression", Running(rdbcompression)),
@@ -252,7 +252,7 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     ),
     (
         "sanitize-dump-payload",
-        By("crates/node/engine/tests/commands/payloads.rs", "what_is_corrupt_is_refused"),
+        By("crates/node/commands/tests/commands/payloads.rs", "what_is_corrupt_is_refused"),
     ),
     ("appendonly", By(IN_PERSISTENCE, "the_append_only_file_brings_everything_back")),
     ("appendfilename", By(IN_PERSISTENCE, "the_files_have_the_names_that_are_wanted")),
@@ -478,7 +478,7 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     (
         "tracking-table-max-keys",
         By(
-            "crates/node/engine/tests/commands/tracking.rs",
+            "crates/node/commands/tests/commands/tracking.rs",
             "expiry_eviction_and_flushing_are_changes",
         ),
     ),

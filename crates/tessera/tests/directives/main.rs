@@ -59,9 +59,7 @@ fn sources(path: &Path) -> String {
 #[test]
 fn no_code_reads_a_directive_that_is_said_to_have_no_effect() {
     let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let text = ["node/engine/src", "node/server/src", "base/tls/src"]
-        .map(|dir| sources(&crates.join(dir)))
-        .concat();
+    let text = ["node", "base/tls/src"].map(|dir| sources(&crates.join(dir))).concat();
     let ends_name = |c: char| !c.is_alphanumeric() && c != '_';
     let read: HashSet<&str> =
         text.split('.').filter_map(|rest| rest.split(ends_name).next()).collect();

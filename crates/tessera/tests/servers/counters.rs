@@ -10,13 +10,14 @@ use crate::common::server::{Server, start};
 use crate::common::wire::{Wire, command, field_of};
 use crate::common::{await_halted, eventually, free_ports};
 use rustix::process::Signal;
-use tessera_engine::MetricKind;
+use tessera_metrics::MetricKind;
 
 /// Counters of a server, by their names.
 type Counters = BTreeMap<&'static str, f64>;
 
 fn counters() -> impl Iterator<Item = (&'static str, bool)> {
-    let of_servers = tessera_engine::metrics().iter().filter(|(section, _)| *section != "sentinel");
+    let of_servers =
+        tessera_metrics::metrics().iter().filter(|(section, _)| *section != "sentinel");
     let all = of_servers.flat_map(|(_, metrics)| metrics.iter());
     let counters = all.filter(|metric| metric.kind == MetricKind::Counter && metric.has_subject);
     // Only a node of a cluster has these. `durable.rs`, `autopilot/` and `proxy/` move them.

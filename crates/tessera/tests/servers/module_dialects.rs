@@ -6,8 +6,8 @@ use crate::common::{TESSERA, eventually};
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::process::Command;
-use tessera_engine::modules::ModuleId;
 use tessera_rdb::{Checksum, Version, Writer};
+use tessera_types::modules::ModuleId;
 
 type Fields = &'static [(&'static str, &'static str)];
 

@@ -6,8 +6,8 @@ use crate::common::server::{Server, run_to_end, start};
 use crate::common::wire::Reply;
 use crate::common::{eventually, installed};
 use crate::dashboard::browser::Dashboard;
-use tessera_engine::modules::ModuleId;
 use tessera_rdb::{Checksum, Compression, Value, Version, Writer};
+use tessera_types::modules::ModuleId;
 
 const DEBUG: [&str; 2] = ["--enable-debug-command", "yes"];
 

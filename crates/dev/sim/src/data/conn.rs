@@ -10,11 +10,12 @@ use super::{Bug, Ctx, Output};
 use std::ops::Range;
 use std::sync::Arc;
 use tessera_cluster::LinkId;
-use tessera_engine::{Args, ClientInfo, DelayedReply, Flags, Mode, Outcome, Park, Session};
+use tessera_engine::{ClientInfo, DelayedReply, Mode, Outcome, Park, Session};
 use tessera_log::ReplId;
 use tessera_replication::{Gate, Held, HeldReplies, Release};
 use tessera_resp::{Limits, Reply, RequestParser, Step};
 use tessera_slot::{Millis, Offset};
+use tessera_table::{Args, Flags};
 
 /// The limits on a connection's requests.
 pub(crate) const LIMITS: Limits = Limits { max_bulk: 512 << 20, authenticated: true };

@@ -5,9 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
-use tessera_engine::{Args, Engine, Flags, Prepared};
+use tessera_engine::{Engine, Prepared};
 use tessera_slot::Slot;
 use tessera_store::{Keyspace, StringRef};
+use tessera_table::{Args, Flags};
 
 /// The value of a key, if it has one. A list stands for its length. A key that expires has none
 /// here, since nodes drop it at different times.

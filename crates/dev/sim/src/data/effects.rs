@@ -6,9 +6,10 @@ use super::node::Node;
 use std::net::IpAddr;
 use std::sync::Arc;
 use tessera_cluster::{Effect, Event, Now, RoutingView};
-use tessera_engine::{Deletion, EffectHost, SlotMigration, apply_effect, end_inherited_imports};
+use tessera_engine::SlotMigration;
 use tessera_log::ReplId;
 use tessera_slot::{Millis, NodeId, Offset, SlotSet, SlotState, SyncDuty};
+use tessera_transfer::{Deletion, EffectHost, apply_effect, end_inherited_imports};
 
 impl Node {
     /// Carries out what the cluster core wants of the data.

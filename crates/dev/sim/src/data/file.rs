@@ -16,10 +16,11 @@ use std::sync::Arc;
 use tessera_cluster::Event;
 use tessera_config::table::persistence::AppendFsync;
 use tessera_dataset::{Expired, LoadOptions, Target};
-use tessera_engine::{Applier, Mode};
+use tessera_engine::Mode;
 use tessera_log::{Identity, Reader};
 use tessera_replication::FileProgress;
 use tessera_slot::{Millis, Offset, Stored};
+use tessera_transfer::Applier;
 
 /// A moment of the log, up to which a file holds it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -121,7 +122,7 @@ impl Node {
         engine.set_mode(Mode::LOADING, true);
         if let Some(base) = &file.base {
             let options =
-                LoadOptions::of(&engine.config(), tessera_engine::modules::loaders(), ctx.now.unix);
+                LoadOptions::of(&engine.config(), tessera_types::modules::loaders(), ctx.now.unix);
             let options = LoadOptions { expired: Expired::Keep, ..options };
             let mut target = Target::Shared { keyspace: &engine.keyspace, thread: 0 };
             let loaded = tessera_dataset::load(&base[..], &mut target, &options, &mut ());

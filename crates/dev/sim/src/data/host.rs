@@ -9,21 +9,22 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Poll;
 use std::time::Duration;
+use tessera_acl::{Users, UsersError};
 use tessera_cluster::ClusterFigures;
 use tessera_cluster::{CannotTake, Cluster, CommandContext, LinkId, Now, RoutingView};
 use tessera_config::special::ReplicaOf;
 use tessera_config::{Config, Directive, SetError};
 use tessera_engine::{
-    Args, BackgroundSave, ClientInfo, ClientKind, ClusterHost, ConfigChange, DebugRequest,
-    Deferred, DelayedReply, Fail, FailoverRequest, Host, HostStatus, ImportTask, Level, Migration,
-    MigrationHost, Outcome, PersistenceHost, ProcessHost, Promise, ReplicaStatus, Replication,
-    ReplicationHost, SettingsError, SettingsHost, ShutdownMode, SlotMigration, ThreadHost, Users,
-    UsersError,
+    BackgroundSave, ClientInfo, ClientKind, ClusterHost, ConfigChange, DebugRequest, Deferred,
+    DelayedReply, FailoverRequest, Host, HostStatus, ImportTask, Level, Migration, MigrationHost,
+    Outcome, PersistenceHost, ProcessHost, Promise, ReplicaStatus, Replication, ReplicationHost,
+    SettingsError, SettingsHost, ShutdownMode, SlotMigration, ThreadHost,
 };
 use tessera_log::Log;
 use tessera_resp::Reply;
 use tessera_slot::{Millis, NodeId, Offset, Slot, SlotSet};
 use tessera_store::{Flushed, Keyspace};
+use tessera_table::{Args, Fail};
 
 /// The state that the node records for its engine.
 #[derive(Default)]

@@ -12,14 +12,13 @@ use crate::net::HostId;
 use std::sync::Arc;
 use tessera_cluster::LinkId;
 use tessera_dataset::{LoadOptions, Target};
-use tessera_engine::{
-    Applied, Applier, ApplyHooks, ClientInfo, ClientKind, Mode, Session, StreamCommand,
-};
+use tessera_engine::{ClientInfo, ClientKind, Mode, Session};
 use tessera_log::ReplId;
 use tessera_replication::{
     CoreState, FollowEffect, FollowEvent, Follower, LinkConfig, LinkEffect, Position,
 };
 use tessera_slot::{Millis, NodeId, Offset};
+use tessera_transfer::{Applied, Applier, ApplyHooks, StreamCommand};
 
 /// The replica's side of replication.
 pub(crate) struct Receiver {
@@ -62,7 +61,7 @@ impl Receiver {
             user: None,
             password: None,
             version: "7.2.0".to_owned(),
-            types: tessera_engine::modules::type_names().collect(),
+            types: tessera_types::modules::type_names().collect(),
             timeout_ms: node.options.repl_timeout,
             fails_over: false,
         };
@@ -312,7 +311,7 @@ impl Node {
         let payload = std::mem::take(&mut receiver.payload);
         let engine = Arc::clone(&self.engine);
         let options =
-            LoadOptions::of(&engine.config(), tessera_engine::modules::loaders(), ctx.now.unix);
+            LoadOptions::of(&engine.config(), tessera_types::modules::loaders(), ctx.now.unix);
         let mut target = Target::Shared { keyspace: &engine.keyspace, thread: 0 };
         let loaded = tessera_dataset::load(&payload[..], &mut target, &options, &mut ());
         let Ok(loaded) = loaded else {

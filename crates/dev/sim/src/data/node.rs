@@ -128,6 +128,7 @@ impl Node {
     ) -> Node {
         fix_hash_seed();
         let engine = Arc::new(Engine::new(EngineOptions {
+            handlers: tessera_commands::install(),
             config: config_of(options),
             threads: 1,
             seed,

@@ -14,11 +14,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_client::ReplyParser;
 use tessera_cluster::{Event, LinkId};
-use tessera_engine::{Args, Engine, Mail, Park};
+use tessera_engine::{Engine, Mail, Park};
 use tessera_proxy::{Effect, JobResult, Proxy};
 use tessera_replication::Held;
 use tessera_resp::{Reply, Step};
 use tessera_slot::NodeId;
+use tessera_table::Args;
 
 /// A node's coordinator.
 pub(crate) struct Coordinator {

@@ -100,7 +100,7 @@ impl Node {
     pub(super) fn tick_search(&mut self, ctx: &mut Ctx<'_>) {
         let Some(mut documents) = ctx.oracle.documents.take() else { return };
         if self.engine.search.is_used() && ctx.rng.one_in(3) {
-            tessera_engine::search::work(&self.engine, 0);
+            tessera_indexer::work(&self.engine, 0);
         }
         match self.search_request.take() {
             Some(pending) => self.await_search_reply(pending, &mut documents, ctx),

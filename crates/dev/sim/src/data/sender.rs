@@ -10,10 +10,10 @@ use super::{Bug, Ctx, Output};
 use std::convert::Infallible;
 use std::sync::Arc;
 use tessera_cluster::LinkId;
-use tessera_engine::Args;
 use tessera_replication::{
     PayloadQueue, ReplicaSession, Sender, SenderEffect, SessionEvent, SyncConditions,
 };
+use tessera_table::Args;
 
 /// Bytes that a socket takes while nothing of them arrives.
 const SOCKET: usize = 4 << 10;

@@ -9,12 +9,12 @@ use super::{Ctx, Output};
 use std::sync::Arc;
 use tessera_cluster::{Cluster, LinkId, Now, RoutingView};
 use tessera_dataset::{LoadOptions, Purpose, translate};
-use tessera_engine::{
-    DISCONNECTED, ExportHost, ExportLimits, ExportNews, Outbox, Phase, SILENT, SlotExport,
-    SlotMigration, SourceEnd, TargetWord,
-};
+use tessera_engine::{Phase, SILENT, SlotMigration};
 use tessera_log::Reader;
 use tessera_slot::{Millis, NodeId, Slot, SlotSet};
+use tessera_transfer::{
+    DISCONNECTED, ExportHost, ExportLimits, ExportNews, Outbox, SlotExport, SourceEnd, TargetWord,
+};
 
 /// Bytes that a socket takes while nothing of them arrives.
 const SOCKET: usize = 4 << 10;
@@ -296,7 +296,7 @@ impl Node {
 
     /// The snapshot is whole: it goes out in pieces.
     pub(crate) fn walk_ends(&mut self, name: NodeId, payload: &[u8], ctx: &mut Ctx<'_>) {
-        let loaders = tessera_engine::modules::loaders();
+        let loaders = tessera_types::modules::loaders();
         let options = LoadOptions::of(&self.engine.config(), loaders, ctx.now.unix);
         let is_it = |export: &Export| export.job.name == name;
         self.with_export(is_it, ctx, |export, host| {

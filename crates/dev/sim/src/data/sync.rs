@@ -6,10 +6,10 @@
 use super::Ctx;
 use super::node::Node;
 use std::sync::Arc;
-use tessera_engine::{Encoding, Extent, Walk, WalkPlan};
 use tessera_rdb::Version;
 use tessera_replication::PayloadQueue;
 use tessera_slot::{NodeId, SLOT_COUNT};
+use tessera_transfer::{Encoding, Extent, Walk, WalkPlan};
 
 /// The longest walk, in ticks.
 const LONGEST_WALK: u64 = 60;

@@ -89,13 +89,10 @@ const UNSAFE_ALLOWED: &[(&str, &str)] = &[
         "buckets, listpacks and their like are laid out by hand, for memory",
     ),
     (
-        "crates/node/engine/tests/allocations.rs",
+        "crates/node/commands/tests/allocations.rs",
         "an allocator that counts, to show that nothing is allocated",
     ),
-    (
-        "crates/node/engine/src/types/simd.rs",
-        "instructions that not every processor has; measured there",
-    ),
+    ("crates/data/bits/src/simd.rs", "instructions that not every processor has; measured there"),
     ("crates/data/vector/src/simd/", "instructions that not every processor has, and prefetching"),
     (
         "crates/node/server/src/system/ticks.rs",

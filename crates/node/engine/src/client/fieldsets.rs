@@ -1,26 +1,28 @@
 //! The lists of field names that a client has prepared for HIMPORT SET.
 
-use crate::peer::wire::{self, ByteBuf};
-use crate::{Args, Fail, Session};
+use crate::Session;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use tessera_peer::wire::{self, ByteBuf};
+use tessera_table::{Args, Fail};
 
 /// Each field with the number of its value. Short names come first, as in Redis.
-pub(crate) type Fieldset = Vec<(ByteBuf, usize)>;
+pub type Fieldset = Vec<(ByteBuf, usize)>;
 
 /// The approximate bytes that a fieldset or a field takes besides its name.
 const OVERHEAD: usize = 64;
 
 /// A client's fieldsets.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct Fieldsets {
+pub struct Fieldsets {
     by_name: BTreeMap<Box<[u8]>, Arc<Fieldset>>,
     bytes: usize,
 }
 
 impl Fieldsets {
-    pub(crate) fn get(&self, name: &[u8]) -> Option<Arc<Fieldset>> {
+    /// The fieldset with this name.
+    pub fn get(&self, name: &[u8]) -> Option<Arc<Fieldset>> {
         self.by_name.get(name).cloned()
     }
 
@@ -38,7 +40,7 @@ impl Fieldsets {
     ///
     /// # Errors
     /// If a field is named twice.
-    pub(crate) fn change(&mut self, args: Args<'_>) -> Result<usize, Fail> {
+    pub fn change(&mut self, args: Args<'_>) -> Result<usize, Fail> {
         if args.is(1, "discardall") {
             return Ok(std::mem::take(self).by_name.len());
         }
@@ -72,7 +74,7 @@ fn memory(name: &[u8], fieldset: &Fieldset) -> usize {
 
 impl Session {
     /// Makes changed fieldsets count as memory of the client.
-    pub(crate) fn note_fieldsets(&self) {
+    pub fn note_fieldsets(&self) {
         self.info.buffers.fieldset_bytes.store(self.fieldsets.bytes, Relaxed);
     }
 }

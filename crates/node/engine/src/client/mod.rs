@@ -1,11 +1,12 @@
 //! Clients: the state of one connection, the registry of all, their memory and their rights.
 
-pub(crate) mod acl;
-pub(crate) mod fieldsets;
+pub mod acl;
+pub mod directives;
+pub mod fieldsets;
 pub(crate) mod memory;
 pub(crate) mod output_limit;
-pub(crate) mod registry;
-pub(crate) mod remote;
+pub mod registry;
+pub mod remote;
 pub(crate) mod script_wait;
 pub(crate) mod session;
-pub(crate) mod shared;
+pub mod shared;

@@ -5,27 +5,28 @@
 //! client that it acts for ([`Remote`]).
 
 use super::session::Session;
-use crate::peer::transactions::Decision;
-use crate::peer::wire::{
+use std::collections::{BTreeMap, BTreeSet};
+use tessera_peer::transactions::Decision;
+use tessera_peer::wire::{
     Anchor, ByteBuf, Call, Caller, Conditions, Detour, Interest, KeyEvent, Name, Space,
     TransactionId,
 };
-use crate::table::command::{Command, Flags};
-use crate::{Args, Fail};
-use std::collections::{BTreeMap, BTreeSet};
 use tessera_slot::{Millis, Slot};
 use tessera_store::Busy;
+use tessera_table::{Args, Command, Fail, Flags};
 
 /// The part of a connection that is no ordinary client.
 #[derive(Debug)]
-pub(crate) enum Side {
+pub enum Side {
+    /// A client of the proxy port.
     Proxied(Proxied),
+    /// A link from a coordinator.
     Link(Link),
 }
 
 /// A client of the proxy port.
 #[derive(Debug, Default)]
-pub(crate) struct Proxied {
+pub struct Proxied {
     /// The work that its last command has left for the coordinator.
     pub(crate) work: Option<Work>,
     /// The changes of its interests that the coordinator has not got yet.
@@ -77,24 +78,24 @@ pub struct Job {
 
 /// A link from a coordinator.
 #[derive(Debug, Default)]
-pub(crate) struct Link {
+pub struct Link {
     /// The version of its messages.
-    pub(crate) version: u32,
+    pub version: u32,
     /// The sessions of clients that watch, wait or listen here, by their ids at the coordinator.
-    pub(crate) kept: BTreeMap<u64, Box<Session>>,
+    pub kept: BTreeMap<u64, Box<Session>>,
     /// The session for all other clients.
-    pub(crate) shared: Option<Box<Session>>,
+    pub shared: Option<Box<Session>>,
 }
 
 /// A session that acts for a client of another node's proxy port.
 #[derive(Debug, Default)]
-pub(crate) struct Remote {
+pub struct Remote {
     /// Where the client is woken; its `client` changes with each request of a shared session.
     pub(crate) client: u64,
     /// The id of the connection here for which the present request reserves memory.
     pub(crate) owner: u64,
     /// The importing slots that the present request may use.
-    pub(crate) asking: Vec<Slot>,
+    pub asking: Vec<Slot>,
     /// The conditions of the present request; `None`: the coordinator is of an older release.
     pub(crate) conditions: Option<Conditions>,
     /// The channels to which its scripts have published without knowing all subscribers.
@@ -104,13 +105,13 @@ pub(crate) struct Remote {
     /// The last read whose large reply was dropped.
     pub(crate) dropped: Option<Box<DroppedReply>>,
     /// The commands run under their transaction's intent, and were admitted before.
-    pub(crate) has_intent: bool,
+    pub has_intent: bool,
     /// The end of the part that is running.
-    pub(crate) ending: Option<Ending>,
+    pub ending: Option<Ending>,
     /// The commands run tentatively.
     pub(crate) stepping: Option<Stepping>,
     /// The transaction whose step is running.
-    pub(crate) step_of: Option<TransactionId>,
+    pub step_of: Option<TransactionId>,
     /// The commands run on copies.
     pub(crate) workspace: Option<Workspace>,
     /// The subscriptions that are relayed.
@@ -135,7 +136,7 @@ pub(crate) enum Stepping {
 
 impl Remote {
     /// The command has changed nothing, and the coordinator is told why.
-    pub(crate) fn leave(&mut self, detour: Detour) -> Fail {
+    pub fn leave(&mut self, detour: Detour) -> Fail {
         self.detour = Some(detour);
         Busy::slot(Slot::MIN).into()
     }
@@ -148,7 +149,7 @@ impl Remote {
 
 /// The step that follows the calls of a part, under the locks of their slots.
 #[derive(Debug)]
-pub(crate) struct Ending {
+pub struct Ending {
     pub(crate) id: TransactionId,
     pub(crate) anchor: Anchor,
     /// The part is the decider's. Without prepared parts nothing is logged.
@@ -184,7 +185,7 @@ impl Workspace {
 
     /// Notes what a call needs that has no copy.
     pub(crate) fn note_call(&mut self, command: &Command, args: Args<'_>, db: usize) {
-        for (db, key, _) in crate::peer::keys_of(command, args, db) {
+        for (db, key, _) in tessera_peer::keys_of(command, args, db) {
             let name = Name::new(db as u32, key);
             if !self.keys.contains(&name) {
                 self.missing_keys.insert(name);
@@ -262,7 +263,7 @@ impl Session {
 
     /// Whether its commands run on copies of their keys.
     #[inline]
-    pub(crate) fn is_on_copies(&self) -> bool {
+    pub fn is_on_copies(&self) -> bool {
         self.remote.as_ref().is_some_and(|remote| remote.workspace.is_some())
     }
 
@@ -273,7 +274,7 @@ impl Session {
     }
 
     /// Whether some of its keys may belong to other nodes.
-    pub(crate) fn has_foreign_keys(&self) -> bool {
+    pub fn has_foreign_keys(&self) -> bool {
         let is_dry_run = |remote: &Remote| remote.stepping == Some(Stepping::WithRemoteKeys);
         self.is_on_copies() || self.remote.as_deref().is_some_and(is_dry_run)
     }

@@ -32,7 +32,7 @@ pub struct Session {
     /// The account's user, as the last command found it.
     pub(crate) user: crate::client::acl::CachedUser,
     /// Until then the logins in its transactions are refused untried, Unix ms.
-    pub(crate) barred_until: tessera_slot::Millis,
+    pub barred_until: tessera_slot::Millis,
     /// READONLY: a replica may answer reads of its primary's slots.
     pub readonly: bool,
     /// ASKING: the next command may use a slot that is being imported.
@@ -48,12 +48,12 @@ pub struct Session {
     pub no_touch: bool,
     /// CLIENT IMPORT-SOURCE: the client brings data from another server. Under `import-mode` keys
     /// are there for it though their time has come.
-    pub(crate) is_import_source: bool,
+    pub is_import_source: bool,
     /// The link from the primary: its writes are applied as they are, even where clients may not
     /// write.
     pub is_primary: bool,
     /// The migration whose slots' data this client brings.
-    pub(crate) import: Option<Arc<crate::SlotMigration>>,
+    pub import: Option<Arc<crate::SlotMigration>>,
     /// There was no memory left when the command began. Only scripts look at it.
     pub(crate) lacks_memory: bool,
     /// The log's offset after this client's last write, for WAIT.
@@ -80,35 +80,34 @@ pub struct Session {
     /// Its command waits behind an intent. [`crate::Host::end_wait`] announces its turn.
     pub is_queued: bool,
     /// Keys of WATCH.
-    pub(crate) watched:
-        BTreeMap<crate::wait::blocking::ReadyKey, crate::exec::transaction::Watched>,
+    pub watched: BTreeMap<crate::wait::blocking::ReadyKey, crate::exec::transaction::Watched>,
     /// The client's subscriptions; `None`: it has none.
-    pub(crate) subscriptions: Option<Box<crate::push::pubsub::Subscriptions>>,
+    pub subscriptions: Option<Box<crate::push::pubsub::Subscriptions>>,
     /// The fieldsets of HIMPORT.
-    pub(crate) fieldsets: super::fieldsets::Fieldsets,
+    pub fieldsets: super::fieldsets::Fieldsets,
     /// Client-side caching; `None`: the client has none.
-    pub(crate) tracking: Option<Box<crate::push::tracking::Mode>>,
+    pub tracking: Option<Box<crate::push::tracking::Mode>>,
     /// Clients in MONITOR know of the script that the client has called and that has to run again.
     pub(crate) is_shown_to_monitors: bool,
     /// CLIENT MAINT_NOTIFICATIONS ON.
     pub(crate) hears_maintenance: bool,
     /// CLIENT CAPA redirect: the client can be sent from a replica to its primary.
-    pub(crate) takes_redirects: bool,
+    pub takes_redirects: bool,
     /// The number of the first message to its thread that it has not got yet, if it has caught up
     /// with them.
     pub(crate) mail_seen: u64,
     /// It is a client of the proxy port, or a link from a coordinator.
-    pub(crate) side: Option<Box<super::remote::Side>>,
+    pub side: Option<Box<super::remote::Side>>,
     /// It acts for a client of another node's proxy port.
-    pub(crate) remote: Option<Box<super::remote::Remote>>,
+    pub remote: Option<Box<super::remote::Remote>>,
     /// The search command that a normal port of a cluster has left for the coordinator.
-    pub(crate) search_call: Option<Box<crate::peer::wire::Call>>,
+    pub search_call: Option<Box<tessera_peer::wire::Call>>,
     /// Its library, on which some replies of search depend.
-    pub(crate) library: tessera_search::Library,
+    pub library: tessera_search::Library,
     /// The present command is an effect of a run on copies.
     pub(crate) applies_effect: bool,
     /// The present command adds or removes keys that only change nodes.
-    pub(crate) migrates_keys: bool,
+    pub migrates_keys: bool,
     /// The usage that CLUSTER SLOT-STATS has yet to count, if it is enabled.
     pub metered: crate::Metered,
     /// The public state of the client.
@@ -194,7 +193,7 @@ impl Session {
 
     /// Whether another node sends these commands, which knows when keys expire.
     #[inline]
-    pub(crate) fn follows(&self) -> bool {
+    pub fn follows(&self) -> bool {
         self.is_primary || self.import.is_some() || self.applies_effect
     }
 
@@ -250,7 +249,7 @@ impl Session {
     }
 
     /// The present reply is settled, and goes out.
-    pub(crate) fn keep_reply(&mut self, reply: &tessera_resp::Reply) {
+    pub fn keep_reply(&mut self, reply: &tessera_resp::Reply) {
         if self.reply_mode != ReplyMode::On {
             self.kept = reply.buf.len();
         }

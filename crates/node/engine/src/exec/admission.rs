@@ -5,16 +5,16 @@
 
 use super::route::Route;
 use super::to_primary;
-use crate::client::acl::{Denied, access};
-use crate::commands::index;
+use crate::client::acl::access;
 use crate::exec::execute::{PROPAGATED, Refusal};
 use crate::script::slow;
-use crate::table::command::{Command, Flags, Keys, Role};
-use crate::{Args, ClientKind, Done, Engine, Fail, Iteration, Mode, Park, Session};
+use crate::{ClientKind, Engine, Iteration, Mode, Park, Session};
+use tessera_acl::Denied;
 use tessera_cluster::CommandError;
 use tessera_config::Config;
 use tessera_config::table::general::ProtectedAction;
 use tessera_store::Busy;
+use tessera_table::{Args, Command, Done, Fail, Flags, Keys, Role, index};
 
 /// Commands that are refused while the disk does not take what is to be kept: writes, and PING, so
 /// that whoever watches the server hears of it.
@@ -264,7 +264,7 @@ pub(super) fn check_part(mode: Mode) -> Result<(), Refusal> {
 }
 
 /// Fails unless `enable-debug-command` lets this client use DEBUG.
-pub(crate) fn check_debug_allowed(config: &Config, session: &Session) -> Done {
+pub fn check_debug_allowed(config: &Config, session: &Session) -> Done {
     match config.general.enable_debug_command {
         ProtectedAction::Yes => Ok(()),
         ProtectedAction::Local if session.info.socket.local => Ok(()),

@@ -4,9 +4,8 @@ use crate::client::acl::Pass;
 use crate::exec::iteration::CallContext;
 use crate::keys::db::Key;
 use crate::push::events::{EventClass, Notifier};
-use crate::table::command::{Command, Flags};
 use crate::wait::blocking::{After, Blocked, ReadyKey, Request};
-use crate::{Args, Db, Done, Engine, Hooks, Promise, Served, Session, ThreadStats};
+use crate::{Db, Engine, Hooks, Promise, Served, Session, ThreadStats};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_collections::Kind;
@@ -16,6 +15,7 @@ use tessera_memory::Scope;
 use tessera_resp::Reply;
 use tessera_slot::Millis;
 use tessera_store::Busy;
+use tessera_table::{Args, Command, Done, Flags};
 
 /// Why a client waits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -120,19 +120,21 @@ pub struct Cx<'a> {
     /// Whether the client may be made to wait: not in a transaction, and not from the primary's
     /// stream. A script may wait in a transaction that can be rolled back.
     pub may_block: bool,
-    pub(crate) dirty: u64,
+    /// The number of changes that the command has made.
+    pub dirty: u64,
     /// The bytes that have been reserved for the handler's temporary values.
-    pub(crate) scratch: usize,
+    pub scratch: usize,
     /// Replicas are to run the command though it has changed nothing.
     pub(crate) must_propagate: bool,
-    pub(crate) propagate: Propagate,
+    /// What replicas are to run for it.
+    pub propagate: Propagate,
     /// The work after the command; nearly always none.
-    pub(crate) after: Option<Box<After>>,
+    pub after: Option<Box<After>>,
 }
 
 /// The form in which a command that has changed something goes to the log.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) enum Propagate {
+pub enum Propagate {
     /// The command as it came.
     #[default]
     AsIs,
@@ -150,8 +152,10 @@ pub(crate) enum Propagate {
 
 /// A write that does what a command has done to its first key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Rewritten {
+pub enum Rewritten {
+    /// A SET without conditions.
     Set(PlainSet),
+    /// A PEXPIREAT with this time.
     ExpireAt(Millis),
 }
 
@@ -170,11 +174,13 @@ impl Rewritten {
 
 /// The SET that does what a command has done to its first key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct PlainSet {
+pub struct PlainSet {
     /// The position of the value among the command's arguments.
-    pub(crate) value: usize,
-    pub(crate) until: Option<Millis>,
-    pub(crate) keeps_expiry: bool,
+    pub value: usize,
+    /// The key's new expiry time.
+    pub until: Option<Millis>,
+    /// The key keeps the expiry time that it has.
+    pub keeps_expiry: bool,
 }
 
 impl PlainSet {
@@ -201,14 +207,14 @@ impl Cx<'_> {
 
     /// The pass of the running call.
     #[inline]
-    pub(crate) fn pass(&self, args: Args<'_>) -> Pass {
+    pub fn pass(&self, args: Args<'_>) -> Pass {
         Pass::of_session(self.engine, self.session, || self.entry(), args)
     }
 
     /// The entry of the running call in the command table.
-    pub(crate) fn entry(&self) -> (&'static Command, u32) {
+    pub fn entry(&self) -> (&'static Command, u32) {
         let index = self.session.info.activity.last_command.load(Relaxed).saturating_sub(1) as u32;
-        (crate::commands::entry(index), index)
+        (tessera_table::index::entry(index), index)
     }
 
     /// The context and the session of a command that this one calls.
@@ -220,7 +226,7 @@ impl Cx<'_> {
 
     /// Serves the thread's other clients, in the middle of a command with
     /// [`Flags::YIELDS`]. What this command has locked stays locked.
-    pub(crate) fn let_others_run(&self) {
+    pub fn let_others_run(&self) {
         if let Some(others) = self.hooks.others {
             let _scope = Scope::working();
             // Their messages must not wait for this command's transaction.
@@ -237,7 +243,7 @@ impl Cx<'_> {
 
     /// Whether somebody wants the command's writes: the log, or the coordinator of a transaction.
     #[inline]
-    pub(crate) fn is_recorded(&self) -> bool {
+    pub fn is_recorded(&self) -> bool {
         self.engine.log.is_active() && !self.session.is_primary || self.session.returns_effects()
     }
 
@@ -251,19 +257,19 @@ impl Cx<'_> {
     }
 
     /// Propagates the command although it has changed nothing.
-    pub(crate) fn force_propagation(&mut self) {
+    pub fn force_propagation(&mut self) {
         self.must_propagate = true;
     }
 
     /// Says what has happened to a key of the client's database, for keyspace notifications.
     #[inline]
-    pub(crate) fn notify(&self, class: EventClass, event: &'static str, key: &[u8]) {
+    pub fn notify(&self, class: EventClass, event: &'static str, key: &[u8]) {
         self.notify_in(self.session.db, class, event, key);
     }
 
     /// As [`Cx::notify`], in any database.
     #[inline]
-    pub(crate) fn notify_in(&self, db: usize, class: EventClass, event: &'static str, key: &[u8]) {
+    pub fn notify_in(&self, db: usize, class: EventClass, event: &'static str, key: &[u8]) {
         if let Some(notifier) = self.notifier() {
             notifier.happened(db, class, event, key);
         }
@@ -272,14 +278,14 @@ impl Cx<'_> {
     /// Says that the command has made a key that was not there (`new`). To be called before the
     /// event that tells what the key holds.
     #[inline]
-    pub(crate) fn notify_new(&self, key: &[u8]) {
+    pub fn notify_new(&self, key: &[u8]) {
         self.notify(EventClass::New, "new", key);
     }
 
     /// Says that the command has put a value of the type `new` where one of the type `old` was, or
     /// none. To be called before the event that tells what the key holds.
     #[inline]
-    pub(crate) fn notify_stored(&self, key: &[u8], old: Option<Kind>, new: Kind) {
+    pub fn notify_stored(&self, key: &[u8], old: Option<Kind>, new: Kind) {
         if old.is_none() {
             self.notify_new(key);
         }
@@ -288,7 +294,7 @@ impl Cx<'_> {
 
     /// Sends `overwritten` and `type_changed`, as far as they apply.
     #[inline]
-    pub(crate) fn notify_replaced(&self, db: usize, key: &[u8], old: Option<Kind>, new: Kind) {
+    pub fn notify_replaced(&self, db: usize, key: &[u8], old: Option<Kind>, new: Kind) {
         let Some(old) = old else { return };
         self.notify_in(db, EventClass::Overwritten, "overwritten", key);
         if old != new {
@@ -298,7 +304,7 @@ impl Cx<'_> {
 
     /// Says what has happened to fields of a hash.
     #[inline]
-    pub(crate) fn notify_fields<'f>(
+    pub fn notify_fields<'f>(
         &self,
         event: &'static str,
         key: &[u8],
@@ -331,21 +337,21 @@ impl Cx<'_> {
     }
 
     /// As [`Cx::propagate_instead`] with a SET, whose value is not copied for that.
-    pub(crate) fn propagate_set(&mut self, set: PlainSet) {
+    pub fn propagate_set(&mut self, set: PlainSet) {
         if self.is_recorded() {
             self.propagate = Propagate::Rewritten(Rewritten::Set(set));
         }
     }
 
     /// As [`Cx::propagate_instead`] with a PEXPIREAT of the first key.
-    pub(crate) fn propagate_expiry(&mut self, at: Millis) {
+    pub fn propagate_expiry(&mut self, at: Millis) {
         if self.is_recorded() {
             self.propagate = Propagate::Rewritten(Rewritten::ExpireAt(at));
         }
     }
 
     /// As [`Cx::propagate_instead`] with several commands, which replicas apply as one.
-    pub(crate) fn propagate_many(&mut self, commands: impl FnOnce() -> Vec<Vec<Vec<u8>>>) {
+    pub fn propagate_many(&mut self, commands: impl FnOnce() -> Vec<Vec<Vec<u8>>>) {
         if self.is_recorded() {
             let _scope = Scope::working();
             self.propagate = Propagate::Many(commands());
@@ -354,7 +360,7 @@ impl Cx<'_> {
 
     /// As [`Cx::propagate_instead`] for a key that was deleted because its time has passed:
     /// `lazyfree-lazy-expire` says how.
-    pub(crate) fn propagate_expired(&mut self, key: &[u8]) {
+    pub fn propagate_expired(&mut self, key: &[u8]) {
         let verb = crate::keys::db::deletion(self.config.memory.lazyfree_lazy_expire);
         self.propagate_instead(|| vec![verb.to_vec(), key.to_vec()]);
     }
@@ -407,6 +413,6 @@ impl Session {
     /// Whether its latest command was a write.
     pub fn has_just_written(&self) -> bool {
         let index = self.info.activity.last_command.load(Relaxed).checked_sub(1);
-        index.is_some_and(|it| crate::commands::entry(it as u32).flags.contains(Flags::WRITE))
+        index.is_some_and(|it| tessera_table::index::entry(it as u32).flags.contains(Flags::WRITE))
     }
 }

@@ -5,16 +5,15 @@
 //! A moved element is logged as its removal and its addition, and samples are logged one by one.
 //! Any other such command is logged as the new values of the keys that it may have changed.
 
-use crate::commands::index;
 use crate::keys::db::Db;
-use crate::peer::keys_of;
-use crate::table::args::OwnedArgs;
 use std::collections::BTreeSet;
 use tessera_collections::{Digits, Element, End, List};
 use tessera_dataset::{left_out, neutral_payload};
+use tessera_peer::keys_of;
 use tessera_rdb::Compression;
 use tessera_slot::Slot;
 use tessera_store::StringRef;
+use tessera_table::{OwnedArgs, index};
 
 type Write = (usize, Vec<Vec<u8>>);
 

@@ -1,7 +1,6 @@
 //! From a request to its reply: what is common to all commands.
 
 use super::{admission, forwarded, handler, proxied, unknown};
-use crate::commands::index;
 use crate::exec::context::{Cx, Outcome, Park, Propagate};
 use crate::exec::iteration::{CallContext, Iteration};
 use crate::exec::redirect::{GUARDED, Holds, cross_slot};
@@ -13,14 +12,14 @@ use crate::observe::stats::CommandStats;
 use crate::push::events::Notifier;
 use crate::push::outbox;
 use crate::script::{Reach, reach, slow};
-use crate::table::command::{Command, Flags, Keys, Role, Touches, range_end};
 use crate::wait::blocking::{After, Unserved};
-use crate::{Args, Engine, Fail, Mode, ReplyMode, Session, ThreadStats};
+use crate::{Engine, Mode, ReplyMode, Session, ThreadStats};
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_config::Config;
 use tessera_resp::{Protocol, Reply};
 use tessera_slot::{Millis, Slot};
 use tessera_store::{AllSlots, Busy, ExclusiveGuard, KeyHash, MemberHash, SharedGuard};
+use tessera_table::{Args, Command, Fail, Flags, Keys, Role, Touches, index, range_end};
 
 /// Commands that may be propagated to replicas: they are held back while writes are paused.
 pub(crate) const PROPAGATED: Flags = Flags::WRITE.union(Flags::MAY_REPLICATE);
@@ -455,7 +454,8 @@ impl Engine {
             propagate: Propagate::AsIs,
             after: None,
         };
-        let done = match handler::run(command, db, &mut cx, args, start) {
+        let entry = (command, self.handlers.commands[index as usize]);
+        let done = match handler::run(entry, db, &mut cx, args, start) {
             Ok(done) => done,
             Err(park) => return Called::waits(park),
         };

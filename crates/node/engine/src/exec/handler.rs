@@ -3,16 +3,16 @@
 //! A write allocates data. A read may have its reply refused, and then waits or fails.
 
 use super::context::{Cx, Park};
-use crate::table::command::{Command, Flags, Role};
-use crate::{Args, Db, Done, Fail};
+use crate::{Db, Handler};
 use tessera_memory::{Scope, Unsettled};
 use tessera_resp::Refusal;
+use tessera_table::{Args, Command, Done, Fail, Flags, Role};
 
 /// Runs a command's handler, whose reply begins at `start`. The error: the command has changed
 /// nothing, and runs again after a wait.
 #[inline(always)]
 pub(super) fn run(
-    command: &Command,
+    (command, handler): (&Command, Handler),
     db: &mut Db<'_, '_>,
     cx: &mut Cx<'_>,
     args: Args<'_>,
@@ -23,7 +23,7 @@ pub(super) fn run(
     if command.flags.contains(Flags::READONLY) && command.role == Role::Usual {
         cx.reply.begin_refusable();
     }
-    let mut done = (command.handler)(db, cx, args);
+    let mut done = handler(db, cx, args);
     drop(writing);
     let may_wait = cx.reply.room.take_patience() && cx.may_block;
     match cx.reply.end_refusable(start, may_wait) {

@@ -9,7 +9,7 @@
 //! TLS is told by its first bytes (`tessera_resp::ProtocolError::Tls`): a server that resumes a
 //! session can make its client send bytes of the server's choice too.
 
-use crate::Args;
+use tessera_table::Args;
 
 /// Whether a request that is no valid command is a line of HTTP: `POST …`, `Host: …`, or a request
 /// line of any method (`PUT / HTTP/1.1`). `POST` and `host:` count in any case and form, as in

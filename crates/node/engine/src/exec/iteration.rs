@@ -29,7 +29,7 @@ pub struct Iteration<'a> {
 pub struct Hooks<'a> {
     /// Serves the thread's other clients, while a command with [`Flags::YIELDS`] runs.
     ///
-    /// [`Flags::YIELDS`]: crate::Flags::YIELDS
+    /// [`Flags::YIELDS`]: tessera_table::Flags::YIELDS
     pub others: Option<&'a dyn Fn()>,
     /// Times the commands that are called.
     pub stopwatch: &'a Stopwatch,
@@ -95,7 +95,7 @@ pub struct Stopwatch {
 
 impl Stopwatch {
     /// Measures nothing: no client is told how long these commands take.
-    pub(crate) const STOPPED: Stopwatch =
+    pub const STOPPED: Stopwatch =
         Stopwatch { ticks: || 0, nanos_per_tick: 0.0, limits: Limits::NONE, tracks: false };
 
     /// Whether it measures anything.

@@ -1,8 +1,8 @@
 //! The keys of the requests that run next, and prefetching them.
 
-use crate::table::command::{Keys, range_end};
-use crate::{Args, Engine, Prepared};
+use crate::{Engine, Prepared};
 use tessera_store::{KeyHash, MemberHash};
+use tessera_table::{Args, Keys, range_end};
 
 /// The different first keys that are prefetched together: enough to hide the latency of memory, few
 /// enough for the first-level cache.

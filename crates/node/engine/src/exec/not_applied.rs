@@ -3,8 +3,9 @@
 //!
 //! Not here: what happens then. That is for whoever has sent the command to the engine.
 
-use crate::commands::index;
-use crate::{Args, Session, UnreadableRecord};
+use crate::Session;
+use tessera_peer::transactions::UnreadableRecord;
+use tessera_table::{Args, index};
 
 /// The longest command name, and the longest error, that is shown, in bytes.
 const NAME_MAX: usize = 64;

@@ -15,8 +15,7 @@ use super::redirect::UNUSUAL;
 use crate::keys::db::{Db, Hashes, Locks};
 use crate::keys::evict;
 use crate::observe::stats::bump;
-use crate::table::command::{Command, Flags, Group, Keys, Role};
-use crate::{Args, Engine, Iteration, Mode, Outcome, Prepared, ReplyMode, Session};
+use crate::{Engine, Iteration, Mode, Outcome, Prepared, ReplyMode, Session};
 use smallvec::SmallVec;
 use std::cell::Cell;
 use std::sync::atomic::Ordering::Relaxed;
@@ -24,6 +23,7 @@ use tessera_log::WriteBatch;
 use tessera_resp::Reply;
 use tessera_slot::{Offset, Slot, SlotState};
 use tessera_store::{KeyHash, SharedGuard, SlotGuard};
+use tessera_table::{Args, Command, Flags, Group, Keys, Role};
 
 /// Longer requests take the general way, which copies them into the log only once.
 const LONGEST_REQUEST: usize = 8 << 10;

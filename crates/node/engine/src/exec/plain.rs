@@ -7,15 +7,15 @@ use super::context::PlainSet;
 use super::record::push_request;
 use crate::keys::db::store;
 use crate::keys::time_form::TimeForm;
-use crate::table::command::{Command, Group};
-use crate::{Args, Engine, Iteration, Session};
+use crate::{Engine, Iteration, Session};
 use tessera_log::WriteBatch;
 use tessera_resp::Reply;
 use tessera_slot::Millis;
 use tessera_store::{Found, KeyHash, Lookup, SlotGuard, StringRef};
+use tessera_table::{Args, Command, Group};
 
 /// A string of so many bytes is shared with its reply, not copied.
-pub(crate) const SHARED_FROM: usize = 4000;
+pub const SHARED_FROM: usize = 4000;
 
 /// A request for the fast path.
 #[derive(Clone, Copy)]

@@ -10,16 +10,15 @@ use super::route::{Route, changes_access};
 use super::transaction::queue;
 use crate::client::fieldsets::Fieldsets;
 use crate::client::remote::{Job, Side, Work};
-use crate::commands::index;
 use crate::keys::evict;
-use crate::peer::wire::{Call, Caller, OUT_OF_MEMORY, Origin};
-use crate::table::command::{Command, Flags, Group, Role};
-use crate::{Args, Engine, Fail, Iteration, Outcome, Park, ReplyMode, Session};
+use crate::{Engine, Iteration, Outcome, Park, ReplyMode, Session};
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_config::Config;
+use tessera_peer::wire::{Call, Caller, OUT_OF_MEMORY, Origin};
 use tessera_resp::Reply;
 use tessera_slot::Slot;
 use tessera_store::SharedGuard;
+use tessera_table::{Args, Command, Fail, Flags, Group, Role, index};
 
 /// Runs an admitted command, or leaves it for the coordinator.
 #[inline(never)]

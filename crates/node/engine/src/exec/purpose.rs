@@ -2,9 +2,8 @@
 
 use super::execute::Prepared;
 use crate::client::acl::access;
-use crate::commands::index;
-use crate::table::command::Flags;
-use crate::{Args, Engine, Session};
+use crate::{Engine, Session};
+use tessera_table::{Args, Flags, index};
 
 /// The commands, beside those with the flag `admin`, with which nodes and tools begin.
 const INSPECTION: &[&str] = &["info", "role", "cluster|info", "cluster|nodes", "cluster|myid"];

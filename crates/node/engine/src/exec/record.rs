@@ -4,8 +4,9 @@ use super::context::{Cx, Propagate};
 use super::effects;
 use crate::keys::db::Db;
 use crate::observe::slot_use;
-use crate::{Args, Engine, Mode};
+use crate::{Engine, Mode};
 use tessera_log::WriteBatch;
+use tessera_table::Args;
 
 impl Engine {
     /// Counts the changes of a command that has run, and logs it.

@@ -5,12 +5,12 @@
 //! outside cluster mode (`to_primary.rs`).
 
 use crate::keys::db::{Db, Hashes, Key};
-use crate::table::command::{Command, Flags, Role};
-use crate::table::values::int32;
-use crate::{Args, Engine, Fail, Mode, Session};
+use crate::{Engine, Mode, Session};
 use tessera_cluster::{ClientWay, ClusterState, RoutingView};
 use tessera_slot::{Millis, Slot, SlotState};
 use tessera_store::{Busy, KeyHash};
+use tessera_table::values::int32;
+use tessera_table::{Args, Command, Fail, Flags, Role};
 
 const DOWN: &str = "CLUSTERDOWN The cluster is down";
 

@@ -1,14 +1,13 @@
 //! Where a command of the proxy port runs.
 
-use crate::commands::index;
-use crate::table::command::{Command, Flags, Group, Keys};
-use crate::table::values::integer;
-use crate::{Args, Engine};
+use crate::Engine;
 use std::sync::LazyLock;
 use tessera_cluster::RoutingView;
+use tessera_table::values::integer;
+use tessera_table::{Args, Command, Flags, Group, Keys, index};
 
 /// The error of a command that only a cluster's coordinator can run.
-pub(crate) const NEEDS_ALL_SHARDS: &str = "ERR This command concerns all shards. Scripts cannot \
+pub const NEEDS_ALL_SHARDS: &str = "ERR This command concerns all shards. Scripts cannot \
                                            run it, and transactions need the proxy port";
 
 /// Where a command of the proxy port runs.
@@ -178,7 +177,7 @@ fn kills_user(args: Args<'_>) -> bool {
 }
 
 /// Whether a CONFIG SET reaches every node even without shared settings.
-pub(crate) fn sets_data_directives(args: Args<'_>) -> bool {
+pub fn sets_data_directives(args: Args<'_>) -> bool {
     args.from(2).step_by(2).all(|name| {
         let name = name.to_ascii_lowercase();
         let mut shared = DATA_DIRECTIVES.iter().chain(ACCESS_DIRECTIVES);
@@ -203,6 +202,7 @@ mod tests {
 
     #[test]
     fn all_names_exist() {
+        tessera_commands::install();
         for name in NAMED.iter().flat_map(|(_, names)| names.split(' ')) {
             assert!(index::entry_named(name).is_some(), "there is no {name}");
         }
@@ -216,6 +216,7 @@ mod tests {
     /// Such a command would show, or change, the keys of one shard only.
     #[test]
     fn no_command_about_data_stays_here() {
+        tessera_commands::install();
         let stays = |(command, _): &(&Command, _), route: &Route| {
             *route == Route::Here && command.flags.intersects(Flags::WRITE | Flags::READONLY)
         };

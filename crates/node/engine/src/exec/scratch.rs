@@ -1,31 +1,33 @@
 //! The temporary values of a command, in the budget of working memory.
 
-use crate::{Cx, Done, Fail};
+use crate::Cx;
 use tessera_memory::{Consumer, Owner, Reservation, Shortage};
+use tessera_table::{Done, Fail};
 
 /// The scratch bytes that a command takes without asking. The number of threads limits the sum.
-pub(crate) const UNRESERVED_SCRATCH: usize = 4 << 20;
+pub const UNRESERVED_SCRATCH: usize = 4 << 20;
 
 /// The scratch memory of a command that has changed nothing yet.
-pub(crate) struct Scratch {
+pub struct Scratch {
     consumer: Consumer,
     reservation: Option<Reservation>,
 }
 
 impl Scratch {
-    pub(crate) fn new(consumer: Consumer) -> Scratch {
+    /// Reserves nothing yet. Reservations are charged to this consumer.
+    pub fn new(consumer: Consumer) -> Scratch {
         Scratch { consumer, reservation: None }
     }
 
     /// Reserves so many bytes, until it is dropped.
     #[inline]
-    pub(crate) fn of(cx: &mut Cx<'_>, bytes: usize) -> Result<Scratch, Fail> {
+    pub fn of(cx: &mut Cx<'_>, bytes: usize) -> Result<Scratch, Fail> {
         let mut scratch = Scratch::new(Consumer::Commands);
         scratch.reserve(cx, bytes).map(|()| scratch)
     }
 
     /// Makes sure that the command may take so many bytes.
-    pub(crate) fn reserve(&mut self, cx: &mut Cx<'_>, bytes: usize) -> Done {
+    pub fn reserve(&mut self, cx: &mut Cx<'_>, bytes: usize) -> Done {
         if bytes <= self.reservation.as_ref().map_or(UNRESERVED_SCRATCH, Reservation::bytes) {
             return Ok(());
         }

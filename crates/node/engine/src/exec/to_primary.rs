@@ -3,8 +3,8 @@
 
 use crate::exec::context::Park;
 use crate::exec::execute::Refusal;
-use crate::table::command::Flags;
-use crate::{Engine, Fail, Mode, Session};
+use crate::{Engine, Mode, Session};
+use tessera_table::{Fail, Flags};
 
 /// The code word of such a reply.
 pub(crate) const REDIRECT: &str = "REDIRECT";

@@ -55,7 +55,7 @@ impl Engine {
 
     /// The limit for a snapshot. Without spilling, writers wait only on a machine that is nearly
     /// full, so a save has that limit.
-    pub(super) fn copy_limit(self: &Arc<Engine>, is_transfer: bool) -> CopyLimit {
+    pub fn copy_limit(self: &Arc<Engine>, is_transfer: bool) -> CopyLimit {
         let engine = Arc::downgrade(self);
         CopyLimit::new(move || {
             let Some(engine) = engine.upgrade() else { return true };

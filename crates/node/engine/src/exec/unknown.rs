@@ -1,9 +1,9 @@
 //! The errors for commands that are not in the table, and for clients that may run none.
 
-use crate::client::acl::{Denied, access};
-use crate::commands::index;
-use crate::table::command::Command;
-use crate::{Args, Engine, Fail, Mode, Session};
+use crate::client::acl::access;
+use crate::{Engine, Mode, Session};
+use tessera_acl::Denied;
+use tessera_table::{Args, Command, Fail, index};
 
 /// At most so many bytes of a client's text.
 fn shown(bytes: &[u8], limit: usize) -> String {

@@ -1,11 +1,12 @@
 //! The cluster core and its bus.
 
-use crate::{Args, ClientInfo, Fail, Outcome};
+use crate::{ClientInfo, Outcome};
 use std::sync::Arc;
 use std::task::Poll;
 use tessera_cluster::{AutopilotStatus, ClusterFigures, RoutingView};
 use tessera_resp::Reply;
 use tessera_slot::{NodeId, Offset, SlotSet};
+use tessera_table::{Args, Fail};
 
 /// The cluster core and its bus.
 pub trait ClusterHost {

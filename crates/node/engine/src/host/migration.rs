@@ -1,8 +1,9 @@
 //! Keys and slots on their way to and from other servers.
 
-use crate::{Fail, ImportTask, Migration, SlotMigration};
+use crate::{ImportTask, Migration, SlotMigration};
 use std::sync::Arc;
 use tessera_cluster::CannotTake;
+use tessera_table::Fail;
 
 /// Keys and slots on their way to and from other servers.
 pub trait MigrationHost {

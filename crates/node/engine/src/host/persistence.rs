@@ -1,8 +1,9 @@
 //! Snapshots, the append-only file, and loading.
 
-use crate::{ClientInfo, Fail};
+use crate::ClientInfo;
 use std::sync::Arc;
 use tessera_slot::Offset;
+use tessera_table::Fail;
 
 /// The action that BGSAVE asks for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -1,10 +1,11 @@
 //! The process: its end, its clocks, its log, and chance.
 
 use super::PersistenceStatus;
-use crate::{ClientInfo, Fail};
+use crate::ClientInfo;
 use std::sync::Arc;
 use std::time::Duration;
 use tessera_slot::Millis;
+use tessera_table::Fail;
 
 /// How SHUTDOWN was asked for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -1,10 +1,11 @@
 //! This node's role, its primary and its replicas.
 
-use crate::{ClientInfo, Fail, Outcome};
+use crate::{ClientInfo, Outcome};
 use std::sync::Arc;
 use tessera_config::special::ReplicaOf;
 use tessera_replication::{LinkPhase, LinkStatus};
 use tessera_slot::Offset;
+use tessera_table::Fail;
 
 /// Where writes are to be, for a client that waits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -65,7 +66,7 @@ pub struct PrimaryStatus {
 
 impl PrimaryStatus {
     /// Whether a full synchronisation is under way.
-    pub(crate) fn is_synchronising(&self) -> bool {
+    pub fn is_synchronising(&self) -> bool {
         self.link.is_some_and(|link| link.phase == LinkPhase::Sync)
     }
 }

@@ -1,6 +1,6 @@
 //! The configuration and the users, in effect and in their files.
 
-use crate::{Users, UsersError};
+use tessera_acl::{Users, UsersError};
 use tessera_config::{Config, Directive, SetError};
 
 /// Why a file of the configuration or of the users cannot be used. The text follows `ERR `.

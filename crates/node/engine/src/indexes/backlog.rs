@@ -8,19 +8,21 @@ use tessera_store::FEED_PARTS;
 
 /// The progress of the indexes through the feed.
 #[derive(Default)]
-pub(crate) struct Indexer {
-    pub(crate) parts: [CachePadded<Part>; FEED_PARTS],
-    /// The background steps, and those of them that have looked beyond the feed.
-    pub(crate) steps: AtomicUsize,
-    pub(crate) rounds: AtomicUsize,
+pub struct Indexer {
+    /// The progress through each part of the feed.
+    pub parts: [CachePadded<Part>; FEED_PARTS],
+    /// The background steps.
+    pub steps: AtomicUsize,
+    /// Those of them that have looked beyond the feed.
+    pub rounds: AtomicUsize,
     /// The position of the index whose turn for maintenance it is.
-    pub(crate) turn: AtomicUsize,
+    pub turn: AtomicUsize,
     /// The number of the period in which former entries were last freed.
-    pub(crate) outlived_period: AtomicU64,
+    pub outlived_period: AtomicU64,
     /// Too many vectors were unlinked when they were last counted.
-    pub(crate) lacks_links: AtomicBool,
+    pub lacks_links: AtomicBool,
     /// The unlinked vectors that are not blamed on writers.
-    pub(crate) inherited_vectors: AtomicUsize,
+    pub inherited_vectors: AtomicUsize,
     /// About so many evicted keys are still in the indexes.
     pub(crate) evicted: AtomicUsize,
     /// The indexes' mean bytes for a key, and the bytes that they are going to free anyway.
@@ -28,25 +30,29 @@ pub(crate) struct Indexer {
     pub(crate) surplus_bytes: AtomicUsize,
 }
 
+/// The progress through one part of the feed.
 #[derive(Default)]
-pub(crate) struct Part {
-    pub(crate) keys: Mutex<Keys>,
+pub struct Part {
+    /// The keys that were taken from it and are not indexed yet.
+    pub keys: Mutex<Keys>,
     /// The changes up to this number are indexed, or postponed.
-    pub(crate) applied: AtomicU64,
+    pub applied: AtomicU64,
     /// The number of keys that were taken and are not indexed yet.
-    pub(crate) taken: AtomicUsize,
-    pub(crate) has_postponed: AtomicBool,
+    pub taken: AtomicUsize,
+    /// Some of them are postponed.
+    pub has_postponed: AtomicBool,
 }
 
 /// Keys, each with the number of its first change.
 #[derive(Default)]
-pub(crate) struct Keys {
-    pub(crate) taken: BTreeMap<Box<[u8]>, u64>,
+pub struct Keys {
+    /// The keys that are next.
+    pub taken: BTreeMap<Box<[u8]>, u64>,
     /// The number of the last change that was taken.
-    pub(crate) last: u64,
+    pub last: u64,
     /// Their slots were locked, or they had tentative writes.
-    pub(crate) postponed: BTreeMap<Box<[u8]>, u64>,
+    pub postponed: BTreeMap<Box<[u8]>, u64>,
 }
 
 /// The numbers of the last changes in all parts of the feed.
-pub(crate) type Position = [u64; FEED_PARTS];
+pub type Position = [u64; FEED_PARTS];

@@ -2,11 +2,11 @@
 
 use super::Search;
 use super::instance::{Graphs, Instance};
-use super::wire::{self, Holdings};
 use serde_bytes::Bytes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tessera_index::GraphCursor;
+use tessera_peer::search::{self as wire, Holdings};
 use tessera_search::Catalog;
 use tessera_slot::Millis;
 
@@ -15,7 +15,7 @@ const FLUSH_WINDOW: u64 = 60_000;
 
 /// The catalog, and what has come with it.
 #[derive(Default)]
-pub(crate) struct Definitions {
+pub struct Definitions {
     pub(crate) catalog: Arc<Catalog>,
     /// When database 0 of this shard was last flushed, and the catalog's highest version then.
     pub(crate) flushed: Option<(Millis, u64)>,
@@ -58,7 +58,7 @@ impl Search {
     }
 
     /// The catalog for a snapshot, unless it is empty.
-    pub(crate) fn note(&self) -> Option<Vec<u8>> {
+    pub fn note(&self) -> Option<Vec<u8>> {
         let catalog = self.catalog();
         (!catalog.is_empty()).then(|| catalog.encode())
     }
@@ -81,12 +81,12 @@ impl Search {
     }
 
     /// This node's catalog, as a coordinator sees it.
-    pub(crate) fn holdings(&self, now: Millis) -> Holdings {
+    pub fn holdings(&self, now: Millis) -> Holdings {
         Holdings { catalog: Catalog::clone(&self.catalog()), flushed: self.recent_flush(now) }
     }
 
     /// The graphs of the present indexes, for a snapshot.
-    pub(crate) fn graphs(&self) -> SavedGraphs {
+    pub fn graphs(&self) -> SavedGraphs {
         let waiting = self.definitions.lock().loaded.clone().unwrap_or_default();
         let mut sources: Vec<_> =
             waiting.into_iter().map(|(name, it)| (name, GraphSource::Loaded(it, 0))).collect();
@@ -103,7 +103,7 @@ impl Search {
 
 /// The vector graphs that a snapshot has yet to write. They need not agree with its keys: a vector
 /// that has changed is linked again after the load.
-pub(crate) struct SavedGraphs(Vec<(Vec<u8>, GraphSource)>);
+pub struct SavedGraphs(Vec<(Vec<u8>, GraphSource)>);
 
 enum GraphSource {
     Loaded(Graphs, usize),

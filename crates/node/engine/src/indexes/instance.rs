@@ -14,25 +14,26 @@ use tessera_search::{Error, Filter};
 use tessera_slot::{Slot, SlotSet};
 
 /// The chunks of an index's vector graphs, as a snapshot has them.
-pub(crate) type Graphs = Arc<Vec<Vec<u8>>>;
+pub type Graphs = Arc<Vec<Vec<u8>>>;
 
 /// An index that follows the keyspace. It is data, so all changes of `index` are made here.
-pub(crate) struct Instance {
-    pub(crate) index: Index,
+pub struct Instance {
+    /// The index itself.
+    pub index: Index,
     /// Its definition in the catalog.
     pub(crate) words: Vec<ByteBuf>,
     /// The fields of a hash that it needs.
-    pub(crate) fields: Vec<Vec<u8>>,
+    pub fields: Vec<Vec<u8>>,
     /// It has come with loaded data, so clients have used it before.
     pub(crate) is_of_load: bool,
     filter: Option<Filter>,
     is_retired: AtomicBool,
     /// Other indexes may share it.
-    pub(crate) scan: Arc<Scan>,
+    pub scan: Arc<Scan>,
     /// A leaf.
     gaps: Mutex<Gaps>,
     /// The sweep under way. Its thread keeps this locked during a step.
-    pub(crate) sweep: Mutex<Option<Sweep>>,
+    pub sweep: Mutex<Option<Sweep>>,
     /// Its bytes once it is retired. This is the last field, so it is dropped after them.
     departing: Adjustment,
 }
@@ -46,9 +47,9 @@ struct Gaps {
 }
 
 /// The position of a sweep.
-pub(crate) struct Sweep {
-    pub(crate) slots: SlotSet,
-    pub(crate) cursor: u64,
+pub struct Sweep {
+    pub slots: SlotSet,
+    pub cursor: u64,
 }
 
 impl Instance {
@@ -86,12 +87,13 @@ impl Instance {
         })
     }
 
-    pub(crate) fn covers(&self, key: &[u8]) -> bool {
+    /// Whether the key has one of the index's prefixes.
+    pub fn covers(&self, key: &[u8]) -> bool {
         self.index.definition().covers(key)
     }
 
     /// Takes the present value of a key.
-    pub(crate) fn update(&self, key: &[u8], slot: Slot, record: Option<Record>) {
+    pub fn update(&self, key: &[u8], slot: Slot, record: Option<Record>) {
         let is_admitted = |it: &Record| self.filter.as_ref().is_none_or(|by| by.admits(key, it));
         let record = record.filter(is_admitted);
         let _editing = (Scope::data(), Unsettled::begin());
@@ -102,7 +104,7 @@ impl Instance {
     }
 
     /// Takes a step of the work on its vector graphs. False: there is none.
-    pub(crate) fn link_vectors(&self) -> bool {
+    pub fn link_vectors(&self) -> bool {
         let _editing = (Scope::data(), Unsettled::begin());
         self.index.work()
     }
@@ -114,22 +116,23 @@ impl Instance {
         self.departing.set_departing(self.index.memory());
     }
 
-    pub(crate) fn is_retired(&self) -> bool {
+    /// Whether the index was dropped or replaced.
+    pub fn is_retired(&self) -> bool {
         self.is_retired.load(SeqCst)
     }
 
     /// The part of the slots that have been scanned; `None`: all.
-    pub(crate) fn progress(&self) -> Option<f64> {
+    pub fn progress(&self) -> Option<f64> {
         self.scan.progress()
     }
 
     /// Whether its scan waits for memory that may not come.
-    pub(crate) fn is_paused(&self) -> bool {
+    pub fn is_paused(&self) -> bool {
         self.scan.is_paused.load(SeqCst)
     }
 
     /// Whether it has the documents of these slots, and no others of them.
-    pub(crate) fn is_complete_for(&self, slots: &SlotSet) -> bool {
+    pub fn is_complete_for(&self, slots: &SlotSet) -> bool {
         if !self.scan.has_passed(slots) {
             return false;
         }
@@ -139,7 +142,7 @@ impl Instance {
     }
 
     /// Its scan has ended.
-    pub(crate) fn note_scanned(&self) {
+    pub fn note_scanned(&self) {
         if self.is_of_load {
             let _editing = (Scope::data(), Unsettled::begin());
             self.index.finish_restoring();
@@ -156,12 +159,13 @@ impl Instance {
         gaps.emptied = gaps.emptied.combined(slots, |a, b| a | b);
     }
 
-    pub(crate) fn end_sweep(&self) {
+    /// Records that the slots which were being swept have no former entries left.
+    pub fn end_sweep(&self) {
         self.gaps.lock().sweeping = SlotSet::EMPTY;
     }
 
     /// Begins a sweep, if one is needed.
-    pub(crate) fn next_sweep(&self) -> Option<Sweep> {
+    pub fn next_sweep(&self) -> Option<Sweep> {
         let mut gaps = self.gaps.lock();
         gaps.sweeping = std::mem::replace(&mut gaps.emptied, SlotSet::EMPTY);
         (!gaps.sweeping.is_empty()).then(|| Sweep { slots: gaps.sweeping.clone(), cursor: 0 })

@@ -1,10 +1,14 @@
 //! A search command on its way to a search thread.
 
 use super::backlog::Position;
-use super::wire::Command;
-use crate::Args;
-use crate::peer::wire::TransactionId;
+use super::memory::QueryMemory;
+use crate::{Engine, Session};
 use tessera_memory::Owner;
+use tessera_peer::search::{self as wire, Command};
+use tessera_peer::wire::{Call, TransactionId};
+use tessera_resp::{Protocol, Reply};
+use tessera_slot::Offset;
+use tessera_table::Args;
 
 /// The thread that runs a job.
 pub trait Driver {
@@ -103,7 +107,7 @@ impl Purpose {
 
 /// The work of a job.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Source {
+pub enum Source {
     /// The command of a client, outside a cluster.
     Client(Command),
     /// The argument of PEER SEARCH.
@@ -112,22 +116,56 @@ pub(crate) enum Source {
 
 /// A search command that waits for its reply.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Job {
-    pub(crate) source: Source,
+pub struct Job {
+    /// What it is to do.
+    pub source: Source,
     /// The connection that has sent it.
-    pub(crate) owner: Owner,
+    pub owner: Owner,
     /// When it arrived, by the monotonic clock in microseconds.
-    pub(crate) begun: u64,
-    pub(crate) progress: Option<Box<Progress>>,
+    pub begun: u64,
+    /// `None` until its query has begun.
+    pub progress: Option<Box<Progress>>,
 }
 
 /// The writes that a query waits for. They are fixed when it begins, so later ones do not delay it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Progress {
-    pub(crate) position: Position,
-    pub(crate) now: u64,
+pub struct Progress {
+    /// The end of the feed at that moment.
+    pub position: Position,
+    /// That moment, in Unix milliseconds.
+    pub now: u64,
     /// Their clients may have been told that they have committed.
-    pub(crate) prepared: Vec<TransactionId>,
+    pub prepared: Vec<TransactionId>,
     /// The version of the slots' states for which this holds.
-    pub(crate) states: u32,
+    pub states: u32,
+}
+
+/// Runs a job on the thread with this number. It appends the reply, and returns the offset that the
+/// reply depends on. `None`: the job has to wait.
+pub type RunJob =
+    fn(&mut Job, &Engine, (usize, &dyn Driver), &QueryMemory, &mut Reply) -> Option<Option<Offset>>;
+
+impl Job {
+    /// The job of a client's command outside a cluster.
+    pub fn of_client(engine: &Engine, session: &Session, call: Call, protocol: Protocol) -> Job {
+        let user = session.account.as_ref().map(|it| it.name.to_vec()).unwrap_or_default().into();
+        let library = session.library;
+        let is_resp3 = protocol == Protocol::Resp3 && !library.needs_resp2(call.args().at(0));
+        let defaults = engine.config().search.options();
+        let extras = wire::Extras { library, defaults, ..wire::Extras::default() };
+        let source = Source::Client(Command { call, user, is_resp3, extras });
+        Job {
+            source,
+            owner: Owner(session.info.id),
+            begun: engine.host().clock_us(),
+            progress: None,
+        }
+    }
+
+    /// Runs the job on the calling thread, however long it has to wait.
+    pub(crate) fn run_to_end(mut self, engine: &Engine, thread: usize, reply: &mut Reply) {
+        let memory = QueryMemory::default();
+        while (engine.handlers.search)(&mut self, engine, (thread, &()), &memory, reply).is_none() {
+        }
+    }
 }

@@ -5,12 +5,12 @@
 //! clock. Without room it gives up its work and its thread, and starts again when it has got a
 //! larger reservation. A waiting query therefore holds nothing that another one needs.
 
-use crate::peer::wire::ByteBuf;
 use parking_lot::Mutex;
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use tessera_memory::{Budget, Consumer, LONGEST_WAIT_MS, Owner, Pressure, Reservation, Shortage};
 use tessera_memory::{data_taken_by_thread, taken_by_thread};
+use tessera_peer::wire::ByteBuf;
 
 /// A query takes so many bytes without asking, so a small one takes no lock and never waits. The
 /// number of search threads limits the sum.
@@ -32,7 +32,7 @@ pub struct Handover {
 
 /// The reservation of a client's search commands, over all of their attempts.
 #[derive(Debug, Default)]
-pub(crate) struct QueryMemory {
+pub struct QueryMemory {
     reservation: RefCell<Option<Reservation>>,
     /// The client, and the thread's working memory without the query. `None`: no query runs.
     meter: Cell<Option<(Owner, i64)>>,
@@ -59,12 +59,12 @@ fn working_memory_of_thread() -> i64 {
 
 impl QueryMemory {
     /// The calling thread's further working memory belongs to a query of this client.
-    pub(crate) fn begin(&self, owner: Owner) {
+    pub fn begin(&self, owner: Owner) {
         self.meter.set(Some((owner, working_memory_of_thread())));
     }
 
     /// The bytes that the query has now.
-    pub(crate) fn taken(&self) -> usize {
+    pub fn taken(&self) -> usize {
         let Some((owner, base)) = self.meter.get() else { return 0 };
         // While it helps to index, a query frees keys that other threads have put into the feed.
         let now = working_memory_of_thread();
@@ -73,13 +73,13 @@ impl QueryMemory {
     }
 
     /// Reserves the bytes that the query has, and `more`. False: the attempt must end.
-    pub(crate) fn has_room_for(&self, budget: &Arc<Budget>, more: usize) -> bool {
+    pub fn has_room_for(&self, budget: &Arc<Budget>, more: usize) -> bool {
         let needed = self.taken().saturating_add(more);
         self.shortage.get().is_none() && (needed <= UNRESERVED_BYTES || self.grow(budget, needed))
     }
 
     /// As [`QueryMemory::has_room_for`], however few bytes they are.
-    pub(crate) fn reserve_all(&self, budget: &Arc<Budget>, more: usize) -> bool {
+    pub fn reserve_all(&self, budget: &Arc<Budget>, more: usize) -> bool {
         self.grow(budget, self.taken().saturating_add(more))
     }
 
@@ -101,7 +101,7 @@ impl QueryMemory {
     }
 
     /// The reason why the attempt has had to end, if that is memory.
-    pub(crate) fn shortage(&self) -> Option<Shortage> {
+    pub fn shortage(&self) -> Option<Shortage> {
         self.shortage.get().map(|(shortage, _)| shortage)
     }
 
@@ -109,7 +109,7 @@ impl QueryMemory {
     ///
     /// Work for a coordinator waits as long as the queue moves. Its failure would waste the work of
     /// the other shards, and queries that keep failing each other that way never finish.
-    pub(crate) fn may_wait(&self, now: u64, deadline: u64, is_for_coordinator: bool) -> bool {
+    pub fn may_wait(&self, now: u64, deadline: u64, is_for_coordinator: bool) -> bool {
         let turns = self.reservation.borrow().as_ref().map_or(0, |it| it.budget().turns());
         let wait = match self.wait.get() {
             None => Wait { since: now, deadline, turns },
@@ -124,7 +124,7 @@ impl QueryMemory {
 
     /// Whether the next attempt may begin. After a shortage it gets twice the bytes first, so that
     /// it starts again only a few times.
-    pub(crate) fn is_ready(&self, is_for_coordinator: bool) -> bool {
+    pub fn is_ready(&self, is_for_coordinator: bool) -> bool {
         let mut reservation = self.reservation.borrow_mut();
         let (Some((_, needed)), Some(reservation)) = (self.shortage.get(), &mut *reservation)
         else {
@@ -146,7 +146,7 @@ impl QueryMemory {
     }
 
     /// Whether it has much of a budget that is in demand.
-    pub(crate) fn is_burden(&self) -> bool {
+    pub fn is_burden(&self) -> bool {
         self.reservation.borrow().as_ref().is_some_and(|it| {
             it.bytes() >= BURDEN_BYTES
                 && (it.is_beyond() || it.is_waiting() || it.budget().pressure() > Pressure::Low)
@@ -154,13 +154,13 @@ impl QueryMemory {
     }
 
     /// The attempt has ended without a result. A place in the budget's queue is kept.
-    pub(crate) fn suspend(&self) {
+    pub fn suspend(&self) {
         self.meter.set(None);
         self.reservation.borrow_mut().iter_mut().for_each(|it| it.force(self.replies.get()));
     }
 
     /// The command has ended, and only so many bytes of replies are left.
-    pub(crate) fn finish(&self, budget: &Arc<Budget>, owner: Owner, replies: usize) {
+    pub fn finish(&self, budget: &Arc<Budget>, owner: Owner, replies: usize) {
         let owner = self.meter.take().map_or(owner, |(owner, _)| owner);
         self.shortage.set(None);
         self.wait.set(None);
@@ -177,7 +177,7 @@ impl QueryMemory {
     }
 
     /// Gives the reservation to the query's cursor.
-    pub(crate) fn for_cursor(&self, budget: &Arc<Budget>, owner: Owner) -> Reservation {
+    pub fn for_cursor(&self, budget: &Arc<Budget>, owner: Owner) -> Reservation {
         let reservation = self.reservation.borrow_mut().take();
         reservation.unwrap_or_else(|| budget.reservation(Consumer::Cursors, owner))
     }

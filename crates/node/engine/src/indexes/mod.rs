@@ -2,18 +2,19 @@
 //!
 //! Not here: the work on it (`search/`).
 
-pub(crate) mod backlog;
+pub mod backlog;
+mod catalog;
+pub(crate) mod current;
 mod definitions;
 mod instance;
-pub(crate) mod job;
-pub(crate) mod memory;
+pub mod job;
+pub mod memory;
 mod prefixes;
 mod scan;
-pub mod wire;
 
-pub(crate) use definitions::{Definitions, SavedGraphs};
-pub(crate) use instance::{Graphs, Instance};
-pub(crate) use scan::Scan;
+pub use definitions::{Definitions, SavedGraphs};
+pub use instance::{Graphs, Instance};
+pub use scan::Scan;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use backlog::Indexer;
@@ -36,20 +37,22 @@ use tessera_store::SlotStates;
 pub struct Search {
     pub(crate) definitions: Mutex<Definitions>,
     /// The catalog has had an entry.
-    pub(crate) is_used: AtomicBool,
+    pub is_used: AtomicBool,
     /// It is replaced under `retired`.
-    pub(crate) current: ArcSwap<Current>,
+    pub current: ArcSwap<Current>,
     /// The indexes that a background thread is to free.
-    pub(crate) retired: Mutex<Vec<Arc<Instance>>>,
-    pub(crate) indexer: Indexer,
-    pub(crate) states: ArcSwapOption<SlotStates>,
+    pub retired: Mutex<Vec<Arc<Instance>>>,
+    /// How far the indexes have followed the feed.
+    pub indexer: Indexer,
+    /// The states of the slots when a query last looked at them.
+    pub states: ArcSwapOption<SlotStates>,
     /// A leaf.
-    pub(crate) cursors: Mutex<Cursors>,
+    pub cursors: Mutex<Cursors>,
     /// The bytes that the indexes are about to free, for keys that are gone. If these counted as
     /// data, eviction would go on until the background threads had caught up. A leaf.
     departing: Mutex<Adjustment>,
     /// The parts that this node's coordinators offer to its search threads, by number. A leaf.
-    pub(crate) handovers: Mutex<BTreeMap<u64, Weak<Handover>>>,
+    pub handovers: Mutex<BTreeMap<u64, Weak<Handover>>>,
     /// A [`GatherTurn`] exists.
     is_gathering: AtomicBool,
 }
@@ -65,15 +68,16 @@ impl Drop for GatherTurn<'_> {
 
 /// The indexes of one state of the catalog.
 #[derive(Default)]
-pub(crate) struct Current {
-    pub(crate) catalog: Arc<Catalog>,
+pub struct Current {
+    /// The definitions that these indexes agree with.
+    pub catalog: Arc<Catalog>,
     /// By name. A definition that this release cannot read has none.
     pub(crate) instances: BTreeMap<Vec<u8>, Arc<Instance>>,
     /// The same, for taking turns.
-    pub(crate) listed: Vec<Arc<Instance>>,
+    pub listed: Vec<Arc<Instance>>,
     by_prefix: Prefixes<usize>,
     /// Their scans that had not ended, the oldest first.
-    pub(crate) scans: Vec<Arc<Scan>>,
+    pub scans: Vec<Arc<Scan>>,
 }
 
 impl Current {
@@ -92,7 +96,7 @@ impl Current {
     }
 
     /// The indexes that have a prefix of this key.
-    pub(crate) fn covering(&self, key: &[u8]) -> impl Iterator<Item = &Instance> + use<'_> {
+    pub fn covering(&self, key: &[u8]) -> impl Iterator<Item = &Instance> + use<'_> {
         self.by_prefix.of(key).map(|&at| &*self.listed[at])
     }
 }
@@ -131,7 +135,7 @@ impl Search {
     }
 
     /// The sum of a figure over all indexes.
-    pub(crate) fn sum(&self, figure: impl Fn(&Instance) -> usize) -> u64 {
+    pub fn sum(&self, figure: impl Fn(&Instance) -> usize) -> u64 {
         self.current.load().instances.values().map(|instance| figure(instance) as u64).sum()
     }
 
@@ -154,14 +158,14 @@ impl Search {
     }
 
     /// The indexes cannot have more evicted keys than the `backlog` of keys that wait for them.
-    pub(crate) fn note_backlog(&self, backlog: usize) {
+    pub fn note_backlog(&self, backlog: usize) {
         if self.indexer.evicted.fetch_min(backlog, Relaxed) > backlog {
             self.update_departing();
         }
     }
 
     /// Renews the estimate of the bytes that the indexes are about to free.
-    pub(crate) fn estimate_memory(&self, current: &Current) {
+    pub fn estimate_memory(&self, current: &Current) {
         // Indexes with the same prefixes have the same keys.
         let mut keys = BTreeMap::<_, usize>::new();
         let (mut memory, mut surplus) = (0, 0);

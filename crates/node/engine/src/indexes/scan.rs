@@ -7,11 +7,12 @@ use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use tessera_slot::{SLOT_COUNT, Slot, SlotSet};
 
-pub(crate) struct Scan {
+/// A walk through all keys that builds some new indexes.
+pub struct Scan {
     /// It takes no further index. This is set under `Search::retired`.
-    pub(crate) has_begun: AtomicBool,
+    pub has_begun: AtomicBool,
     /// It waits for memory that may not come.
-    pub(crate) is_paused: AtomicBool,
+    pub is_paused: AtomicBool,
     is_done: AtomicBool,
     /// A leaf.
     places: Mutex<Places>,
@@ -36,7 +37,8 @@ impl Default for Scan {
 }
 
 impl Scan {
-    pub(crate) fn is_done(&self) -> bool {
+    /// Whether it has been through all slots.
+    pub fn is_done(&self) -> bool {
         self.is_done.load(SeqCst)
     }
 
@@ -51,7 +53,7 @@ impl Scan {
     }
 
     /// A slot and a cursor for one step, which [`Scan::end_step`] must follow.
-    pub(crate) fn begin_step(&self) -> Option<(Slot, u64)> {
+    pub fn begin_step(&self) -> Option<(Slot, u64)> {
         let mut places = self.places.lock();
         places.paused.pop().or_else(|| {
             let slot = Slot::new(places.next)?;
@@ -61,7 +63,7 @@ impl Scan {
     }
 
     /// `cursor` is `None` at the end of the slot. Returns whether this step has ended the scan.
-    pub(crate) fn end_step(&self, slot: Slot, cursor: Option<u64>) -> bool {
+    pub fn end_step(&self, slot: Slot, cursor: Option<u64>) -> bool {
         let mut places = self.places.lock();
         if let Some(cursor) = cursor {
             places.paused.push((slot, cursor));

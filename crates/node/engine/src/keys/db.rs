@@ -13,7 +13,7 @@ use tessera_store::{
 };
 
 /// The locks of a command.
-pub(crate) enum Locks<'w, 'k> {
+pub enum Locks<'w, 'k> {
     /// No slot, between the commands of a pipeline.
     Nothing,
     /// Only the global lock: the command locks slots by itself, one at a time.
@@ -32,7 +32,7 @@ impl<'w, 'k: 'w> Locks<'w, 'k> {
     /// # Panics
     /// If it is not.
     #[inline]
-    pub(crate) fn guard(&mut self, slot: Slot) -> &mut SlotGuard<'w> {
+    pub fn guard(&mut self, slot: Slot) -> &mut SlotGuard<'w> {
         match self {
             Locks::One(guard) => guard,
             Locks::Many(guards) => guards.get(slot),
@@ -60,7 +60,7 @@ impl<'w, 'k: 'w> Locks<'w, 'k> {
     ///
     /// # Errors
     /// If somebody has it locked for longer than is waited for.
-    pub(crate) fn extend(&mut self, keyspace: &'k Keyspace, slot: Slot) -> Result<(), Busy> {
+    pub fn extend(&mut self, keyspace: &'k Keyspace, slot: Slot) -> Result<(), Busy> {
         self.add(keyspace.lock_further(slot)?);
         Ok(())
     }
@@ -107,7 +107,7 @@ impl<'w, 'k: 'w> Locks<'w, 'k> {
 
     /// Whether a slot is locked.
     #[inline]
-    pub(crate) fn covers(&self, slot: Slot) -> bool {
+    pub fn covers(&self, slot: Slot) -> bool {
         match self {
             Locks::One(guard) => guard.slot() == slot,
             Locks::Many(guards) => guards.has(slot),
@@ -148,7 +148,7 @@ impl std::ops::Deref for Hashes<'_> {
 
 /// How keys whose time has come are treated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum ExpiredKeys {
+pub enum ExpiredKeys {
     /// A primary removes them, and tells its replicas.
     Remove,
     /// A replica hides them from its clients, and waits for its primary.
@@ -159,8 +159,10 @@ pub(crate) enum ExpiredKeys {
 
 /// The database that a command works on.
 pub struct Db<'w, 'k> {
-    pub(crate) locks: Locks<'w, 'k>,
-    pub(crate) keyspace: &'k Keyspace,
+    /// The locks that the command holds.
+    pub locks: Locks<'w, 'k>,
+    /// All keys.
+    pub keyspace: &'k Keyspace,
     /// The number of the calling thread.
     pub(crate) thread: usize,
     /// The number of the database.
@@ -169,12 +171,13 @@ pub struct Db<'w, 'k> {
     pub now: Millis,
     pub(crate) hashes: Hashes<'w>,
     /// How long the thread still waits for what others have locked.
-    pub(crate) wait_budget: &'w WaitBudget,
+    pub wait_budget: &'w WaitBudget,
     pub(crate) access: u32,
     pub(crate) touch: bool,
     /// Reads touch it as writes do: the policy of eviction is not LRM.
     pub(crate) counts_reads: bool,
-    pub(crate) expired: ExpiredKeys,
+    /// What happens to the expired keys that the command finds.
+    pub expired: ExpiredKeys,
     pub(crate) observers: Observers<'w>,
     /// The changed keys that clients may have cached.
     pub(crate) changed: Vec<tessera_store::ChangedKey>,
@@ -193,7 +196,7 @@ pub struct Db<'w, 'k> {
 pub(crate) struct Observers<'a> {
     pub(crate) log: &'a Log,
     pub(crate) slot_offsets: &'a super::slot_offsets::SlotOffsets,
-    pub(crate) transactions: &'a crate::peer::transactions::Transactions,
+    pub(crate) transactions: &'a tessera_peer::transactions::Transactions,
     pub(crate) stats: &'a ThreadStats,
     pub(crate) notifier: Notifier<'a>,
     /// `lazyfree-lazy-expire`, which decides how replicas are notified of keys whose time has come.
@@ -247,7 +250,7 @@ impl<'w, 'k> Db<'w, 'k> {
 
     /// All changes are to be noted in slots that are locked already, too: the command is part of a
     /// transaction.
-    pub(crate) fn hear_all_changes(&mut self) {
+    pub fn hear_all_changes(&mut self) {
         match &mut self.locks {
             Locks::Nothing | Locks::SharedGuard(_) => {}
             Locks::One(guard) => guard.hear_all_changes(),
@@ -279,11 +282,11 @@ impl<'w, 'k> Db<'w, 'k> {
         }
     }
 
-    /// The exclusive global lock, for commands with [`crate::Flags::EXCLUSIVE`].
+    /// The exclusive global lock, for commands with [`tessera_table::Flags::EXCLUSIVE`].
     ///
     /// # Panics
     /// If the command's table entry does not have that flag.
-    pub(crate) fn exclusive(&mut self) -> &mut ExclusiveGuard<'k> {
+    pub fn exclusive(&mut self) -> &mut ExclusiveGuard<'k> {
         match &mut self.locks {
             Locks::All(all) => all.global(),
             _ => panic!("an exclusive command"),
@@ -291,7 +294,7 @@ impl<'w, 'k> Db<'w, 'k> {
     }
 
     /// Whether a script has called the command.
-    pub(crate) fn is_in_script(&self) -> bool {
+    pub fn is_in_script(&self) -> bool {
         matches!(self.hashes, Hashes::Own(_))
     }
 
@@ -323,7 +326,7 @@ impl<'w, 'k> Db<'w, 'k> {
 
     /// As [`Db::lookup`], in any database.
     #[inline(always)]
-    pub(crate) fn lookup_in<'g, 'a>(&'g mut self, db: usize, key: Key<'a>) -> Lookup<'g, 'w, 'a>
+    pub fn lookup_in<'g, 'a>(&'g mut self, db: usize, key: Key<'a>) -> Lookup<'g, 'w, 'a>
     where
         'k: 'g,
     {
@@ -390,7 +393,7 @@ impl<'w, 'k> Db<'w, 'k> {
 
     /// As [`Db::look`], without the event `keymiss`.
     #[inline(always)]
-    pub(crate) fn look_quietly<'g>(&'g mut self, key: Key<'_>) -> Option<Found<'g, 'w>>
+    pub fn look_quietly<'g>(&'g mut self, key: Key<'_>) -> Option<Found<'g, 'w>>
     where
         'k: 'g,
     {
@@ -416,7 +419,7 @@ impl<'w, 'k> Db<'w, 'k> {
     }
 
     /// As [`Db::peek`], but a key whose time has come is only hidden, never removed.
-    pub(crate) fn peek_hiding<'g>(&'g mut self, key: Key<'_>) -> Option<Found<'g, 'w>>
+    pub fn peek_hiding<'g>(&'g mut self, key: Key<'_>) -> Option<Found<'g, 'w>>
     where
         'k: 'g,
     {
@@ -425,7 +428,7 @@ impl<'w, 'k> Db<'w, 'k> {
     }
 
     /// The entry of a key as it is in memory, even if its time has come.
-    pub(crate) fn peek_due<'g>(&'g mut self, key: Key<'_>) -> Option<Found<'g, 'w>>
+    pub fn peek_due<'g>(&'g mut self, key: Key<'_>) -> Option<Found<'g, 'w>>
     where
         'k: 'g,
     {
@@ -437,19 +440,19 @@ impl<'w, 'k> Db<'w, 'k> {
     }
 
     /// Whether an entry with this expiry is there for this command's client.
-    pub(crate) fn is_live(&self, expiry: Option<Millis>) -> bool {
+    pub fn is_live(&self, expiry: Option<Millis>) -> bool {
         self.expired == ExpiredKeys::Show || expiry.is_none_or(|at| at > self.now)
     }
 
     /// Whether a key that gets this expiry is to be deleted at once: only a primary judges, all
     /// others wait for it.
-    pub(crate) fn is_past(&self, expiry: Millis) -> bool {
+    pub fn is_past(&self, expiry: Millis) -> bool {
         self.expired == ExpiredKeys::Remove && expiry <= self.now
     }
 
     /// For commands without keys that have come across a key whose time has come: a primary removes
     /// it and tells its replicas.
-    pub(crate) fn remove_due(&mut self, key: &[u8]) {
+    pub fn remove_due(&mut self, key: &[u8]) {
         if self.expired != ExpiredKeys::Remove {
             return;
         }
@@ -484,7 +487,7 @@ impl<'w, 'k> Db<'w, 'k> {
     ///
     /// # Errors
     /// If somebody has the slot locked for longer than the thread waits.
-    pub(crate) fn lock_slot(&mut self, slot: Slot) -> Result<SlotGuard<'_>, Busy> {
+    pub fn lock_slot(&mut self, slot: Slot) -> Result<SlotGuard<'_>, Busy> {
         let wait_budget = self.wait_budget;
         self.global().lock_within(slot, wait_budget)
     }
@@ -499,7 +502,7 @@ pub fn deletion(lazy: bool) -> &'static [u8] {
 /// A helper for handlers: inserts where there is nothing, replaces where there is something. Gives
 /// the type of what there was.
 #[inline(always)]
-pub(crate) fn store(
+pub fn store(
     lookup: Lookup<'_, '_, '_>,
     value: tessera_store::NewValue<'_>,
     expiry: Option<Millis>,

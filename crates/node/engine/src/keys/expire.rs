@@ -7,11 +7,11 @@
 use super::db::Observers;
 use super::{fields, replica_keys};
 use crate::observe::ttl::TtlSum;
-use crate::table::args::OwnedArgs;
 use crate::{Engine, Mode};
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_slot::{Millis, SLOT_COUNT, Slot};
 use tessera_store::{Lookup, SharedGuard, SlotGuard};
+use tessera_table::OwnedArgs;
 
 /// Buckets that one step looks at.
 const BUCKETS: usize = 16;

@@ -145,7 +145,7 @@ impl Db<'_, '_> {
     /// The time (Unix ms) as of which the fields of hashes are there for this command's client; 0:
     /// all of them are.
     #[inline]
-    pub(crate) fn field_time(&self) -> u64 {
+    pub fn field_time(&self) -> u64 {
         if self.expired == ExpiredKeys::Show { 0 } else { self.now.0 }
     }
 
@@ -153,11 +153,7 @@ impl Db<'_, '_> {
     /// when they run the command that follows. Costs nothing where no hash of the slot has fields
     /// that expire.
     #[inline]
-    pub(crate) fn retire_fields<'a>(
-        &mut self,
-        key: Key<'_>,
-        names: impl Iterator<Item = &'a [u8]>,
-    ) {
+    pub fn retire_fields<'a>(&mut self, key: Key<'_>, names: impl Iterator<Item = &'a [u8]>) {
         if self.expired == ExpiredKeys::Remove
             && self.locks.guard(key.hash.slot()).aging(self.index) > 0
         {

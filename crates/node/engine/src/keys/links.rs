@@ -1,15 +1,14 @@
 //! The keys to which values link, such as the destinations of a time series' compaction rules.
 
-use crate::Args;
 use crate::keys::db::Db;
-use crate::table::command::{Command, Flags};
 use smallvec::SmallVec;
 use tessera_collections::module::Module;
 use tessera_slot::Slot;
+use tessera_table::{Args, Command, Flags};
 
 impl Db<'_, '_> {
     /// Shows the keys to which the value of a key links. Its slot must be locked.
-    pub(crate) fn linked_keys(&mut self, index: usize, key: &[u8], see: &mut dyn FnMut(&[u8])) {
+    pub fn linked_keys(&mut self, index: usize, key: &[u8], see: &mut dyn FnMut(&[u8])) {
         let hash = self.keyspace.locate(key);
         if let Some(entry) = self.locks.guard(hash.slot()).entry(index, key, hash)
             && let Some(module) = entry.collection::<Module>()
@@ -19,7 +18,7 @@ impl Db<'_, '_> {
     }
 
     /// The linked keys that lie in the key's own slot.
-    pub(crate) fn linked_in_slot(&mut self, index: usize, key: &[u8]) -> Vec<Vec<u8>> {
+    pub fn linked_in_slot(&mut self, index: usize, key: &[u8]) -> Vec<Vec<u8>> {
         let mut linked = Vec::new();
         self.linked_keys(index, key, &mut |other| linked.push(other.to_vec()));
         let slot_of = |key: &[u8]| self.keyspace.locate(key).slot();

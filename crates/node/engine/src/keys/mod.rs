@@ -1,13 +1,14 @@
 //! Keys as commands see them under their slots' locks, and their removal by expiry and eviction.
 
-pub(crate) mod db;
-pub(crate) mod evict;
+pub mod db;
+pub mod evict;
 pub(crate) mod expire;
 pub(crate) mod fields;
 mod links;
+pub mod payload;
 pub(crate) mod replica_keys;
 pub(crate) mod slot_offsets;
-pub(crate) mod time_form;
+pub mod time_form;
 pub(crate) mod typed;
 pub(crate) mod undo;
 
@@ -15,7 +16,8 @@ pub(crate) mod undo;
 pub struct KeyRemoval {
     /// A replica's local changes.
     pub replica: replica_keys::ReplicaKeys,
-    pub(crate) eviction: evict::Eviction,
+    /// The state of eviction.
+    pub eviction: evict::Eviction,
 }
 
 impl KeyRemoval {

@@ -5,14 +5,14 @@
 //! The replica records the keys that its clients wrote with an expiry, and expires them itself. All
 //! other keys stay until the primary deletes them.
 
+use crate::Engine;
 use crate::keys::db::Db;
-use crate::table::command::Command;
-use crate::{Args, Engine};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tessera_slot::Millis;
 use tessera_store::Lookup;
+use tessera_table::{Args, Command};
 
 /// A replica's local changes.
 #[derive(Debug, Default)]
@@ -24,7 +24,7 @@ pub struct ReplicaKeys {
 
 impl ReplicaKeys {
     /// How many there are.
-    pub(crate) fn len(&self) -> usize {
+    pub fn len(&self) -> usize {
         self.mortal.lock().len()
     }
 

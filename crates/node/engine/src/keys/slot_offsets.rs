@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use tessera_slot::{Offset, SLOT_COUNT, Slot};
 
 /// How far the replication log must be committed before a slot's data may be shown.
-pub(crate) struct SlotOffsets {
+pub struct SlotOffsets {
     /// By slot: the end of the log after the last write to it. Used with the slot locked.
     last_writes: Box<[AtomicU64]>,
     /// A replica runs a command before it appends it. This is the log's end after that, or 0.
@@ -26,7 +26,7 @@ impl SlotOffsets {
 
     /// The offset of a locked slot. `end` is the log's, and `has_changed` says that the caller has
     /// written to the slot.
-    pub(crate) fn look_at(&self, slot: Slot, end: Offset, has_changed: bool) -> Offset {
+    pub fn look_at(&self, slot: Slot, end: Offset, has_changed: bool) -> Offset {
         let last_write = &self.last_writes[slot.index()];
         // An offset past the end may also come from a log that was replaced by a shorter one.
         if has_changed || last_write.load(Relaxed) > end.0 {
@@ -41,7 +41,7 @@ impl SlotOffsets {
     }
 
     /// The primary's next commands end at this offset; 0: none are running.
-    pub(crate) fn note_applying(&self, end: Offset) {
+    pub fn note_applying(&self, end: Offset) {
         self.applying.store(end.0, Release);
     }
 }

@@ -1,12 +1,13 @@
 //! The forms in which commands give an expiry time.
 
-use crate::table::values::integer;
-use crate::{Args, Fail};
+use std::ops::Range;
 use tessera_slot::Millis;
+use tessera_table::values::integer;
+use tessera_table::{Args, Fail};
 
 /// A unit and an origin of a time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum TimeForm {
+pub enum TimeForm {
     /// Seconds from now.
     Ex,
     /// Milliseconds from now.
@@ -19,7 +20,7 @@ pub(crate) enum TimeForm {
 
 impl TimeForm {
     /// The form that this argument names, if it does.
-    pub(crate) fn of(args: Args<'_>, at: usize) -> Option<TimeForm> {
+    pub fn of(args: Args<'_>, at: usize) -> Option<TimeForm> {
         [
             ("ex", TimeForm::Ex),
             ("px", TimeForm::Px),
@@ -35,12 +36,7 @@ impl TimeForm {
     ///
     /// # Errors
     /// Not an integer; or zero, negative or too far, which the error says of `command`.
-    pub(crate) fn moment(
-        self,
-        arg: &[u8],
-        now: Millis,
-        command: &'static str,
-    ) -> Result<Millis, Fail> {
+    pub fn moment(self, arg: &[u8], now: Millis, command: &'static str) -> Result<Millis, Fail> {
         let number = integer(arg)?;
         if number <= 0 {
             return Err(Fail::InvalidExpire(command));
@@ -50,7 +46,7 @@ impl TimeForm {
 
     /// The moment `number` units from the origin, if 64 bits hold it. Moments before 1970 are 1970:
     /// both have long passed.
-    pub(crate) fn at(self, number: i64, now: Millis) -> Option<Millis> {
+    pub fn at(self, number: i64, now: Millis) -> Option<Millis> {
         let ms = match self {
             TimeForm::Ex | TimeForm::ExAt => number.checked_mul(1000)?,
             TimeForm::Px | TimeForm::PxAt => number,
@@ -60,5 +56,53 @@ impl TimeForm {
             TimeForm::ExAt | TimeForm::PxAt => ms,
         };
         Some(Millis(u64::try_from(absolute).unwrap_or(0)))
+    }
+}
+
+/// On which present expiry the new one depends.
+#[derive(Clone, Copy, Default)]
+pub struct Conditions {
+    none: bool,
+    some: bool,
+    later: bool,
+    earlier: bool,
+}
+
+impl Conditions {
+    /// Reads the options among these arguments.
+    pub fn parse(args: Args<'_>, range: Range<usize>) -> Result<Conditions, Fail> {
+        let mut conditions = Conditions::default();
+        for at in range {
+            let condition = if args.is(at, "nx") {
+                &mut conditions.none
+            } else if args.is(at, "xx") {
+                &mut conditions.some
+            } else if args.is(at, "gt") {
+                &mut conditions.later
+            } else if args.is(at, "lt") {
+                &mut conditions.earlier
+            } else {
+                let option = String::from_utf8_lossy(args.at(at));
+                return Err(Fail::text(format!("ERR Unsupported option {option}")));
+            };
+            *condition = true;
+        }
+        if conditions.none && (conditions.some || conditions.later || conditions.earlier) {
+            return Err(Fail::text(
+                "ERR NX and XX, GT or LT options at the same time are not compatible",
+            ));
+        }
+        if conditions.later && conditions.earlier {
+            return Err(Fail::text("ERR GT and LT options at the same time are not compatible"));
+        }
+        Ok(conditions)
+    }
+
+    /// Whether the expiry may become `new`. A key without expiry lives for ever.
+    pub fn allow(self, present: Option<Millis>, new: Millis) -> bool {
+        (!self.none || present.is_none())
+            && (!self.some || present.is_some())
+            && (!self.later || present.is_some_and(|present| new > present))
+            && (!self.earlier || present.is_none_or(|present| new < present))
     }
 }

@@ -1,12 +1,12 @@
 //! Keys whose values are collections: found by type, changed, and deleted when nothing is left.
 
 use crate::keys::db::{Db, Key};
-use crate::table::error::Fail;
 use std::marker::PhantomData;
 use tessera_collections::table::Ref;
 use tessera_collections::{Collection, Kind};
 use tessera_slot::Millis;
 use tessera_store::{CollectionMut, CollectionRef, Entry, Found, Lookup, NewValue};
+use tessera_table::Fail;
 
 /// A key whose value is a `T`.
 pub struct FoundAs<'g, 'k, T> {
@@ -37,7 +37,7 @@ impl<'g, 'k, T: Collection> FoundAs<'g, 'k, T> {
     }
 
     /// Deletes the key if its value has become empty; whether it has.
-    pub(crate) fn delete_if_empty(self) -> bool {
+    pub fn delete_if_empty(self) -> bool {
         let is_empty = self.get().is_empty();
         if is_empty {
             self.found.delete();
@@ -67,7 +67,7 @@ impl<'w, 'k> Db<'w, 'k> {
     /// # Errors
     /// [`Fail::WrongType`] if the value is of another type.
     #[inline]
-    pub(crate) fn read_as<'g, T: Collection>(
+    pub fn read_as<'g, T: Collection>(
         &'g mut self,
         key: Key<'_>,
     ) -> Result<Option<FoundAs<'g, 'w, T>>, Fail>
@@ -82,7 +82,7 @@ impl<'w, 'k> Db<'w, 'k> {
     /// # Errors
     /// [`Fail::WrongType`] if the value is of another type.
     #[inline]
-    pub(crate) fn find_as<'g, T: Collection>(
+    pub fn find_as<'g, T: Collection>(
         &'g mut self,
         key: Key<'_>,
     ) -> Result<Option<FoundAs<'g, 'w, T>>, Fail>
@@ -129,7 +129,7 @@ impl<'w, 'k> Db<'w, 'k> {
 
     /// The entries of several keys, to be read side by side; as for [`Db::read`] hits and misses
     /// are counted, and the access clocks touched. A key may be named twice.
-    pub(crate) fn read_many(&mut self, keys: &[Key<'_>]) -> Vec<Option<Ref<'_, Entry>>> {
+    pub fn read_many(&mut self, keys: &[Key<'_>]) -> Vec<Option<Ref<'_, Entry>>> {
         // Changes of the slots come first: keys whose time has come are removed, clocks are
         // touched.
         for &key in keys {
@@ -150,7 +150,7 @@ impl<'w, 'k> Db<'w, 'k> {
     ///
     /// # Errors
     /// [`Fail::WrongType`] if one of the values is of another type.
-    pub(crate) fn read_many_as<T: Collection>(
+    pub fn read_many_as<T: Collection>(
         &mut self,
         keys: &[Key<'_>],
     ) -> Result<Vec<Option<CollectionRef<'_, T>>>, Fail> {

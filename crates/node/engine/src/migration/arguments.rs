@@ -1,25 +1,25 @@
 //! The arguments of MIGRATE.
 
 use super::by_key::Login;
-use crate::table::values::integer;
-use crate::{Args, Fail};
 use std::ops::Range;
+use tessera_table::values::integer;
+use tessera_table::{Args, Fail};
 
 /// The position of the only key, or of an empty text if keys stand behind KEYS.
-pub(crate) const KEY: usize = 3;
+pub const KEY: usize = 3;
 /// The position of the first option.
 const OPTIONS: usize = 6;
 /// The time limit in milliseconds where none is given.
 const TIMEOUT: u64 = 1000;
 
 /// Whether an argument is a name or password for the other server.
-pub(crate) fn is_login(args: Args<'_>, at: usize) -> bool {
+pub fn is_login(args: Args<'_>, at: usize) -> bool {
     let is_behind = |word, distance| at >= OPTIONS + distance && args.is(at - distance, word);
     is_behind("auth", 1) || is_behind("auth2", 1) || is_behind("auth2", 2)
 }
 
 /// The positions of the keys.
-pub(crate) fn keys(args: Args<'_>) -> Range<usize> {
+pub fn keys(args: Args<'_>) -> Range<usize> {
     let mut at = OPTIONS;
     while at < args.len() && args.at(KEY).is_empty() {
         if args.is(at, "keys") {
@@ -37,16 +37,22 @@ fn values_of(args: Args<'_>, at: usize) -> usize {
 
 /// The arguments beside the address and the keys.
 #[derive(Default)]
-pub(crate) struct Options {
-    pub(crate) copy: bool,
-    pub(crate) replace: bool,
-    pub(crate) login: Option<Login>,
-    pub(crate) timeout_ms: u64,
-    pub(crate) target_db: i64,
+pub struct Options {
+    /// COPY: the keys stay here too.
+    pub copy: bool,
+    /// REPLACE: they may exist at the target.
+    pub replace: bool,
+    /// AUTH or AUTH2.
+    pub login: Option<Login>,
+    /// How long the target may be silent.
+    pub timeout_ms: u64,
+    /// The database at the target.
+    pub target_db: i64,
 }
 
 impl Options {
-    pub(crate) fn parse(args: Args<'_>) -> Result<Options, Fail> {
+    /// Reads them from a call of MIGRATE.
+    pub fn parse(args: Args<'_>) -> Result<Options, Fail> {
         let mut options = Options::default();
         let mut at = OPTIONS;
         while at < args.len() {

@@ -14,7 +14,7 @@ pub(super) fn is_committed(engine: &Engine, offset: Offset) -> bool {
 
 /// Carries out [`tessera_cluster::Effect::CheckSlot`]. `thread` is the number of the calling
 /// thread, which is not under the global lock.
-pub(crate) fn check_slot(engine: &Engine, thread: usize, mut check: SlotCheck) -> SlotCheck {
+pub fn check_slot(engine: &Engine, thread: usize, mut check: SlotCheck) -> SlotCheck {
     if check.content == SlotContent::Unknown {
         check.content = content_of(engine, thread, check.slot);
     }
@@ -41,7 +41,7 @@ fn content_of(engine: &Engine, thread: usize, slot: Slot) -> SlotContent {
 }
 
 /// Carries out [`tessera_cluster::Effect::CloseSlots`]. `thread` is as for [`check_slot`].
-pub(crate) fn close_slots(engine: &Engine, thread: usize, slots: &[Slot]) {
+pub fn close_slots(engine: &Engine, thread: usize, slots: &[Slot]) {
     let _global = engine.keyspace.enter(thread);
     if engine.mode().intersects(Mode::REPLICA) || !engine.log.is_active() {
         return;

@@ -98,7 +98,7 @@ fn hindrance(engine: &Engine) -> Option<Hindrance> {
 }
 
 /// This node's memory, as the planner sees it. Working memory has no part in this.
-pub(crate) fn memory(engine: &Engine) -> Memory {
+pub fn memory(engine: &Engine) -> Memory {
     let config = &engine.config().memory;
     let used = engine.budget.usage().data;
     let data = used.saturating_sub(engine.budget.base());
@@ -134,11 +134,11 @@ fn begin(engine: &Engine, export: &Export) -> Result<Arc<SlotMigration>, String>
 }
 
 /// Has the host send the slots of a new migration, which have so many keys.
-pub(crate) fn begin_export(
+pub fn begin_export(
     engine: &Engine,
     job: SlotMigration,
     keys: u64,
-) -> Result<Arc<SlotMigration>, crate::Fail> {
+) -> Result<Arc<SlotMigration>, tessera_table::Fail> {
     let job = Arc::new(job);
     job.set_keys(0, keys);
     engine.migration.slots.add(&job);

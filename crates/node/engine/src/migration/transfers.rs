@@ -31,7 +31,7 @@ pub struct Transfer {
 
 impl Transfer {
     /// Its line in INFO.
-    pub(crate) fn line(&self) -> String {
+    pub fn line(&self) -> String {
         let TransferReport { percent, sent, lag, rate, write_rate, .. } = self.report;
         let node = self.node.map(|node| node.to_string()).unwrap_or_default();
         let remaining = self.report.remaining_seconds.map_or(-1, i128::from);

@@ -1,13 +1,14 @@
 //! Logs the clients that run FLUSHALL and FLUSHDB.
 
-use crate::{Command, Engine, Mode, Session};
+use crate::{Engine, Mode, Session};
+use tessera_table::Command;
 
 /// The level of [`crate::Host::log`] that every `loglevel` but `nothing` shows.
 const WARNING: u8 = 3;
 
 impl Engine {
     /// Logs that a client has emptied one database, or all. Replayed commands have no such client.
-    pub(crate) fn log_flush(&self, session: &Session, index: Option<usize>, keys: usize) {
+    pub fn log_flush(&self, session: &Session, index: Option<usize>, keys: usize) {
         if session.is_primary || self.mode().intersects(Mode::LOADING) {
             return;
         }
@@ -36,7 +37,7 @@ fn describe_flush(index: Option<usize>) -> String {
 /// The client in the fields of CLIENT LIST. Its name comes last, since a long line is cut off.
 fn describe_client(session: &Session) -> String {
     let info = &session.info;
-    let user = session.account.as_ref().map_or(crate::client::acl::DEFAULT, |it| &it.name[..]);
+    let user = session.account.as_ref().map_or(tessera_acl::DEFAULT, |it| &it.name[..]);
     let user = user.escape_ascii();
     let addr = &info.socket.addr;
     match info.via {

@@ -5,12 +5,13 @@
 
 use super::FinishedCall;
 use super::command_log::{About, Entry, shown};
-use crate::peer::wire::{Call, Name, Timing};
-use crate::{Args, ClientInfo, ClientKind, Command, Engine, Mode};
+use crate::{ClientInfo, ClientKind, Engine, Mode};
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_config::table::observe::Observe;
+use tessera_peer::wire::{Call, Name, Timing};
 use tessera_slot::Slot;
+use tessera_table::{Args, Command};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// The commands that nodes and tools send to normal ports to run the cluster, or to spread a
@@ -71,7 +72,7 @@ impl Engine {
         if call.is_nested || !self.mode().intersects(Mode::CLUSTER) {
             return;
         }
-        let command = crate::commands::entry(call.index);
+        let command = tessera_table::index::entry(call.index);
         let args = call.args;
         if client.via.is_some() {
             let first_key = command.keys.positions(args).unwrap_or_default().into_iter().next();

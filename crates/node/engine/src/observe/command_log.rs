@@ -2,15 +2,14 @@
 //!
 //! An entry keeps the first arguments and their first bytes, and nothing that is secret.
 
-use crate::Args;
-use crate::table::command::Command;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use tessera_config::table::observe::Observe;
+use tessera_table::{Args, Command};
 
 /// The kind of call that a log records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum About {
+pub enum About {
     /// Calls that took long.
     Slow,
     /// Calls that arrived in many bytes.
@@ -20,10 +19,11 @@ pub(crate) enum About {
 }
 
 impl About {
-    pub(crate) const ALL: [About; 3] = [About::Slow, About::LargeRequest, About::LargeReply];
+    /// All of them.
+    pub const ALL: [About; 3] = [About::Slow, About::LargeRequest, About::LargeReply];
 
     /// Its name in COMMANDLOG.
-    pub(crate) fn word(self) -> &'static str {
+    pub fn word(self) -> &'static str {
         match self {
             About::Slow => "slow",
             About::LargeRequest => "large-request",
@@ -57,15 +57,19 @@ impl About {
 
 /// A call that was logged.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
-pub(crate) struct Entry {
-    pub(crate) id: u64,
+pub struct Entry {
+    /// Its number in its log.
+    pub id: u64,
     /// When it had run, Unix seconds.
-    pub(crate) time: u64,
+    pub time: u64,
     /// Microseconds or bytes.
-    pub(crate) value: u64,
-    pub(crate) args: Vec<Vec<u8>>,
-    pub(crate) addr: String,
-    pub(crate) name: Vec<u8>,
+    pub value: u64,
+    /// The call's arguments, shortened and without secrets.
+    pub args: Vec<Vec<u8>>,
+    /// The client's address.
+    pub addr: String,
+    /// The client's name.
+    pub name: Vec<u8>,
 }
 
 #[derive(Default)]
@@ -77,7 +81,7 @@ struct Entries {
 
 /// One of the logs. Its mutex is a leaf, taken only when a call is logged or the log is shown.
 #[derive(Default)]
-pub(crate) struct CommandLog(Mutex<Entries>);
+pub struct CommandLog(Mutex<Entries>);
 
 impl CommandLog {
     /// Adds an entry, which gets the next id unless its own is higher.
@@ -90,16 +94,17 @@ impl CommandLog {
     }
 
     /// The newest entries.
-    pub(crate) fn newest(&self, count: usize) -> Vec<Entry> {
+    pub fn newest(&self, count: usize) -> Vec<Entry> {
         self.0.lock().list.iter().take(count).cloned().collect()
     }
 
-    pub(crate) fn len(&self) -> usize {
+    /// The number of entries.
+    pub fn len(&self) -> usize {
         self.0.lock().list.len()
     }
 
     /// Forgets all entries. Ids go on.
-    pub(crate) fn clear(&self) {
+    pub fn clear(&self) {
         let list = std::mem::take(&mut self.0.lock().list);
         drop(list);
     }

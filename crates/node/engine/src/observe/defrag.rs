@@ -10,18 +10,19 @@ pub struct DefragStats(Mutex<DefragStatus>);
 
 /// The statistics at one moment.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct DefragStatus {
-    pub(crate) moved: Moved,
+pub struct DefragStatus {
+    /// What has been moved so far.
+    pub moved: Moved,
     /// The percentage of a core that the present pass takes; 0: there is none.
-    pub(crate) effort: u32,
+    pub effort: u32,
     /// The duration of all finished passes.
-    pub(crate) finished_ms: u64,
+    pub finished_ms: u64,
     began: Option<Millis>,
 }
 
 impl DefragStatus {
     /// The duration of the present pass.
-    pub(crate) fn current_ms(self, now: Millis) -> u64 {
+    pub fn current_ms(self, now: Millis) -> u64 {
         self.began.map_or(0, |began| now.since(began))
     }
 }
@@ -50,12 +51,13 @@ impl DefragStats {
         status.effort = 0;
     }
 
-    pub(crate) fn status(&self) -> DefragStatus {
+    /// The current statistics.
+    pub fn status(&self) -> DefragStatus {
         *self.0.lock()
     }
 
     /// CONFIG RESETSTAT.
-    pub(crate) fn reset(&self) {
+    pub fn reset(&self) {
         let mut status = self.0.lock();
         status.moved = Moved::default();
         status.finished_ms = 0;

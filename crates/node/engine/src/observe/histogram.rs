@@ -52,7 +52,7 @@ impl Histogram {
 
 /// The counts of all threads together.
 #[derive(Clone, Debug)]
-pub(crate) struct Distribution(Box<[u64; COUNTS]>);
+pub struct Distribution(Box<[u64; COUNTS]>);
 
 impl Default for Distribution {
     fn default() -> Distribution {
@@ -81,12 +81,12 @@ impl Distribution {
     }
 
     /// How many calls there are.
-    pub(crate) fn calls(&self) -> u64 {
+    pub fn calls(&self) -> u64 {
         self.0.iter().sum()
     }
 
     /// The time that so many of a hundred calls did not exceed, nanoseconds; 0 without calls.
-    pub(crate) fn percentile(&self, percent: f64) -> u64 {
+    pub fn percentile(&self, percent: f64) -> u64 {
         let calls = self.calls();
         let wanted = (percent / 100.0 * calls as f64).round().max(1.0) as u64;
         let mut seen = 0;
@@ -99,7 +99,7 @@ impl Distribution {
 
     /// For each power of two from 1024 ns on: the time in microseconds, and how many calls did not
     /// exceed it. The last one holds all calls.
-    pub(crate) fn bounds(&self) -> impl Iterator<Item = (u64, u64)> {
+    pub fn bounds(&self) -> impl Iterator<Item = (u64, u64)> {
         let mut seen = 0;
         let powers = self.0.chunks(STEPS as usize).enumerate().map(move |(power, counts)| {
             seen += counts.iter().sum::<u64>();
@@ -111,7 +111,7 @@ impl Distribution {
     }
 
     /// The entries of [`Distribution::bounds`] with more calls than the one before.
-    pub(crate) fn powers(&self) -> Vec<(u64, u64)> {
+    pub fn powers(&self) -> Vec<(u64, u64)> {
         let mut reported = 0;
         let is_news = |(_, seen): &(u64, u64)| std::mem::replace(&mut reported, *seen) < *seen;
         self.bounds().filter(is_news).collect()

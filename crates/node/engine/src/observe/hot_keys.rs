@@ -7,13 +7,14 @@
 //! many keys there are, the memory is bounded. Of long keys the beginning is kept.
 
 use super::FinishedCall;
-use crate::{Args, Command, CpuTime};
+use crate::CpuTime;
 use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use tessera_slot::{Millis, Slot, SlotSet};
+use tessera_table::{Args, Command};
 
 /// Places of a table for each key that is to be found: the more, the more exact.
 const PLACES_PER_KEY: usize = 10;
@@ -22,26 +23,28 @@ const KEY_BYTES: usize = 1024;
 
 /// The parameters of a search for hot keys.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Wanted {
+pub struct Wanted {
     /// Keys by time.
-    pub(crate) cpu: bool,
+    pub cpu: bool,
     /// Keys by bytes.
-    pub(crate) net: bool,
+    pub net: bool,
     /// How many of each.
-    pub(crate) count: usize,
+    pub count: usize,
     /// After how many milliseconds the search ends by itself; 0: it does not.
-    pub(crate) duration: u64,
+    pub duration: u64,
     /// One call of so many is looked at.
-    pub(crate) ratio: u64,
+    pub ratio: u64,
     /// The slots whose keys are looked at; `None`: all.
-    pub(crate) slots: Option<SlotSet>,
+    pub slots: Option<SlotSet>,
 }
 
 /// Time in nanoseconds, and bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Spent {
-    pub(crate) nanos: u64,
-    pub(crate) bytes: u64,
+pub struct Spent {
+    /// The time.
+    pub nanos: u64,
+    /// The bytes of requests and replies.
+    pub bytes: u64,
 }
 
 impl Spent {
@@ -53,25 +56,27 @@ impl Spent {
 
 /// The resources that calls on keys have used.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Totals {
+pub struct Totals {
     /// All calls.
-    pub(crate) all: Spent,
+    pub all: Spent,
     /// The calls on keys of the selected slots.
-    pub(crate) selected: Spent,
+    pub selected: Spent,
     /// The selected calls that were sampled.
-    pub(crate) sampled: Spent,
+    pub sampled: Spent,
 }
 
 /// Keys, each with what it has taken; the heaviest first.
-pub(crate) type Ranking = Vec<(Vec<u8>, u64)>;
+pub type Ranking = Vec<(Vec<u8>, u64)>;
 
 /// A search, under way or over.
 #[derive(Debug)]
-pub(crate) struct Search {
-    pub(crate) wanted: Wanted,
-    pub(crate) started: Millis,
+pub struct Search {
+    /// What the client has asked for.
+    pub wanted: Wanted,
+    /// When it started.
+    pub started: Millis,
     /// The processor time of the process at the start.
-    pub(crate) cpu_before: CpuTime,
+    pub cpu_before: CpuTime,
     /// When it ended, or will end, Unix ms; `u64::MAX`: it goes on.
     ends: AtomicU64,
     /// By I/O thread. Only that thread adds.
@@ -80,7 +85,7 @@ pub(crate) struct Search {
 
 impl Search {
     /// For clients of so many threads.
-    pub(crate) fn new(wanted: Wanted, cpu_before: CpuTime, threads: usize, now: Millis) -> Search {
+    pub fn new(wanted: Wanted, cpu_before: CpuTime, threads: usize, now: Millis) -> Search {
         let ends = if wanted.duration == 0 { u64::MAX } else { now.0 + wanted.duration };
         let places = wanted.count * PLACES_PER_KEY;
         let table = |thread: usize| Mutex::new(Table::new(places, thread as u64 + 1));
@@ -89,12 +94,12 @@ impl Search {
     }
 
     /// Whether it goes on.
-    pub(crate) fn is_active(&self, now: Millis) -> bool {
+    pub fn is_active(&self, now: Millis) -> bool {
         now.0 < self.ends.load(Relaxed)
     }
 
     /// How many milliseconds it has taken.
-    pub(crate) fn took(&self, now: Millis) -> u64 {
+    pub fn took(&self, now: Millis) -> u64 {
         now.0.min(self.ends.load(Relaxed)).saturating_sub(self.started.0)
     }
 
@@ -137,7 +142,7 @@ impl Search {
     }
 
     /// The resources that calls have used so far.
-    pub(crate) fn totals(&self) -> Totals {
+    pub fn totals(&self) -> Totals {
         let mut totals = Totals::default();
         for table in &self.tables {
             let of_thread = table.lock().totals;
@@ -149,12 +154,12 @@ impl Search {
     }
 
     /// The keys that take most time, in microseconds.
-    pub(crate) fn by_time(&self) -> Ranking {
+    pub fn by_time(&self) -> Ranking {
         self.ranking(|table| &table.by_time, 1000)
     }
 
     /// The keys that take most bytes.
-    pub(crate) fn by_bytes(&self) -> Ranking {
+    pub fn by_bytes(&self) -> Ranking {
         self.ranking(|table| &table.by_bytes, 1)
     }
 
@@ -264,7 +269,7 @@ pub(super) enum Noted {
 
 /// The last search for hot keys, if there was one.
 #[derive(Default, Debug)]
-pub(crate) struct HotKeys {
+pub struct HotKeys {
     search: ArcSwapOption<Search>,
     /// Each call is timed for its sake.
     is_timing: AtomicBool,
@@ -272,12 +277,12 @@ pub(crate) struct HotKeys {
 
 impl HotKeys {
     /// The last search.
-    pub(crate) fn search(&self) -> Option<Arc<Search>> {
+    pub fn search(&self) -> Option<Arc<Search>> {
         self.search.load_full()
     }
 
     /// Whether one is under way.
-    pub(crate) fn is_searching(&self, now: Millis) -> bool {
+    pub fn is_searching(&self, now: Millis) -> bool {
         self.search.load().as_ref().is_some_and(|search| search.is_active(now))
     }
 
@@ -287,13 +292,13 @@ impl HotKeys {
     }
 
     /// Begins one, or (`None`) forgets the last.
-    pub(crate) fn set(&self, search: Option<Search>) {
+    pub fn set(&self, search: Option<Search>) {
         self.is_timing.store(search.is_some(), Relaxed);
         self.search.store(search.map(Arc::new));
     }
 
     /// Ends the one under way; false: there is none.
-    pub(crate) fn stop(&self, now: Millis) -> bool {
+    pub fn stop(&self, now: Millis) -> bool {
         self.is_timing.store(false, Relaxed);
         let search = self.search().filter(|search| search.is_active(now));
         search.inspect(|search| search.end(now)).is_some()

@@ -11,24 +11,24 @@ const SAMPLES: usize = 160;
 
 /// The longest time of an event within a second.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Sample {
+pub struct Sample {
     /// Unix seconds.
-    pub(crate) time: u64,
+    pub time: u64,
     /// The event's duration, in milliseconds.
-    pub(crate) took: u64,
+    pub took: u64,
 }
 
 /// The recorded samples of an event.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct Series {
+pub struct Series {
     /// The oldest first; never empty.
-    pub(crate) samples: VecDeque<Sample>,
+    pub samples: VecDeque<Sample>,
     /// The longest time since LATENCY RESET, milliseconds.
-    pub(crate) longest: u64,
+    pub longest: u64,
     /// All times since then together, milliseconds.
-    pub(crate) sum: u64,
+    pub sum: u64,
     /// How many these were.
-    pub(crate) count: u64,
+    pub count: u64,
 }
 
 impl Series {
@@ -48,14 +48,14 @@ impl Series {
     }
 
     /// The last sample.
-    pub(crate) fn latest(&self) -> Sample {
+    pub fn latest(&self) -> Sample {
         *self.samples.back().expect("it is made with its first sample")
     }
 }
 
 /// All events. The mutex is a leaf, taken only when something was slow or is shown.
 #[derive(Default)]
-pub(crate) struct Latency(Mutex<BTreeMap<&'static str, Series>>);
+pub struct Latency(Mutex<BTreeMap<&'static str, Series>>);
 
 impl Latency {
     /// Notes that something took so many milliseconds.
@@ -64,17 +64,17 @@ impl Latency {
     }
 
     /// All events with their names, in the order of these.
-    pub(crate) fn all(&self) -> Vec<(&'static str, Series)> {
+    pub fn all(&self) -> Vec<(&'static str, Series)> {
         self.0.lock().iter().map(|(&event, series)| (event, series.clone())).collect()
     }
 
     /// An event by its name.
-    pub(crate) fn get(&self, event: &[u8]) -> Option<(&'static str, Series)> {
+    pub fn get(&self, event: &[u8]) -> Option<(&'static str, Series)> {
         self.all().into_iter().find(|(name, _)| event == name.as_bytes())
     }
 
     /// Forgets those for which `is_meant`; gives how many there were.
-    pub(crate) fn forget(&self, is_meant: impl Fn(&str) -> bool) -> usize {
+    pub fn forget(&self, is_meant: impl Fn(&str) -> bool) -> usize {
         let mut events = self.0.lock();
         let before = events.len();
         events.retain(|event, _| !is_meant(event));

@@ -15,31 +15,31 @@
 
 mod audit;
 mod cluster_wide;
-pub(crate) mod command_log;
-pub(crate) mod defrag;
-pub(crate) mod histogram;
-pub(crate) mod hot_keys;
-pub(crate) mod latency;
-pub(crate) mod metrics;
+pub mod command_log;
+pub mod defrag;
+pub mod histogram;
+pub mod hot_keys;
+pub mod latency;
 pub(crate) mod monitor;
-pub(crate) mod overhead;
+pub mod overhead;
 pub(crate) mod peak;
 pub(crate) mod slot_figures;
-pub(crate) mod slot_use;
+pub mod slot_use;
 pub(crate) mod spanning;
-pub(crate) mod stats;
+pub mod stats;
 pub(crate) mod ttl;
-pub(crate) mod working;
+pub mod working;
 
 use crate::exec::iteration::CallContext;
 use crate::exec::transaction::Queued;
-use crate::{Args, ClientInfo, Command, Engine, Flags};
+use crate::{ClientInfo, Engine};
 use command_log::{About, CommandLog, Entry};
 use hot_keys::{HotKeys, Noted};
 use latency::{Latency, Sample};
 use monitor::Monitors;
 use tessera_config::Config;
 use tessera_slot::Millis;
+use tessera_table::{Args, Command, Flags};
 
 /// The text shown in place of a secret argument.
 pub(crate) const REDACTED: &[u8] = b"(redacted)";
@@ -49,20 +49,27 @@ pub(crate) const REDACTED: &[u8] = b"(redacted)";
 pub struct Observed {
     logs: [CommandLog; About::ALL.len()],
     /// This node's share of the proxy port's slow log.
-    pub(crate) cluster_log: CommandLog,
-    pub(crate) latency: Latency,
-    pub(crate) hot_keys: HotKeys,
+    pub cluster_log: CommandLog,
+    /// The delays, by their kind.
+    pub latency: Latency,
+    /// The sampling of hot keys.
+    pub hot_keys: HotKeys,
     pub(crate) monitors: Monitors,
-    pub(crate) key_overhead: overhead::KeyOverhead,
-    pub(crate) spanning_scripts: spanning::SpanningScripts,
-    pub(crate) ttls: ttl::Ttls,
-    pub(crate) slots: slot_figures::SlotFigures,
+    /// The memory of the hash tables.
+    pub key_overhead: overhead::KeyOverhead,
+    /// The scripts that have spanned shards.
+    pub spanning_scripts: spanning::SpanningScripts,
+    /// The average times to live.
+    pub ttls: ttl::Ttls,
+    /// Each slot's bytes and load.
+    pub slots: slot_figures::SlotFigures,
     /// The statistics of active defragmentation.
     pub defrag: defrag::DefragStats,
 }
 
 impl Observed {
-    pub(crate) fn log(&self, about: About) -> &CommandLog {
+    /// The command log of this kind.
+    pub fn log(&self, about: About) -> &CommandLog {
         &self.logs[about as usize]
     }
 
@@ -168,7 +175,7 @@ impl WaitingCall {
     pub fn of(call: &FinishedCall<'_>) -> WaitingCall {
         let &FinishedCall { index, args, nanos, request, .. } = call;
         WaitingCall {
-            call: Queued::new(crate::commands::entry(index), index, args),
+            call: Queued::new(tessera_table::index::entry(index), index, args),
             nanos,
             request,
         }
@@ -207,7 +214,7 @@ impl Engine {
         now: Millis,
         call: &FinishedCall<'_>,
     ) {
-        let command = crate::commands::entry(call.index);
+        let command = tessera_table::index::entry(call.index);
         if self.observed.hot_keys.note(client.thread(), command, call, now) == Noted::Over {
             self.renew_limits();
         }

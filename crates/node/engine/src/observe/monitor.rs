@@ -9,17 +9,18 @@
 //! A monitor on a proxy port listens at every node over a link, its own node included.
 
 use super::cluster_wide::is_of_application;
-use crate::peer::intents::Address;
-use crate::peer::wire::{Interest, Note};
 use crate::push::outbox;
 use crate::push::outbox::{Audience, Held};
 use crate::push::pubsub::{Kind, Subscribers};
-use crate::{Args, Command, Db, Engine, Flags, Mode, Outcome, Session};
+use crate::{Db, Engine, Mode, Outcome, Session};
 use parking_lot::Mutex;
 use std::io::Write;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_config::quote;
+use tessera_peer::intents::Address;
+use tessera_peer::wire::{Interest, Note};
 use tessera_slot::Millis;
+use tessera_table::{Args, Command, Flags};
 
 /// The clients in MONITOR.
 #[derive(Default)]
@@ -46,7 +47,7 @@ pub(crate) enum Origin {
 
 impl Engine {
     /// The client is sent all commands from now on.
-    pub(crate) fn begin_monitoring(&self, session: &mut Session) {
+    pub fn begin_monitoring(&self, session: &mut Session) {
         if session.info.options.monitors.swap(true, Relaxed) {
             return;
         }
@@ -65,7 +66,7 @@ impl Engine {
     }
 
     /// The client is sent no more commands.
-    pub(crate) fn end_monitoring(&self, session: &mut Session) {
+    pub fn end_monitoring(&self, session: &mut Session) {
         if !session.info.options.monitors.swap(false, Relaxed) {
             return;
         }
@@ -107,7 +108,7 @@ impl Engine {
         if !std::mem::replace(&mut session.is_shown_to_monitors, true)
             && let Some(index) = session.info.activity.last_command.load(Relaxed).checked_sub(1)
         {
-            let command = crate::commands::entry(index as u32);
+            let command = tessera_table::index::entry(index as u32);
             self.show_to_monitors(session, command, args, (Origin::Client, now));
         }
     }

@@ -16,19 +16,21 @@ const ENTRY_HEADER: u64 = 8;
 const ENTRY_EXPIRY: u64 = 8;
 
 /// The memory that the keys of one database take beside themselves.
-pub(crate) struct DbOverhead {
-    pub(crate) index: usize,
-    pub(crate) keys: u64,
+pub struct DbOverhead {
+    /// The database's number.
+    pub index: usize,
+    /// The number of its keys.
+    pub keys: u64,
     /// Bytes of the tables' buckets.
-    pub(crate) tables: u64,
+    pub tables: u64,
     /// Buckets and headers of entries.
-    pub(crate) main: u64,
+    pub main: u64,
     /// Moments of expiry.
-    pub(crate) expires: u64,
+    pub expires: u64,
 }
 
 /// The databases that have keys. Each slot is looked at in its own moment.
-pub(crate) fn databases(
+pub fn databases(
     global: &mut SharedGuard<'_>,
     count: usize,
     wait_budget: &WaitBudget,
@@ -53,20 +55,21 @@ pub(crate) fn databases(
 
 /// The overhead of all keys at the last survey.
 #[derive(Default)]
-pub(crate) struct KeyOverhead {
+pub struct KeyOverhead {
     bytes: AtomicU64,
     /// The time of the survey, Unix ms.
     surveyed: AtomicU64,
 }
 
 impl KeyOverhead {
-    pub(crate) fn bytes(&self) -> u64 {
+    /// The bytes of all databases, as last surveyed.
+    pub fn bytes(&self) -> u64 {
         self.bytes.load(Relaxed)
     }
 }
 
 /// Renews the [`KeyOverhead`], unless it is fresh.
-pub(crate) fn survey_overhead(
+pub fn survey_overhead(
     engine: &Engine,
     global: &mut SharedGuard<'_>,
     wait_budget: &WaitBudget,

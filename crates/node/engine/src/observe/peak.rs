@@ -20,7 +20,7 @@ impl RecentPeak {
     }
 
     /// The largest recent size.
-    pub(crate) fn bytes(&self, now: Millis) -> u64 {
+    pub fn bytes(&self, now: Millis) -> u64 {
         let words = self.0.iter().map(|word| word.load(Relaxed));
         let recent = words.filter(|word| (word >> 32).abs_diff(now.0 / 1000) < SECONDS);
         recent.map(|word| u64::from(word as u32)).max().unwrap_or(0)
@@ -28,11 +28,11 @@ impl RecentPeak {
 }
 
 /// The memory in use at startup and at its peak.
-pub(crate) struct MemoryMarks {
+pub struct MemoryMarks {
     /// The most bytes that have been in use.
     pub(crate) peak: AtomicU64,
     /// Bytes in use when the engine was made, before there were clients and data.
-    pub(crate) startup: u64,
+    pub startup: u64,
 }
 
 impl MemoryMarks {

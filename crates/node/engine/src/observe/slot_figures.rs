@@ -35,10 +35,10 @@ const NAME_BYTES: usize = 128;
 
 /// One of the largest keys of a slot.
 #[derive(Clone, Debug)]
-pub(crate) struct LargeKey {
-    pub(crate) db: usize,
-    pub(crate) name: Vec<u8>,
-    pub(crate) bytes: u64,
+pub struct LargeKey {
+    pub db: usize,
+    pub name: Vec<u8>,
+    pub bytes: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -73,19 +73,19 @@ struct Table {
 
 /// The latest figures. The mutex is a leaf.
 #[derive(Debug, Default)]
-pub(crate) struct SlotFigures {
+pub struct SlotFigures {
     table: Mutex<Table>,
     is_awaited: AtomicBool,
 }
 
 impl SlotFigures {
     /// The key accesses in a second, in all slots that this node serves.
-    pub(crate) fn load(&self) -> u64 {
+    pub fn load(&self) -> u64 {
         self.table.lock().recent_loads.iter().sum::<u64>() / RECENT as u64
     }
 
     /// Whether the bytes are at most so many milliseconds old. Otherwise they are measured soon.
-    pub(crate) fn request(&self, max_age: u64, now: Millis) -> bool {
+    pub fn request(&self, max_age: u64, now: Millis) -> bool {
         let measured_at = self.table.lock().measured_at;
         let is_fresh = measured_at.is_some_and(|at| at.0.abs_diff(now.0) <= max_age);
         self.is_awaited.fetch_or(!is_fresh, Relaxed);
@@ -93,12 +93,12 @@ impl SlotFigures {
     }
 
     /// Each slot that has keys or load, with its number of keys.
-    pub(crate) fn all(&self) -> Vec<(Slot, u64, SlotUsage)> {
+    pub fn all(&self) -> Vec<(Slot, u64, SlotUsage)> {
         let table = self.table.lock();
         table.slots.iter().map(|(slot, it)| (*slot, it.keys.into(), it.usage())).collect()
     }
 
-    pub(crate) fn largest_keys(&self, slot: Slot) -> Vec<LargeKey> {
+    pub fn largest_keys(&self, slot: Slot) -> Vec<LargeKey> {
         self.table.lock().largest.get(&slot).cloned().unwrap_or_default()
     }
 }

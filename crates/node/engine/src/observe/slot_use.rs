@@ -9,11 +9,12 @@
 
 use crate::exec::context::Propagate;
 use crate::keys::db::Locks;
-use crate::{Args, Cx, Db, Engine, Outcome, ReplyMode, Session};
+use crate::{Cx, Db, Engine, Outcome, ReplyMode, Session};
 use parking_lot::Mutex;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU16, AtomicU64, Ordering::Relaxed};
 use tessera_slot::{SLOT_COUNT, Slot};
+use tessera_table::Args;
 
 /// A command on the keys of one slot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -168,7 +169,7 @@ impl SlotUse {
 }
 
 /// The length of a command as it goes over the wire.
-pub(crate) fn encoded_len<'a>(args: impl ExactSizeIterator<Item = &'a [u8]>) -> usize {
+pub fn encoded_len<'a>(args: impl ExactSizeIterator<Item = &'a [u8]>) -> usize {
     let digits = |number: usize| number.checked_ilog10().map_or(1, |log| log as usize + 1);
     // `*3\r\n`, then `$5\r\nvalue\r\n` for each.
     let head = 3 + digits(args.len());
@@ -211,14 +212,14 @@ fn carry_traffic(engine: &Engine, uses: &SlotUse, call: &SlotCall) {
 }
 
 /// A slot's usage: nanoseconds, bytes received, bytes sent.
-pub(crate) fn slot_usage(engine: &Engine, slot: Slot) -> [u64; 3] {
+pub fn slot_usage(engine: &Engine, slot: Slot) -> [u64; 3] {
     let _carrying = engine.stats.carrying.lock();
     let [received, sent] = engine.keyspace.traffic(slot);
     sum(engine.stats.of_slot(slot), [0, received, sent])
 }
 
 /// Has a slot's usage begin anew.
-pub(crate) fn reset_slot_usage(engine: &Engine, slot: Slot) {
+pub fn reset_slot_usage(engine: &Engine, slot: Slot) {
     let _carrying = engine.stats.carrying.lock();
     engine.stats.reset_slot(slot);
     // The slot is not locked, so a command could overwrite a change of its counters.

@@ -27,28 +27,28 @@ pub struct ScriptRun<'r> {
 
 /// The sums over the runs of one script.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct ScriptCosts {
-    pub(crate) runs: u64,
-    pub(crate) round_trips: u64,
-    pub(crate) millis: u64,
+pub struct ScriptCosts {
+    pub runs: u64,
+    pub round_trips: u64,
+    pub millis: u64,
     /// The beginning that all keys of its last run had in common.
-    pub(crate) prefix: Vec<u8>,
+    pub prefix: Vec<u8>,
     last_run: u64,
 }
 
 /// The costs by the scripts' names. The mutex is a leaf.
 #[derive(Default)]
-pub(crate) struct SpanningScripts(Mutex<BTreeMap<Vec<u8>, ScriptCosts>>);
+pub struct SpanningScripts(Mutex<BTreeMap<Vec<u8>, ScriptCosts>>);
 
 impl SpanningScripts {
     /// The scripts that have run lately.
-    pub(crate) fn recent(&self, now: Millis) -> BTreeMap<Vec<u8>, ScriptCosts> {
+    pub fn recent(&self, now: Millis) -> BTreeMap<Vec<u8>, ScriptCosts> {
         let mut scripts = self.0.lock();
         scripts.retain(|_, costs| now.since(Millis(costs.last_run)) < FORGOTTEN_AFTER);
         scripts.clone()
     }
 
-    pub(crate) fn reset(&self) {
+    pub fn reset(&self) {
         self.0.lock().clear();
     }
 }

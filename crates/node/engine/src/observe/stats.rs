@@ -2,7 +2,6 @@
 
 use crate::observe::histogram::{Distribution, Histogram};
 use crate::observe::slot_use::SlotUse;
-use crate::table::command::Role;
 use crossbeam_utils::CachePadded;
 use parking_lot::Mutex;
 use std::borrow::Cow;
@@ -11,6 +10,7 @@ use std::ops::Range;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use tessera_slot::Slot;
+use tessera_table::Role;
 
 /// Counters of one command.
 #[derive(Default, Debug)]
@@ -52,11 +52,11 @@ macro_rules! thread_stats {
                 ThreadStats {
                     $($counter: AtomicU64::new(0),)*
                     $($kept: AtomicU64::new(0),)*
-                    by_command: (0..crate::commands::count())
+                    by_command: (0..tessera_table::index::count())
                         .map(|_| CommandStats::default())
                         .collect(),
                     slots: SlotUse::default(),
-                    histograms: (0..crate::commands::count()).map(|_| OnceLock::new()).collect(),
+                    histograms: (0..tessera_table::index::count()).map(|_| OnceLock::new()).collect(),
                 }
             }
 
@@ -252,12 +252,15 @@ impl ThreadStats {
 }
 
 /// A command's counters, summed over all threads.
-pub(crate) struct CommandSums {
-    pub(crate) calls: u64,
+pub struct CommandSums {
+    /// The calls that ran.
+    pub calls: u64,
     /// How long they took.
-    pub(crate) micros: f64,
-    pub(crate) rejected: u64,
-    pub(crate) failed: u64,
+    pub micros: f64,
+    /// The calls that were refused before they ran.
+    pub rejected: u64,
+    /// The calls that ran and replied with an error.
+    pub failed: u64,
 }
 
 /// The counters of all threads.
@@ -300,7 +303,7 @@ impl Stats {
     }
 
     /// How many threads have counters.
-    pub(crate) fn threads(&self) -> usize {
+    pub fn threads(&self) -> usize {
         self.threads.len()
     }
 
@@ -322,7 +325,7 @@ impl Stats {
     }
 
     /// The interpreters of all threads are gone.
-    pub(crate) fn forget_lua_memory(&self) {
+    pub fn forget_lua_memory(&self) {
         for thread in &self.threads {
             thread.lua_memory.store(0, Relaxed);
             thread.function_memory.store(0, Relaxed);
@@ -330,7 +333,7 @@ impl Stats {
     }
 
     /// As [`Stats::count_error`], with the counters of the calling thread.
-    pub(crate) fn note_error(&self, thread: &ThreadStats, text: &[u8]) {
+    pub fn note_error(&self, thread: &ThreadStats, text: &[u8]) {
         self.note_code(thread, text, usize::MAX);
     }
 
@@ -356,12 +359,12 @@ impl Stats {
     }
 
     /// The code words of error replies, each with how often it was answered.
-    pub(crate) fn error_codes(&self) -> Vec<(String, u64)> {
+    pub fn error_codes(&self) -> Vec<(String, u64)> {
         self.error_codes.lock().iter().map(|(code, count)| (code.clone(), *count)).collect()
     }
 
     /// The summed counters of the commands with these indices.
-    pub(crate) fn of_commands(&self, indices: Range<usize>) -> CommandSums {
+    pub fn of_commands(&self, indices: Range<usize>) -> CommandSums {
         let mut sums = [0; 5];
         for command in self.threads.iter().flat_map(|t| &t.by_command[indices.clone()]) {
             for (sum, counter) in sums.iter_mut().zip(command.all()) {
@@ -374,7 +377,7 @@ impl Stats {
     }
 
     /// How long calls of the commands with these indices took; `None`: there were none.
-    pub(crate) fn times_of(&self, indices: Range<usize>) -> Option<Distribution> {
+    pub fn times_of(&self, indices: Range<usize>) -> Option<Distribution> {
         let histograms = self.threads.iter().flat_map(|t| &t.histograms[indices.clone()]);
         let mut made = histograms.filter_map(OnceLock::get).peekable();
         made.peek()?;
@@ -400,7 +403,7 @@ impl Stats {
     }
 
     /// CONFIG RESETSTAT. Counts of the same moment may be lost or survive.
-    pub(crate) fn reset(&self) {
+    pub fn reset(&self) {
         self.error_codes.lock().clear();
         self.threads.iter().for_each(|thread| thread.reset());
     }

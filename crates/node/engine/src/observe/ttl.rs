@@ -32,7 +32,7 @@ struct Rounds {
 
 /// The findings of the walk. Only the walk and INFO take the mutex.
 #[derive(Default)]
-pub(crate) struct Ttls(Mutex<Rounds>);
+pub struct Ttls(Mutex<Rounds>);
 
 impl Ttls {
     /// Adds the keys that a step has seen.
@@ -52,7 +52,7 @@ impl Ttls {
     }
 
     /// A database's average in milliseconds; 0: the walk has seen no key that expires.
-    pub(crate) fn average(&self, db: usize) -> u64 {
+    pub fn average(&self, db: usize) -> u64 {
         let rounds = self.0.lock();
         let sum = rounds.last.get(&db).or_else(|| rounds.current.get(&db));
         sum.map_or(0, |sum| (sum.millis / u128::from(sum.keys)) as u64)

@@ -6,7 +6,7 @@ use tessera_memory::Consumer;
 
 /// A use of working memory that is measured.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum WorkingUse {
+pub enum WorkingUse {
     /// The reservations of a consumer of the budget.
     Reserved(Consumer),
     /// The backlog, and what slow readers of the log still need.
@@ -22,14 +22,15 @@ pub(crate) enum WorkingUse {
 }
 
 impl WorkingUse {
-    pub(crate) fn all() -> impl Iterator<Item = WorkingUse> {
+    /// All uses.
+    pub fn all() -> impl Iterator<Item = WorkingUse> {
         use WorkingUse::*;
         let unreserved = [Log, SnapshotValues, TransferQueues, PendingFrees, PubSubQueues];
         Consumer::ALL.into_iter().map(Reserved).chain(unreserved)
     }
 
     /// Its name in MEMORY STATS and MEMORY DOCTOR.
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             WorkingUse::Reserved(Consumer::Requests) => "requests",
             WorkingUse::Reserved(Consumer::Replies) => "replies",
@@ -46,7 +47,8 @@ impl WorkingUse {
         }
     }
 
-    pub(crate) fn bytes(self, engine: &Engine) -> u64 {
+    /// The bytes that it takes now.
+    pub fn bytes(self, engine: &Engine) -> u64 {
         match self {
             WorkingUse::Reserved(consumer) => engine.budget.reserved(consumer),
             WorkingUse::Log => engine.log.bytes(),

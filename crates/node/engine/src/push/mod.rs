@@ -4,9 +4,9 @@
 pub(crate) mod events;
 pub(crate) mod maintenance;
 pub(crate) mod outbox;
-pub(crate) mod pubsub;
+pub mod pubsub;
 pub(crate) mod relay;
-pub(crate) mod tracking;
+pub mod tracking;
 
 /// The sources of messages that clients get unasked.
 pub struct Push {
@@ -14,7 +14,8 @@ pub struct Push {
     maintenance: maintenance::Maintenance,
     /// The subscriptions, and the messages in flight.
     pub pubsub: pubsub::PubSub,
-    pub(crate) relay: relay::Relay,
+    /// The messages for clients of other nodes' proxy ports.
+    pub relay: relay::Relay,
     /// The keys and prefixes of client-side caching.
     pub tracking: tracking::Tracking,
 }

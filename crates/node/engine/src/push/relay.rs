@@ -5,9 +5,6 @@
 //! interests to each primary, which relays such messages over the link as notes. The coordinator
 //! passes them on. Its own shard is no exception.
 
-use crate::peer::intents::Address;
-use crate::peer::transactions::Table;
-use crate::peer::wire::{self, ByteBuf, Frame, Note, Space};
 use crate::push::pubsub::{Kind, Subscriber};
 use crate::{Engine, Mode, Session};
 use parking_lot::RwLock;
@@ -16,6 +13,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use tessera_config::Glob;
+use tessera_peer::intents::Address;
+use tessera_peer::transactions::Table;
+use tessera_peer::wire::{self, ByteBuf, Frame, Note, Space};
 use tessera_resp::Reply;
 use tessera_slot::{Millis, Slot};
 
@@ -37,7 +37,7 @@ type Listeners = (Vec<Address>, Option<Glob>);
 
 /// The subscriptions that this node relays. The lock may be taken with slots locked.
 #[derive(Default)]
-pub(crate) struct Relay {
+pub struct Relay {
     /// By [`Space`], and by name.
     tables: RwLock<[BTreeMap<ByteBuf, Listeners>; 3]>,
     count: AtomicUsize,
@@ -70,7 +70,7 @@ impl Relay {
     }
 
     /// The shard channels with subscribers.
-    pub(crate) fn shard_channels(&self) -> Vec<ByteBuf> {
+    pub fn shard_channels(&self) -> Vec<ByteBuf> {
         self.tables.read()[Space::ShardChannels as usize].keys().cloned().collect()
     }
 
@@ -179,7 +179,7 @@ impl Engine {
 
     /// Whether transactions that span shards pin a slot; `None`: any. They get no new intents in it
     /// while the caller keeps asking.
-    pub(crate) fn waits_for_transactions(&self, slot: Option<Slot>, now: Millis) -> bool {
+    pub fn waits_for_transactions(&self, slot: Option<Slot>, now: Millis) -> bool {
         self.mode().intersection(Mode::INTENTS | Mode::REPLICA) == Mode::INTENTS
             && self.transactions.lock().drain(slot, now)
     }

@@ -18,7 +18,7 @@ pub(crate) type Digest = [u8; 40];
 
 /// A digest that a client gives, in any case; `None`: it has not the length of one.
 #[inline]
-pub(crate) fn digest_of(name: &[u8]) -> Option<Digest> {
+pub fn digest_of(name: &[u8]) -> Option<Digest> {
     let mut digest = Digest::try_from(name).ok()?;
     digest.make_ascii_lowercase();
     Some(digest)
@@ -26,9 +26,9 @@ pub(crate) fn digest_of(name: &[u8]) -> Option<Digest> {
 
 /// A script that can be called by its digest.
 #[derive(Debug)]
-pub(crate) struct Script {
+pub struct Script {
     pub(crate) digest: Digest,
-    pub(crate) body: Box<[u8]>,
+    pub body: Box<[u8]>,
     /// The flags in its shebang line; `None`: it has no such line, and is judged by its calls.
     pub(crate) flags: Option<ScriptFlags>,
     /// The length of that line.
@@ -78,15 +78,16 @@ pub struct Scripts {
     /// Counts uses of scripts that may be forgotten.
     uses: AtomicU64,
     /// Scripts that were forgotten for others.
-    pub(crate) evicted: AtomicU64,
+    pub evicted: AtomicU64,
     /// Changes with SCRIPT FLUSH: interpreters begin anew.
     pub(super) generation: AtomicU64,
     pub(crate) reaching: super::reach::Reaching,
-    pub(crate) slow: super::slow::SlowScripts,
+    /// The scripts that have run for long.
+    pub slow: super::slow::SlowScripts,
     /// Some script needs the whole keyspace.
     pub(super) has_walkers: AtomicBool,
     /// DEBUG SET-DISABLE-DENY-SCRIPTS: scripts may call any command.
-    pub(crate) allows_all: AtomicBool,
+    pub allows_all: AtomicBool,
 }
 
 impl Default for Scripts {
@@ -129,7 +130,7 @@ impl Scripts {
     }
 
     /// The script with this digest.
-    pub(crate) fn get(&self, digest: &Digest) -> Option<Arc<Script>> {
+    pub fn get(&self, digest: &Digest) -> Option<Arc<Script>> {
         self.known.lock().by_digest.get(digest).cloned()
     }
 
@@ -196,14 +197,14 @@ impl Scripts {
     }
 
     /// SCRIPT FLUSH.
-    pub(crate) fn flush(&self) {
+    pub fn flush(&self) {
         let flushed = std::mem::take(&mut *self.known.lock());
         flushed.by_digest.values().for_each(|script| script.is_gone.store(true, Relaxed));
         self.generation.fetch_add(1, Relaxed);
     }
 
     /// How many scripts there are, and the bytes of their texts.
-    pub(crate) fn size(&self) -> (usize, usize) {
+    pub fn size(&self) -> (usize, usize) {
         let known = self.known.lock();
         (known.by_digest.len(), known.bytes)
     }

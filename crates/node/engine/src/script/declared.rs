@@ -4,9 +4,9 @@
 //! flags=no-writes`), and any function, says beforehand what it will do. So it is redirected, held
 //! back by a pause, or refused as a command that does so.
 
-use crate::table::command::{Command, Flags, Role, ScriptBy};
-use crate::{Args, Engine};
+use crate::Engine;
 use tessera_script::{ScriptFlags, script_flags};
+use tessera_table::{Args, Command, Flags, Role, ScriptBy};
 
 /// The properties of a call that the script's own flags decide.
 const DECLARED: Flags =

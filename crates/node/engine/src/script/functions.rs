@@ -6,7 +6,7 @@
 
 use super::memory::ScriptMemory;
 use super::reach::Reach;
-use crate::{Engine, Fail};
+use crate::Engine;
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
@@ -16,23 +16,30 @@ use tessera_memory::Scope;
 use tessera_script::{
     BadCommand, Caller, Control, FunctionInterpreter, Grant, Refusal, ScriptFlags, Shebang, is_name,
 };
+use tessera_table::Fail;
 
 /// A function.
 #[derive(Debug)]
-pub(crate) struct Function {
-    pub(crate) name: Vec<u8>,
-    pub(crate) description: Option<Vec<u8>>,
-    pub(crate) flags: ScriptFlags,
+pub struct Function {
+    /// The name that FCALL takes.
+    pub name: Vec<u8>,
+    /// The description that its library has given it.
+    pub description: Option<Vec<u8>>,
+    /// The flags that it has declared.
+    pub flags: ScriptFlags,
     /// As [`super::Script::reach`].
     pub(super) reach: AtomicU8,
 }
 
 /// A library.
 #[derive(Debug)]
-pub(crate) struct Library {
-    pub(crate) name: Vec<u8>,
-    pub(crate) code: Vec<u8>,
-    pub(crate) functions: Vec<Function>,
+pub struct Library {
+    /// The name in its first line.
+    pub name: Vec<u8>,
+    /// Its source text.
+    pub code: Vec<u8>,
+    /// The functions that it has registered.
+    pub functions: Vec<Function>,
     /// The length of the first line.
     shebang: usize,
 }
@@ -46,8 +53,9 @@ impl Library {
 
 /// All libraries.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Libraries {
-    pub(crate) by_name: BTreeMap<Vec<u8>, Arc<Library>>,
+pub struct Libraries {
+    /// The libraries, by their names.
+    pub by_name: BTreeMap<Vec<u8>, Arc<Library>>,
     /// Each function's library, and its number there, by its name in lower case.
     functions: HashMap<Vec<u8>, (Arc<Library>, usize), foldhash::fast::RandomState>,
 }
@@ -68,12 +76,12 @@ impl Libraries {
     }
 
     /// Bytes of the code of all libraries.
-    pub(crate) fn bytes(&self) -> u64 {
+    pub fn bytes(&self) -> u64 {
         self.by_name.values().map(|library| library.code.len() as u64).sum()
     }
 
     /// How many functions there are.
-    pub(crate) fn function_count(&self) -> usize {
+    pub fn function_count(&self) -> usize {
         self.functions.len()
     }
 
@@ -122,9 +130,12 @@ pub struct Functions {
 
 /// The policy for existing libraries when others are restored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum RestorePolicy {
+pub enum RestorePolicy {
+    /// Adds the libraries, and fails if one exists.
     Append,
+    /// Adds the libraries, and replaces those that exist.
     Replace,
+    /// Deletes all libraries first.
     Flush,
 }
 
@@ -268,7 +279,7 @@ pub fn stage_library(
 }
 
 /// FUNCTION RESTORE.
-pub(crate) fn restore_libraries(
+pub fn restore_libraries(
     engine: &Engine,
     codes: &[Vec<u8>],
     policy: RestorePolicy,
@@ -297,7 +308,7 @@ pub(crate) fn restore_libraries(
 impl Functions {
     /// The libraries, as they are now.
     #[inline]
-    pub(crate) fn libraries(&self) -> arc_swap::Guard<Arc<Libraries>> {
+    pub fn libraries(&self) -> arc_swap::Guard<Arc<Libraries>> {
         self.all.load()
     }
 
@@ -328,7 +339,7 @@ impl Functions {
     }
 
     /// FUNCTION DELETE.
-    pub(crate) fn delete_library(&self, name: &[u8]) -> Result<(), Fail> {
+    pub fn delete_library(&self, name: &[u8]) -> Result<(), Fail> {
         self.change_libraries(|libraries| match libraries.remove(name) {
             true => Ok(()),
             false => Err(Fail::text("ERR Library not found")),

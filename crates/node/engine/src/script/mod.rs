@@ -13,22 +13,22 @@
 
 mod cache;
 mod declared;
-pub(crate) mod functions;
+pub mod functions;
 mod memory;
 pub(crate) mod reach;
 mod run;
-pub(crate) mod slow;
+pub mod slow;
 pub(crate) mod undo;
 pub(crate) mod worker;
 
 pub use cache::Scripts;
-pub(crate) use cache::digest_of;
+pub use cache::digest_of;
 use cache::{Digest, Script};
-pub(crate) use functions::RestorePolicy;
+pub use functions::RestorePolicy;
 pub use functions::{Functions, StagedLibraries};
 pub(crate) use reach::{Reach, ReachingGuard};
 pub use run::suspended::{ScriptStep, SuspendedScript};
-pub(crate) use run::{Mode, call, declared_keys, eval, load};
+pub use run::{Mode, call, declared_keys, eval, load};
 
 /// The scripts and the function libraries.
 #[derive(Default)]

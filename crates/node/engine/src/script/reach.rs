@@ -15,14 +15,14 @@
 //! In a cluster and on a replica, the token comes with the exclusive global lock, so each script
 //! tries an undo log first. A script of a proxy port never takes the token (`run/forwarded.rs`).
 
-use crate::table::command::{Command, Role, ScriptBy};
-use crate::{Args, Db, Engine, Mode};
+use crate::{Db, Engine, Mode};
 use parking_lot::{ReentrantMutex, ReentrantMutexGuard};
 use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 use std::time::Duration;
 use tessera_script::ScriptFlags;
 use tessera_slot::Slot;
 use tessera_store::Busy;
+use tessera_table::{Args, Command, Role, ScriptBy};
 
 /// The access that a script needs beyond the keys that it declares.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

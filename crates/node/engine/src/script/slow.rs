@@ -5,12 +5,13 @@
 
 use super::Scripts;
 use crate::keys::db::Locks;
-use crate::{Engine, Fail, Mode};
+use crate::{Engine, Mode};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering::Relaxed};
 use tessera_slot::Slot;
 use tessera_store::Busy;
+use tessera_table::Fail;
 
 const UNDECIDED: u8 = 0;
 const HAS_WRITTEN: u8 = 1;
@@ -18,14 +19,15 @@ const KILLED: u8 = 2;
 
 /// A script that runs for long.
 #[derive(Debug)]
-pub(crate) struct Slow {
+pub struct Slow {
     /// Its digest, or the name of the function.
-    pub(crate) name: Vec<u8>,
+    pub name: Vec<u8>,
     /// The command that has called it.
-    pub(crate) command: Vec<Vec<u8>>,
+    pub command: Vec<Vec<u8>>,
     /// By the monotonic clock, microseconds.
-    pub(crate) begun: u64,
-    pub(crate) is_function: bool,
+    pub begun: u64,
+    /// It is a function, not a script of EVAL.
+    pub is_function: bool,
     is_from_primary: bool,
     /// [`UNDECIDED`], until it writes or is killed. Only one of the two can happen.
     fate: AtomicU8,
@@ -36,7 +38,7 @@ pub(crate) struct Slow {
 
 /// The scripts that run for long.
 #[derive(Default)]
-pub(crate) struct SlowScripts {
+pub struct SlowScripts {
     count: AtomicUsize,
     running: Mutex<Vec<Arc<Slow>>>,
 }
@@ -125,7 +127,7 @@ impl SlowScripts {
     }
 
     /// The one that has been running for longest.
-    pub(crate) fn first(&self) -> Option<Arc<Slow>> {
+    pub fn first(&self) -> Option<Arc<Slow>> {
         if self.count.load(Relaxed) == 0 {
             return None;
         }
@@ -136,7 +138,7 @@ impl SlowScripts {
     ///
     /// # Errors
     /// Why it is not ended.
-    pub(crate) fn kill(&self, function: bool) -> Result<(), Fail> {
+    pub fn kill(&self, function: bool) -> Result<(), Fail> {
         let running = self.running.lock();
         let same = running.iter().filter(|script| script.is_function == function);
         // One that was ended may have to wait for another, which its thread has begun since.
@@ -195,7 +197,7 @@ pub(super) fn busy_limit(engine: &Engine) -> u64 {
 
 /// The reply to those who ask whether the server is well, while a script is such an obstacle.
 #[cold]
-pub(crate) fn busy_health(engine: &Engine) -> Option<Fail> {
+pub fn busy_health(engine: &Engine) -> Option<Fail> {
     engine
         .mode()
         .intersects(Mode::SCRIPT_BUSY)

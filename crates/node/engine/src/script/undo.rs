@@ -13,10 +13,10 @@ use crate::exec::execute::PROPAGATED;
 use crate::keys::db::Locks;
 use crate::keys::undo::Undo;
 use crate::push::outbox;
-use crate::table::command::{ChannelUse, Command, Role};
 use crate::{Db, Engine, Mode, Session};
 use std::cell::Cell;
 use tessera_log::MemoryUse;
+use tessera_table::{ChannelUse, Command, Role};
 
 /// The bytes of inverses and messages from which a script needs the write token to go on.
 const LARGEST: usize = 64 << 20;

@@ -8,13 +8,14 @@ use super::memory::machine_has;
 use super::run::Spare;
 use super::run::suspended::free_stacks;
 use super::{Digest, Script, Scripts, digest_of};
-use crate::{Engine, Fail, ThreadStats};
+use crate::{Engine, ThreadStats};
 use std::cell::RefCell;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_memory::Shortage;
 use tessera_script::{Compiled, FunctionInterpreter, Interpreter, Registered};
+use tessera_table::Fail;
 
 thread_local! {
     /// The workers that are not in use.

@@ -88,7 +88,7 @@ impl Engine {
 
     /// Invalidates the tracked keys of some slots, at once or as soon as they are free. The thread
     /// of the bus must not wait for a long command.
-    pub(crate) fn invalidate_slots(&self, thread: usize, slots: &SlotSet) {
+    pub fn invalidate_slots(&self, thread: usize, slots: &SlotSet) {
         let busy = self.try_invalidate_slots(thread, slots);
         if !busy.is_empty() {
             self.defer_cleanup(Cleanup::Invalidate(Box::new(busy)));

@@ -13,26 +13,32 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use tessera_log::ReplId;
 use tessera_slot::{Millis, Slot, SlotSet, SlotState};
 use tessera_store::ExclusiveGuard;
+use tessera_table::Fail;
 
 /// The longest hold, in milliseconds.
-pub(crate) const LONGEST_HOLD: u64 = 10_000;
+pub const LONGEST_HOLD: u64 = 10_000;
 /// How long an announced cut defers automatic snapshots, in milliseconds.
 const DEFERS: u64 = 3000;
 
 /// The slots of which a node has keys in a cut.
 #[derive(Clone, Default, PartialEq, Debug)]
-pub(crate) struct CutSlots {
-    pub(crate) served: SlotSet,
-    pub(crate) migrating: SlotSet,
-    pub(crate) importing: SlotSet,
+pub struct CutSlots {
+    /// The slots that it serves.
+    pub served: SlotSet,
+    /// The slots whose keys are moving away one by one.
+    pub migrating: SlotSet,
+    /// The slots whose keys are arriving one by one.
+    pub importing: SlotSet,
 }
 
 /// Why a step of a cut fails.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum CutError {
+pub enum CutError {
     /// Another client holds writes.
     Taken,
+    /// The node has not been a primary throughout.
     NotPrimary,
+    /// The hold has lasted too long.
     RanOut,
     /// The hold has not seen exactly one snapshot of a quiet node.
     NoSnapshot,
@@ -72,7 +78,8 @@ impl Cut {
         self.end(now).is_some() && (!is_of_migrate || self.has_begun.load(Relaxed))
     }
 
-    pub(crate) fn announce(&self, now: Millis) {
+    /// Announces that a hold will follow soon.
+    pub fn announce(&self, now: Millis) {
         self.announced.store(now.0, Relaxed);
     }
 
@@ -95,12 +102,7 @@ impl Engine {
 
     /// Holds writes for `lasts` milliseconds, unless this client holds them already. Gives whether
     /// the node is quiet. The caller has the exclusive global lock.
-    pub(crate) fn hold_for_cut(
-        &self,
-        client: u64,
-        now: Millis,
-        lasts: u64,
-    ) -> Result<bool, CutError> {
+    pub fn hold_for_cut(&self, client: u64, now: Millis, lasts: u64) -> Result<bool, CutError> {
         if self.mode().intersects(Mode::REPLICA) {
             return Err(CutError::NotPrimary);
         }
@@ -126,7 +128,7 @@ impl Engine {
     }
 
     /// The snapshot of a cut begins. Gives its slots: those whose keys clients can reach here.
-    pub(crate) fn take_cut(&self, global: &mut ExclusiveGuard<'_>) -> SlotSet {
+    pub fn take_cut(&self, global: &mut ExclusiveGuard<'_>) -> SlotSet {
         let mut slots = Box::<CutSlots>::default();
         let mut all = SlotSet::EMPTY;
         for slot in Slot::all() {
@@ -150,7 +152,7 @@ impl Engine {
 
     /// Ends this client's hold. Gives the slots of its snapshot, if the hold has lasted until now.
     /// The caller has the exclusive global lock.
-    pub(crate) fn release_cut(&self, client: u64, now: Millis) -> Result<Box<CutSlots>, CutError> {
+    pub fn release_cut(&self, client: u64, now: Millis) -> Result<Box<CutSlots>, CutError> {
         let cut = &self.waits.cut;
         let hold = cut.hold.lock().take_if(|hold| hold.client == client);
         let hold = hold.ok_or(CutError::RanOut)?;
@@ -164,5 +166,16 @@ impl Engine {
             Some((slots, _)) => Ok(slots),
             None => Err(CutError::NoSnapshot),
         }
+    }
+}
+
+impl From<CutError> for Fail {
+    fn from(error: CutError) -> Fail {
+        Fail::text(match error {
+            CutError::Taken => "TRYAGAIN Another backup is taking its cut",
+            CutError::NotPrimary => "TRYAGAIN The node has not been a primary throughout the cut",
+            CutError::RanOut => "TRYAGAIN The hold has run out",
+            CutError::NoSnapshot => "TRYAGAIN The snapshot has not begun during the hold",
+        })
     }
 }

@@ -9,27 +9,34 @@
 //!
 //! [`Host::defer`]: crate::Host::defer
 
-use crate::client::acl::lines::file_lines;
+use crate::client::acl::own::file_lines;
+use crate::client::directives;
 use crate::client::shared::change::{Change, not_shared};
 use crate::client::shared::report::Report;
-use crate::commands::UserQuery;
-use crate::commands::{key_sizes, server_config as config};
 use crate::indexes::job::{Driver, Job, Source};
 use crate::indexes::memory::QueryMemory;
 use crate::migration::by_key::Migration;
-use crate::table::args::OwnedArgs;
-use crate::{ClientInfo, Cx, DebugRequest, DelayedReply, Done, Engine, Fail, FailoverRequest};
+use crate::{ClientInfo, Cx, DebugRequest, DelayedReply, Engine, FailoverRequest};
 use crate::{Mode, Outcome, Park};
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering::Relaxed;
+use tessera_acl::Selected;
 use tessera_cluster::{ChangeError, Edit};
 use tessera_config::SetContext;
 use tessera_log::ReplId;
 use tessera_resp::{Protocol, Reply};
+use tessera_table::{Args, Done, Fail, OwnedArgs};
+
+/// Replies to a subcommand of ACL that reads users.
+pub type UserQuery = fn(&Engine, Args<'_>, Selected, &mut Reply) -> Done;
+
+/// Walks the keys on the thread with this number, and appends a section to the text of INFO.
+pub(crate) type AppendSection = fn(&Engine, usize, &mut String) -> Result<(), tessera_store::Busy>;
 
 /// A task that a command defers.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Task {
+#[derive(Clone, Debug)]
+#[allow(missing_docs, reason = "the fields are the arguments of each variant's command")]
+pub enum Task {
     /// CONFIG SET.
     SetConfig { pairs: Vec<(Vec<u8>, Vec<u8>)>, loading: bool, local_client: bool },
     /// CONFIG GET of a transaction, which sees what was set before it there.
@@ -47,7 +54,7 @@ pub(crate) enum Task {
     /// MIGRATE.
     Migrate(Migration),
     /// INFO keysizes, behind the text of the other sections.
-    KeySizes { other_sections: String },
+    KeySizes { other_sections: String, append: AppendSection },
     /// ACL SETUSER.
     SetUser { name: Vec<u8>, rules: Vec<Vec<u8>> },
     /// ACL DELUSER, for this client.
@@ -55,7 +62,7 @@ pub(crate) enum Task {
     /// ACL LOAD, for this client.
     LoadUsers { client: u64 },
     /// ACL LIST and its like in a transaction, which see the changes before them there.
-    QueryUsers(UserQuery, OwnedArgs, crate::client::acl::Selected),
+    QueryUsers(UserQuery, OwnedArgs, Selected),
     /// ACL SAVE.
     SaveUsers,
     /// A change of the cluster's shared settings.
@@ -165,7 +172,8 @@ impl Deferred {
         reply.buf.extend_from_slice(&delayed.bytes[self.copied..*at]);
         self.copied = *at;
         let (start, history) = (reply.buf.len(), engine.log.identity().id);
-        let Some(depends) = job.run(engine, (thread, driver), memory, reply) else { return false };
+        let run = engine.handlers.search;
+        let Some(depends) = run(job, engine, (thread, driver), memory, reply) else { return false };
         delayed.offset = engine.log.offset();
         delayed.depends = delayed.depends.max(depends);
         self.history = depends.and(Some(history));
@@ -232,11 +240,11 @@ impl Task {
         match self {
             Task::SetConfig { pairs, loading, local_client } => {
                 let context = SetContext { loading: *loading, local_client: *local_client };
-                config::change(engine, pairs, context)?;
+                directives::change(engine, pairs, context)?;
                 reply.ok();
             }
             Task::GetConfig { patterns, is_proxied } => {
-                config::show(engine, patterns, *is_proxied, reply)
+                directives::show(engine, patterns, *is_proxied, reply)
             }
             Task::DescribeCluster { call, client } => {
                 // A client that is gone reads no reply.
@@ -263,9 +271,9 @@ impl Task {
             Task::Migrate(migration) => {
                 reply.simple(if engine.host().migrate(thread, migration)? { "OK" } else { "NOKEY" })
             }
-            Task::KeySizes { other_sections } => {
+            Task::KeySizes { other_sections, append } => {
                 let mut text = other_sections.clone();
-                key_sizes::append_in_background(engine, thread, &mut text)?;
+                append(engine, thread, &mut text)?;
                 reply.verbatim("txt", text.as_bytes());
             }
             Task::SetUser { name, rules } => {
@@ -283,9 +291,7 @@ impl Task {
                 reply.ok();
                 return Ok(disconnect_users(engine, &gone, *client));
             }
-            Task::QueryUsers(query, call, db) => {
-                query.send_reply(engine, call.args(), *db, reply)?
-            }
+            Task::QueryUsers(query, call, db) => query(engine, call.args(), *db, reply)?,
             Task::ChangeShared(_) => return Err(not_shared()),
             Task::ReportShared(report) => report.send_reply(engine, reply),
             Task::Sentinel(user, it) => reply.value(&engine.host().sentinel(user, it.clone())),
@@ -325,7 +331,7 @@ fn disconnect_users<N: AsRef<[u8]>>(engine: &Engine, names: &[N], asking: u64) -
 
 impl Cx<'_> {
     /// Leaves a task for when nothing is locked. Its reply is this command's.
-    pub(crate) fn defer(&mut self, task: Task) -> Done {
+    pub fn defer(&mut self, task: Task) -> Done {
         let index = self.session.info.activity.last_command.load(Relaxed).saturating_sub(1);
         if !self.may_block && !self.session.is_primary {
             let gap = Gap { at: self.reply.buf.len(), index, task };

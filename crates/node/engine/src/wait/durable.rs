@@ -9,9 +9,9 @@
 
 use crate::keys::db::Locks;
 use crate::push::outbox;
-use crate::table::command::Flags;
 use crate::{Engine, Mode, Session};
 use tessera_slot::{Offset, Slot, SlotState};
+use tessera_table::Flags;
 
 /// Commands that look at keys.
 const LOOKS: Flags = Flags::READONLY.union(Flags::WRITE);
@@ -45,7 +45,7 @@ impl Engine {
     }
 
     /// The dependence of a reply that may tell of any write; `None` where replies do not wait.
-    pub(crate) fn whole_dependence(&self) -> Option<Offset> {
+    pub fn whole_dependence(&self) -> Option<Offset> {
         self.mode().intersects(Mode::DURABLE).then(|| self.shown_end())
     }
 
@@ -55,7 +55,7 @@ impl Engine {
     }
 
     /// A command that is no read by its flags has looked at data just now.
-    pub(crate) fn note_look(&self, session: &mut Session) {
+    pub fn note_look(&self, session: &mut Session) {
         session.depends = session.depends.max(self.message_dependence());
     }
 

@@ -1,9 +1,9 @@
 //! Clients and work that wait: for keys, the end of a pause, the disk, or a thread without locks.
 
-pub(crate) mod blocking;
+pub mod blocking;
 pub(crate) mod cleanup;
-pub(crate) mod cut;
-pub(crate) mod deferred;
+pub mod cut;
+pub mod deferred;
 pub(crate) mod durable;
 pub(crate) mod pause;
 
@@ -11,7 +11,8 @@ use crate::keys::slot_offsets::SlotOffsets;
 
 /// The clients that wait, and the work that is deferred.
 pub struct Waits {
-    pub(crate) slot_offsets: SlotOffsets,
+    /// The offsets of the slots' last writes.
+    pub slot_offsets: SlotOffsets,
     /// The pause of CLIENT PAUSE or of a manual failover.
     pub pause: pause::Pause,
     /// The hold of a backup's cut.

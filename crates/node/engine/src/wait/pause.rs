@@ -2,11 +2,11 @@
 //! meanwhile, so that the data does not change at all.
 
 use crate::exec::execute::PROPAGATED;
-use crate::table::command::Flags;
-use crate::{Args, Engine, Mode};
+use crate::{Engine, Mode};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use tessera_slot::Millis;
+use tessera_table::{Args, Flags};
 
 /// The commands that a pause holds back.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -52,7 +52,7 @@ impl Engine {
     }
 
     /// Ends the pause that clients have asked for.
-    pub(crate) fn unpause_clients(&self, now: Millis) {
+    pub fn unpause_clients(&self, now: Millis) {
         self.waits.pause.until.store(0, Relaxed);
         self.note_pauses(now);
     }
@@ -78,7 +78,7 @@ impl Engine {
 
     /// The pause as INFO shows it: the paused actions, the reason, and the milliseconds left (0 if
     /// unknown). `shutdown`: how long a shutdown still waits for replicas.
-    pub(crate) fn standstill(
+    pub fn standstill(
         &self,
         now: Millis,
         shutdown: Option<u64>,
@@ -106,7 +106,7 @@ impl Engine {
 
     /// Whether a command of the stream of this replica's primary has to wait for the end of a
     /// pause: it is held back as those of clients are. EXEC counts as a write.
-    pub(crate) fn holds_primary_back(&self, args: Args<'_>, now: Millis) -> bool {
+    pub fn holds_primary_back(&self, args: Args<'_>, now: Millis) -> bool {
         if !self.mode().intersects(Mode::PAUSED) {
             return false;
         }
@@ -117,7 +117,7 @@ impl Engine {
     }
 
     /// Whether a command of a client has to wait for the end of a pause, or of a cut.
-    pub(crate) fn is_held_back(&self, flags: Flags, now: Millis) -> bool {
+    pub fn is_held_back(&self, flags: Flags, now: Millis) -> bool {
         let writes = flags.intersects(PROPAGATED);
         self.is_paused(writes, now)
             || writes && self.waits.cut.holds_back(flags.contains(Flags::ASKING), now)

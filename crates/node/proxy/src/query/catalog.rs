@@ -10,8 +10,8 @@ use crate::everywhere::SOON;
 use crate::task::{Failure, Task, owners, primaries};
 use std::collections::BTreeMap;
 use tessera_cluster::{RoutingView, ViewRole};
-use tessera_engine::search::Catalog;
-use tessera_engine::search::wire::{CATALOG_SLOT, Holdings, Request, Response};
+use tessera_peer::search::{CATALOG_SLOT, Holdings, Request, Response};
+use tessera_search::Catalog;
 use tessera_slot::{Millis, NodeId, SLOT_COUNT};
 
 /// How often a primary compares its catalog with others, in milliseconds.

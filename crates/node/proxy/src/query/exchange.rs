@@ -6,9 +6,10 @@ use crate::hub::Hub;
 use crate::link::{Arrived, SLOW_SEARCH, Unreachable};
 use crate::task::{Failure, Task, Ticket};
 use crate::{LinkId, reply};
-use tessera_engine::search::wire::{self, Request, Response};
-use tessera_engine::search::{ABANDONED, Purpose, timeout_error};
+use tessera_engine::indexes::job::Purpose;
+use tessera_engine::{ABANDONED, timeout_error};
 use tessera_memory::Shortage;
+use tessera_peer::search::{self as wire, Request, Response};
 use tessera_slot::{Millis, NodeId};
 
 /// The milliseconds for which a request waits for a link. A busy node may be slow to accept one,

@@ -9,11 +9,12 @@ use crate::LinkId;
 use crate::hub::Hub;
 use crate::task::{Failure, Task};
 use std::sync::Arc;
-use tessera_engine::search::{
-    Catalog, GatherTurn, Handover, Purpose, RESULT_TOO_LARGE, UNRESERVED_BYTES,
-};
-use tessera_engine::wire::ByteBuf;
+use tessera_engine::indexes::job::Purpose;
+use tessera_engine::{GatherTurn, Handover, UNRESERVED_BYTES};
+use tessera_indexer::RESULT_TOO_LARGE;
 use tessera_memory::{Consumer, LONGEST_WAIT_MS, Owner, Reservation, Shortage};
+use tessera_peer::wire::ByteBuf;
+use tessera_search::Catalog;
 use tessera_slot::Millis;
 
 /// A query asks for its turn again after so many milliseconds.

@@ -22,9 +22,10 @@ use crate::search::Search;
 use crate::task::{Failure, Task};
 use exchange::{Miss, ask};
 use merge::PartsRoom;
-use tessera_engine::search::wire::{self, Command, Extras, Request, Response};
-use tessera_engine::search::{Catalog, Purpose};
-use tessera_engine::wire::{ByteBuf, Call};
+use tessera_engine::indexes::job::Purpose;
+use tessera_peer::search::{self as wire, Command, Extras, Request, Response};
+use tessera_peer::wire::{ByteBuf, Call};
+use tessera_search::Catalog;
 use tessera_slot::{Millis, NodeId};
 
 /// A shard reports a timeout itself, with its reason. It may be so many milliseconds late.

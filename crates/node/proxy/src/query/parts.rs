@@ -11,11 +11,11 @@ use super::exchange::{Miss, Question, ask_all, nonsense};
 use crate::task::Failure;
 use std::collections::BTreeMap;
 use tessera_cluster::RoutingView;
-use tessera_engine::search::wire::{
+use tessera_peer::search::{
     Content, Holdings, PartRequest, PartResponse, Request, Response, Slots,
 };
-use tessera_engine::search::{Catalog, Statistics};
-use tessera_engine::wire::ByteBuf;
+use tessera_peer::wire::ByteBuf;
+use tessera_search::{Catalog, Statistics};
 use tessera_slot::{NodeId, Slot, SlotSet};
 
 /// The slots that a node is asked for.

@@ -6,7 +6,7 @@ use crate::task::{Task, Ticket, home, owners, primaries};
 use crate::{LinkId, reply};
 use std::collections::BTreeMap;
 use tessera_cluster::RoutingView;
-use tessera_engine::wire::{Anchor, Call, Conditions, KeyEvent, Name, Time, TransactionId, Verb};
+use tessera_peer::wire::{Anchor, Call, Conditions, KeyEvent, Name, Time, TransactionId, Verb};
 use tessera_slot::{Millis, NodeId, Slot};
 
 /// A participant, and the position of a reply among its replies.

@@ -16,7 +16,7 @@ use crate::task::{Failure, Lost, Task, Ticket, home};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use tessera_cluster::RoutingView;
-use tessera_engine::wire::{BATCH_VERSION, Call, Detour, Response, Verb};
+use tessera_peer::wire::{BATCH_VERSION, Call, Detour, Response, Verb};
 use tessera_slot::{Millis, NodeId, Slot};
 
 /// A batch sends each participant so many requests.

@@ -8,7 +8,7 @@ use super::steps::Steps;
 use crate::reply;
 use crate::task::{Failure, lost_link, name};
 use std::collections::{BTreeMap, BTreeSet};
-use tessera_engine::wire::{
+use tessera_peer::wire::{
     CONDITIONS_VERSION, Call, Excerpt, Extent, KeyCopy, MEMORY_PER_BYTE, Name, Step, Stepped,
     TOO_MANY_BYTES,
 };

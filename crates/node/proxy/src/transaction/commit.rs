@@ -12,7 +12,7 @@ use crate::link::{Lane, Unreachable};
 use crate::search::Search;
 use crate::task::{Failure, Lost, Task, Ticket, lost_link, takes_memory};
 use std::borrow::Cow;
-use tessera_engine::wire::{Anchor, ByteBuf, Call, Detour, Ended, Lock, Part, Response, Verb};
+use tessera_peer::wire::{Anchor, ByteBuf, Call, Detour, Ended, Lock, Part, Response, Verb};
 use tessera_slot::NodeId;
 
 impl Attempt<'_, '_> {

@@ -9,7 +9,7 @@ use super::attempt::{Attempt, Piece};
 use crate::reply;
 use crate::task::{Failure, lost_link};
 use tessera_engine::ExecCondition;
-use tessera_engine::wire::{Call, Origin};
+use tessera_peer::wire::{Call, Origin};
 
 fn parse(exec: &Call) -> Result<Vec<ExecCondition<'_>>, Failure> {
     ExecCondition::parse_all(exec.args()).map_err(|fail| Failure::Refused(fail.to_string()))

@@ -13,7 +13,7 @@ use crate::task::{Failure, Lost, lost_link, name};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tessera_engine::wire::{
+use tessera_peer::wire::{
     ByteBuf, Call, Conditions, Detour, Evaluation, KeyCopy, KeyEvent, Lock, Name, Response,
     TOO_LONG, TOO_MANY_BYTES, TOO_MANY_KEYS, Verb,
 };

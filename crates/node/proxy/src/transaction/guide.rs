@@ -7,8 +7,9 @@ use super::moves::Move;
 use crate::reply;
 use crate::task::name;
 use std::ops::Range;
-use tessera_engine::wire::{Call, Origin};
-use tessera_engine::{Fail, READ_OPTIONS_WITH_VALUE};
+use tessera_peer::wire::{Call, Origin};
+use tessera_table::Fail;
+use tessera_types::READ_OPTIONS_WITH_VALUE;
 
 /// The kinds of such commands.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

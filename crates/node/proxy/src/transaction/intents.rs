@@ -15,7 +15,7 @@ use crate::task::{Lost, Task, Ticket, lost_link};
 use std::borrow::Cow;
 use std::pin::pin;
 use std::task::Poll;
-use tessera_engine::wire::{ByteBuf, Call, Conditions, Detour, KeyCopy, Lock, Response, Verb};
+use tessera_peer::wire::{ByteBuf, Call, Conditions, Detour, KeyCopy, Lock, Response, Verb};
 use tessera_slot::{Millis, NodeId, Slot};
 
 /// The time in which a first attempt must get its intents on all keys, beyond its round trips, in

@@ -14,7 +14,7 @@ use super::{CopyReason, Reach, Setback, Way};
 use crate::task::{is_script, lost_link, name};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use tessera_engine::wire::Call;
+use tessera_peer::wire::Call;
 use tessera_slot::NodeId;
 
 /// The work that remains for a call after the looks and the dry runs.

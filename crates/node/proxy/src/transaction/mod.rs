@@ -44,7 +44,7 @@ use attempt::Attempt;
 use copies::CopyReason;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tessera_engine::wire::{
+use tessera_peer::wire::{
     Call, Detour, Name, OUT_OF_MEMORY, Origin, Response, TOO_LONG, TOO_MANY_KEYS, Verb,
 };
 use tessera_slot::NodeId;

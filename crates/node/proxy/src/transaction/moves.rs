@@ -4,9 +4,11 @@
 use super::guide::{NONE, derived};
 use crate::reply;
 use crate::task::name;
-use tessera_engine::wire::Call;
-use tessera_engine::{Fail, ListMove, SortedSetEnd, SortedSetMove, deadline_in_seconds};
+use tessera_engine::deadline_in_seconds;
+use tessera_peer::wire::Call;
 use tessera_slot::Millis;
+use tessera_table::Fail;
+use tessera_types::{ListMove, SortedSetEnd, SortedSetMove};
 
 /// The arguments of a move.
 pub(crate) enum Move<'c> {

@@ -6,7 +6,7 @@ use super::stream_budget::budget_of;
 use crate::reply;
 use crate::task::{Failure, is_script, name};
 use std::collections::BTreeMap;
-use tessera_engine::wire::{Call, Name};
+use tessera_peer::wire::{Call, Name};
 use tessera_slot::NodeId;
 
 /// How the replies of a call's pieces become one.

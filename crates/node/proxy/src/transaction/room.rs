@@ -4,7 +4,7 @@ use super::Transaction;
 use crate::LinkId;
 use crate::room::{COPIES, Room};
 use crate::task::Failure;
-use tessera_engine::wire::LARGE_REPLY;
+use tessera_peer::wire::LARGE_REPLY;
 
 /// About the bytes that an attempt takes for each argument, in its tables and requests.
 const ARGUMENT_BYTES: usize = 256;

@@ -10,9 +10,9 @@ use crate::hub::TaskId;
 use crate::task::{Failure, Task, home, lost_link, name};
 use crate::{everywhere, reply, route_of, scan, slow_log};
 use std::collections::{BTreeMap, VecDeque};
-use tessera_engine::wire::{Call, Detour, Lock, Name, Response, Step, TOO_MANY_KEYS, Verb};
 use tessera_engine::{Route, ScriptRun, ScriptStep, SuspendedScript};
 use tessera_memory::Shortage;
+use tessera_peer::wire::{Call, Detour, Lock, Name, Response, Step, TOO_MANY_KEYS, Verb};
 use tessera_slot::NodeId;
 
 /// The most scripts that a thread runs at once. Each has an interpreter of its own.

@@ -10,7 +10,7 @@ use crate::task::{Failure, Ticket, lost_link, name};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use tessera_config::table::proxy::DEFAULT_HOLD_TIME;
-use tessera_engine::wire::{
+use tessera_peer::wire::{
     Call, Detour, Excerpt, Name, Response, STEPS_VERSION, Step, Stepped, TOO_LONG, TOO_MANY_BYTES,
     Verb,
 };

@@ -10,8 +10,8 @@ use super::{CopyReason, Merge, Setback, Way};
 use crate::reply;
 use crate::task::name;
 use std::collections::BTreeSet;
-use tessera_engine::ReadBudget;
-use tessera_engine::wire::Call;
+use tessera_peer::wire::Call;
+use tessera_types::ReadBudget;
 
 /// The streams and the budget of a call that has one.
 pub(super) fn budget_of(call: &Call) -> Option<(StreamArgs, ReadBudget)> {

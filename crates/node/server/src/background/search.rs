@@ -10,8 +10,9 @@ use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
-use tessera_engine::search::{self, Driver, Interruption};
 use tessera_engine::{ClientInfo, Deferred, Mode};
+use tessera_engine::{Driver, Interruption};
+use tessera_indexer as search;
 
 /// A job yields the processor this often.
 const SLICE: Duration = Duration::from_micros(500);

@@ -11,7 +11,7 @@
 //! all clients ask for the new map of the slots. So the thread does it between its tasks, and only
 //! a task that depends on it waits for its end.
 //!
-//! Not here: what an effect does to the engine (`tessera_engine::apply_effect`), and links, packets
+//! Not here: what an effect does to the engine (`tessera_transfer::apply_effect`), and links, packets
 //! and nodes.conf, which are the control thread's.
 
 use super::ClusterHandle;
@@ -25,10 +25,11 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::{Acquire, Release};
 use tessera_cluster::{Effect, Event, Now, RoutingView};
-use tessera_engine::{ClientInfo, DelayedReply, Deletion, EffectHost, Mode, SlotMigration};
+use tessera_engine::{ClientInfo, DelayedReply, Mode, SlotMigration};
 use tessera_log::ReplId;
 use tessera_resp::Value;
 use tessera_slot::{Millis, NodeId, Offset, SlotSet, SlotState, SyncDuty, SyncRole};
+use tessera_transfer::{Deletion, EffectHost};
 
 /// A deletion of at most this many keys is finished before the next task.
 const FEW_KEYS: usize = 10_000;
@@ -212,7 +213,7 @@ impl Applier {
         match task {
             Task::Effect(effect @ Effect::DropKeys(_)) => {
                 let mut driver = Driver { applier: self, thread, deletion: Some(deletion) };
-                tessera_engine::apply_effect(engine, &mut driver, effect);
+                tessera_transfer::apply_effect(engine, &mut driver, effect);
             }
             // The new primary has inherited the import, and ends it.
             Task::CleanUp(_) if engine.mode().intersects(Mode::REPLICA) => {}
@@ -281,7 +282,7 @@ impl Applier {
         self.server.wake_senders(usize::MAX);
         if let Some(view) = self.cluster.routing() {
             let engine = &self.server.engine;
-            tessera_engine::end_inherited_imports(engine, thread, &view, &deletion.slots);
+            tessera_transfer::end_inherited_imports(engine, thread, &view, &deletion.slots);
         }
         self.server.engine.note_dropping(&SlotSet::EMPTY);
     }
@@ -320,7 +321,7 @@ impl Applier {
     fn apply(&self, thread: usize, effect: Effect) {
         let is_duty = matches!(effect, Effect::InSync(_));
         let mut driver = Driver { applier: self, thread, deletion: None };
-        tessera_engine::apply_effect(&self.server.engine, &mut driver, effect);
+        tessera_transfer::apply_effect(&self.server.engine, &mut driver, effect);
         if is_duty {
             self.server.commits.note_status(self.cluster.sync_status());
             self.server.receiver.wake();

@@ -4,9 +4,10 @@ use super::ServerHost;
 use std::sync::Arc;
 use std::task::Poll;
 use tessera_cluster::{AutopilotStatus, ClusterFigures, RoutingView};
-use tessera_engine::{Args, ClientInfo, ClusterHost, DelayedReply, Fail, Outcome};
+use tessera_engine::{ClientInfo, ClusterHost, DelayedReply, Outcome};
 use tessera_resp::Reply;
 use tessera_slot::{NodeId, Offset, SlotSet};
+use tessera_table::{Args, Fail};
 
 impl ClusterHost for ServerHost {
     fn cluster(

@@ -3,7 +3,8 @@
 use super::ServerHost;
 use std::sync::Arc;
 use tessera_cluster::CannotTake;
-use tessera_engine::{Fail, ImportTask, Migration, MigrationHost, SlotMigration};
+use tessera_engine::{ImportTask, Migration, MigrationHost, SlotMigration};
+use tessera_table::Fail;
 
 impl MigrationHost for ServerHost {
     fn migrate(&self, thread: usize, migration: &Migration) -> Result<bool, Fail> {

@@ -2,8 +2,9 @@
 
 use super::ServerHost;
 use std::sync::Arc;
-use tessera_engine::{BackgroundSave, ClientInfo, Fail, PersistenceHost};
+use tessera_engine::{BackgroundSave, ClientInfo, PersistenceHost};
 use tessera_slot::Offset;
+use tessera_table::Fail;
 
 impl PersistenceHost for ServerHost {
     fn save(&self, client: &Arc<ClientInfo>) -> Result<(), Fail> {

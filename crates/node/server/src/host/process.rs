@@ -5,7 +5,8 @@ use crate::persistence::Saved;
 use crate::process::settings;
 use crate::server::random_id;
 use std::sync::Arc;
-use tessera_engine::{ClientInfo, DebugRequest, Fail, HostStatus, ProcessHost, ShutdownMode};
+use tessera_engine::{ClientInfo, DebugRequest, HostStatus, ProcessHost, ShutdownMode};
+use tessera_table::Fail;
 
 impl ProcessHost for ServerHost {
     fn shutdown(&self, client: &Arc<ClientInfo>, mode: ShutdownMode) -> Result<(), Fail> {

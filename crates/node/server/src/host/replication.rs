@@ -8,10 +8,11 @@ use crate::server::Server;
 use std::sync::Arc;
 use tessera_config::special::ReplicaOf;
 use tessera_engine::{
-    ClientInfo, Fail, FailoverRequest, Mode, Outcome, Park, PrimaryStatus, Promise, ReplicaStatus,
+    ClientInfo, FailoverRequest, Mode, Outcome, Park, PrimaryStatus, Promise, ReplicaStatus,
     Replication, ReplicationHost,
 };
 use tessera_resp::Value;
+use tessera_table::Fail;
 
 impl ReplicationHost for ServerHost {
     fn replicate(

@@ -2,8 +2,9 @@
 
 use super::ServerHost;
 use crate::process::settings;
+use tessera_acl::Users;
 use tessera_config::{Config, Directive, SetError};
-use tessera_engine::{ConfigChange, SettingsError, SettingsHost, Users};
+use tessera_engine::{ConfigChange, SettingsError, SettingsHost};
 
 impl SettingsHost for ServerHost {
     fn prepare_config(

@@ -13,11 +13,12 @@ use crate::system::ticks::Row;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_engine::{
-    Args, Engine, FinishedCall, Hooks, Iteration, KeyRange, Lookahead, Outcome, Park, Prepared,
+    Engine, FinishedCall, Hooks, Iteration, KeyRange, Lookahead, Outcome, Park, Prepared,
 };
 use tessera_resp::{ArgRange, Span};
 use tessera_slot::Slot;
 use tessera_store::{KeyHash, SharedGuard};
+use tessera_table::Args;
 
 /// Arguments kept from batch to batch; a larger list is given back.
 const KEEP_SPANS: usize = 4096;

@@ -19,12 +19,13 @@ use rustix::io::Errno;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_config::Config;
-use tessera_engine::{Args, ClientInfo, ClientKind, Engine, Kept, Park, Session};
+use tessera_engine::{ClientInfo, ClientKind, Engine, Kept, Park, Session};
 use tessera_memory::{Budget, Consumer, Owner};
 use tessera_platform::poll::{EventFlags, Pollable};
 use tessera_replication::Held;
 use tessera_resp::{Limits, ProtocolError, Reply, Span};
 use tessera_slot::Millis;
+use tessera_table::Args;
 use tessera_tls::{Fault, Names};
 
 /// One client may have this many times `MUCH_OUTPUT` answered in a loop iteration, 2 MiB, so that

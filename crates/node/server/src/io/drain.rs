@@ -11,7 +11,8 @@ use super::conns::ConnId;
 use super::links::OWN_ADDRESS;
 use super::thread::IoThread;
 use std::sync::Arc;
-use tessera_engine::{Job, Park, Work, wire};
+use tessera_engine::{Job, Park, Work};
+use tessera_peer::wire;
 use tessera_proxy::Withdrawal;
 
 /// How often a draining thread looks at its connections, in milliseconds.

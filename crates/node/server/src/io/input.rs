@@ -11,9 +11,10 @@
 use super::spare::{KEEP_BUFFER, PIECE, Spare};
 use crate::net::socket::{ClientSocket, Received};
 use std::sync::atomic::Ordering::Relaxed;
-use tessera_engine::{Args, ClientInfo};
+use tessera_engine::ClientInfo;
 use tessera_resp::{ArgRange, Limits, ProtocolError, RequestParser, Span, Step};
 use tessera_store::SharedBytes;
+use tessera_table::Args;
 
 /// Bytes read from a connection in one iteration, so that one client cannot keep the others
 /// waiting.

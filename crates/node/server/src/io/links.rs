@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
-pub(super) use tessera_engine::wire::OWN_ADDRESS;
+pub(super) use tessera_peer::wire::OWN_ADDRESS;
 use tessera_platform::poll::EventFlags;
 use tessera_proxy::LinkId;
 use tessera_slot::NodeId;

@@ -20,10 +20,11 @@ use crate::server::Server;
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use tessera_engine::{
-    Args, Delivery, FinishedCall, Hooks, Iteration, Kept, Outcome, Park, Stopwatch, Subscriber,
+    Delivery, FinishedCall, Hooks, Iteration, Kept, Outcome, Park, Stopwatch, Subscriber,
 };
 use tessera_platform::poll::Events;
 use tessera_store::{Busy, SharedGuard, WaitBudget};
+use tessera_table::Args;
 
 /// The number of long commands that may nest on a thread's stack. Further ones wait.
 const DEEPEST: u32 = 8;

@@ -4,7 +4,7 @@
 //! that may be AUTH. So the excerpt ends where lines and lengths no longer agree.
 
 use tessera_config::RenamedCommand;
-use tessera_engine::commands::may_carry_secrets;
+use tessera_table::index::may_carry_secrets;
 
 /// The most bytes of a request that are looked at.
 const LONGEST: usize = 128;

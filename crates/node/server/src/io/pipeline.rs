@@ -3,8 +3,9 @@
 use super::batch::{Batch, may_run};
 use super::thread::IoThread;
 use super::timing::finish;
-use tessera_engine::{Args, Engine, Hooks, Iteration, Outcome};
+use tessera_engine::{Engine, Hooks, Iteration, Outcome};
 use tessera_store::SharedGuard;
+use tessera_table::Args;
 
 /// A pipeline ends after so many bytes of replies, so that output can be sent and limited.
 const MOST_OUTPUT: usize = 64 << 10;

@@ -11,7 +11,8 @@ use super::conns::ConnId;
 use super::input::Parsed;
 use super::thread::IoThread;
 use crate::net::accept::{Place, PlaceKind, TOO_MANY_CLIENTS};
-use tessera_engine::{Args, Purpose};
+use tessera_engine::Purpose;
+use tessera_table::Args;
 
 /// The places beyond `maxclients` on all threads, and the least on one.
 const RESERVED: usize = 64;

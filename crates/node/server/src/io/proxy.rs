@@ -17,9 +17,11 @@ use super::thread::IoThread;
 use crate::system::logging::limited;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use tessera_engine::{AckWait, Args, ForwardedBytes, Iteration, Mode, Park, Work};
+use tessera_engine::{AckWait, Iteration, Mode, Park, Work};
+use tessera_peer::ForwardedBytes;
 use tessera_proxy::{Effect, JobResult, Proxy};
 use tessera_resp::Span;
+use tessera_table::Args;
 
 /// The most further commands of a job.
 const JOINED: usize = 1023;

@@ -12,7 +12,8 @@ use super::conns::ConnId;
 use super::input::Parsed;
 use super::thread::IoThread;
 use crate::replication::sender;
-use tessera_engine::{Args, Mode};
+use tessera_engine::Mode;
+use tessera_table::Args;
 
 impl Conn {
     /// Whether it is a replica's link on which only the stream and acknowledgements are under way.

@@ -45,7 +45,7 @@ impl IoThread {
         let Some(request) = self.batch.requests.get(last) else { return };
         let Some(conn) = self.conns.get_mut(request.conn) else { return };
         let (bytes, session, _) = conn.parts(request.start, request.len);
-        let args = tessera_engine::Args::new(bytes, request.args.of(&self.batch.spans));
+        let args = tessera_table::Args::new(bytes, request.args.of(&self.batch.spans));
         let call = FinishedCall { nanos, ..request.finished(args, 0) };
         engine.log_call(&session.info, &self.settings.config, self.clock.now, &call);
     }

@@ -14,9 +14,8 @@ use super::timers::PARKED_WAIT;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use tessera_engine::{
-    AckWait, DelayedReply, Level, Mode, Park, SlotCall, UNBLOCKED, WITHOUT_AOF, reply_to_wait,
-};
+use tessera_commands::{WITHOUT_AOF, reply_to_wait};
+use tessera_engine::{AckWait, DelayedReply, Level, Mode, Park, SlotCall, UNBLOCKED};
 use tessera_slot::{Millis, Offset};
 use tessera_store::{Busy, WaitBudget};
 

@@ -22,11 +22,12 @@ use std::collections::HashMap;
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::ToSocketAddrs;
 use std::time::Duration;
-use tessera_engine::{Fail, LargeParcel, Migration, Packed, Parcel, Piece, Undelivered};
+use tessera_engine::{LargeParcel, Migration, Packed, Parcel, Piece, Undelivered};
 use tessera_log::encode_command;
 use tessera_rdb::Version;
 use tessera_slot::Millis;
 use tessera_store::Busy;
+use tessera_table::Fail;
 
 /// The most keys that are on their way, and held, at a time.
 const WINDOW: usize = 128;

@@ -24,8 +24,8 @@ use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use tessera_engine::Exposition;
 use tessera_http::{Reading, Response, Status};
+use tessera_metrics::Exposition;
 use tessera_slot::Millis;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -216,7 +216,7 @@ impl Site {
         let mut all = Exposition::default();
         // It shares the shard of the global lock that the I/O threads leave free.
         let thread = self.server.mailboxes.len();
-        tessera_engine::expose(&self.server.engine, thread, time::unix(), &mut all);
+        tessera_metrics::expose(&self.server.engine, thread, time::unix(), &mut all);
         process::expose(&self.server, &mut all);
         let text = all.into_text();
         *kept = Some((now, text.clone()));

@@ -1,7 +1,8 @@
 //! The process metrics, under the names that Prometheus' own libraries use.
 
 use crate::server::Server;
-use tessera_engine::{Exposition, MetricKind::*};
+use tessera_metrics::Exposition;
+use tessera_metrics::MetricKind::*;
 use tessera_platform::{os, process};
 
 /// Adds the metrics of the process. What the system does not tell is left out.

@@ -6,14 +6,14 @@ use crate::system::time;
 use std::sync::Arc;
 use tessera_config::Config;
 use tessera_engine::{
-    Args, Cause, ClientInfo, ClientKind, Engine, Flags, Iteration, Keys, NotApplied, Outcome,
-    Prepared, Session,
+    Cause, ClientInfo, ClientKind, Engine, Iteration, NotApplied, Outcome, Prepared, Session,
 };
 use tessera_log::{encode_command, ends_import, import_end_in, is_for_nodes};
 use tessera_persist::Command;
 use tessera_resp::{Limits, Reply, RequestParser};
 use tessera_slot::{Millis, Slot};
 use tessera_store::{KeyHash, SharedGuard, WaitBudget};
+use tessera_table::{Args, Flags, Keys};
 
 /// The memory that the keys of a trial may take before they are dropped, in bytes.
 const TRIAL_MEMORY: usize = 64 << 20;

@@ -9,8 +9,8 @@ use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use tessera_dataset::{
     Batch, BatchReader, LoadError, LoadOptions, Loaded, Notice, Observer, Progress, Target,
 };
-use tessera_engine::Fail;
 use tessera_store::Keyspace;
+use tessera_table::Fail;
 
 /// Batches that may wait for each thread. A batch has some 64 KiB, or one large value.
 const BATCHES: usize = 4;
@@ -280,7 +280,7 @@ mod tests {
         let into = Into { keyspace: &server.engine.keyspace, thread: 0 };
         let options = LoadOptions::of(
             &server.engine.config(),
-            tessera_engine::modules::loaders(),
+            tessera_types::modules::loaders(),
             crate::system::time::unix(),
         );
         let file = a_file(KEYS);
@@ -297,7 +297,7 @@ mod tests {
         let into = Into { keyspace: &server.engine.keyspace, thread: 0 };
         let options = LoadOptions::of(
             &server.engine.config(),
-            tessera_engine::modules::loaders(),
+            tessera_types::modules::loaders(),
             crate::system::time::unix(),
         );
         let mut file = a_file(5_000);

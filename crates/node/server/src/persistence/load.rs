@@ -21,10 +21,11 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 use tessera_cluster::Event;
 use tessera_dataset::{Existing, Expired, LoadOptions, Loaded, ModuleDialect, Progress};
-use tessera_engine::{ExpireCursor, Fail, Mode, StagedLibraries};
+use tessera_engine::{ExpireCursor, Mode, StagedLibraries};
 use tessera_log::{Identity, ReplId};
 use tessera_persist::{AofWriter, Disk, LogMark};
 use tessera_store::WaitBudget;
+use tessera_table::Fail;
 
 /// How long DEBUG LOADAOF waits for the disk.
 const FLUSH_TIME: Duration = Duration::from_secs(10);
@@ -298,7 +299,7 @@ pub(super) fn options(server: &Server) -> LoadOptions {
         expired,
         ..LoadOptions::of(
             &server.engine.config(),
-            tessera_engine::modules::loaders(),
+            tessera_types::modules::loaders(),
             crate::system::time::unix(),
         )
     }

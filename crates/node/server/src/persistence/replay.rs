@@ -15,12 +15,13 @@ use std::time::Instant;
 use tessera_config::Config;
 use tessera_config::table::general::PropagationErrorBehavior;
 use tessera_dataset::{Expired, LoadOptions, ModuleDialect};
-use tessera_engine::{Args, Cause, Lookahead, NotApplied, Prepared};
+use tessera_engine::{Cause, Lookahead, NotApplied, Prepared};
 use tessera_log::{Identity, ReplId};
 use tessera_persist::{
     AofDir, AofFile, Batch, CommandReader, Disk, Event, FileKind, LogEnd, ReadError, Start, Tail,
 };
 use tessera_slot::Offset;
+use tessera_table::Args;
 
 /// Commands that are looked up and prefetched together.
 const BATCH: usize = 32;

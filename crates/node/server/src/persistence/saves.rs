@@ -14,10 +14,11 @@ use std::sync::{Arc, Weak};
 use tessera_config::Config;
 use tessera_config::special::SavePoint;
 use tessera_dataset::Versions;
-use tessera_engine::{BackgroundSave, ClientInfo, Fail, Health, Mode, SaveStatus};
+use tessera_engine::{BackgroundSave, ClientInfo, Health, Mode, SaveStatus};
 use tessera_persist::DataFile;
 use tessera_resp::Value;
 use tessera_slot::Millis;
+use tessera_table::Fail;
 
 /// How long a snapshot that has failed is not tried again by itself, in milliseconds.
 const RETRY: u64 = 5000;
@@ -418,7 +419,7 @@ impl RdbFile {
         RdbFile {
             server: Arc::downgrade(server),
             disk: OsDisk::at(&config.general.dir),
-            versions: server.engine.rdb_versions(&config),
+            versions: tessera_types::modules::rdb_versions(&server.engine, &config),
             config,
         }
     }

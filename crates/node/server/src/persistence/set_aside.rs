@@ -295,7 +295,7 @@ struct Snapshot {
 impl Snapshot {
     fn of(server: &Arc<Server>, waiter: Option<Sender<()>>) -> Snapshot {
         let config = server.engine.config();
-        let versions = server.engine.rdb_versions(&config);
+        let versions = tessera_types::modules::rdb_versions(&server.engine, &config);
         Snapshot { server: Arc::downgrade(server), config, versions, waiter }
     }
 

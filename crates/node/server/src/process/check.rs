@@ -10,9 +10,10 @@
 use crate::process::usage::Information;
 use crate::system::sources::{read_include, read_text};
 use std::path::Path;
+use tessera_acl::Users;
 use tessera_config::{Checked, Config, ParseError, Source, check};
-use tessera_engine::commands::check_renamed;
-use tessera_engine::{Users, modules};
+use tessera_engine::check_renamed;
+use tessera_types::modules;
 
 /// Checks files one by one.
 pub(crate) fn check_files(paths: &[Vec<u8>], defaults: &Config) -> Information {

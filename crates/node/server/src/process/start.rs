@@ -25,12 +25,13 @@ use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread::JoinHandle;
+use tessera_acl::Users;
 use tessera_cluster::{Cluster, Event};
 use tessera_config::{Config, Source, command_line, expand_variables, load};
-use tessera_engine::commands::check_renamed;
-use tessera_engine::{Engine, EngineOptions, Mode, SavedSettings, Users, modules};
+use tessera_engine::{Engine, EngineOptions, Mode, SavedSettings, check_renamed};
 use tessera_sentinel::Sentinel;
 use tessera_slot::{Slot, SlotState};
+use tessera_types::modules;
 
 /// Threads beside the I/O threads that run commands, walk the keyspace or count: the one for
 /// administrators, the import thread, that of the replicas, the receiver, the control thread, the
@@ -49,6 +50,7 @@ pub struct StartError(#[from] anyhow::Error);
 /// # Errors
 /// Why it could not start; nothing is left behind then.
 pub fn run(name: CalledAs, args: &[Vec<u8>]) -> Result<(), StartError> {
+    tessera_commands::install();
     // `--sentinel` with arguments is a line of the configuration too.
     let is_flag = |at: &usize| {
         args[*at] == b"--sentinel"
@@ -298,6 +300,7 @@ fn start_sentinel(server: &Arc<Server>, core: Sentinel) -> Result<()> {
 fn make_server(config: &Config, core: Option<Cluster>, paths: Paths) -> Result<Arc<Server>> {
     let io_threads = usize::from(config.network.io_threads);
     let engine = Arc::new(Engine::new(EngineOptions {
+        handlers: tessera_commands::install(),
         config: config.clone(),
         threads: io_threads + OTHER_THREADS,
         seed: u64::from_le_bytes(random_bytes()),
@@ -502,7 +505,7 @@ fn open_cluster(config: &Config, warnings: &mut Vec<String>) -> Result<ClusterPa
 }
 
 fn announce(config: &Config, warnings: &[String], file: Option<&Path>) {
-    let mode = tessera_engine::commands::mode_name(config);
+    let mode = tessera_commands::mode_name(config);
     tracing::info!("oO0OoO0OoO0Oo Tessera is starting oO0OoO0OoO0Oo");
     tracing::info!(
         "Tessera version={VERSION}, bits=64, io-threads={}, pid={}, just started",

@@ -3,8 +3,8 @@
 
 use crate::VERSION;
 use tessera_config::Config;
-use tessera_engine::COMPATIBLE_VERSION;
 use tessera_platform::os;
+use tessera_table::COMPATIBLE_VERSION;
 
 /// The name under which the program was started: it replies as the one that goes by that name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

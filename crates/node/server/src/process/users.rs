@@ -5,8 +5,9 @@ use crate::server::Server;
 use anyhow::{Context, Result};
 use std::collections::BTreeMap;
 use std::path::Path;
+use tessera_acl::{Users, UsersError};
 use tessera_config::Config;
-use tessera_engine::{SettingsError, Users, UsersError};
+use tessera_engine::SettingsError;
 use tessera_store::assert_unlocked;
 
 /// The users with whom a server begins.

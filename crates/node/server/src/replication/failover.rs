@@ -14,8 +14,9 @@ use parking_lot::{Condvar, Mutex};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Release;
 use std::time::{Duration, Instant};
-use tessera_engine::{Departure, Fail, FailoverPhase, FailoverRequest, Mode};
+use tessera_engine::{Departure, FailoverPhase, FailoverRequest, Mode};
 use tessera_slot::{Millis, Offset, SlotSet};
+use tessera_table::Fail;
 
 /// How often it is looked whether a replica has everything.
 const LOOK_EVERY: Duration = Duration::from_millis(10);

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_config::Config;
 use tessera_engine::Engine;
-use tessera_engine::modules::{ModuleType, Peer, TYPE_COUNT};
 use tessera_replication::{ReplicaSession, Software};
 use tessera_slot::Offset;
+use tessera_types::modules::registered::{ModuleType, Peer, TYPE_COUNT};
 
 /// The start of the part of the log that has no commands of a type.
 #[derive(Clone, Copy)]

@@ -30,7 +30,7 @@ fn title(config: &Config, called: &str, config_file: &str) -> String {
         (0, 0) => network.unixsocket.clone(),
         (0, port) | (port, _) => format!("{address}:{port}"),
     };
-    let mode = match tessera_engine::commands::mode_name(config) {
+    let mode = match tessera_commands::mode_name(config) {
         "standalone" => String::new(),
         mode => format!("[{mode}]"),
     };

@@ -73,7 +73,7 @@ pub fn run(
     // The uncompressed size of a file is not known until it has been read to the end.
     let size = if source.is_compressed() { None } else { Some(size) };
     let mut progress = Progress { shown: Instant::now(), size, is_shown: shows_progress };
-    let checked = check(&mut source, now, tessera_engine::modules::loaders(), |seen| match seen {
+    let checked = check(&mut source, now, tessera_types::modules::loaders(), |seen| match seen {
         Seen::Item(offset, item) => say_item(out, offset, item),
         Seen::Progress(bytes, keys) => progress.show(bytes, keys),
     });

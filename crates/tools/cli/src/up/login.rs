@@ -26,5 +26,6 @@ fn shared(files: &NodeFiles) -> Option<(Vec<u8>, Vec<u8>)> {
         return None;
     }
     let file = std::fs::read(files.dir.join("nodes.conf.settings")).ok()?;
+    tessera_commands::install();
     SavedSettings::read(&file).ok()?.login()
 }

@@ -5,7 +5,7 @@ use super::{begin_with, options};
 use tessera_client::Reply;
 use tessera_cluster::ClusterConfig;
 use tessera_config::table::proxy::DEFAULT_HOLD_TIME;
-use tessera_engine::wire::TOO_LONG;
+use tessera_peer::wire::TOO_LONG;
 use tessera_sim::{DataOptions, HostId, Setup, Simulation, Workload};
 
 /// The key `a` belongs to host 2, and `b` to host 0.

@@ -1,88 +1,11 @@
 //! Whether a client may run a call, and what it is told if not.
 
-use super::Selected;
 use super::log::{Context, Entry, Reason};
-use crate::table::command::Command;
-use crate::{Args, Engine, Fail, Session, ThreadStats};
+use crate::{Engine, Session, ThreadStats};
 use std::sync::atomic::Ordering::Relaxed;
+use tessera_acl::{Denied, Selected};
 use tessera_slot::Millis;
-
-/// Why a call is not allowed. The later ones came closer to being allowed.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) enum Denied {
-    /// The database that the argument at this place names; 0: the call names none.
-    Database(usize),
-    /// The command itself.
-    Command,
-    /// The key at this place.
-    Key(usize),
-    /// The channel at this place.
-    Channel(usize),
-}
-
-impl Denied {
-    fn reason(self) -> Reason {
-        match self {
-            Denied::Database(_) => Reason::Database,
-            Denied::Command => Reason::Command,
-            Denied::Key(_) => Reason::Key,
-            Denied::Channel(_) => Reason::Channel,
-        }
-    }
-
-    /// The name of the object to which access was denied.
-    fn object(self, command: &'static Command, args: Args<'_>) -> Vec<u8> {
-        match self {
-            Denied::Command | Denied::Database(0) => {
-                crate::commands::full_name(command).into_bytes()
-            }
-            Denied::Database(at) | Denied::Key(at) | Denied::Channel(at) => args.at(at).to_vec(),
-        }
-    }
-
-    /// For the client. It learns nothing about keys that it may not use.
-    pub(crate) fn in_words(self, user: &[u8], command: &'static Command) -> String {
-        match self {
-            Denied::Command => format!(
-                "User {} has no permissions to run the '{}' command",
-                String::from_utf8_lossy(user),
-                crate::commands::full_name(command)
-            ),
-            Denied::Database(_) => "No permissions to access database".to_owned(),
-            Denied::Key(_) => "No permissions to access a key".to_owned(),
-            Denied::Channel(_) => "No permissions to access a channel".to_owned(),
-        }
-    }
-
-    /// For ACL DRYRUN, which names the key or channel.
-    pub(crate) fn in_full(self, user: &[u8], command: &'static Command, args: Args<'_>) -> Vec<u8> {
-        let kind: &[u8] = match self {
-            Denied::Command => return self.in_words(user, command).into_bytes(),
-            Denied::Database(at) => {
-                let words = b" has no permissions to access database ";
-                return [b"User ", user, words, args.at(at)].concat();
-            }
-            Denied::Key(_) => b"key",
-            Denied::Channel(_) => b"channel",
-        };
-        let object = self.object(command, args);
-        [b"User ", user, b" has no permissions to access the '", &object, b"' ", kind].concat()
-    }
-
-    /// For a command of a transaction that was allowed when it was queued.
-    pub(crate) fn since_queued(self) -> Fail {
-        let reason = match self {
-            Denied::Database(_) => "no permission",
-            Denied::Command => "no permission to execute the command or subcommand",
-            Denied::Key(_) => "no permission to touch the specified keys",
-            Denied::Channel(_) => "no permission to access one of the channels used as arguments",
-        };
-        Fail::text(format!(
-            "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. This command \
-             is no longer allowed for the following reason: {reason}"
-        ))
-    }
-}
+use tessera_table::{Args, Command, Fail};
 
 /// A call that was denied, for the log.
 #[derive(Clone, Copy)]
@@ -98,7 +21,7 @@ pub(crate) struct DeniedCall<'a> {
 /// # Errors
 /// The obstacle.
 #[inline]
-pub(crate) fn check_access(
+pub fn check_access(
     engine: &Engine,
     session: &Session,
     entry: (&'static Command, u32),
@@ -109,7 +32,7 @@ pub(crate) fn check_access(
         return Ok(());
     }
     let mut selected = selected(engine, session);
-    if entry.0.role == crate::Role::Exec {
+    if entry.0.role == tessera_table::Role::Exec {
         // Its conditions are checked before any queued SELECT runs.
         selected.index = session.db;
     }
@@ -118,7 +41,7 @@ pub(crate) fn check_access(
 
 /// The database of the client's next call. In a transaction that may follow a queued SELECT.
 #[inline]
-pub(crate) fn selected(engine: &Engine, session: &Session) -> Selected {
+pub fn selected(engine: &Engine, session: &Session) -> Selected {
     let queued = session.transaction.as_ref().and_then(|transaction| transaction.selected);
     Selected { index: queued.unwrap_or(session.db), count: engine.keyspace.databases() }
 }
@@ -143,7 +66,7 @@ pub(crate) fn note_denied(
         1,
     );
     let entry = Entry {
-        reason: denied.reason(),
+        reason: reason(denied),
         context,
         object: denied.object(command, args),
         user: engine.acl.of(session).name.to_vec(),
@@ -154,7 +77,7 @@ pub(crate) fn note_denied(
 
 /// The reply to a call that comes from a client and is denied, which is counted and logged.
 #[cold]
-pub(crate) fn deny(
+pub fn deny(
     engine: &Engine,
     session: &Session,
     stats: &ThreadStats,
@@ -180,7 +103,7 @@ pub(crate) fn deny(
 
 /// Counts and logs a name and password that were refused.
 #[cold]
-pub(crate) fn note_failed_login(
+pub fn note_failed_login(
     engine: &Engine,
     session: &Session,
     stats: &ThreadStats,
@@ -199,4 +122,13 @@ pub(crate) fn note_failed_login(
         client: session.info.line(now.0),
     };
     engine.acl.log.add(entry, now, engine.config().general.acllog_max_len);
+}
+
+fn reason(denied: Denied) -> Reason {
+    match denied {
+        Denied::Database(_) => Reason::Database,
+        Denied::Command => Reason::Command,
+        Denied::Key(_) => Reason::Key,
+        Denied::Channel(_) => Reason::Channel,
+    }
 }

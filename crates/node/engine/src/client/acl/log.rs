@@ -6,7 +6,7 @@ use tessera_slot::Millis;
 
 /// The kind of access that was denied.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Reason {
+pub enum Reason {
     Database,
     Command,
     Key,
@@ -16,7 +16,7 @@ pub(crate) enum Reason {
 }
 
 impl Reason {
-    pub(crate) fn word(self) -> &'static str {
+    pub fn word(self) -> &'static str {
         match self {
             Reason::Database => "database",
             Reason::Command => "command",
@@ -30,7 +30,7 @@ impl Reason {
 
 /// Where it was denied.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Context {
+pub enum Context {
     /// To the client itself.
     Toplevel,
     /// Denied within the client's transaction.
@@ -40,7 +40,7 @@ pub(crate) enum Context {
 }
 
 impl Context {
-    pub(crate) fn word(self) -> &'static str {
+    pub fn word(self) -> &'static str {
         match self {
             Context::Toplevel => "toplevel",
             Context::Multi => "multi",
@@ -51,24 +51,24 @@ impl Context {
 
 /// Something that was denied.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Entry {
-    pub(crate) reason: Reason,
-    pub(crate) context: Context,
+pub struct Entry {
+    pub reason: Reason,
+    pub context: Context,
     /// The command, key or channel.
-    pub(crate) object: Vec<u8>,
-    pub(crate) user: Vec<u8>,
+    pub object: Vec<u8>,
+    pub user: Vec<u8>,
     /// The client's line in CLIENT LIST.
-    pub(crate) client: String,
+    pub client: String,
 }
 
 /// One kind of denial, which may have been repeated within a short time.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Logged {
-    pub(crate) entry: Entry,
-    pub(crate) count: u64,
-    pub(crate) id: u64,
-    pub(crate) created: Millis,
-    pub(crate) updated: Millis,
+pub struct Logged {
+    pub entry: Entry,
+    pub count: u64,
+    pub id: u64,
+    pub created: Millis,
+    pub updated: Millis,
 }
 
 /// So long after the last time, the same counts as something new.
@@ -86,7 +86,7 @@ struct Entries {
 
 /// The log. Its mutex is a leaf, taken only when something was denied or is shown.
 #[derive(Default)]
-pub(crate) struct Log(Mutex<Entries>);
+pub struct Log(Mutex<Entries>);
 
 impl Log {
     /// Adds what was denied just now; at most `longest` entries are kept.
@@ -116,12 +116,12 @@ impl Log {
     }
 
     /// The newest entries.
-    pub(crate) fn newest(&self, count: usize) -> Vec<Logged> {
+    pub fn newest(&self, count: usize) -> Vec<Logged> {
         self.0.lock().list.iter().take(count).cloned().collect()
     }
 
     /// Forgets all entries.
-    pub(crate) fn clear(&self) {
+    pub fn clear(&self) {
         self.0.lock().list.clear();
     }
 }

@@ -11,29 +11,18 @@
 //! Deliberately not here: files (the host reads and writes them; [`lines`] is their text), and the
 //! commands (`commands/server/acl.rs`).
 
-mod absent;
-pub(crate) mod access;
+pub mod access;
 pub(crate) mod certificate;
-mod commands;
-mod databases;
-pub(crate) mod lines;
 mod log;
-mod ordered;
+pub(crate) mod own;
 mod pass;
 mod revoke;
-mod selector;
-mod user;
 
-pub(crate) use access::{Denied, DeniedCall};
-pub(crate) use databases::Selected;
-pub(crate) use lines::is_name;
-pub use lines::{Users, UsersError};
+pub(crate) use access::DeniedCall;
 pub(crate) use log::{Context, Log};
-pub(crate) use pass::Pass;
-pub(crate) use selector::Selector;
-pub(crate) use user::User;
+pub use pass::Pass;
 
-use crate::{Engine, Fail, Mode, Session};
+use crate::{Engine, Mode, Session};
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use std::cell::RefCell;
@@ -41,18 +30,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicBool, AtomicU64};
+use tessera_acl::{DEFAULT, RuleFault, User, Users, has_all_channels};
 use tessera_config::Config;
-use tessera_config::table::general::AclPubsubDefault;
 use tessera_config::value::Secret;
 use tessera_slot::Millis;
-
-/// The user of connections that have not authenticated as another.
-pub(crate) const DEFAULT: &[u8] = b"default";
+use tessera_table::Fail;
 
 /// A name under which clients authenticate.
 #[derive(Debug)]
-pub(crate) struct Account {
-    pub(crate) name: Box<[u8]>,
+pub struct Account {
+    /// The user's name.
+    pub name: Box<[u8]>,
     user: ArcSwap<User>,
     /// Raised after each change of `user`, so that sessions know when their copy is old.
     version: AtomicU64,
@@ -74,7 +62,7 @@ impl Account {
     }
 
     /// Whether the user may do everything.
-    pub(crate) fn is_unrestricted(&self) -> bool {
+    pub fn is_unrestricted(&self) -> bool {
         self.is_unrestricted.load(Relaxed)
     }
 
@@ -88,7 +76,7 @@ impl Account {
     }
 
     /// The user's current permissions.
-    pub(crate) fn user(&self) -> Arc<User> {
+    pub fn user(&self) -> Arc<User> {
         self.user.load_full()
     }
 
@@ -124,7 +112,8 @@ pub struct Acl {
     default: Arc<Account>,
     /// The node itself. It is not among the accounts, so nobody logs in as it.
     own: Arc<Account>,
-    pub(crate) log: Log,
+    /// The calls and logins that were denied.
+    pub log: Log,
     /// When the last wrong password is answered, Unix ms.
     last_refusal: AtomicU64,
     /// Raised after each change of the users.
@@ -134,7 +123,7 @@ pub struct Acl {
 /// The time between the replies to wrong passwords, of all clients, in milliseconds.
 const BETWEEN_REFUSALS: u64 = 10;
 /// The longest time after which a wrong password is answered, in milliseconds.
-pub(crate) const LATEST_REFUSAL: u64 = 1000;
+pub const LATEST_REFUSAL: u64 = 1000;
 
 impl Acl {
     /// The default user alone, who may do everything, with the password of the configuration.
@@ -153,24 +142,24 @@ impl Acl {
     }
 
     /// An account by its name.
-    pub(crate) fn get(&self, name: &[u8]) -> Option<Arc<Account>> {
+    pub fn get(&self, name: &[u8]) -> Option<Arc<Account>> {
         self.accounts.lock().get(name).cloned()
     }
 
     /// All accounts, by name.
-    pub(crate) fn all(&self) -> Vec<Arc<Account>> {
+    pub fn all(&self) -> Vec<Arc<Account>> {
         self.accounts.lock().values().cloned().collect()
     }
 
     /// The account for which a client acts.
     #[inline]
-    pub(crate) fn of<'a>(&'a self, session: &'a Session) -> &'a Account {
+    pub fn of<'a>(&'a self, session: &'a Session) -> &'a Account {
         session.account.as_deref().unwrap_or(&self.default)
     }
 
     /// How long the reply to a wrong password waits, in milliseconds. The first comes at once, and
     /// each of many a little after the one before.
-    pub(crate) fn delay_of_refusal(&self, now: Millis) -> u64 {
+    pub fn delay_of_refusal(&self, now: Millis) -> u64 {
         let next = |last: u64| {
             (last + BETWEEN_REFUSALS).clamp(now.0, now.0.saturating_add(LATEST_REFUSAL))
         };
@@ -214,7 +203,7 @@ impl Acl {
     ///
     /// # Errors
     /// The reply to a wrong name or password. It does not tell which is wrong.
-    pub(crate) fn authenticate(
+    pub fn authenticate(
         &self,
         session: &mut Session,
         name: &[u8],
@@ -250,7 +239,7 @@ impl Acl {
     /// Acts for the user of this name without a password; empty: the default one. False: there is
     /// no such user.
     #[inline]
-    pub(crate) fn act_as(&self, session: &mut Session, name: &[u8]) -> bool {
+    pub fn act_as(&self, session: &mut Session, name: &[u8]) -> bool {
         let name = if name.is_empty() { DEFAULT } else { name };
         let present = self.of(session);
         *present.name == *name
@@ -271,7 +260,7 @@ impl Acl {
     }
 
     /// The client is as one that has just connected.
-    pub(crate) fn be_nobody(&self, session: &mut Session) {
+    pub fn be_nobody(&self, session: &mut Session) {
         session.account = None;
         session.user = CachedUser::default();
         session.info.names.lock().user.clear();
@@ -301,19 +290,14 @@ impl Acl {
     }
 
     /// Whether the default user takes any password.
-    pub(crate) fn has_no_password(&self) -> bool {
+    pub fn has_no_password(&self) -> bool {
         self.default.user.load().takes_any_password
     }
 }
 
 /// The reply to a login that is refused.
-pub(crate) fn wrong_password() -> Fail {
+pub fn wrong_password() -> Fail {
     Fail::text("WRONGPASS invalid username-password pair or user is disabled.")
-}
-
-/// Whether new users may use all channels.
-pub(crate) fn has_all_channels(config: &Config) -> bool {
-    config.general.acl_pubsub_default == AclPubsubDefault::AllChannels
 }
 
 impl Engine {
@@ -326,7 +310,7 @@ impl Engine {
         thread: usize,
         name: &[u8],
         rules: &[Vec<u8>],
-    ) -> Result<(), user::RuleFault> {
+    ) -> Result<(), RuleFault> {
         let all_channels = has_all_channels(&self.config());
         let mut user = match self.acl.get(name) {
             Some(account) => User::clone(&account.user()),

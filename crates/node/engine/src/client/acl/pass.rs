@@ -1,27 +1,26 @@
 //! The keys that one call may use without naming them.
 
-use super::databases::Selected;
-use super::selector::Selector;
-use super::user::User;
 use super::{Account, Acl, access};
-use crate::peer::wire::Call;
-use crate::table::command::{Command, Flags, KeyUse};
-use crate::table::rights::Rights;
-use crate::{Args, Engine, Session};
+use crate::{Engine, Session};
 use smallvec::SmallVec;
 use std::sync::Arc;
+use tessera_acl::{Selected, Selector, User};
+use tessera_peer::wire::Call;
+use tessera_table::{Args, Command, Flags, KeyUse, Rights};
 
 /// The keys that a user may use in one call, by the [`Rights`] of its command.
-pub(crate) enum Pass {
+pub enum Pass {
     /// It allows every key.
     All,
     /// It allows no key.
     Nothing,
     /// It allows the keys that one of the user's selectors allows for this use.
     Some {
+        /// The client's user.
         user: Arc<User>,
         /// The positions of the selectors that allow the call.
         selectors: SmallVec<usize, 4>,
+        /// How the command uses the keys.
         key_use: KeyUse,
     },
 }
@@ -64,8 +63,8 @@ impl Pass {
     ///
     /// # Errors
     /// The reply, if the user may not make the call on this node.
-    pub(crate) fn of(acl: &Acl, name: &[u8], call: &Call) -> Result<Pass, String> {
-        let name = if name.is_empty() { super::DEFAULT } else { name };
+    pub fn of(acl: &Acl, name: &[u8], call: &Call) -> Result<Pass, String> {
+        let name = if name.is_empty() { tessera_acl::DEFAULT } else { name };
         let denied = |why: &str| format!("NOPERM User {} {why}", String::from_utf8_lossy(name));
         let account = acl.get(name).ok_or_else(|| denied("does not exist on every shard"))?;
         if account.is_unrestricted() {
@@ -83,7 +82,7 @@ impl Pass {
     }
 
     /// The pass for another use of the keys.
-    pub(crate) fn for_use(&self, key_use: KeyUse) -> Pass {
+    pub fn for_use(&self, key_use: KeyUse) -> Pass {
         match self {
             Pass::All => Pass::All,
             Pass::Nothing => Pass::Nothing,
@@ -106,23 +105,23 @@ impl Pass {
 
     /// Whether it allows a key.
     #[inline]
-    pub(crate) fn allows(&self, key: &[u8]) -> bool {
+    pub fn allows(&self, key: &[u8]) -> bool {
         self.any(|selector, key_use| selector.allows_key(key, key_use))
     }
 
     /// Whether it allows every key that begins with one of these prefixes.
-    pub(crate) fn covers(&self, prefixes: &[Vec<u8>]) -> bool {
+    pub fn covers(&self, prefixes: &[Vec<u8>]) -> bool {
         let covers = |prefix: &Vec<u8>| self.any(|it, key_use| it.allows_prefix(prefix, key_use));
         prefixes.iter().all(covers)
     }
 
     /// Whether it allows every key.
-    pub(crate) fn covers_all(&self) -> bool {
+    pub fn covers_all(&self) -> bool {
         self.covers(&[Vec::new()])
     }
 
     /// A number that changes with the keys that it allows.
-    pub(crate) fn digest(&self) -> u64 {
+    pub fn digest(&self) -> u64 {
         let Pass::Some { user, selectors, .. } = self else { return 0 };
         let patterns: Vec<_> =
             selectors.iter().map(|&at| user.selectors[at].describe_keys()).collect();

@@ -1,13 +1,13 @@
 //! Applies reduced permissions to connected clients. A client that is subscribed to a forbidden
 //! channel is disconnected. A client that is blocked on a forbidden key gets an error.
 
-use super::User;
-use super::access::Denied;
-use crate::push::pubsub::{Space, Subscribers};
-use crate::table::command::KeyUse;
+use crate::push::pubsub::Subscribers;
 use crate::wait::blocking::Ending;
-use crate::{Engine, Fail, Waiter};
+use crate::{Engine, Waiter};
 use std::sync::atomic::Ordering::Relaxed;
+use tessera_acl::{Denied, User};
+use tessera_peer::wire::Space;
+use tessera_table::{Fail, KeyUse};
 
 /// Takes from the clients of a user what the user, as it is now, does not allow.
 pub(super) fn revoke(engine: &Engine, thread: usize, name: &[u8], user: &User) {
@@ -21,7 +21,7 @@ pub(super) fn revoke(engine: &Engine, thread: usize, name: &[u8], user: &User) {
                 return None;
             }
             let denied = denied_wait(user, waiter)?;
-            let command = crate::commands::entry(waiter.entry()?);
+            let command = tessera_table::index::entry(waiter.entry()?);
             let text = format!("NOPERM {}", denied.in_words(name, command));
             Some(Ending::Denied(Fail::text(text)))
         });
@@ -57,8 +57,8 @@ pub(super) fn revoke(engine: &Engine, thread: usize, name: &[u8], user: &User) {
 
 /// Disconnects clients in MONITOR whose user may not call that any more.
 fn revoke_monitors(engine: &Engine, name: &[u8], user: &User) {
-    let Some((index, _)) = crate::commands::entry_named("monitor") else { return };
-    let no_args = crate::Args::new(&[], &[]);
+    let Some((index, _)) = tessera_table::index::entry_named("monitor") else { return };
+    let no_args = tessera_table::Args::new(&[], &[]);
     if user.selectors.iter().any(|selector| selector.commands.allow(index, no_args)) {
         return;
     }
@@ -73,8 +73,8 @@ fn revoke_monitors(engine: &Engine, name: &[u8], user: &User) {
 /// Why a user may not wait as this one does.
 fn denied_wait(user: &User, waiter: &Waiter) -> Option<Denied> {
     let index = waiter.entry()?;
-    let command = crate::commands::entry(index);
-    let no_args = crate::Args::new(&[], &[]);
+    let command = tessera_table::index::entry(index);
+    let no_args = tessera_table::Args::new(&[], &[]);
     let database = waiter.database()?;
     let selectors = || user.selectors.iter().filter(|one| one.databases.contains(database));
     if selectors().next().is_none() {

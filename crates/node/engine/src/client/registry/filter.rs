@@ -7,19 +7,26 @@ use std::sync::atomic::Ordering::Relaxed;
 
 /// A statement about a client.
 #[derive(Clone, Debug)]
-pub(crate) enum Condition {
+pub enum Condition {
     /// It has one of these ids.
     Ids(BTreeSet<u64>),
+    /// It is of this kind.
     Kind(ClientKind),
     /// The peer's address, with its port.
     Address(Vec<u8>),
+    /// It has connected to this address.
     LocalAddress(Vec<u8>),
     /// The peer's address, without port and brackets.
     Ip(Vec<u8>),
+    /// It acts for this user.
     User(Vec<u8>),
+    /// It has this name.
     Name(Vec<u8>),
+    /// It uses this library.
     Library(Vec<u8>),
+    /// It uses this version of its library.
     LibraryVersion(Vec<u8>),
+    /// It has selected this database.
     Database(usize),
     /// It has been connected for at least this many seconds.
     Age(u64),
@@ -71,7 +78,7 @@ pub struct ClientFilter {
     /// Each condition, and whether it must hold or must not.
     conditions: Vec<(Condition, bool)>,
     /// The id of a client that is left out.
-    pub(crate) except: Option<u64>,
+    pub except: Option<u64>,
 }
 
 impl ClientFilter {
@@ -81,12 +88,12 @@ impl ClientFilter {
     }
 
     /// The clients that meet one condition.
-    pub(crate) fn of(condition: Condition) -> ClientFilter {
+    pub fn of(condition: Condition) -> ClientFilter {
         ClientFilter { conditions: vec![(condition, true)], except: None }
     }
 
     /// Adds a condition. It replaces an earlier one of its sort, but ids add up, as in Valkey.
-    pub(crate) fn add(&mut self, condition: Condition, must_hold: bool) {
+    pub fn add(&mut self, condition: Condition, must_hold: bool) {
         let sort = (discriminant(&condition), must_hold);
         let earlier =
             self.conditions.iter_mut().find(|(one, must)| (discriminant(one), *must) == sort);

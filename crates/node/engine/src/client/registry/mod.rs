@@ -4,7 +4,7 @@ mod filter;
 mod parts;
 
 pub use filter::ClientFilter;
-pub(crate) use filter::Condition;
+pub use filter::Condition;
 pub use parts::{
     AckWait, ClientActivity, ClientBuffers, ClientOptions, ClientSocket, ClientTransaction,
     ClientWait,
@@ -54,7 +54,7 @@ pub struct ClientNames {
 impl ClientNames {
     /// The user for whom the client acts.
     pub(crate) fn user_name(&self) -> &[u8] {
-        if self.user.is_empty() { crate::client::acl::DEFAULT } else { &self.user }
+        if self.user.is_empty() { tessera_acl::DEFAULT } else { &self.user }
     }
 }
 
@@ -66,9 +66,9 @@ pub struct ClientInfo {
     /// How the client is connected.
     pub socket: ClientSocket,
     /// It has no connection of its own, and is reached over this link.
-    pub(crate) via: Option<crate::peer::intents::Address>,
+    pub(crate) via: Option<tessera_peer::intents::Address>,
     /// The slow calls that the link's next response reports.
-    pub(crate) timings: Mutex<Vec<crate::peer::wire::Timing>>,
+    pub(crate) timings: Mutex<Vec<tessera_peer::wire::Timing>>,
     /// The I/O thread that owns the connection.
     thread: AtomicUsize,
     /// Whether it may change: [`FREE`], [`MOVING`] or [`PINNED`].
@@ -86,7 +86,8 @@ pub struct ClientInfo {
     /// The size of the client's transaction.
     pub transaction: ClientTransaction,
     pub(crate) subscriptions: ClientSubscriptions,
-    pub(crate) tracking: ClientTracking,
+    /// Its state of client-side caching.
+    pub tracking: ClientTracking,
     /// The client's share in [`Clients::memory`].
     pub(crate) accounted: AtomicUsize,
     /// To be disconnected by its thread; set by [`Clients::kill`].
@@ -136,7 +137,7 @@ impl ClientInfo {
 
     /// Keeps the connection on its thread, where another client's invalidations find it. False: it
     /// is moving just now.
-    pub(crate) fn pin(&self) -> bool {
+    pub fn pin(&self) -> bool {
         self.mobility.compare_exchange(FREE, PINNED, AcqRel, Acquire) != Err(MOVING)
     }
 
@@ -213,7 +214,7 @@ impl ClientInfo {
         let multi_bytes = self.transaction.queued_bytes.load(Relaxed);
         let [sub, psub, ssub] =
             self.subscriptions.counts.each_ref().map(|count| count.load(Relaxed));
-        let command = crate::commands::name_of(self.activity.last_command.load(Relaxed));
+        let command = tessera_table::index::name_of(self.activity.last_command.load(Relaxed));
         format!(
             "id={} addr={} laddr={} fd={} name={} age={} idle={} flags={}{capabilities} db={} sub={sub} psub={psub} ssub={ssub} multi={} watch={} \
              qbuf={query} qbuf-free={query_free} argv-mem={parsed} multi-mem={multi_bytes} rbs={reply_room} rbp={reply_room} obl=0 oll=0 omem={reply} \

@@ -82,11 +82,11 @@ pub struct ClientOptions {
     /// CLIENT NO-TOUCH.
     pub no_touch: AtomicBool,
     /// CLIENT IMPORT-SOURCE.
-    pub(crate) import_source: AtomicBool,
+    pub import_source: AtomicBool,
     /// It is the source of a slot migration.
     pub(crate) brings_slots: AtomicBool,
     /// CLIENT CAPA redirect.
-    pub(crate) takes_redirects: AtomicBool,
+    pub takes_redirects: AtomicBool,
     /// READONLY.
     pub readonly: AtomicBool,
     /// MONITOR.
@@ -94,7 +94,7 @@ pub struct ClientOptions {
     /// It is connected to the proxy port.
     pub(crate) is_proxied: AtomicBool,
     /// The peer has shown with PEER that it is a node of the cluster.
-    pub(crate) is_node: AtomicBool,
+    pub is_node: AtomicBool,
 }
 
 /// A client's waiting for replicas (WAIT). Its own thread begins and ends it; CLIENT UNBLOCK, on
@@ -121,7 +121,7 @@ pub struct ClientWait {
     /// How far waiting for replicas (WAIT) has come, as a number of [`AckWait`].
     ack_wait: AtomicU8,
     /// The client's waiter in a blocking command.
-    pub(crate) waiter: Mutex<Option<Arc<crate::Waiter>>>,
+    pub waiter: Mutex<Option<Arc<crate::Waiter>>>,
 }
 
 impl ClientWait {
@@ -183,7 +183,7 @@ const BROKEN: u8 = 2;
 
 /// The client's CLIENT TRACKING, as other clients see it.
 #[derive(Debug)]
-pub(crate) struct ClientTracking {
+pub struct ClientTracking {
     /// The client to which messages of client-side caching go, 0 for itself; -1: there are none.
     pub(super) redirect: AtomicI64,
     /// The letters that CLIENT LIST shows for client-side caching, as bits.
@@ -204,7 +204,7 @@ impl ClientTracking {
     }
 
     /// Whether that was noted.
-    pub(crate) fn has_broken_redirect(&self) -> bool {
+    pub fn has_broken_redirect(&self) -> bool {
         self.letters.load(Relaxed) & BROKEN != 0
     }
 }

@@ -4,9 +4,9 @@
 //! disabled, since the change may have been meant to revoke something.
 
 use super::entry::{self, Key};
-use crate::client::acl::{DEFAULT, User};
 use crate::{Engine, Mode};
 use std::sync::Arc;
+use tessera_acl::{DEFAULT, User};
 use tessera_config::{Directive, SetContext, SetError};
 
 /// Applies committed changes. Called with nothing locked, by the thread with this number.

@@ -5,21 +5,27 @@
 
 use super::entry::{self, Key};
 use super::node_login;
-use crate::client::acl::{DEFAULT, User, has_all_channels};
-use crate::{Done, Engine, Fail};
+use crate::Engine;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use tessera_acl::{DEFAULT, User, has_all_channels};
 use tessera_cluster::Edit;
 use tessera_config::{SetContext, SetError};
+use tessera_table::{Done, Fail};
 
 /// A change that a client asks for.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Change {
+pub enum Change {
+    /// Sets directives, given by their names and values.
     SetDirectives(Vec<(Vec<u8>, Vec<u8>)>),
+    /// Creates or changes a user.
     SetUser {
+        /// The user's name.
         name: Vec<u8>,
+        /// The rules, as in ACL SETUSER.
         rules: Vec<Vec<u8>>,
     },
+    /// Deletes the users with these names.
     DeleteUsers(Vec<Vec<u8>>),
     /// Each node's own values return.
     Unset(Vec<Key>),
@@ -52,7 +58,7 @@ impl Change {
 }
 
 /// The reply to a change while settings are not shared.
-pub(crate) fn not_shared() -> Fail {
+pub fn not_shared() -> Fail {
     Fail::text(
         "ERR Settings are not shared. That needs 'cluster-shared-settings yes', and a cluster \
          without Redis, Valkey or older Tessera nodes",

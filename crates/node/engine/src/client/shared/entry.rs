@@ -8,7 +8,7 @@
 //! A stored value is a counter (4 bytes, little-endian) followed by the text. Each write raises the
 //! counter. Without it, setting the same value again would not reach a node that differs locally.
 
-use crate::client::acl::{DEFAULT, User};
+use tessera_acl::{DEFAULT, User};
 use tessera_config::Directive;
 use tessera_config::text::shown;
 
@@ -18,8 +18,10 @@ const COUNTER_BYTES: usize = 4;
 
 /// The name of a shared setting.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) enum Key {
+pub enum Key {
+    /// The directive with this name.
     Directive(Vec<u8>),
+    /// The user with this name.
     User(Vec<u8>),
 }
 

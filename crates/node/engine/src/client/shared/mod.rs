@@ -8,19 +8,19 @@
 //! Deliberately not here: consensus, files, and waiting for a change.
 
 pub(crate) mod apply;
-pub(crate) mod change;
-pub(crate) mod entry;
+pub mod change;
+pub mod entry;
 mod node_login;
-pub(crate) mod report;
+pub mod report;
 pub(crate) mod saved;
 
-use super::acl::User;
 use entry::Key;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
+use tessera_acl::User;
 use tessera_config::{Config, SetContext};
 
 /// The shared settings as this node has applied them.
@@ -45,7 +45,7 @@ struct State {
 
 impl SharedSettings {
     /// Whether the proxy port changes the shared settings.
-    pub(crate) fn is_on(&self) -> bool {
+    pub fn is_on(&self) -> bool {
         self.is_on.load(Relaxed)
     }
 
@@ -60,7 +60,7 @@ impl SharedSettings {
     }
 
     /// The number of shared settings that this node could not apply.
-    pub(crate) fn failure_count(&self) -> usize {
+    pub fn failure_count(&self) -> usize {
         self.state.lock().failures.len()
     }
 

@@ -5,8 +5,8 @@
 
 use super::change::Draft;
 use super::entry::Key;
-use crate::client::acl::DEFAULT;
-use crate::{Done, Fail};
+use tessera_acl::DEFAULT;
+use tessera_table::{Done, Fail};
 
 const USER: &str = "masteruser";
 const PASSWORD: &str = "masterauth";

@@ -9,7 +9,7 @@ use tessera_resp::Reply;
 
 /// A question about the shared settings.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Report {
+pub enum Report {
     /// The directives that match these patterns.
     Directives(Vec<Vec<u8>>),
     /// The users with these names; all, if there is no name.

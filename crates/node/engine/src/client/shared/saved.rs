@@ -2,9 +2,9 @@
 
 use super::apply::apply_shared;
 use super::entry::{self, Key};
-use crate::client::acl::DEFAULT;
-use crate::{Engine, Users};
+use crate::Engine;
 use std::collections::BTreeMap;
+use tessera_acl::{DEFAULT, Users};
 use tessera_cluster::{Cluster, ClusterConfig, Now, SettingsFileError};
 use tessera_config::{Config, SetContext};
 use tessera_slot::Millis;

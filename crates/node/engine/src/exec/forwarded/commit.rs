@@ -8,17 +8,17 @@ use super::run::Memory;
 use super::{Served, Serving};
 use crate::client::remote::Ending;
 use crate::keys::db::Db;
-use crate::peer::transactions::{Decision, KEPT_REPLIES, Prepared, Record};
-use crate::peer::wire::{
-    Anchor, ByteBuf, Call, Detour, Ended, NOT_FREE, Part, Relay, Response, TransactionId, Unsettled,
-};
 use crate::push::events::{EventClass, Notifier};
-use crate::{Engine, Mode, Session, UnreadableRecord};
+use crate::{Engine, Mode, Session};
 use std::borrow::Cow;
 use std::sync::Arc;
 use tessera_cluster::ViewRole;
 use tessera_config::Config;
 use tessera_config::table::general::PropagationErrorBehavior;
+use tessera_peer::transactions::{Decision, KEPT_REPLIES, Prepared, Record, UnreadableRecord};
+use tessera_peer::wire::{
+    Anchor, ByteBuf, Call, Detour, Ended, NOT_FREE, Part, Relay, Response, TransactionId, Unsettled,
+};
 use tessera_resp::Protocol;
 use tessera_slot::{Millis, Slot, SlotState};
 
@@ -27,7 +27,7 @@ impl Serving<'_, '_, '_> {
     pub(super) fn prepare(&mut self, part: Part, decider: Anchor) -> Served {
         self.check_part(&part)?;
         if self.engine.mode().intersects(Mode::STOPPING) {
-            return Err(Detour::Down(crate::wire::STOPPING.to_owned()));
+            return Err(Detour::Down(tessera_peer::wire::STOPPING.to_owned()));
         }
         let scope = self.engine.transactions.lock().begin(part.id).cloned().ok_or(Detour::Lost)?;
         let now = self.time_of(part.id);

@@ -1,9 +1,6 @@
 //! Copies of keys for other nodes: whole, or only the part that a command needs.
 
 use crate::keys::db::{Db, store};
-use crate::peer::wire::{
-    Detour, Excerpt, Extent, KeyCopy, MEMORY_PER_BYTE, Name, Step, TOO_MANY_BYTES,
-};
 use crate::{Engine, Session};
 use std::collections::BTreeSet;
 use tessera_collections::module::Progress;
@@ -12,6 +9,9 @@ use tessera_collections::table::Item;
 use tessera_collections::{AnyCollection, Digits, Element};
 use tessera_config::Config;
 use tessera_dataset::{Payload, Thresholds, take_in};
+use tessera_peer::wire::{
+    Detour, Excerpt, Extent, KeyCopy, MEMORY_PER_BYTE, Name, Step, TOO_MANY_BYTES,
+};
 use tessera_rdb::{Checksum, Compression, DumpBody, Limits, Options, Version, VersionCheck, value};
 use tessera_slot::Millis;
 use tessera_store::{Entry, NewValue, Value};
@@ -32,7 +32,7 @@ pub(super) fn excerpts(
 ) -> Result<Vec<Excerpt>, Detour> {
     let members = match &step.extent {
         Extent::Members(payload) if !payload.is_empty() => {
-            match parse(&engine.config(), payload)? {
+            match parse(engine, &engine.config(), payload)? {
                 Value::Collection(pivot) => first_members(&pivot, usize::MAX),
                 _ => Members::new(),
             }
@@ -148,20 +148,25 @@ pub(super) fn copy(
 }
 
 /// Puts a copy into a locked slot.
-pub(super) fn load(db: &mut Db<'_, '_>, config: &Config, copy: &KeyCopy) -> Result<(), Detour> {
+pub(super) fn load(
+    engine: &Engine,
+    db: &mut Db<'_, '_>,
+    config: &Config,
+    copy: &KeyCopy,
+) -> Result<(), Detour> {
     if copy.payload.is_empty() {
         return Ok(());
     }
     let _scope = tessera_memory::Scope::data();
-    let value = parse(config, &copy.payload)?;
+    let value = parse(engine, config, &copy.payload)?;
     let access = db.access();
     let lookup = db.lookup_in(copy.name.db as usize, db.place(&copy.name.key));
     store(lookup, NewValue::Owned(value), copy.expiry.map(Millis), access);
     Ok(())
 }
 
-fn parse(config: &Config, payload: &[u8]) -> Result<Value, Detour> {
-    let thresholds = Thresholds::of(config, crate::commands::index::loaders());
+fn parse(engine: &Engine, config: &Config, payload: &[u8]) -> Result<Value, Detour> {
+    let thresholds = Thresholds::of(config, engine.handlers.loaders);
     DumpBody::verify_with(payload, Checksum::Off, VersionCheck::Strict)
         .ok()
         .and_then(|body| body.parse(Limits { string: u32::MAX.into() }).ok())

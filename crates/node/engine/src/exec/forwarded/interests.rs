@@ -2,10 +2,10 @@
 //! its watched keys, its subscriptions and its tracking.
 
 use super::{Served, Serving};
-use crate::peer::wire::{ByteBuf, Detour, Interest, Name, Response, Want};
 use crate::push::tracking::{self, Choice};
 use crate::wait::blocking::{ReadyKey, Yields};
 use crate::{Engine, Session};
+use tessera_peer::wire::{ByteBuf, Detour, Interest, Name, Response, Want};
 use tessera_slot::Millis;
 use tessera_store::SharedGuard;
 

@@ -4,13 +4,13 @@ use super::copies::copy;
 use super::placement::Used;
 use super::{Served, Serving};
 use crate::keys::db::{Db, Key, Locks};
-use crate::peer::transactions::{Grant, Terms};
-use crate::peer::wire::{Detour, Lock, Name, Response, TOO_MANY_KEYS, TransactionId};
-use crate::table::command::Flags;
 use crate::{Engine, Mode, Session};
 use tessera_config::Glob;
+use tessera_peer::transactions::{Grant, Terms};
+use tessera_peer::wire::{Detour, Lock, Name, Response, TOO_MANY_KEYS, TransactionId};
 use tessera_slot::{Slot, SlotState};
 use tessera_store::AllSlots;
+use tessera_table::Flags;
 
 impl<'k> Serving<'_, '_, 'k> {
     /// Locks the slots of these keys, or all, for `work`. Keys may expire by that.

@@ -1,4 +1,4 @@
-//! A participant: it serves the requests of a link ([`crate::wire`]).
+//! A participant: it serves the requests of a link ([`tessera_peer::wire`]).
 //!
 //! Each request runs in a session that acts for the coordinator's client, with the rights that its
 //! user has here. No request waits, so no client holds up the others of its link. The link's own
@@ -21,7 +21,7 @@ mod copies;
 mod interests;
 mod lock;
 mod observe;
-pub(crate) mod placement;
+pub mod placement;
 mod reserve;
 mod run;
 mod step;
@@ -31,19 +31,20 @@ mod workspace;
 pub(super) use commit::{end_part, record_end, send_events};
 
 use crate::client::remote::{Link, Remote, Side};
-use crate::peer::intents::Address;
-use crate::peer::wire::{
+use crate::push::tracking;
+use crate::wait::blocking::Yields;
+use crate::{ClientInfo, Engine, Iteration, Mode, Outcome, Session};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use tessera_peer::intents::Address;
+use tessera_peer::wire::{
     self, Call, Caller, Conditions, Detour, Frame, LARGE_REPLY, Request, Response, TransactionId,
     Verb,
 };
-use crate::push::tracking;
-use crate::wait::blocking::Yields;
-use crate::{Args, ClientInfo, Engine, Fail, Iteration, Mode, Outcome, Session};
-use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use tessera_resp::{Protocol, Reply};
 use tessera_slot::Millis;
 use tessera_store::SharedGuard;
+use tessera_table::{Args, Fail};
 
 /// The response to a request; an error has had no effect.
 type Served = Result<Response, Detour>;

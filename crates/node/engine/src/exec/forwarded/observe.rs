@@ -5,8 +5,8 @@ use super::{Served, Serving};
 use crate::client::acl::access;
 use crate::client::remote::Side;
 use crate::observe::command_log::About;
-use crate::peer::wire::{self, Call, Caller, Detour, Frame, Note, Origin, Response, Timing, Verb};
 use crate::{Outcome, Session};
+use tessera_peer::wire::{self, Call, Caller, Detour, Frame, Note, Origin, Response, Timing, Verb};
 use tessera_resp::Reply;
 
 impl Serving<'_, '_, '_> {

@@ -1,13 +1,13 @@
 //! Whether a command's keys are served here, and whether a transaction holds them.
 
 use crate::keys::db::{Db, Key};
-use crate::peer::intents::Scope;
-use crate::peer::keys_of;
-use crate::peer::wire::{Detour, Name};
-use crate::table::command::{Command, Flags};
-use crate::{Args, Engine, Fail, Mode, Session};
+use crate::{Engine, Mode, Session};
+use tessera_peer::intents::Scope;
+use tessera_peer::keys_of;
+use tessera_peer::wire::{Detour, Name};
 use tessera_slot::{Slot, SlotState};
 use tessera_store::Busy;
+use tessera_table::{Args, Command, Fail, Flags};
 
 /// The keys that some calls use. Their slots are locked.
 #[derive(Default)]
@@ -163,7 +163,7 @@ fn is_parted(engine: &Engine, db: &mut Db<'_, '_>, index: usize, key: Key<'_>) -
 }
 
 /// Fails unless this node serves a slot that is in this state.
-pub(crate) fn check_slot(
+pub fn check_slot(
     engine: &Engine,
     (slot, state): (Slot, SlotState),
     asking: &[Slot],
@@ -192,7 +192,7 @@ pub(crate) fn check_slot(
 }
 
 /// Makes a session wait for an obstacle. A coordinator is told what it is.
-pub(crate) fn wait_for(session: &mut Session, obstacle: Detour, slot: Option<Slot>) -> Fail {
+pub fn wait_for(session: &mut Session, obstacle: Detour, slot: Option<Slot>) -> Fail {
     match &mut session.remote {
         Some(remote) => remote.leave(obstacle),
         None => {

@@ -9,15 +9,14 @@ use super::copies::SAMPLES;
 use super::lock::acquire;
 use super::placement::Used;
 use super::{Served, Serving};
-use crate::Args;
 use crate::exec::admission;
 use crate::keys::db::{Db, Key};
-use crate::peer::batch::Returns;
-use crate::peer::wire::{Call, LARGE_REPLY, Lock, Response};
-use crate::table::command::Flags;
 use tessera_collections::{AnyCollection, Hash, List};
+use tessera_peer::Returns;
+use tessera_peer::wire::{Call, LARGE_REPLY, Lock, Response};
 use tessera_slot::SlotState;
 use tessera_store::Entry;
+use tessera_table::{Args, Flags};
 
 /// A collection with more elements is not measured, and counts as too large.
 const MOST_ELEMENTS: usize = 512;

@@ -7,15 +7,15 @@ use crate::exec::execute::{PROPAGATED, Refusal};
 use crate::exec::route::Route;
 use crate::exec::transaction::{Transaction, exec};
 use crate::keys::evict::{self, Room};
-use crate::peer::wire::{
-    ByteBuf, Call, Caller, Detour, LARGE_REPLY, NOT_FREE, OUT_OF_MEMORY, Origin, Response,
-};
 use crate::script::digest_of;
-use crate::table::command::{Command, Flags, Role, ScriptBy};
 use crate::{FinishedCall, Iteration, Mode, Outcome, Park};
 use tessera_memory::{Consumer, Owner, Reservation};
+use tessera_peer::wire::{
+    ByteBuf, Call, Caller, Detour, LARGE_REPLY, NOT_FREE, OUT_OF_MEMORY, Origin, Response,
+};
 use tessera_resp::Reply;
 use tessera_slot::Millis;
+use tessera_table::{Command, Flags, Role, ScriptBy};
 
 /// No further call of a request runs once its replies have so many bytes.
 const MUCH_OUTPUT: usize = 256 << 10;

@@ -15,17 +15,17 @@ use crate::exec::execute::PROPAGATED;
 use crate::exec::iteration::CallContext;
 use crate::keys::db::{Db, ExpiredKeys, Hashes, store};
 use crate::keys::undo::Undo;
-use crate::peer::wire::{
-    Call, Detour, Name, Origin, Response, Step, Stepped, TOO_MANY_BYTES, TransactionId,
-};
 use crate::push::outbox;
-use crate::table::command::{Command, Flags, Group};
 use crate::{Engine, FinishedCall, Session};
 use std::collections::BTreeSet;
 use std::ops::Range;
+use tessera_peer::wire::{
+    Call, Detour, Name, Origin, Response, Step, Stepped, TOO_MANY_BYTES, TransactionId,
+};
 use tessera_resp::{Protocol, Reply};
 use tessera_slot::Slot;
 use tessera_store::NewValue;
+use tessera_table::{Command, Flags, Group};
 
 /// Values take up to so many times more memory in an undo log than their copies have bytes.
 const UNDO_OVERHEAD: u64 = 4;
@@ -205,8 +205,9 @@ impl Running<'_> {
                 displaced.push((&remote_key.name, access, found.remove()));
             }
         }
-        let loaded =
-            remote_keys.iter().try_for_each(|it| copies::load(db, self.context.config, it));
+        let loaded = remote_keys
+            .iter()
+            .try_for_each(|it| copies::load(self.engine, db, self.context.config, it));
         let mut undo = Box::default();
         let stepped = loaded.map(|()| self.run_calls(db, session, &mut undo));
         undo.roll_back(db);

@@ -6,12 +6,12 @@
 
 use super::Serving;
 use crate::keys::db::{Db, Locks};
-use crate::peer::wire::{Detour, TransactionId};
-use crate::table::command::Flags;
 use crate::{ClientInfo, Engine, Iteration, Session};
 use std::sync::Arc;
+use tessera_peer::wire::{Detour, TransactionId};
 use tessera_slot::Slot;
 use tessera_store::{Busy, ExclusiveGuard, SharedGuard, WaitBudget};
+use tessera_table::Flags;
 
 /// Does `work` on locked slots, unnoticed by WATCH, blocked clients and client-side caches.
 pub(super) fn muted<'w, 'k, T>(

@@ -9,16 +9,16 @@ use super::{Served, Serving};
 use crate::Engine;
 use crate::client::remote::Workspace;
 use crate::keys::db::{Hashes, Locks};
-use crate::peer::wire::{
-    ByteBuf, Call, Detour, Evaluation, KeyCopy, KeyEvent, Name, Origin, Response, TOO_LONG,
-};
 use crate::push::outbox::{self, Held};
-use crate::table::command::Flags;
 use tessera_log::WriteBatch;
 use tessera_memory::Scope;
+use tessera_peer::wire::{
+    ByteBuf, Call, Detour, Evaluation, KeyCopy, KeyEvent, Name, Origin, Response, TOO_LONG,
+};
 use tessera_resp::Reply;
 use tessera_slot::Millis;
 use tessera_store::{AllSlots, Keyspace, KeyspaceOptions, Lookup, Placement};
+use tessera_table::Flags;
 
 impl Serving<'_, '_, '_> {
     pub(super) fn evaluate(&mut self, evaluation: Evaluation) -> Served {
@@ -86,7 +86,7 @@ impl Serving<'_, '_, '_> {
         let mut db = engine.db(iteration, session, engine.mode(), locks, Flags::WRITE);
         (db.keyspace, db.expired) = (keyspace, crate::keys::db::ExpiredKeys::Remove);
         db.batch = Some(Box::default());
-        copies.iter().try_for_each(|copy| load(&mut db, iteration.config, copy))?;
+        copies.iter().try_for_each(|copy| load(self.engine, &mut db, iteration.config, copy))?;
         let mut reply = Reply::new(self.protocol);
         reply.array(calls.len());
         for ((call, &entry), hashes) in calls.iter().zip(&entries).zip(&hashes) {

@@ -3,8 +3,8 @@
 //! They leave together when the transaction ends. They leave earlier if another client publishes,
 //! or if the transaction takes long. This node's own subscribers get each message at once.
 
-use crate::table::command::{Command, Group};
 use crate::{Engine, Host, Mode};
+use tessera_table::{Command, Group};
 
 /// The hold on a transaction's messages. It ends when it is dropped.
 pub(super) struct Broadcasts<'h>(&'h dyn Host);

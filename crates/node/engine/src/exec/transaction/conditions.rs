@@ -1,7 +1,8 @@
 //! The conditions of EXEC: the transaction runs only if all of them hold.
 
-use crate::{Args, Db, Fail};
+use crate::Db;
 use tessera_store::StringRef;
+use tessera_table::{Args, Fail};
 
 /// One of `IFEQ key value`, `IFNE key value`, `NX key` and `XX key`.
 #[derive(Clone, Copy, Debug)]
@@ -49,7 +50,7 @@ impl<'a> ExecCondition<'a> {
 }
 
 /// The positions of the keys. Wrong arguments name none, and are refused when EXEC runs.
-pub(crate) fn condition_keys(args: Args<'_>) -> Result<Vec<usize>, Fail> {
+pub fn condition_keys(args: Args<'_>) -> Result<Vec<usize>, Fail> {
     let conditions = ExecCondition::parse_all(args).unwrap_or_default();
     Ok(conditions.iter().map(|condition| condition.position).collect())
 }

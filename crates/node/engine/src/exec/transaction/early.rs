@@ -8,13 +8,13 @@ use super::{Source, Transaction};
 use crate::exec::execute::Refusal;
 use crate::exec::route::{NEEDS_ALL_SHARDS, Route};
 use crate::indexes::job::Job;
-use crate::peer::wire::{Call, Name, Origin};
-use crate::table::command::Flags;
 use crate::wait::deferred::{self, Deferred, Gap, Task};
-use crate::{DelayedReply, Engine, Fail, Iteration, Mode, Park, Session};
+use crate::{DelayedReply, Engine, Iteration, Mode, Park, Session};
 use tessera_collections::Kind;
+use tessera_peer::wire::{Call, Name, Origin};
 use tessera_resp::Protocol;
 use tessera_store::SharedGuard;
+use tessera_table::{Fail, Flags};
 
 /// How far a transaction is with its early commands.
 #[derive(Default)]

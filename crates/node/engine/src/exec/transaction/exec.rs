@@ -12,28 +12,27 @@ use crate::exec::forwarded::{end_part, record_end, send_events};
 use crate::exec::redirect::{Call, GUARDED, Holds};
 use crate::keys::db::{Db, ExpiredKeys, Hashes, Locks};
 use crate::keys::evict;
-use crate::peer::wire::Origin;
 use crate::script::undo;
-use crate::table::args::OwnedArgs;
-use crate::table::command::{Command, Flags, Group, Keys};
 use crate::wait::blocking::After;
 use crate::wait::deferred;
 use crate::wait::deferred::{Deferred, Gap, Task};
 use crate::{
-    DelayedReply, Engine, Fail, FinishedCall, Iteration, Mode, Outcome, Park, ReplyMode, Session,
+    DelayedReply, Engine, FinishedCall, Iteration, Mode, Outcome, Park, ReplyMode, Session,
 };
 use std::ops::Range;
 use std::sync::LazyLock;
 use std::sync::atomic::Ordering::Relaxed;
+use tessera_peer::wire::Origin;
 use tessera_resp::Reply;
 use tessera_store::{AllSlots, Busy, KeyHash, SharedGuard};
+use tessera_table::{Command, Fail, Flags, Group, Keys, OwnedArgs};
 
 /// How often a transaction tries to be alone again. Each try takes up to a few milliseconds.
 const TRIES_TO_BE_ALONE: u32 = 100;
 
 /// The index of EXEC in the command table.
 pub(in crate::exec) static INDEX: LazyLock<u32> =
-    LazyLock::new(|| crate::commands::index::entry_named("exec").expect("it is in the table").0);
+    LazyLock::new(|| tessera_table::index::entry_named("exec").expect("it is in the table").0);
 
 /// A queued command with the range of its keys' places; an error is its reply.
 type Planned<'q> = (&'q Queued, Result<Range<usize>, Fail>);

@@ -3,10 +3,10 @@
 use super::{Queued, Source, Transaction};
 use crate::exec::proxied::call_of;
 use crate::exec::route::Route;
-use crate::peer::wire::Call;
-use crate::table::command::{Command, Flags, Group};
 use crate::{Engine, Session};
 use std::borrow::Cow;
+use tessera_peer::wire::Call;
+use tessera_table::{Command, Flags, Group};
 
 /// How far the coordinator is with a client's transaction.
 pub(super) enum Stage {
@@ -48,7 +48,7 @@ impl Transaction {
     }
 
     /// The arguments of its first command and of its last.
-    pub(in crate::exec) fn ends(&self) -> Option<[crate::Args<'_>; 2]> {
+    pub(in crate::exec) fn ends(&self) -> Option<[tessera_table::Args<'_>; 2]> {
         Some([self.queue.first()?.args(), self.queue.last()?.args()])
     }
 

@@ -14,7 +14,7 @@
 //! touched.
 
 mod broadcasts;
-pub(crate) mod conditions;
+pub mod conditions;
 mod early;
 pub(super) mod exec;
 mod forwarded;
@@ -27,12 +27,11 @@ mod watch;
 
 pub(crate) use watch::Watched;
 
-use crate::client::acl::Selected;
+use crate::Engine;
 use crate::exec::execute::Prepared;
-use crate::table::args::OwnedArgs;
-use crate::table::command::{Command, Flags, Group, Role};
-use crate::{Args, Engine, Fail};
+use tessera_acl::Selected;
 use tessera_store::KeyHash;
+use tessera_table::{Args, Command, Fail, Flags, Group, OwnedArgs, Role};
 
 /// A queue has room for so many commands from the start.
 const USUAL_LENGTH: usize = 12;
@@ -53,7 +52,7 @@ enum Source {
     /// A client of this node.
     Client,
     /// A coordinator, for this database.
-    Forwarded(usize, crate::peer::wire::Origin),
+    Forwarded(usize, tessera_peer::wire::Origin),
     /// It has run on other nodes or before the atomic part, with this reply.
     Replied(Box<[u8]>),
 }
@@ -80,7 +79,7 @@ impl Queued {
 }
 
 /// The commands that a client has queued since MULTI.
-pub(crate) struct Transaction {
+pub struct Transaction {
     queue: Vec<Queued>,
     /// EXEC itself, if it has conditions that this node checks.
     conditions: Option<Box<Queued>>,
@@ -100,7 +99,8 @@ pub(crate) struct Transaction {
 }
 
 impl Transaction {
-    pub(crate) fn new() -> Transaction {
+    /// An empty transaction.
+    pub fn new() -> Transaction {
         Transaction {
             queue: Vec::with_capacity(USUAL_LENGTH),
             conditions: None,

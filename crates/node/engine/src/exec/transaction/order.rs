@@ -9,15 +9,15 @@
 
 use crate::indexes::job::Purpose;
 use crate::migration::arguments::Options;
-use crate::peer::keys_of;
-use crate::peer::wire::{Call, Name};
-use crate::table::command::{Command, Flags, Group, Keys, Role, ScriptBy};
-use crate::table::values::integer;
 use crate::{Engine, Route};
 use std::collections::{BTreeMap, BTreeSet};
 use tessera_index::KeyType;
+use tessera_peer::keys_of;
+use tessera_peer::wire::{Call, Name};
 use tessera_search::Catalog;
 use tessera_slot::Millis;
+use tessera_table::values::integer;
+use tessera_table::{Command, Flags, Group, Keys, Role, ScriptBy};
 
 /// A transaction's commands, with `None` for those that use no data.
 pub struct Order<'a> {
@@ -179,7 +179,7 @@ impl Step<'_> {
         format!(
             "EXECABORT Transaction discarded because of: '{}' cannot keep its place, since {why}. \
              Send it outside the transaction, or last in it",
-            crate::commands::full_name(self.command)
+            tessera_table::index::full_name(self.command)
         )
     }
 

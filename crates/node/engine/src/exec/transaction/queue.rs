@@ -6,12 +6,12 @@ use crate::exec::execute::{Prepared, Refusal};
 use crate::exec::redirect::Holds;
 use crate::exec::route::Route;
 use crate::observe::monitor::Origin;
-use crate::table::command::{Command, Flags, Role};
-use crate::{Args, Engine, Fail, Iteration, Mode, Outcome, Session};
+use crate::{Engine, Iteration, Mode, Outcome, Session};
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_resp::Reply;
 use tessera_slot::SlotState;
 use tessera_store::SharedGuard;
+use tessera_table::{Args, Command, Fail, Flags, Role};
 
 /// Whether a command is barred from transactions: by its flag, or because the server carries it out
 /// after its reply.
@@ -37,12 +37,12 @@ impl Session {
     }
 
     /// Ends the transaction of another server without running it.
-    pub(crate) fn discard_transaction(&mut self) {
+    pub fn discard_transaction(&mut self) {
         self.set_transaction(None);
     }
 
     /// Begins a transaction, or ends it without running it.
-    pub(crate) fn set_transaction(&mut self, transaction: Option<Box<Transaction>>) {
+    pub fn set_transaction(&mut self, transaction: Option<Box<Transaction>>) {
         self.transaction = transaction;
         self.note_queue();
     }

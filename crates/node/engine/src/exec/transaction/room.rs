@@ -9,14 +9,14 @@
 
 use super::{Queued, Transaction};
 use crate::exec::execute::Refusal;
-use crate::peer::wire::{Detour, LARGE_REPLY};
 use crate::script::undo;
-use crate::table::command::{Flags, Keys};
-use crate::{Db, Engine, Fail, Park, Session};
+use crate::{Db, Engine, Park, Session};
 use tessera_collections::Kind;
+use tessera_peer::wire::{Detour, LARGE_REPLY};
 use tessera_resp::Reply;
 use tessera_slot::Slot;
 use tessera_store::Busy;
+use tessera_table::{Fail, Flags, Keys};
 
 /// A transaction that reads fewer bytes of values never waits.
 const SMALL: usize = 64 << 10;

@@ -7,12 +7,12 @@
 use super::{Queued, Transaction};
 use crate::Mode;
 use crate::keys::db::Locks;
-use crate::peer::wire::{Detour, TOO_MANY_BYTES};
 use crate::script::{Reach, ReachingGuard, reach, undo};
-use crate::table::command::{ChannelUse, Flags, Group, Keys, Role};
 use crate::wait::blocking::After;
 use crate::{Db, Engine, Session};
+use tessera_peer::wire::{Detour, TOO_MANY_BYTES};
 use tessera_store::Busy;
+use tessera_table::{ChannelUse, Flags, Group, Keys, Role};
 
 /// The part of a session that commands under an undo log may change.
 #[derive(Clone, Copy)]

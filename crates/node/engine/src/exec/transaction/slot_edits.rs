@@ -5,7 +5,7 @@
 //! the result.
 
 use crate::Host;
-use crate::table::command::{Command, Group};
+use tessera_table::{Command, Group};
 
 const EDITS: [&str; 7] = [
     "addslots",

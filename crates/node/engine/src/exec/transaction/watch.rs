@@ -9,7 +9,7 @@ use tessera_store::{Lookup, SharedGuard, SlotGuard, Version};
 
 /// The state of a key that a client watches.
 #[derive(Debug)]
-pub(crate) struct Watched {
+pub struct Watched {
     /// The version when the client began.
     version: Version,
     before: Before,
@@ -70,7 +70,7 @@ impl Watched {
 
 impl Db<'_, '_> {
     /// The client watches a key of the command from now on.
-    pub(crate) fn watch(&mut self, session: &mut Session, key: Key<'_>) {
+    pub fn watch(&mut self, session: &mut Session, key: Key<'_>) {
         let key = ReadyKey::of(self.index, key);
         if session.watched.contains_key(&key) {
             return;
@@ -103,7 +103,7 @@ impl Db<'_, '_> {
 
 impl Engine {
     /// The client watches nothing any more.
-    pub(crate) fn unwatch_all(&self, global: &mut SharedGuard<'_>, session: &mut Session) {
+    pub fn unwatch_all(&self, global: &mut SharedGuard<'_>, session: &mut Session) {
         for key in std::mem::take(&mut session.watched).into_keys() {
             self.unwatch(global, key);
         }

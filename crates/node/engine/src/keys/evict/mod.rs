@@ -15,10 +15,9 @@ mod lag;
 mod pool;
 mod usage;
 
-pub(crate) use usage::excess;
+pub use usage::excess;
 
-use crate::table::command::{Command, Role};
-use crate::{Engine, Flags, Iteration, Mode, Session};
+use crate::{Engine, Iteration, Mode, Session};
 use crossbeam_utils::CachePadded;
 use cycle::Cycle;
 use parking_lot::Mutex;
@@ -29,6 +28,7 @@ use tessera_config::table::memory::MaxmemoryPolicy;
 use tessera_memory::data_taken_by_thread;
 use tessera_slot::Millis;
 use tessera_store::{Lfu, SharedGuard};
+use tessera_table::{Command, Flags, Role};
 use usage::Usage;
 
 /// Writers wait while the excess is above this part of the limit.
@@ -62,7 +62,8 @@ pub enum Room {
 
 /// Whether eviction is going to remove an excess of memory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Relief {
+pub enum Relief {
+    /// Eviction is under way, or begins with the next write.
     Coming,
     /// It depends on a primary, or on the end of a pause.
     Possible,
@@ -88,7 +89,7 @@ impl ThreadRoom {
 }
 
 /// The state of eviction.
-pub(crate) struct Eviction {
+pub struct Eviction {
     threads: Box<[CachePadded<ThreadRoom>]>,
     /// The last `maxmemory` that was seen.
     limit: AtomicU64,
@@ -150,7 +151,7 @@ impl Eviction {
     }
 
     /// How long there was too little memory, in all and at present, ms.
-    pub(crate) fn exceeded_ms(&self, now: Millis) -> (u64, u64) {
+    pub fn exceeded_ms(&self, now: Millis) -> (u64, u64) {
         let present = match self.exceeded_since.load(Relaxed) {
             0 => 0,
             since => now.since(Millis(since)),
@@ -159,7 +160,7 @@ impl Eviction {
     }
 
     /// Counts anew (CONFIG RESETSTAT).
-    pub(crate) fn reset(&self) {
+    pub fn reset(&self) {
         self.exceeded.store(0, Relaxed);
         self.exceeded_since.store(0, Relaxed);
     }
@@ -191,7 +192,7 @@ pub fn make_room_in_background(engine: &Engine, thread: usize, now: Millis) -> R
 }
 
 /// The prospect of work that waits for memory, and evicts nothing itself.
-pub(crate) fn relief(engine: &Engine, config: &Config) -> Relief {
+pub fn relief(engine: &Engine, config: &Config) -> Relief {
     if Policy::of(&config.memory, lfu(config)).is_none() {
         Relief::Impossible
     } else if !may_evict(engine, engine.host().now(), config) {

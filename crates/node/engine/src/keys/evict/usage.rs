@@ -20,7 +20,7 @@ pub(super) struct Usage {
 }
 
 /// The bytes of data above `maxmemory`, which is set.
-pub(crate) fn excess(engine: &Engine, config: &Config) -> u64 {
+pub fn excess(engine: &Engine, config: &Config) -> u64 {
     of(engine, config).to_evict
 }
 

@@ -13,7 +13,7 @@ const STALL_TIMEOUT: u64 = 2000;
 
 /// How far the target's replicas are with a snapshot.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct CatchUp {
+pub struct CatchUp {
     /// Where the snapshot ends in the target's replication log.
     end: Offset,
     /// How many replicas the target had when the import began.
@@ -28,13 +28,13 @@ pub(crate) struct CatchUp {
 
 impl CatchUp {
     /// The snapshot has ended at `end` just now. `longest_sync` is in milliseconds.
-    pub(crate) fn new(end: Offset, expected: usize, longest_sync: u64, now: Millis) -> CatchUp {
+    pub fn new(end: Offset, expected: usize, longest_sync: u64, now: Millis) -> CatchUp {
         let syncs_until = now.plus(longest_sync);
         CatchUp { end, expected, syncs_until, missing: u64::MAX, advanced: now }
     }
 
     /// Whether the replicas have the snapshot, or have stood still for too long.
-    pub(crate) fn is_over(&mut self, replication: &Replication, now: Millis) -> bool {
+    pub fn is_over(&mut self, replication: &Replication, now: Millis) -> bool {
         let online = replication.replicas.iter().filter(|replica| replica.is_online);
         let missing = online.map(|replica| self.end.0.saturating_sub(replica.offset.0)).sum();
         let is_syncing = replication.online() < replication.replicas.len();

@@ -12,7 +12,7 @@ use tessera_slot::{NodeId, Offset, Slot, SlotSet};
 
 /// The slots whose writes are held back.
 #[derive(Default)]
-pub(crate) struct HeldSlots {
+pub struct HeldSlots {
     /// By migration. A leaf.
     by_job: Mutex<Vec<(NodeId, SlotSet)>>,
     /// All of them together.
@@ -21,7 +21,7 @@ pub(crate) struct HeldSlots {
 
 impl HeldSlots {
     #[cold]
-    pub(crate) fn has(&self, slot: Slot) -> bool {
+    pub fn has(&self, slot: Slot) -> bool {
         self.all.load().contains(slot)
     }
 }
@@ -45,7 +45,7 @@ impl SlotHold {
 
     /// The offset behind the last write to the slots. It is given once, as soon as no transaction
     /// pins them. The caller is not under the global lock.
-    pub(crate) fn take_end(&mut self) -> Option<Offset> {
+    pub fn take_end(&mut self) -> Option<Offset> {
         let engine = &self.engine;
         let is_pinned = |slots: &SlotSet| engine.transactions.pin(|slot| slots.contains(slot));
         self.written.as_ref().filter(|slots| !is_pinned(slots))?;

@@ -5,13 +5,14 @@
 //! nothing gets a reply. The first error ends the migration.
 
 use super::{Operation, Phase, SILENT, SlotMigration, SlotMigrations};
-use crate::{Engine, Fail, Mode, ReplyMode, Session};
+use crate::{Engine, Mode, ReplyMode, Session};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tessera_cluster::{CannotTake, RoutingView};
 use tessera_resp::Reply;
 use tessera_slot::{Millis, Slot, SlotSet};
+use tessera_table::Fail;
 
 /// The message of an import whose connection has ended.
 const LOST: &str = "Connection lost to source";
@@ -37,7 +38,7 @@ impl SlotMigration {
 impl SlotMigrations {
     /// The slots, of some that this node does not serve, whose keys are to be deleted: not those
     /// whose data is coming.
-    pub(crate) fn without_coming(&self, slots: &SlotSet) -> SlotSet {
+    pub fn without_coming(&self, slots: &SlotSet) -> SlotSet {
         let mut coming = self.all();
         coming.retain(|job| job.brings_keys());
         let is_coming = |slot: &Slot| coming.iter().any(|job| job.slots.contains(*slot));
@@ -52,7 +53,7 @@ impl SlotMigrations {
     }
 
     /// The imports under way, for a replica that gets this node's data.
-    pub(crate) fn imports_field(&self) -> String {
+    pub fn imports_field(&self) -> String {
         let mut field = String::new();
         let active = self.active(Operation::Import);
         active.iter().for_each(|job| job.write_to(&mut field));
@@ -65,11 +66,7 @@ impl Engine {
     ///
     /// # Errors
     /// If this node has asked for the slots, and does not want them any more.
-    pub(crate) fn begin_import(
-        &self,
-        session: &mut Session,
-        mut job: SlotMigration,
-    ) -> Result<(), Fail> {
+    pub fn begin_import(&self, session: &mut Session, mut job: SlotMigration) -> Result<(), Fail> {
         job.client = Some(Arc::clone(&session.info));
         job.replicas = self.host().replica_count();
         job.is_of_task = self.migration.slots.task_awaiting(&job).is_some();
@@ -99,7 +96,7 @@ impl Engine {
     }
 
     /// Ends an import. Its keys are deleted by the host, which then calls [`Engine::end_import`].
-    pub(crate) fn fail_import(&self, job: &Arc<SlotMigration>, why: &str) {
+    pub fn fail_import(&self, job: &Arc<SlotMigration>, why: &str) {
         if matches!(job.phase(), Phase::CleaningUp | Phase::OnPrimary)
             || !job.enter_with(Phase::CleaningUp, why, self.host().now())
         {
@@ -125,11 +122,7 @@ impl Engine {
     ///
     /// # Errors
     /// Why not.
-    pub(crate) fn claim_import(
-        &self,
-        job: &SlotMigration,
-        is_released: bool,
-    ) -> Result<(), CannotTake> {
+    pub fn claim_import(&self, job: &SlotMigration, is_released: bool) -> Result<(), CannotTake> {
         let host = self.host();
         // After the claim, a view that lists the slots elsewhere is taken for its failure.
         let lists_slots = |view: Arc<RoutingView>| job.slots.iter().all(|slot| view.is_mine(slot));
@@ -161,7 +154,7 @@ impl Engine {
     }
 
     /// A client has deleted the keys of these slots, so their imports would be incomplete.
-    pub(crate) fn fail_flushed_imports(&self, slots: &SlotSet) {
+    pub fn fail_flushed_imports(&self, slots: &SlotSet) {
         for job in self.migration.slots.active(Operation::Import) {
             if job.slots.iter().any(|slot| slots.contains(slot)) {
                 self.fail_import(&job, FLUSHED);
@@ -170,14 +163,14 @@ impl Engine {
     }
 
     /// The replication log has the beginning of an import of this node's primary.
-    pub(crate) fn hear_import(&self, job: SlotMigration) {
+    pub fn hear_import(&self, job: SlotMigration) {
         job.enter(Phase::OnPrimary, job.created);
         self.migration.slots.add(&Arc::new(job));
         self.hide_moving();
     }
 
     /// The replication log has the end of an import.
-    pub(crate) fn hear_end(&self, name: &[u8], phase: Phase, now: Millis) {
+    pub fn hear_end(&self, name: &[u8], phase: Phase, now: Millis) {
         for job in self.migration.slots.active(Operation::Import) {
             if job.name.to_hex() == name {
                 job.enter(phase, now);
@@ -258,7 +251,7 @@ impl Engine {
     }
 
     /// Ends the imports whose claims a new view decides. The host must already route by that view.
-    pub(crate) fn settle_claims(&self, view: &RoutingView) {
+    pub fn settle_claims(&self, view: &RoutingView) {
         let now = self.host().now();
         self.migration.slots.all().iter().for_each(|job| job.settle(view, now));
         self.hide_moving();

@@ -152,9 +152,9 @@ pub struct SlotMigration {
     /// The login at the target, if the order has given one in place of `primaryauth`.
     pub login: Option<Login>,
     /// How many replicas the target had when the import began.
-    pub(crate) replicas: usize,
+    pub replicas: usize,
     /// The target's wait for its replicas, from the end of the snapshot on. A leaf.
-    pub(crate) catch_up: Mutex<Option<super::CatchUp>>,
+    pub catch_up: Mutex<Option<super::CatchUp>>,
     /// A leaf, but for [`SlotMigration::claim`].
     status: Mutex<Status>,
 }
@@ -254,7 +254,7 @@ impl SlotMigration {
 
     /// Cancels an export. During the cutover the target may claim the slots all the same. Then the
     /// export stays in its phase until the source knows who has them.
-    pub(crate) fn cancel_export(&self, why: &'static str, now: Millis) {
+    pub fn cancel_export(&self, why: &'static str, now: Millis) {
         let mut status = self.status.lock();
         if !status.phase.is_active() {
             return;
@@ -314,12 +314,12 @@ impl SlotMigration {
     }
 
     /// The target still lacks so many bytes of writes.
-    pub(crate) fn set_remaining(&self, bytes: u64) {
+    pub fn set_remaining(&self, bytes: u64) {
         self.status.lock().remaining = bytes;
     }
 
     /// Notes the bytes that the source has sent so far.
-    pub(crate) fn set_sent(&self, bytes: u64) {
+    pub fn set_sent(&self, bytes: u64) {
         self.status.lock().sent = bytes;
     }
 

@@ -15,21 +15,14 @@
 //! one (`migration`).
 
 mod catch_up;
-mod export;
-mod filter;
 mod hold;
 mod import;
 mod job;
-mod source;
-pub(crate) mod task;
+pub mod task;
 
-pub(crate) use catch_up::CatchUp;
-pub use export::{
-    DISCONNECTED, ExportHost, ExportLimits, ExportNews, Outbox, REPLACED, SlotExport,
-};
+pub use catch_up::CatchUp;
 pub use hold::SlotHold;
 pub use job::{Login, Operation, Phase, SlotMigration, Status};
-pub use source::{SourceEnd, TargetWord};
 pub use task::{ImportTask, NoSource};
 
 use hold::HeldSlots;
@@ -49,7 +42,8 @@ pub struct SlotMigrations {
     /// The slots whose keys the host is deleting. Locked before `jobs`, and held while the hidden
     /// slots are set.
     dropping: Mutex<SlotSet>,
-    pub(crate) held: HeldSlots,
+    /// The slots whose writes are held back for a handover.
+    pub held: HeldSlots,
     /// DEBUG SLOTMIGRATION PREVENT-PAUSE: no source holds writes back.
     pub prevents_pause: AtomicBool,
     /// DEBUG SLOTMIGRATION PREVENT-FAILOVER: no target claims slots.
@@ -82,7 +76,7 @@ impl SlotMigrations {
     }
 
     /// The first of these slots that is on the move in this direction.
-    pub(crate) fn busy_slot(&self, operation: Operation, slots: &SlotSet) -> Option<Slot> {
+    pub fn busy_slot(&self, operation: Operation, slots: &SlotSet) -> Option<Slot> {
         let active = self.active(operation);
         slots.iter().find(|&slot| active.iter().any(|job| job.slots.contains(slot)))
     }
@@ -110,7 +104,7 @@ fn keep_newest<T>(all: &mut VecDeque<T>, count: usize, is_over: impl Fn(&T) -> b
 }
 
 /// How long after its request the target may still claim the slots, in milliseconds.
-pub(crate) const GRANT_LASTS: u64 = 1000;
+pub const GRANT_LASTS: u64 = 1000;
 
 /// The message of a migration whose other side says nothing.
 pub const SILENT: &str = "Timed out after too long with no interaction";

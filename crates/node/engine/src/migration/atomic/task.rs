@@ -9,10 +9,11 @@
 
 use super::job::ranges;
 use super::{Operation, Phase, SlotMigration, SlotMigrations};
-use crate::{Engine, Fail, Mode};
+use crate::{Engine, Mode};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use tessera_slot::{Millis, NodeId, SlotRange, SlotSet};
+use tessera_table::Fail;
 
 /// The message of a task, and of its migration, that somebody has ended.
 const CANCELLED: &str = "Cancelled due to user request";
@@ -63,25 +64,35 @@ struct State {
 }
 
 /// A task, or a migration without one, as CLUSTER MIGRATION STATUS shows it.
-pub(crate) struct Shown {
-    pub(crate) id: NodeId,
-    pub(crate) slots: String,
-    pub(crate) nodes: (NodeId, NodeId),
-    pub(crate) operation: Operation,
-    pub(crate) state: &'static str,
-    pub(crate) error: String,
-    pub(crate) retries: u64,
-    pub(crate) created: Millis,
-    pub(crate) started: Millis,
-    pub(crate) ended: Millis,
+pub struct Shown {
+    /// Its name.
+    pub id: NodeId,
+    /// Its slots, as ranges.
+    pub slots: String,
+    /// The source and the target.
+    pub nodes: (NodeId, NodeId),
+    /// Whether this node imports or exports.
+    pub operation: Operation,
+    /// Its state, in the words of Redis.
+    pub state: &'static str,
+    /// Its last error, or empty.
+    pub error: String,
+    /// How often it has started again.
+    pub retries: u64,
+    /// When it was created.
+    pub created: Millis,
+    /// When it started.
+    pub started: Millis,
+    /// When it ended.
+    pub ended: Millis,
     /// How long writes were held back, in milliseconds.
-    pub(crate) paused: u64,
+    pub paused: u64,
     /// Percent of the keys.
-    pub(crate) progress: u64,
+    pub progress: u64,
     /// The keys that have moved, and all keys. Zero where this node does not know them.
-    pub(crate) keys: (u64, u64),
+    pub keys: (u64, u64),
     /// On the source: the bytes that were sent, and those of writes that still wait.
-    pub(crate) bytes: (u64, u64),
+    pub bytes: (u64, u64),
 }
 
 impl ImportTask {
@@ -292,7 +303,7 @@ pub fn source_of(engine: &Engine, slots: &SlotSet) -> Result<Option<NodeId>, NoS
 }
 
 /// Begins a task. Gives its name.
-pub(crate) fn import_slots(engine: &Engine, slots: SlotSet, now: Millis) -> Result<NodeId, Fail> {
+pub fn import_slots(engine: &Engine, slots: SlotSet, now: Millis) -> Result<NodeId, Fail> {
     let refusal = |why: String| Fail::text(format!("ERR {why}"));
     let source = source_of(engine, &slots)
         .map_err(|why| refusal(why.to_string()))?
@@ -337,7 +348,7 @@ pub fn end_task(engine: &Engine, task: &ImportTask, why: &str) -> bool {
 }
 
 /// Ends the tasks and migrations with this name, or all. Gives how many there were.
-pub(crate) fn cancel_migrations(engine: &Engine, id: Option<&[u8]>, now: Millis) -> usize {
+pub fn cancel_migrations(engine: &Engine, id: Option<&[u8]>, now: Millis) -> usize {
     let is_meant = |name: NodeId| id.is_none_or(|id| name.to_hex() == id);
     let tasks: Vec<_> = engine.migration.slots.tasks.lock().iter().cloned().collect();
     let ended = |task: &&Arc<ImportTask>| is_meant(task.id) && end_task(engine, task, CANCELLED);
@@ -356,7 +367,7 @@ pub(crate) fn cancel_migrations(engine: &Engine, id: Option<&[u8]>, now: Millis)
 }
 
 /// All tasks and migrations, the newest first. Those of a task are not shown beside it.
-pub(crate) fn migrations_shown(engine: &Engine) -> Vec<Shown> {
+pub fn migrations_shown(engine: &Engine) -> Vec<Shown> {
     let keys_in = |slots: &SlotSet| {
         slots.iter().map(|slot| engine.keyspace.peek_len(slot) as u64).sum::<u64>()
     };

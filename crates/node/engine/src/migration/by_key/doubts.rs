@@ -22,7 +22,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 const NOTE: &str = "in-doubt";
 /// The last word of a SETSLOT that was logged before. Keys may have left since, so doubts stay.
-pub(crate) const REPEATED: &str = "repeated";
+pub const REPEATED: &str = "repeated";
 /// A slot with more keys in doubt has all in doubt.
 const MOST_KEYS: usize = 1024;
 
@@ -32,7 +32,7 @@ pub struct Doubts(Mutex<BTreeMap<Slot, BTreeSet<u64>>>);
 
 impl Doubts {
     /// A slot begins to migrate. None of its keys has left yet.
-    pub(crate) fn open(&self, slot: Slot) {
+    pub fn open(&self, slot: Slot) {
         self.0.lock().insert(slot, BTreeSet::new());
     }
 
@@ -83,7 +83,7 @@ impl Doubts {
 impl Engine {
     /// Tells replicas again that these slots migrate. `thread` is the number of the calling
     /// thread, which is not under the global lock.
-    pub(crate) fn repeat_migrations(&self, thread: usize, slots: &[(Slot, NodeId)]) {
+    pub fn repeat_migrations(&self, thread: usize, slots: &[(Slot, NodeId)]) {
         let _global = self.keyspace.enter(thread);
         for (slot, to) in slots {
             self.repeat_setslot(*slot, b"MIGRATING", to.to_string().as_bytes());
@@ -91,7 +91,7 @@ impl Engine {
     }
 
     /// Appends a SETSLOT that opens a slot again, under the global lock. Gives the log's end.
-    pub(crate) fn repeat_setslot(&self, slot: Slot, action: &[u8], node: &[u8]) -> Offset {
+    pub fn repeat_setslot(&self, slot: Slot, action: &[u8], node: &[u8]) -> Offset {
         let (slot, mark) = (slot.to_string(), REPEATED.as_bytes());
         self.log.append_control(&[b"CLUSTER", &b"SETSLOT"[..], slot.as_bytes(), action, node, mark])
     }

@@ -18,13 +18,12 @@
 mod doubts;
 mod large;
 
-use crate::commands::payload_of;
 use crate::keys::db::{Key, Locks, deletion};
+use crate::keys::payload::payload_of;
 use crate::push::events::EventClass;
-use crate::table::command::{Command, Flags};
-use crate::{Args, Engine, Iteration, Mode, Session};
+use crate::{Engine, Iteration, Mode, Session};
 pub use doubts::Doubts;
-pub(crate) use doubts::REPEATED;
+pub use doubts::REPEATED;
 use large::Order;
 pub use large::{LargeParcel, Piece};
 use parking_lot::Mutex;
@@ -37,6 +36,7 @@ use tessera_rdb::Version;
 use tessera_resp::Protocol;
 use tessera_slot::{Millis, Slot, SlotState};
 use tessera_store::{Busy, KeyHash, WaitBudget};
+use tessera_table::{Args, Command, Flags};
 
 /// The credentials for the target server.
 #[derive(Clone, PartialEq, Eq)]
@@ -87,7 +87,7 @@ pub enum Undelivered {
 
 /// The keys that are held. There are at most as many as the host sends at a time.
 #[derive(Default)]
-pub(crate) struct HeldKeys {
+pub struct HeldKeys {
     /// For each slot one of 64 bits, which is set if the slot may have held keys. So most commands
     /// need not look further.
     slots: AtomicU64,
@@ -115,7 +115,8 @@ impl HeldKeys {
         self.slots.load(Relaxed) & bit(slot) != 0
     }
 
-    pub(crate) fn has(&self, key: &[u8], hash: KeyHash) -> bool {
+    /// Whether MIGRATE is sending this key.
+    pub fn has(&self, key: &[u8], hash: KeyHash) -> bool {
         self.may_be_in(hash.slot()) && self.keys.lock().contains(key)
     }
 }

@@ -75,12 +75,12 @@ impl Engine {
     }
 
     /// Slots have new states.
-    pub(crate) fn announce_states(&self, changes: &[(SlotRange, SlotState)]) {
+    pub fn announce_states(&self, changes: &[(SlotRange, SlotState)]) {
         self.announce(|notices| notices.note_states(changes));
     }
 
     /// Commands are about to be routed by this view. `now` is Unix ms.
-    pub(crate) fn announce_view(&self, view: &RoutingView, now: Millis) {
+    pub fn announce_view(&self, view: &RoutingView, now: Millis) {
         let (me, owners) = (view.myself().id, notices::owners_of(view));
         let is_empty = !owners.contains_key(&me);
         self.announce(|notices| {
@@ -123,7 +123,7 @@ impl Engine {
     }
 
     /// The client gets maintenance notifications from now on.
-    pub(crate) fn begin_maintenance_notices(&self, session: &mut Session) {
+    pub fn begin_maintenance_notices(&self, session: &mut Session) {
         if !std::mem::replace(&mut session.hears_maintenance, true) {
             self.attach_listener(session);
         }

@@ -12,7 +12,7 @@ const SHARDS: usize = 64;
 type Shard = HashMap<Box<[u8]>, Subscribers, &'static KeyHasher>;
 
 /// The channels, in shards with a mutex each.
-pub(crate) struct Channels {
+pub struct Channels {
     shards: Box<[Mutex<Shard>]>,
     /// How many channels there are: where there are none, nothing has to be locked.
     count: AtomicUsize,
@@ -30,7 +30,7 @@ impl Channels {
         &self.shards[hasher().hash(channel).0 as usize % SHARDS]
     }
 
-    pub(crate) fn len(&self) -> usize {
+    pub fn len(&self) -> usize {
         self.count.load(Relaxed)
     }
 
@@ -69,12 +69,12 @@ impl Channels {
     }
 
     /// How many have subscribed to a channel.
-    pub(crate) fn subscribers(&self, channel: &[u8]) -> usize {
+    pub fn subscribers(&self, channel: &[u8]) -> usize {
         self.with(channel, |subscribers| subscribers.map_or(0, Subscribers::len))
     }
 
     /// The names of the channels that are wanted.
-    pub(crate) fn names(&self, wanted: impl Fn(&[u8]) -> bool) -> Vec<Box<[u8]>> {
+    pub fn names(&self, wanted: impl Fn(&[u8]) -> bool) -> Vec<Box<[u8]>> {
         let mut names = Vec::new();
         for shard in &self.shards {
             names.extend(shard.lock().keys().filter(|name| wanted(name)).cloned());

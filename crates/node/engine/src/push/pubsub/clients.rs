@@ -1,16 +1,16 @@
 //! Subscribing and publishing, as commands and the server do it.
 
-use super::{Crowded, Kind, PubSub, Published, Space, Subscriber};
-use crate::commands::confirm;
-use crate::peer::wire::Interest;
+use super::confirm;
+use super::{Crowded, Kind, PubSub, Published, Subscriber};
 use crate::push::outbox;
 use crate::push::outbox::Held;
 use crate::push::relay::is_relayed;
-use crate::table::command::Command;
-use crate::{ClientInfo, ClientKind, Engine, Fail, Session};
+use crate::{ClientInfo, ClientKind, Engine, Session};
 use std::sync::atomic::Ordering::Relaxed;
+use tessera_peer::wire::{Interest, Space};
 use tessera_resp::Reply;
 use tessera_slot::Offset;
+use tessera_table::{Command, Fail};
 
 /// Fails if a client with subscriptions may not run a command: under RESP2 it could not tell
 /// replies from messages.
@@ -19,7 +19,7 @@ pub(crate) fn check_mode(session: &Session, command: &'static Command) -> Result
     if session.info.options.resp.load(Relaxed) > 2 {
         return Ok(());
     }
-    let name = crate::commands::full_name(command);
+    let name = tessera_table::index::full_name(command);
     Err(Fail::text(format!(
         "ERR Can't execute '{name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
     )))
@@ -41,7 +41,7 @@ impl Session {
     }
 
     /// The number that the client is reported with a name that it subscribes to.
-    pub(crate) fn subscription_count(&self, space: Space) -> usize {
+    pub fn subscription_count(&self, space: Space) -> usize {
         self.subscriptions.as_ref().map_or(0, |subscriptions| subscriptions.count(space))
     }
 
@@ -66,7 +66,7 @@ impl Session {
 
 impl PubSub {
     /// The client gets what is published under this name from now on.
-    pub(crate) fn subscribe(&self, session: &mut Session, space: Space, name: &[u8]) {
+    pub fn subscribe(&self, session: &mut Session, space: Space, name: &[u8]) {
         if !session.subscriptions.get_or_insert_default().add(space, name) {
             return;
         }
@@ -86,7 +86,7 @@ impl PubSub {
     }
 
     /// The client gets nothing more under this name.
-    pub(crate) fn unsubscribe(&self, session: &mut Session, space: Space, name: &[u8]) {
+    pub fn unsubscribe(&self, session: &mut Session, space: Space, name: &[u8]) {
         let Some(subscriptions) = &mut session.subscriptions else { return };
         if !subscriptions.remove(space, name) {
             return;
@@ -106,7 +106,7 @@ impl PubSub {
     }
 
     /// The client gets nothing more at all.
-    pub(crate) fn unsubscribe_all(&self, session: &mut Session) {
+    pub fn unsubscribe_all(&self, session: &mut Session) {
         for space in Space::ALL {
             for name in session.subscribed_names(space) {
                 self.unsubscribe(session, space, &name);
@@ -125,7 +125,7 @@ impl PubSub {
 
 impl Engine {
     /// Writes the messages that a client was sent before into its present reply.
-    pub(crate) fn catch_up(&self, session: &mut Session, reply: &mut Reply) {
+    pub fn catch_up(&self, session: &mut Session, reply: &mut Reply) {
         if self.push.pubsub.queue(session.info.thread()).catch_up(session, reply)
             && let depends @ Some(_) = self.message_dependence()
         {
@@ -154,7 +154,7 @@ impl Engine {
 
     /// As [`Engine::publish`], for a command that may still be undone. A message that is held back
     /// counts the subscribers of this moment.
-    pub(crate) fn publish_or_hold(&self, channel: &[u8], message: &[u8], sharded: bool) -> usize {
+    pub fn publish_or_hold(&self, channel: &[u8], message: &[u8], sharded: bool) -> usize {
         let held = || Held::Message { channel: channel.into(), message: message.into(), sharded };
         match outbox::hold(held) {
             true if sharded => self.shard_subscribers(channel),
@@ -164,7 +164,7 @@ impl Engine {
     }
 
     /// The number of clients that listen to a shard channel here, or are relayed its messages.
-    pub(crate) fn shard_subscribers(&self, channel: &[u8]) -> usize {
+    pub fn shard_subscribers(&self, channel: &[u8]) -> usize {
         let relayed = self.push.relay.shard_subscribers(channel);
         let is_relayed = relayed > 0
             && !self.is_foreign(channel)
@@ -173,7 +173,7 @@ impl Engine {
     }
 
     /// Publishes a client's own message, if nobody has to wait for it.
-    pub(crate) fn try_publish(
+    pub fn try_publish(
         &self,
         channel: &[u8],
         message: &[u8],
@@ -233,7 +233,7 @@ impl Engine {
     }
 
     /// Whether a shard channel belongs to another shard.
-    pub(crate) fn is_foreign(&self, channel: &[u8]) -> bool {
+    pub fn is_foreign(&self, channel: &[u8]) -> bool {
         let Some(routing) = self.host().routing() else { return false };
         !routing.is_of_my_shard(self.keyspace.locate(channel).slot())
     }
@@ -254,7 +254,7 @@ impl Session {
     }
 
     /// The names that the client has subscribed to.
-    pub(crate) fn subscribed_names(&self, space: Space) -> Vec<Box<[u8]>> {
+    pub fn subscribed_names(&self, space: Space) -> Vec<Box<[u8]>> {
         let subscriptions = self.subscriptions.as_ref();
         subscriptions.map_or_else(Vec::new, |all| all.of(space).iter().cloned().collect())
     }

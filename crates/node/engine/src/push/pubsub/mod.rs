@@ -26,7 +26,9 @@ pub use fanout::{Delivery, Fanout, Kept, Mail};
 use patterns::Patterns;
 pub use subscriber::Subscriber;
 pub(crate) use subscriber::Subscribers;
-pub(crate) use subscriptions::{Space, Subscriptions};
+pub(crate) use subscriptions::Subscriptions;
+use tessera_peer::wire::Space;
+use tessera_resp::Reply;
 
 /// A message that is being published.
 #[derive(Clone, Copy, Debug)]
@@ -50,13 +52,16 @@ pub(crate) struct Sent {
 
 /// A thread has so much to deliver that whoever can wait should.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Crowded;
+pub struct Crowded;
 
 /// All subscribers of this node.
 pub struct PubSub {
-    pub(crate) channels: Channels,
-    pub(crate) shard_channels: Channels,
-    pub(crate) patterns: Patterns,
+    /// The subscribers of channels.
+    pub channels: Channels,
+    /// The subscribers of shard channels.
+    pub shard_channels: Channels,
+    /// The subscribers of patterns.
+    pub patterns: Patterns,
     queues: Box<[CachePadded<Fanout>]>,
 }
 
@@ -72,7 +77,7 @@ impl PubSub {
     }
 
     /// The channels of a kind.
-    pub(crate) fn of(&self, space: Space) -> &Channels {
+    pub fn of(&self, space: Space) -> &Channels {
         match space {
             Space::Channels | Space::Patterns => &self.channels,
             Space::ShardChannels => &self.shard_channels,
@@ -142,7 +147,7 @@ impl PubSub {
     }
 
     /// How many clients would get a message now, once for each pattern that fits.
-    pub(crate) fn receivers(&self, channel: &[u8], sharded: bool) -> usize {
+    pub fn receivers(&self, channel: &[u8], sharded: bool) -> usize {
         if sharded {
             return self.shard_channels.subscribers(channel);
         }
@@ -165,4 +170,15 @@ impl PubSub {
             }
         }
     }
+}
+
+/// Tells a client of a change of its subscriptions. `name`: `None` if there was none to change.
+pub fn confirm(reply: &mut Reply, word: &[u8], name: Option<&[u8]>, count: usize) {
+    reply.push(3);
+    reply.bulk(word);
+    match name {
+        Some(name) => reply.bulk(name),
+        None => reply.null(),
+    }
+    reply.integer(count as i64);
 }

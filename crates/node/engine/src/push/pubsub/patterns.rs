@@ -14,14 +14,14 @@ struct Pattern {
 
 /// The patterns. Each message is compared with all of them.
 #[derive(Default)]
-pub(crate) struct Patterns {
+pub struct Patterns {
     by_text: RwLock<BTreeMap<Box<[u8]>, Pattern>>,
     /// How many there are: where there are none, nothing has to be locked.
     count: AtomicUsize,
 }
 
 impl Patterns {
-    pub(crate) fn len(&self) -> usize {
+    pub fn len(&self) -> usize {
         self.count.load(Relaxed)
     }
 

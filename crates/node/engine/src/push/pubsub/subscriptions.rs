@@ -1,15 +1,11 @@
 //! One client's subscriptions.
 
-pub(crate) use crate::peer::wire::Space;
 use std::collections::BTreeSet;
-
-impl Space {
-    pub(crate) const ALL: [Space; 3] = [Space::Channels, Space::Patterns, Space::ShardChannels];
-}
+use tessera_peer::wire::Space;
 
 /// The channels, patterns and shard channels that a client has subscribed to.
 #[derive(Debug, Default)]
-pub(crate) struct Subscriptions([BTreeSet<Box<[u8]>>; 3]);
+pub struct Subscriptions([BTreeSet<Box<[u8]>>; 3]);
 
 impl Subscriptions {
     pub(crate) fn of(&self, space: Space) -> &BTreeSet<Box<[u8]>> {

@@ -1,12 +1,12 @@
 //! Telling clients what they should forget.
 
 use super::{Tracker, Tracking, prefixes_of};
-use crate::peer::wire::{ByteBuf, Note};
 use crate::push::pubsub::{Kind, Subscriber};
 use crate::{ClientInfo, Db, Engine};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use tessera_peer::wire::{ByteBuf, Note};
 use tessera_slot::{SLOT_COUNT, Slot, SlotSet};
 use tessera_store::{ChangedKey, ExclusiveGuard};
 
@@ -79,7 +79,7 @@ impl Engine {
     }
 
     /// Asks BCAST clients to forget everything, since nobody knows which keys they have read.
-    pub(crate) fn invalidate_broadcast(&self) {
+    pub fn invalidate_broadcast(&self) {
         let trackers = self.push.tracking.trackers.read();
         self.invalidate(trackers.values().filter(|tracker| tracker.broadcast), Invalidated::All);
     }

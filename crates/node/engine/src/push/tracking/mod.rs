@@ -15,20 +15,20 @@ mod invalidate;
 
 use crate::ClientInfo;
 use crate::keys::db::{Db, Key};
-use crate::peer::wire::Interest;
 use crate::push::pubsub::name_memory;
-use crate::table::command::{Command, Flags, Group};
-use crate::{Args, Engine, Session};
+use crate::{Engine, Session};
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Bound::{Included, Unbounded};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use tessera_peer::wire::Interest;
 use tessera_store::{ChangedKey, SlotGuard, Tracking as Added};
+use tessera_table::{Args, Command, Flags, Group};
 
 /// Which of its reads a client wants to be told about.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) enum Choice {
+pub enum Choice {
     /// Every read is tracked.
     #[default]
     All,
@@ -40,16 +40,17 @@ pub(crate) enum Choice {
 
 /// The options that a client gave to CLIENT TRACKING ON.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Mode {
+pub struct Mode {
     /// The client that gets the messages instead; 0: none.
-    pub(crate) redirect: u64,
-    pub(crate) choice: Choice,
+    pub redirect: u64,
+    /// Which of its reads are tracked.
+    pub choice: Choice,
     /// Not to be notified of its own changes.
-    pub(crate) noloop: bool,
+    pub noloop: bool,
     /// BCAST, with these prefixes.
-    pub(crate) prefixes: Option<BTreeSet<Box<[u8]>>>,
+    pub prefixes: Option<BTreeSet<Box<[u8]>>>,
     /// CLIENT CACHING was given for the next command.
-    pub(crate) caching: bool,
+    pub caching: bool,
 }
 
 /// A client with tracking, as those see it who change keys.
@@ -90,23 +91,27 @@ pub struct Tracking {
 impl Tracking {
     /// Whether any client has tracking.
     #[inline]
-    pub(crate) fn is_on(&self) -> bool {
+    pub fn is_on(&self) -> bool {
         self.clients() > 0
     }
 
-    pub(crate) fn clients(&self) -> usize {
+    /// The number of clients with tracking.
+    pub fn clients(&self) -> usize {
         self.clients.load(Relaxed)
     }
 
-    pub(crate) fn keys(&self) -> usize {
+    /// The number of tracked keys.
+    pub fn keys(&self) -> usize {
         self.keys.load(Relaxed)
     }
 
-    pub(crate) fn items(&self) -> usize {
+    /// The number of pairs of a tracked key and a client.
+    pub fn items(&self) -> usize {
         self.items.load(Relaxed)
     }
 
-    pub(crate) fn prefixes(&self) -> usize {
+    /// The number of prefixes that clients have asked for.
+    pub fn prefixes(&self) -> usize {
         self.prefixes.read().len()
     }
 
@@ -165,7 +170,7 @@ impl Tracking {
     }
 
     /// Tracks one key that a command has read. `has_changed`: the command has changed something.
-    pub(crate) fn note_client_read(
+    pub fn note_client_read(
         &self,
         db: &mut Db<'_, '_>,
         key: Key<'_>,
@@ -190,7 +195,7 @@ impl Session {
     }
 
     /// Whether the keys that the present command reads are tracked for the client.
-    pub(crate) fn tracks_reads(&self) -> bool {
+    pub fn tracks_reads(&self) -> bool {
         self.tracking.as_ref().is_some_and(|mode| match mode.choice {
             Choice::All => mode.prefixes.is_none(),
             Choice::OptIn => mode.caching,
@@ -204,7 +209,7 @@ impl Session {
     pub(crate) fn end_caching(&mut self, command: Option<&'static Command>) {
         let is_client = |command: &'static Command| {
             command.group == Group::Connection
-                && crate::commands::full_name(command).starts_with("client|")
+                && tessera_table::index::full_name(command).starts_with("client|")
         };
         if let Some(mode) = &mut self.tracking
             && mode.caching
@@ -216,7 +221,7 @@ impl Session {
 }
 
 /// Begins or changes a client's tracking. With BCAST the prefixes come to those it has.
-pub(crate) fn track(engine: &Engine, session: &mut Session, mut mode: Mode) {
+pub fn track(engine: &Engine, session: &mut Session, mut mode: Mode) {
     let id = session.info.id;
     if let Some(prefixes) = &mut mode.prefixes {
         let old = session.tracking.take().and_then(|old| old.prefixes);
@@ -249,7 +254,7 @@ pub(crate) fn track(engine: &Engine, session: &mut Session, mut mode: Mode) {
 }
 
 /// Ends a client's tracking. The keys that it has read are forgotten when they change.
-pub(crate) fn untrack(engine: &Engine, session: &mut Session) {
+pub fn untrack(engine: &Engine, session: &mut Session) {
     let Some(mode) = session.tracking.take() else { return };
     let id = session.info.id;
     if let Some(prefixes) = &mode.prefixes {

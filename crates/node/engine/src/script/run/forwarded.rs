@@ -8,16 +8,15 @@
 //! A script that needs such numbers is rolled back at its end, and runs again with them.
 
 use super::Run;
-use crate::Args;
 use crate::exec::execute::PROPAGATED;
-use crate::peer::wire::{Conditions, Detour, TOO_MANY_BYTES};
 use crate::push::outbox;
 use crate::script::undo;
-use crate::table::command::{Command, Flags, Group, Role};
+use tessera_peer::wire::{Conditions, Detour, TOO_MANY_BYTES};
 use tessera_resp::Reply;
 use tessera_script::Refusal;
 use tessera_slot::Slot;
 use tessera_store::Busy;
+use tessera_table::{Args, Command, Flags, Group, Role};
 
 /// How long a run on copies goes on that lacks keys, in microseconds. It may loop on their absence.
 const SEARCH: u64 = 50_000;

@@ -5,12 +5,12 @@ use crate::exec::execute::PROPAGATED;
 use crate::keys::db::Locks;
 use crate::script::reach::{Reach, ReachingGuard};
 use crate::script::{reach, undo};
-use crate::table::command::Command;
-use crate::{Args, Cx, Db, Fail, Mode};
+use crate::{Cx, Db, Mode};
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_script::{Caller, Control, Refusal};
 use tessera_slot::Slot;
 use tessera_store::Busy;
+use tessera_table::{Args, Command, Fail};
 
 /// How long a script waits for a lock where the wait may be a deadlock, microseconds.
 const LONGEST_WAIT: u64 = 5_000_000;

@@ -2,13 +2,14 @@
 
 use super::{ENDED, Run};
 use crate::client::script_wait::ScriptWait;
-use crate::peer::wire::Detour;
 use crate::script::memory::{ScriptMemory, machine_has};
-use crate::{Cx, Engine, Fail};
+use crate::{Cx, Engine};
 use tessera_log::{MemoryUse, WriteBatch};
 use tessera_memory::{Consumer, Owner, Shortage};
+use tessera_peer::wire::Detour;
 use tessera_resp::Reply;
 use tessera_script::{Grant, Refusal};
+use tessera_table::Fail;
 
 /// The bytes of writes that end a part. A buffer that went on growing would be copied whole.
 const PART: usize = 1 << 20;

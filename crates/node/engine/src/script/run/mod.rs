@@ -15,9 +15,7 @@ use crate::exec::context::Propagate;
 use crate::exec::execute::Called;
 use crate::exec::redirect::Holds;
 use crate::keys::db::{Hashes, Locks};
-use crate::peer::wire::LARGE_REPLY;
-use crate::table::command::{ChannelUse, Command, Flags, Keys, range_end};
-use crate::{Args, Cx, Db, Done, Fail, FinishedCall, Mode as Obstacles};
+use crate::{Cx, Db, FinishedCall, Mode as Obstacles};
 use permit::Permit;
 use std::borrow::Cow;
 use std::ops::Range;
@@ -25,20 +23,22 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 use tessera_log::WriteBatch;
 use tessera_memory::Shortage;
+use tessera_peer::wire::LARGE_REPLY;
 use tessera_resp::{Reply, Span};
 use tessera_script::{
     Arguments, BadCommand, Caller, Control, Grant, Refusal, ScriptError, ScriptFlags,
 };
 use tessera_slot::{Slot, SlotState};
 use tessera_store::KeyHash;
+use tessera_table::{Args, ChannelUse, Command, Done, Fail, Flags, Keys, range_end};
 
 /// How a script was called.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Mode {
+pub struct Mode {
     /// By its digest, not by its text.
-    pub(crate) by_digest: bool,
+    pub by_digest: bool,
     /// It may not write.
-    pub(crate) read_only: bool,
+    pub read_only: bool,
 }
 
 /// The permissions of a running script.
@@ -134,7 +134,7 @@ const TIMED_OF: u64 = 64;
 
 /// Runs the script that `args` name: behind the command's name its text or digest, the number of
 /// keys, the keys, and other arguments.
-pub(crate) fn eval(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>, mode: Mode) -> Done {
+pub fn eval(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>, mode: Mode) -> Done {
     let count = keys_of(args)?;
     let engine = cx.engine;
     let mut worker = Worker::take(engine);
@@ -147,7 +147,7 @@ pub(crate) fn eval(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>, mode: M
 /// The places of the keys of a command that runs a script; none where their number is wrong, which
 /// the command itself answers.
 #[inline]
-pub(crate) fn declared_keys(args: Args<'_>) -> Range<usize> {
+pub fn declared_keys(args: Args<'_>) -> Range<usize> {
     let count = args.get(2).and_then(tessera_store::canonical_integer);
     let count = count.and_then(|count| usize::try_from(count).ok()).unwrap_or(0);
     let end = 3usize.saturating_add(count);
@@ -156,7 +156,7 @@ pub(crate) fn declared_keys(args: Args<'_>) -> Range<usize> {
 
 /// The number of keys.
 fn keys_of(args: Args<'_>) -> Result<usize, Fail> {
-    let count = crate::table::values::integer(args.at(2))?;
+    let count = tessera_table::values::integer(args.at(2))?;
     let Ok(count) = usize::try_from(count) else {
         return Err(Fail::text("ERR Number of keys can't be negative"));
     };
@@ -233,7 +233,7 @@ fn run<'w, 'k>(
 
 /// FCALL: behind the command's name the function's, the number of keys, the keys, and other
 /// arguments.
-pub(crate) fn call(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>, read_only: bool) -> Done {
+pub fn call(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>, read_only: bool) -> Done {
     let engine = cx.engine;
     let libraries = engine.scripting.functions.libraries();
     let (library, index) =
@@ -613,7 +613,7 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
             return obstacle.map_or(Ok(()), Err);
         };
         if self.db.hashes.iter().any(|hash| hash.slot() != slot) {
-            let name = crate::commands::full_name(command);
+            let name = tessera_table::index::full_name(command);
             return Err(Fail::text(format!(
                 "Command '{name}' in script attempted to access keys that don't hash to the same slot"
             )));
@@ -650,14 +650,14 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
             return false;
         }
         let is_declared = |key| declared_keys(self.args).any(|at| self.args.at(at) == key);
-        let mut keys = crate::peer::keys_of(command, args, *index).into_iter();
+        let mut keys = tessera_peer::keys_of(command, args, *index).into_iter();
         keys.any(|(index, key, _)| index != self.home || !is_declared(key))
     }
 }
 
 /// The error of a script for a redirection that a client would get.
 fn elsewhere(redirection: &str, command: &'static Command) -> Cow<'static, str> {
-    let name = crate::commands::full_name(command);
+    let name = tessera_table::index::full_name(command);
     match redirection.split(' ').next() {
         Some("TRYAGAIN") => format!(
             "Unable to execute command '{name}' in script because undeclared keys were accessed \
@@ -789,7 +789,7 @@ impl Caller for Run<'_, '_, '_, '_> {
 }
 
 /// SCRIPT LOAD.
-pub(crate) fn load(cx: &mut Cx<'_>, body: &[u8]) -> Result<Digest, Fail> {
+pub fn load(cx: &mut Cx<'_>, body: &[u8]) -> Result<Digest, Fail> {
     let mut worker = Worker::take(cx.engine);
     let digest = worker.load(cx.engine, body, true);
     worker.give_back();

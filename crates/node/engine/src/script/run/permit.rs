@@ -2,12 +2,12 @@
 
 use crate::client::acl::{Context, DeniedCall, access};
 use crate::exec::execute::PROPAGATED;
-use crate::table::command::{Command, Flags};
-use crate::{Args, Engine, Mode, Session, ThreadStats};
+use crate::{Engine, Mode, Session, ThreadStats};
 use std::borrow::Cow;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_script::{BadCommand, Refusal};
 use tessera_slot::Millis;
+use tessera_table::{Args, Command, Flags};
 
 type Entry = (&'static Command, u32);
 

@@ -7,14 +7,11 @@ use super::permit::{self, Permit};
 use super::{ENDED, keys_of};
 use crate::observe::monitor;
 use crate::observe::stats::bump;
-use crate::peer::wire::{self, Call, Origin};
 use crate::script::digest_of;
 use crate::script::memory::ScriptMemory;
 use crate::script::slow::{Description, Slow};
 use crate::script::worker::Worker;
-use crate::table::command::{Command, Flags, Role, ScriptBy};
-use crate::table::values::int32;
-use crate::{Args, ClientInfo, Engine, Fail, Mode, Session};
+use crate::{ClientInfo, Engine, Mode, Session};
 use corosensei::stack::DefaultStack;
 use corosensei::{Coroutine, CoroutineResult, Yielder};
 use slab::Slab;
@@ -22,11 +19,15 @@ use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_memory::Shortage;
+use tessera_peer::wire;
+use tessera_peer::wire::{Call, Origin};
 use tessera_resp::{Protocol, Reply, Span};
 use tessera_script::{
     Arguments, BadCommand, Caller, Control, Grant, Refusal, ScriptError, ScriptFlags,
 };
 use tessera_slot::Millis;
+use tessera_table::values::int32;
+use tessera_table::{Args, Command, Fail, Flags, Role, ScriptBy};
 
 /// The address space of a script's stack, in bytes. Only the pages that it uses take memory.
 const STACK: usize = 8 << 20;
@@ -271,12 +272,12 @@ impl<'r> Run<'r> {
     fn run_script(&mut self, worker: &mut Worker, reply: &mut Reply) -> Result<bool, ScriptError> {
         let args = self.args;
         let scripts = &self.engine.scripting.scripts;
-        let keys = keys_of(args)?;
+        let keys = keys_of(args).map_err(failed)?;
         let by_digest = self.entry.0.role == Role::Script(ScriptBy::Digest);
-        let digest = worker.prepare(self.engine, args.at(1), by_digest)?;
+        let digest = worker.prepare(self.engine, args.at(1), by_digest).map_err(failed)?;
         let (interpreter, script, compiled, _) = worker.parts(&digest);
         scripts.note_use(script);
-        self.declare(&digest, script.flags)?;
+        self.declare(&digest, script.flags).map_err(failed)?;
         let arguments = Arguments { keys: args.range(3, 3 + keys), others: args.from(3 + keys) };
         interpreter.run(compiled, &digest, arguments, self, reply)
     }
@@ -288,13 +289,14 @@ impl<'r> Run<'r> {
     ) -> Result<bool, ScriptError> {
         let args = self.args;
         let libraries = self.engine.scripting.functions.libraries();
-        let (library, index) =
-            libraries.find(args.at(1)).ok_or(Fail::text("ERR Function not found"))?;
-        let keys = super::keys_of_function(args)?;
+        let (library, index) = libraries
+            .find(args.at(1))
+            .ok_or_else(|| failed(Fail::text("ERR Function not found")))?;
+        let keys = super::keys_of_function(args).map_err(failed)?;
         let function = &library.functions[*index];
-        self.declare(&function.name, Some(function.flags))?;
+        self.declare(&function.name, Some(function.flags)).map_err(failed)?;
         let (interpreter, compiled, _) =
-            worker.function(self.engine, &libraries, library, *index)?;
+            worker.function(self.engine, &libraries, library, *index).map_err(failed)?;
         let arguments = Arguments { keys: args.range(3, 3 + keys), others: args.from(3 + keys) };
         interpreter.call(compiled, &function.name, arguments, self, reply)
     }
@@ -371,10 +373,8 @@ impl<'r> Run<'r> {
     }
 }
 
-impl From<Fail> for ScriptError {
-    fn from(fail: Fail) -> ScriptError {
-        ScriptError { text: fail.to_string().into(), is_counted: false }
-    }
+fn failed(fail: Fail) -> ScriptError {
+    ScriptError { text: fail.to_string().into(), is_counted: false }
 }
 
 impl Caller for Run<'_> {

@@ -5,20 +5,20 @@
 
 use super::{DelayedReply, Waiter};
 use crate::observe::stats::bump;
-use crate::peer::wire::Note;
 use crate::push::tracking;
-use crate::table::command::Flags;
 use crate::wait::cleanup::Cleanup;
-use crate::{ClientInfo, Engine, Fail, Session, ThreadStats};
+use crate::{ClientInfo, Engine, Session, ThreadStats};
 use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use tessera_peer::wire::Note;
 use tessera_resp::Reply;
 use tessera_slot::SlotState;
 use tessera_store::SharedGuard;
+use tessera_table::{Fail, Flags};
 
 /// The reply to a client that is not served.
-pub(crate) enum Ending {
+pub enum Ending {
     /// As if the time were up.
     TimedOut,
     /// An error. The call counts as run and as rejected.
@@ -40,7 +40,7 @@ impl Waiter {
 
     /// Whether a replica may serve it: the client has said READONLY, and its command only reads.
     fn suits_replica(&self) -> bool {
-        let writes = |index| crate::commands::entry(index).flags.contains(Flags::WRITE);
+        let writes = |index| tessera_table::index::entry(index).flags.contains(Flags::WRITE);
         self.readonly && !self.entry().is_none_or(writes)
     }
 
@@ -53,7 +53,7 @@ impl Waiter {
 impl Engine {
     /// Takes the right to answer a waiter. It still has to leave its queues. `stats`: of the
     /// calling thread.
-    pub(crate) fn end_waiting(
+    pub fn end_waiting(
         &self,
         stats: &ThreadStats,
         waiter: &Waiter,

@@ -20,13 +20,13 @@ mod signal;
 mod timeout;
 mod yielding;
 
-pub(crate) use cancel::Ending;
+pub use cancel::Ending;
 pub(crate) use serve::Unserved;
 pub(crate) use signal::Yields;
 pub use timeout::{deadline_in_ms, deadline_in_seconds};
 
 use crate::keys::db::{Db, Key};
-use crate::{ClientInfo, Cx, Fail, Session};
+use crate::{ClientInfo, Cx, Session};
 use parking_lot::Mutex;
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,6 +35,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use tessera_resp::{Protocol, Reply};
 use tessera_slot::{Offset, Slot};
 use tessera_store::{KeyHash, SlotGuard, WaiterId};
+use tessera_table::Fail;
 
 /// Whether an operation could be carried out.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -118,7 +119,7 @@ pub struct DelayedReply {
 
 /// An owned copy of a key, with its database and hash.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct ReadyKey {
+pub struct ReadyKey {
     pub(crate) db: usize,
     pub(crate) bytes: Box<[u8]>,
     pub(crate) hash: KeyHash,
@@ -158,11 +159,11 @@ pub(crate) struct Request {
 
 /// The work after a command.
 #[derive(Default)]
-pub(crate) struct After {
+pub struct After {
     /// Keys that were fed.
     pub(crate) ready: Vec<ReadyKey>,
     /// Waiters which have been answered, and are still to leave their keys' queues.
-    pub(crate) leaving: Vec<Arc<Waiter>>,
+    pub leaving: Vec<Arc<Waiter>>,
     /// The client wants to wait.
     pub(crate) request: Option<Request>,
     /// The tasks to run once nothing is locked. Only a transaction's commands have any.
@@ -203,7 +204,7 @@ impl std::fmt::Debug for Waiter {
 
 impl Waiter {
     /// The client.
-    pub(crate) fn client(&self) -> &ClientInfo {
+    pub fn client(&self) -> &ClientInfo {
         &self.info
     }
 

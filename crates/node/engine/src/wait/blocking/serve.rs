@@ -4,17 +4,17 @@ use super::signal::Promised;
 use super::{After, Blocked, DelayedReply, ReadyKey, Served, Waiter, wants_deletion};
 use crate::exec::context::Propagate;
 use crate::keys::db::{Db, Key, Locks};
-use crate::peer::intents::{Address, Scope};
 use crate::push::outbox;
-use crate::table::command::Flags;
 use crate::wait::cleanup::Cleanup;
 use crate::{Cx, Engine, Hooks, Iteration, Mode, Outcome, Session};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use tessera_config::Config;
+use tessera_peer::intents::{Address, Scope};
 use tessera_resp::Reply;
 use tessera_slot::{Millis, Slot};
 use tessera_store::{SharedGuard, SlotGuard, WaitBudget, WaiterId};
+use tessera_table::Flags;
 
 /// The waiters that could not be served under a command's own locks.
 #[derive(Default)]
@@ -409,7 +409,7 @@ impl Engine {
     }
 
     /// Whether a waiter may write to a slot though no command was admitted to do so.
-    pub(crate) fn may_write_unasked(&self, slot: Slot, now: Millis) -> bool {
+    pub fn may_write_unasked(&self, slot: Slot, now: Millis) -> bool {
         !self.mode().intersects(Mode::WRITES_PAUSED.union(Mode::REPLICA))
             && self.pause_end(now).is_none()
             && !self.migration.slots.held.has(slot)

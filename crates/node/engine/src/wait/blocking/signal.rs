@@ -10,17 +10,18 @@
 
 use super::{Blocked, ReadyKey, Request, Served, Waiter};
 use crate::keys::db::{Db, Key};
-use crate::peer::intents::Address;
-use crate::peer::wire::{ByteBuf, Note, Want};
 use crate::wait::cleanup::Cleanup;
-use crate::{Cx, Engine, Fail, Session};
+use crate::{Cx, Engine, Session};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_collections::{Collection, List, SortedSet, Stream, StreamId};
+use tessera_peer::intents::Address;
+use tessera_peer::wire::{ByteBuf, Note, Want};
 use tessera_resp::Protocol;
 use tessera_slot::{Millis, SlotState};
 use tessera_store::{SharedGuard, WaiterId};
+use tessera_table::Fail;
 
 /// How long a promise lasts, in milliseconds.
 pub(super) const PROMISE: u64 = 250;

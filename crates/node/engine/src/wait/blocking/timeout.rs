@@ -1,9 +1,9 @@
 //! The time-outs of blocking commands.
 
-use crate::Fail;
-use crate::table::values::integer;
 use tessera_collections::parse_double_lossy;
 use tessera_slot::Millis;
+use tessera_table::Fail;
+use tessera_table::values::integer;
 
 /// When a time-out in seconds, which may have a fraction, is over; `None`: never (0).
 ///

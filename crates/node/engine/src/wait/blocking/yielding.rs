@@ -9,14 +9,14 @@
 
 use super::signal::PROMISE;
 use super::{Blocking, ReadyKey};
-use crate::peer::keys_of;
-use crate::peer::wire::Lock;
-use crate::table::command::{Command, Flags, Group};
-use crate::{Args, Engine, Session};
+use crate::{Engine, Session};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering::Relaxed;
+use tessera_peer::keys_of;
+use tessera_peer::wire::Lock;
 use tessera_slot::Millis;
 use tessera_store::WaiterId;
+use tessera_table::{Args, Command, Flags, Group};
 
 /// An XADD that keeps so many entries leaves a new one for longer than a round trip.
 const SAFE_LENGTH: i64 = 1000;

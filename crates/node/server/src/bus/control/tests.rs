@@ -119,7 +119,7 @@ fn the_reader_of_a_snapshot_that_begins_within_a_deletion_hears_of_all_keys() {
     let control = control();
     let (server, engine) = (&control.server, &control.server.engine);
     engine.log.activate(ReplId::from_random([2; 20]));
-    let mut deletion = tessera_engine::Deletion::new(&server.engine, 0);
+    let mut deletion = tessera_transfer::Deletion::new(&server.engine, 0);
     deletion.add(&SlotSet::from_iter([server.put(b"first"), server.put(b"second")]));
     deletion.step();
 

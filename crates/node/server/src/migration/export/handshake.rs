@@ -11,10 +11,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tessera_cluster::RoutingView;
-use tessera_engine::{
-    DISCONNECTED, MigrationLogin, Outbox, REPLACED, SILENT, SlotMigration, SourceEnd, TargetWord,
-};
+use tessera_engine::{MigrationLogin, SILENT, SlotMigration};
 use tessera_log::encode_command;
+use tessera_transfer::{DISCONNECTED, Outbox, REPLACED, SourceEnd, TargetWord};
 
 /// The beginning of the message about a refused AUTH.
 const AUTH_FAILED: &str = "Failed to AUTH to target node: ";

@@ -23,12 +23,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tessera_cluster::{Cluster, Now, RoutingView};
 use tessera_dataset::{LoadOptions, Observer, Progress, Purpose, translate};
-use tessera_engine::{
-    DISCONNECTED, Departure, ExportHost, ExportLimits, ExportNews, Operation, Phase, SlotExport,
-    SlotMigration, SourceEnd, Transfer, TransferId,
-};
+use tessera_engine::{Departure, Operation, Phase, SlotMigration, Transfer, TransferId};
 use tessera_replication::{Payload as _, PayloadPiece};
 use tessera_slot::{Millis, NodeId, TransferKind, TransferMeter};
+use tessera_transfer::{DISCONNECTED, ExportHost, ExportLimits, ExportNews, SlotExport, SourceEnd};
 use wire::Wire;
 
 /// The most migrations from this node at a time.
@@ -250,7 +248,7 @@ impl<'a> Export<'a> {
         let reader = start.reader.expect("a stream follows the snapshot of a migration");
         self.machine.begin_snapshot(reader, &self.host);
         let Host { server, job, .. } = self.host;
-        let loaders = tessera_engine::modules::loaders();
+        let loaders = tessera_types::modules::loaders();
         let options = LoadOptions::of(&server.engine.config(), loaders, time::unix());
         let shared = RefCell::new(self);
         let payload = Payload { pipe, export: &shared, chunk: Arc::default(), taken: 0 };

@@ -9,7 +9,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use std::io::{self, ErrorKind};
 use std::time::Duration;
-use tessera_engine::{Outbox, TargetWord};
+use tessera_transfer::{Outbox, TargetWord};
 
 /// The longest message that a target sends.
 const LONGEST: usize = 16 << 10;

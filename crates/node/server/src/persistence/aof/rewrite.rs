@@ -13,9 +13,10 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use tessera_config::table::persistence::RdbSaveVersion;
 use tessera_dataset::{LoadOptions, Observer, Progress, Purpose, Versions, split_aging, translate};
-use tessera_engine::{AofStatus, Engine, Fail, Health};
+use tessera_engine::{AofStatus, Engine, Health};
 use tessera_persist::{BaseKind, Checksum, DataFile, Disk, LogMark, OWN_CHANGES};
 use tessera_slot::Millis;
+use tessera_table::Fail;
 
 /// After so many failures in a row there are pauses between rewrites that begin by themselves.
 const BACK_OFF_AFTER: u64 = 3;
@@ -338,7 +339,7 @@ impl Base {
                 head.extend(OWN_CHANGES);
             }
         }
-        let options = LoadOptions::of(&config, tessera_engine::modules::loaders(), time::unix());
+        let options = LoadOptions::of(&config, tessera_types::modules::loaders(), time::unix());
         let mut checksum = Checksum::default();
         let mut write = |bytes: &[u8]| {
             checksum.update(bytes);

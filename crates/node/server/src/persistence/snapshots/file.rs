@@ -6,8 +6,9 @@ use std::io::Result;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tessera_dataset::Versions;
-use tessera_engine::{Engine, Moment};
+use tessera_engine::Engine;
 use tessera_persist::{DataFile, Fault, OpenError};
+use tessera_transfer::Moment;
 
 /// A file that is written by a snapshot.
 pub(crate) type SnapshotFile = DataFile<OsDisk>;

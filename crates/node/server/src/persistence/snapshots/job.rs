@@ -8,9 +8,10 @@ use crate::system::logging::limited;
 use std::sync::Arc;
 use std::time::Duration;
 use tessera_dataset::Versions;
-use tessera_engine::{Encoding, Engine, Extent, Mode, Walk, WalkError, WalkPlan};
+use tessera_engine::{Engine, Mode};
 use tessera_rdb::Version;
 use tessera_store::WaitBudget;
+use tessera_transfer::{Encoding, Extent, Walk, WalkError, WalkPlan};
 
 /// Bytes collected before they are given to the sinks.
 const CHUNK: usize = 64 << 10;

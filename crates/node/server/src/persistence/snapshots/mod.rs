@@ -20,7 +20,7 @@ pub(crate) use file::{FileOwner, SaveError, SnapshotFile};
 pub(crate) use pipe::{Pipe, versions_for};
 pub(crate) use progress::Progress;
 pub(crate) use spool::{KeptFile, Spool, Spooled};
-pub(crate) use tessera_engine::Moment;
+pub(crate) use tessera_transfer::Moment;
 
 use crate::background::purge::PURGE_PERIOD;
 use crate::io::Mailbox;
@@ -35,10 +35,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use tessera_config::table::replication::Replication;
 use tessera_dataset::Versions;
-use tessera_engine::{Engine, Extent, Head, Mode};
+use tessera_engine::{Engine, Mode};
 use tessera_rdb::Version;
 use tessera_replication::Contents;
 use tessera_slot::SlotSet;
+use tessera_transfer::{Extent, Head};
 
 /// A replica that has taken nothing for so long does not hold back the others that share its
 /// snapshot.

@@ -175,7 +175,7 @@ impl Payload for Pipe {
 /// consumers of streams were active. A replica drops its data before it finds that it cannot read a
 /// snapshot, so it gets none rather than a doubtful one.
 pub(crate) fn versions_for(replica: Software, engine: &Engine, config: &Config) -> Versions {
-    let of_files = engine.rdb_versions(config).aging;
+    let of_files = tessera_types::modules::rdb_versions(engine, config).aging;
     let is_chosen = config.persistence.rdb_save_version != RdbSaveVersion::Auto;
     let (plain, aging) = match replica {
         Software::Valkey(version) if version >= [9, 0, 0] => (Version::V11, Some(Version::V80)),

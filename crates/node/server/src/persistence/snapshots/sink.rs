@@ -12,7 +12,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tessera_config::table::persistence::RdbSaveVersion;
 use tessera_dataset::Versions;
-use tessera_engine::{Engine, Moment};
+use tessera_engine::Engine;
+use tessera_transfer::Moment;
 
 /// How long a sink may hold a snapshot back.
 pub(super) struct StallLimit<'a> {

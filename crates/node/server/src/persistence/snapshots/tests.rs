@@ -84,7 +84,7 @@ fn sinks_of_several_kinds_share_one_walk_and_get_the_same() {
         &Server::without_threads(tessera_config::Config::default(), None).engine.keyspace;
     let options = tessera_dataset::LoadOptions::of(
         &server.engine.config(),
-        tessera_engine::modules::loaders(),
+        tessera_types::modules::loaders(),
         crate::system::time::unix(),
     );
     let mut target = tessera_dataset::Target::Shared { keyspace, thread: 0 };

@@ -1,4 +1,4 @@
-//! Applying the primary's stream: the driver of [`tessera_engine::Applier`], which times its
+//! Applying the primary's stream: the driver of [`tessera_transfer::Applier`], which times its
 //! commands and reports to the link.
 
 use super::Receiver;
@@ -7,12 +7,10 @@ use crate::system::time;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use tessera_config::Config;
-use tessera_engine::{
-    Applied, ApplyHooks, Engine, FinishedCall, Mode, Session, SlotCall, Stopwatch, StreamCommand,
-    ThreadStats,
-};
+use tessera_engine::{Engine, FinishedCall, Mode, Session, SlotCall, Stopwatch, ThreadStats};
 use tessera_replication::FollowEvent;
 use tessera_slot::{Millis, Stored};
+use tessera_transfer::{Applied, ApplyHooks, StreamCommand};
 
 /// Slow commands are acknowledged this often, in nanoseconds, and not only after all that has come.
 const REPORT_AFTER: u64 = 20_000_000;

@@ -9,8 +9,8 @@ use super::Receiver;
 use crate::system::time;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_config::table::general::PropagationErrorBehavior as Behavior;
-use tessera_engine::Halt;
 use tessera_slot::Millis;
+use tessera_transfer::Halt;
 
 /// The waits between full resyncs that fail to load. The first retry comes at once.
 const RETRY_MIN_MS: u64 = 4_000;

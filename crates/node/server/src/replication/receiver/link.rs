@@ -20,13 +20,14 @@ use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
-use tessera_engine::{Applier, ClientInfo, ClientKind, Session};
+use tessera_engine::{ClientInfo, ClientKind, Session};
 use tessera_log::ReplId;
 use tessera_platform::poll::Waker;
 use tessera_replication::{
     CoreState, FollowEffect, FollowEvent, Follower, LinkConfig, LinkEffect, LinkFault,
 };
 use tessera_slot::{Millis, NodeId};
+use tessera_transfer::Applier;
 
 /// How long a read waits, so that timers and orders are seen.
 const READ_WAIT: Duration = Duration::from_millis(250);
@@ -578,7 +579,7 @@ fn link_config(server: &Server, node_id: Option<NodeId>, primary_id: Option<Node
         user: some(&replication.masteruser),
         password: replication.masterauth.reveal().map(<[u8]>::to_vec),
         version: crate::server::REPLICA_VERSION.to_owned(),
-        types: tessera_engine::modules::type_names().collect(),
+        types: tessera_types::modules::type_names().collect(),
         timeout_ms: u64::from(replication.repl_timeout) * 1000,
         fails_over: server.failover.is_in_progress(),
     }

@@ -22,10 +22,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use tessera_config::table::replication::ReplDisklessLoad;
 use tessera_dataset::{LoadOptions, Loaded, Progress};
-use tessera_engine::{Fail, Mode, StagedLibraries};
+use tessera_engine::{Mode, StagedLibraries};
 use tessera_log::Log;
 use tessera_replication::{FollowEffect, FollowEvent, Position};
 use tessera_store::ExclusiveGuard;
+use tessera_table::Fail;
 
 /// Bytes that are written to a file at once.
 const PIECE: usize = 256 << 10;
@@ -498,7 +499,7 @@ fn take_in(
     tracing::info!("PRIMARY <-> REPLICA sync: Loading DB in memory");
     let options = LoadOptions::of(
         &taking.server.engine.config(),
-        tessera_engine::modules::loaders(),
+        tessera_types::modules::loaders(),
         crate::system::time::unix(),
     );
     let loaded = while_loading(payload, |payload| fill(payload, into, &options, taking));

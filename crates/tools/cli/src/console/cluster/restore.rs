@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use serde::Serialize;
 use tessera_admin::ops::restore::{self, Counts, Summary};
-use tessera_engine::modules;
+use tessera_types::modules;
 
 use super::meter::clock;
 use super::{Manager, place};
