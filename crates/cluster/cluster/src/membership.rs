@@ -49,7 +49,7 @@ impl Membership<'_> {
     pub(crate) fn look_at(&mut self, bus: SocketAddr) {
         let address = Address { ip: Some(bus.ip()), bus_port: bus.port(), ..Address::default() };
         if !handshake_in_progress(self.nodes, &address, true) {
-            let id = self.begin_handshake(address, Some(Source::Search));
+            let id = self.begin_handshake(address, Some(Source::Probe));
             self.links.open(self.nodes, self.context, id);
         }
     }

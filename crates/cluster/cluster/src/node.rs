@@ -74,7 +74,7 @@ pub(crate) enum Source {
     /// This node has told of it.
     Gossip(NodeId),
     /// This node looks for one that it knows, and that may be there.
-    Search,
+    Probe,
 }
 
 impl Source {
@@ -84,7 +84,7 @@ impl Source {
             (self, other),
             (Source::Unverified(_), Source::Unverified(_))
                 | (Source::Gossip(_), Source::Gossip(_))
-                | (Source::Search, Source::Search)
+                | (Source::Probe, Source::Probe)
         )
     }
 }
@@ -515,7 +515,7 @@ impl Node {
 
     /// Whether it only stands for an address at which this node looks for others.
     pub(crate) fn is_probe(&self) -> bool {
-        self.handshake.source == Some(Source::Search)
+        self.handshake.source == Some(Source::Probe)
     }
 
     /// Whether it has not yet answered to the name by which it is known here.

@@ -5,7 +5,7 @@
 //! another shard has served, and a client that only waits loses nothing with a node.
 
 use crate::link::{Lane, Unreachable};
-use crate::search::{Place, Search};
+use crate::locator::{Locator, Place};
 use crate::task::{Failure, Task, lost_link, name};
 use crate::transaction::guide::{Guide, StreamArgs, pop_of, stream_id};
 use crate::transaction::moves::{Move, timeout_of};
@@ -37,7 +37,7 @@ struct Blocked<'t> {
     call: Call,
     /// The keys, in the order of the arguments.
     wants: Vec<(Name, Want)>,
-    search: Search,
+    locator: Locator,
     /// Where it is queued.
     links: BTreeSet<LinkId>,
     /// When its time is up. That counts only once all its keys have been seen.
@@ -82,7 +82,7 @@ pub(crate) async fn run(task: &Task, call: &Call) -> Result<Vec<u8>, Failure> {
         task,
         call: call.clone(),
         wants,
-        search: Search::default(),
+        locator: Locator::default(),
         links,
         deadline: None,
         contention_deadline,
@@ -152,16 +152,16 @@ impl Blocked<'_> {
                     Ok(ready) => break ready,
                     Err(None) => return foreign::block(task, &self.call, timed_out).await,
                     Err(Some(Detour::Queued)) => {
-                        self.search.await_wake(task, self.deadline).await?
+                        self.locator.await_wake(task, self.deadline).await?
                     }
-                    Err(Some(detour)) => self.search.follow(task, detour).await?,
+                    Err(Some(detour)) => self.locator.follow(task, detour).await?,
                 }
                 if self.deadline.is_some_and(|at| task.now() >= at) || self.has_given_up() {
                     return Ok(timed_out());
                 }
             };
             let renewal = self.renewal();
-            self.search = Search::default();
+            self.locator = Locator::default();
             if !self.is_unsure {
                 self.deadline = deadline;
             }
@@ -203,7 +203,7 @@ impl Blocked<'_> {
 
     /// After how many milliseconds without a signal the client is queued again.
     fn renewal(&self) -> u64 {
-        if self.search.is_redirected() {
+        if self.locator.is_redirected() {
             return RENEW;
         }
         let links = &self.task.hub().links;
@@ -242,7 +242,7 @@ impl Blocked<'_> {
 
     /// Runs a try, and returns its reply. `None`: the client has timed out or given up before it.
     async fn try_once(&self, call: &Call) -> Option<Vec<u8>> {
-        match self.task.view().and_then(|view| self.search.place(&view, call)) {
+        match self.task.view().and_then(|view| self.locator.place(&view, call)) {
             Ok(Place::Several) => pop_queue::run(self.task, call, self.contention_deadline).await,
             _ => Some(forward::one(self.task, call).await),
         }
@@ -266,7 +266,7 @@ impl Blocked<'_> {
         let (Some(Guide::Pop), Ok(view)) = (Guide::of(&self.call), self.task.view()) else {
             return self.call.clone();
         };
-        let node_of = |(name, _): &(Name, Want)| self.search.node(&view, name).ok();
+        let node_of = |(name, _): &(Name, Want)| self.locator.node(&view, name).ok();
         let first = node_of(&self.wants[0]);
         let in_a_row = self.wants.iter().take_while(|want| node_of(want) == first).count();
         pop_of(&self.call, 0..ready.map_or(0, |at| at + 1).max(in_a_row))
@@ -278,7 +278,7 @@ impl Blocked<'_> {
         let (task, view) = (self.task, self.task.view()?);
         let mut by_node = BTreeMap::<NodeId, Vec<usize>>::new();
         for (at, (name, _)) in self.wants.iter().enumerate() {
-            by_node.entry(self.search.node(&view, name)?).or_default().push(at);
+            by_node.entry(self.locator.node(&view, name)?).or_default().push(at);
         }
         task.with_client(|client| client.is_woken = false);
         self.is_unsure = false;
@@ -290,7 +290,7 @@ impl Blocked<'_> {
                 Ok(link) => {
                     let request = self.request(link, &positions, deadline);
                     self.links.insert(link);
-                    let ticket = task.ask(link, &self.search.asking(node), request);
+                    let ticket = task.ask(link, &self.locator.asking(node), request);
                     asked.push((link, positions, ticket));
                 }
                 Err(Unreachable::Foreign) => return Err(None),

@@ -4,8 +4,8 @@
 //! that has no slots is left out if it does not reply soon.
 
 use crate::link::{Arrived, Lane, Unreachable};
+use crate::locator::Locator;
 use crate::room::Room;
-use crate::search::Search;
 use crate::task::{Failure, Lost, Task, Ticket, lost_link, name, owners, primaries, shards};
 use crate::transaction::{self, Merge};
 use crate::{LinkId, access, reply, slow_log};
@@ -141,7 +141,7 @@ async fn connect(
     db: u32,
     nodes: impl Fn(&Task) -> Vec<NodeId> + Send,
 ) -> Result<Vec<(NodeId, LinkId, bool)>, Failure> {
-    let mut search = Search::default();
+    let mut locator = Locator::default();
     loop {
         let owning = task.view().map(|view| owners(&view)).unwrap_or_default();
         let (mut wanted, deadline) = (nodes(task), task.now().plus(SOON));
@@ -157,7 +157,7 @@ async fn connect(
             }
         }
         match detour {
-            Some(detour) => search.follow(task, detour).await?,
+            Some(detour) => locator.follow(task, detour).await?,
             None => return Ok(links),
         }
     }
@@ -249,7 +249,7 @@ pub(crate) async fn keyspace(task: &Task, call: &Call) -> Result<Vec<u8>, Failur
     let links = links_to(task, &nodes, Lane::Commands, deadline).await;
     if links.iter().all(|(_, link)| *link != Err(Unreachable::Foreign)) {
         let mut room = Room::default();
-        let reply = transaction::one(task, call, Search::default(), false, &mut room).await?;
+        let reply = transaction::one(task, call, Locator::default(), false, &mut room).await?;
         // The reply is kept in any case. Its room lasts until the driver has it.
         room.take(task, reply.len());
         room.release(task);
@@ -317,7 +317,7 @@ pub(crate) async fn count_subscribers(task: &Task, channels: &[&[u8]], all: bool
 /// leave as soon as it has the message.
 pub(crate) async fn publish(task: &Task, call: &Call) -> Result<Vec<u8>, Failure> {
     let others = count_subscribers(task, &[call.args().at(1)], false).await[0].cast_signed();
-    let mut search = Search::default();
+    let mut locator = Locator::default();
     loop {
         let detour = match task.view().map(|view| view.myself().id) {
             Ok(me) => match run_at(task, me, &[], call).await {
@@ -330,7 +330,7 @@ pub(crate) async fn publish(task: &Task, call: &Call) -> Result<Vec<u8>, Failure
             },
             Err(detour) => detour,
         };
-        search.follow(task, detour).await?;
+        locator.follow(task, detour).await?;
     }
 }
 

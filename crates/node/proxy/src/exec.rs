@@ -5,8 +5,8 @@
 
 use crate::hub::Watch;
 use crate::link::{Lane, Unreachable};
+use crate::locator::Locator;
 use crate::room::Room;
-use crate::search::Search;
 use crate::task::{Failure, Lost, Task, lost_link, name};
 use crate::transaction::{self, Setback};
 use crate::{LinkId, everywhere, foreign, forward, query, reply, route_of};
@@ -21,12 +21,12 @@ use tessera_table::Flags;
 pub(crate) async fn watch(task: &Task, call: &Call) -> Result<Vec<u8>, Failure> {
     let mut task = task.clone();
     task.caller.is_kept = true;
-    let (mut open, mut search) = (BTreeSet::from_iter(call.keys()), Search::default());
+    let (mut open, mut locator) = (BTreeSet::from_iter(call.keys()), Locator::default());
     task.with_client(|client| open.retain(|key| !client.watches.contains_key(key)));
     while !open.is_empty() {
-        match watch_at_one(&task, call, &mut open, &search).await {
-            Ok(()) => search.note_progress(),
-            Err(Setback::Detour(detour)) => search.follow(&task, detour).await?,
+        match watch_at_one(&task, call, &mut open, &locator).await {
+            Ok(()) => locator.note_progress(),
+            Err(Setback::Detour(detour)) => locator.follow(&task, detour).await?,
             Err(Setback::Fatal(failure)) => return Err(failure),
         }
     }
@@ -38,23 +38,23 @@ async fn watch_at_one(
     task: &Task,
     call: &Call,
     open: &mut BTreeSet<Name>,
-    search: &Search,
+    locator: &Locator,
 ) -> Result<(), Setback> {
     let view = task.view()?;
     let first = open.first().expect("some are open").clone();
-    let node = search.node(&view, &first)?;
+    let node = locator.node(&view, &first)?;
     let link = task.link(node, Lane::Commands).await;
     // A node without links takes the keys of one slot at a time.
     let is_near = |key: &&Name| {
-        search.node(&view, key) == Ok(node) && (link.is_ok() || key.slot() == first.slot())
+        locator.node(&view, key) == Ok(node) && (link.is_ok() || key.slot() == first.slot())
     };
     let keys: Vec<Name> = open.iter().filter(is_near).cloned().collect();
     let words = [&b"WATCH"[..]].into_iter().chain(keys.iter().map(|name| &name.key[..]));
     let call = Call::new(call.db, call.origin, words);
     let (link, reply) = match link {
-        Ok(link) => (link, watch_by(task, link, node, call, search).await?),
+        Ok(link) => (link, watch_by(task, link, node, call, locator).await?),
         Err(Unreachable::Foreign) => {
-            foreign::watch(task, node, &call, !search.asking(node).is_empty()).await?
+            foreign::watch(task, node, &call, !locator.asking(node).is_empty()).await?
         }
         Err(why) => return Err(why.detour(node).into()),
     };
@@ -73,9 +73,9 @@ async fn watch_by(
     link: LinkId,
     node: NodeId,
     call: Call,
-    search: &Search,
+    locator: &Locator,
 ) -> Result<Vec<u8>, Setback> {
-    match task.response(task.ask(link, &search.asking(node), Verb::Run(vec![call].into()))).await {
+    match task.response(task.ask(link, &locator.asking(node), Verb::Run(vec![call].into()))).await {
         Ok(Response::Ran { replies, detour: None, .. }) => Ok(replies.into_vec()),
         Ok(Response::Ran { detour: Some(detour), .. } | Response::Detour(detour)) => {
             Err(detour.into())

@@ -5,7 +5,7 @@
 
 use crate::hub::Watch;
 use crate::link::{Arrived, Unreachable};
-use crate::search::{Place, Search};
+use crate::locator::{Locator, Place};
 use crate::task::{Failure, Lost, Task, Ticket, is_script, lost_link};
 use crate::transaction::Setback;
 use crate::{LinkId, reply};
@@ -207,11 +207,11 @@ pub(crate) async fn block(
     call: &Call,
     timed_out: impl Fn() -> Vec<u8> + Send,
 ) -> Result<Vec<u8>, Failure> {
-    let (mut search, calls, keys) = (Search::default(), std::slice::from_ref(call), call.keys());
+    let (mut locator, calls, keys) = (Locator::default(), std::slice::from_ref(call), call.keys());
     loop {
         let attempt = async {
             let view = task.view()?;
-            let Place::One(node, _) = search.place(&view, call)? else {
+            let Place::One(node, _) = locator.place(&view, call)? else {
                 let text = "ERR These keys are on several shards, and one of them is Redis, Valkey \
                     or an older Tessera, which take no part in such commands";
                 return Err(Failure::refused(text).into());
@@ -219,7 +219,7 @@ pub(crate) async fn block(
             check(task, node, calls, &keys)?;
             let link = link(task, node, call.db, true).await?;
             let id = task.command(link, &[b"CLIENT", b"ID"]);
-            let ticket = send(task, link, &call.args().to_vec(), !search.asking(node).is_empty());
+            let ticket = send(task, link, &call.args().to_vec(), !locator.asking(node).is_empty());
             let reply = match task.blocked_reply(&ticket).await {
                 None if task.with_client(|client| client.is_withdrawn) == Some(true) => {
                     unblock(task, node, id, ticket).await
@@ -234,7 +234,7 @@ pub(crate) async fn block(
         };
         match attempt.await {
             Ok(reply) => return Ok(reply.unwrap_or_else(timed_out)),
-            Err(Setback::Detour(detour)) => search.follow(task, detour).await?,
+            Err(Setback::Detour(detour)) => locator.follow(task, detour).await?,
             Err(Setback::Fatal(failure)) => return Err(failure),
         }
     }

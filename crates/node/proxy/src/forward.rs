@@ -6,8 +6,8 @@
 //! that change the node often go in batches (`transaction/batch.rs`).
 
 use crate::link::Unreachable;
+use crate::locator::{Locator, Place};
 use crate::room::Room;
-use crate::search::{Place, Search};
 use crate::task::{Failure, LATE, Lost, Task, Ticket, lost_link};
 use crate::transaction::batch;
 use crate::{everywhere, foreign, transaction};
@@ -37,7 +37,7 @@ struct Group {
 struct Pipeline<'c> {
     task: &'c Task,
     calls: &'c [Call],
-    search: Search,
+    locator: Locator,
     /// The first call without a reply, and the replies before it.
     next: usize,
     output: Vec<u8>,
@@ -98,7 +98,7 @@ impl<'c> Pipeline<'c> {
         Pipeline {
             task,
             calls,
-            search: Search::default(),
+            locator: Locator::default(),
             next: 0,
             output: Vec::new(),
             early: Vec::new(),
@@ -146,9 +146,9 @@ impl<'c> Pipeline<'c> {
             let lane = self.task.lane(group.node, first.is_some_and(|it| it.role.is_script()));
             match self.task.link(group.node, lane).await {
                 Ok(link) => {
-                    let asking = self.search.asking(group.node);
+                    let asking = self.locator.asking(group.node);
                     let verb = Verb::Run(self.calls_of(group));
-                    let mut conditions = self.search.conditions();
+                    let mut conditions = self.locator.conditions();
                     conditions.lacks_memory =
                         !self.room.is_reserved() && !self.task.hub().risks_large_reply(link);
                     group.ticket = Some(self.task.ask_under(link, &asking, verb, &conditions));
@@ -185,7 +185,7 @@ impl<'c> Pipeline<'c> {
             if self.early.get(at).is_some_and(Option::is_some) {
                 continue;
             }
-            let (node, slot) = match self.search.place(&view, &self.calls[at]) {
+            let (node, slot) = match self.locator.place(&view, &self.calls[at]) {
                 Ok(Place::One(node, slot)) => (node, slot),
                 Err(detour) if groups.is_empty() => return Err(detour),
                 Ok(Place::Several) | Err(_) => break,
@@ -245,7 +245,7 @@ impl<'c> Pipeline<'c> {
             }
         };
         if ran > 0 {
-            self.search.note_progress();
+            self.locator.note_progress();
             self.task.count(|stats| &stats.forwarded, ran as u64);
         }
         if group.calls[..ran].iter().any(|&at| self.calls[at].writes()) {
@@ -261,13 +261,13 @@ impl<'c> Pipeline<'c> {
 
     /// Runs the first call of a group at a node without links.
     async fn run_foreign(&mut self, group: &Group) -> Option<(usize, NodeId, Detour)> {
-        let (at, asks) = (group.calls[0], !self.search.asking(group.node).is_empty());
+        let (at, asks) = (group.calls[0], !self.locator.asking(group.node).is_empty());
         match foreign::run(self.task, group.node, &self.calls[at], asks).await {
             Ok(reply) => self.reply(at, &reply),
             Err(transaction::Setback::Fatal(failure)) => self.fail(at, &failure),
             Err(transaction::Setback::Detour(detour)) => return Some((at, group.node, detour)),
         }
-        self.search.note_progress();
+        self.locator.note_progress();
         None
     }
 
@@ -283,12 +283,12 @@ impl<'c> Pipeline<'c> {
             (Detour::NeedsRoom(bytes), _) => self.room.wait(self.task, *bytes as usize).await,
             (Detour::Down(_), _) if detour == Detour::lack_of_memory() => {
                 match self.room.check_time(self.task) {
-                    Ok(()) => self.search.follow(self.task, detour).await,
+                    Ok(()) => self.locator.follow(self.task, detour).await,
                     late => late,
                 }
             }
             (Detour::NeedsCopies, _) => return self.span(at, true).await,
-            (Detour::NeedsSubscribers(_), _) if self.search.has_counted_often() => {
+            (Detour::NeedsSubscribers(_), _) if self.locator.has_counted_often() => {
                 return self.span(at, true).await;
             }
             (Detour::NoScript(digest), Some(node))
@@ -296,7 +296,7 @@ impl<'c> Pipeline<'c> {
             {
                 Err(Failure::refused("NOSCRIPT No matching script. Please use EVAL."))
             }
-            _ => self.search.follow(self.task, detour).await,
+            _ => self.locator.follow(self.task, detour).await,
         };
         if let Err(failure) = followed {
             self.fail(at, &failure);
@@ -307,8 +307,8 @@ impl<'c> Pipeline<'c> {
     async fn span(&mut self, at: usize, has_reached: bool) {
         let (task, call) = (self.task, &self.calls[at]);
         let done = loop {
-            let search = std::mem::take(&mut self.search);
-            let ran = Box::pin(transaction::one(task, call, search, has_reached, &mut self.room));
+            let locator = std::mem::take(&mut self.locator);
+            let ran = Box::pin(transaction::one(task, call, locator, has_reached, &mut self.room));
             let bytes = match ran.await {
                 Ok(reply) if !self.keeps(at, reply.len()) => reply.len(),
                 done => break done,

@@ -11,7 +11,7 @@
 //! | --- | --- |
 //! | `hub.rs`, `link.rs`, `task.rs` | the state of a thread, its links, and how a job uses them |
 //! | `handshake.rs`, `round_trip.rs` | the first commands of a link, and its response time |
-//! | `search.rs` | finding the owners of keys, and waiting for them |
+//! | `locator.rs` | finding the owners of keys, and waiting for them |
 //! | `cancellation.rs` | the commands of clients that have hung up |
 //! | `forward.rs` | commands of one shard |
 //! | `room.rs` | memory for the large replies of reads |
@@ -40,6 +40,7 @@ mod hub;
 mod info;
 mod link;
 mod listen;
+mod locator;
 mod pop_queue;
 mod query;
 mod recovery;
@@ -48,7 +49,6 @@ mod retired;
 mod room;
 mod round_trip;
 mod scan;
-mod search;
 mod slow_log;
 mod task;
 mod transaction;

@@ -6,7 +6,7 @@
 
 use crate::everywhere::run_at;
 use crate::link::{Lane, Unreachable};
-use crate::search::Search;
+use crate::locator::Locator;
 use crate::task::{Failure, Task, lost_link, owners};
 use crate::transaction::Setback;
 use crate::{foreign, reply};
@@ -92,14 +92,14 @@ impl Walk {
 
 pub(crate) async fn scan(task: &Task, call: &Call) -> Result<Vec<u8>, Failure> {
     let mut walk = Walk::new(call)?;
-    let mut search = Search::default();
+    let mut locator = Locator::default();
     loop {
-        match step(task, call, walk.cursor, walk.target.take(), &search).await {
+        match step(task, call, walk.cursor, walk.target.take(), &locator).await {
             Ok(step) => match walk.advance(step) {
                 Some(reply) => return Ok(reply),
-                None => search.note_progress(),
+                None => locator.note_progress(),
             },
-            Err(Setback::Detour(detour)) => search.follow(task, detour).await?,
+            Err(Setback::Detour(detour)) => locator.follow(task, detour).await?,
             Err(Setback::Fatal(failure)) => return Err(failure),
         }
     }
@@ -123,13 +123,13 @@ async fn step(
     call: &Call,
     cursor: u64,
     target: Option<NodeId>,
-    search: &Search,
+    locator: &Locator,
 ) -> Result<Step, Setback> {
     let (view, slot) = (task.view()?, Slot::from_low_bits(cursor as u16));
     if view.owner(slot).is_none() && view.state == ClusterState::Ok {
         return Ok(Step { cursor: behind(&view, slot), ..Step::default() });
     }
-    let node = target.map_or_else(|| search.owner(&view, slot), Ok)?;
+    let node = target.map_or_else(|| locator.owner(&view, slot), Ok)?;
     if task.link(node, Lane::Commands).await == Err(Unreachable::Foreign) {
         return foreign_step(task, call, &view, node, cursor).await;
     }
@@ -175,11 +175,11 @@ async fn foreign_step(
 
 /// Asks the shards in turn, from a random one on, until one has a key.
 pub(crate) async fn random_key(task: &Task, call: &Call) -> Result<Vec<u8>, Failure> {
-    let mut search = Search::default();
+    let mut locator = Locator::default();
     loop {
         match ask_shards(task, call).await {
             Ok(reply) => return Ok(reply),
-            Err(Setback::Detour(detour)) => search.follow(task, detour).await?,
+            Err(Setback::Detour(detour)) => locator.follow(task, detour).await?,
             Err(Setback::Fatal(failure)) => return Err(failure),
         }
     }

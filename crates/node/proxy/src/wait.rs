@@ -4,7 +4,7 @@
 //! shard's whole log up to then.
 
 use crate::link::{Lane, Unreachable};
-use crate::search::Search;
+use crate::locator::Locator;
 use crate::task::{Failure, Lost, Task, home, primaries};
 use crate::{LinkId, reply};
 use std::collections::BTreeSet;
@@ -20,7 +20,7 @@ pub(crate) async fn run(task: &Task, call: &Call) -> Result<Vec<u8>, Failure> {
         false => reply::array([&b":0\r\n"[..]; 2]),
     };
     let Some(nodes) = shards(task) else { return Ok(zero()) };
-    let (mut asked, mut replies, mut search) = (Vec::new(), Vec::new(), Search::default());
+    let (mut asked, mut replies, mut locator) = (Vec::new(), Vec::new(), Locator::default());
     for node in nodes {
         if task.link(node, Lane::Commands).await == Err(Unreachable::Foreign) {
             replies.push(wait_foreign(task, node, call).await.unwrap_or_else(|Lost| zero()));
@@ -29,7 +29,7 @@ pub(crate) async fn run(task: &Task, call: &Call) -> Result<Vec<u8>, Failure> {
         let link = loop {
             match task.link(node, task.plain_lane(0, true)).await {
                 Ok(link) => break link,
-                Err(why) => search.follow(task, why.detour(node)).await?,
+                Err(why) => locator.follow(task, why.detour(node)).await?,
             }
         };
         // Any command makes the end of the log the connection's last write.

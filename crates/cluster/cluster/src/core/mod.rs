@@ -53,9 +53,9 @@ use crate::ownership::Ownership;
 use crate::ownership::open_slots::OpenSlots;
 use crate::ownership::orphaned_keys::OrphanedKeys;
 use crate::progress::Progress;
+use crate::rediscovery::{self, Rediscovery};
 use crate::rng::Rng;
 use crate::routing::Published;
-use crate::search::{self, Search};
 use crate::settings::Settings;
 use crate::state::StateTracker;
 use crate::vote::{Voter, Voting};
@@ -112,7 +112,7 @@ pub struct Cluster {
     /// When a node that does not know this one last said that all slots are served.
     served_without_me_at: Option<Millis>,
     published: Published,
-    search: Search,
+    rediscovery: Rediscovery,
     /// Until when a replica of this node may win the election that it has asked for.
     contested_until: Millis,
     /// When a node chosen at random was pinged last. `None`: a test has switched that off.
@@ -174,7 +174,7 @@ impl Cluster {
             closed_ports: Vec::new(),
             served_without_me_at: None,
             published: Published::default(),
-            search: Search::default(),
+            rediscovery: Rediscovery::default(),
             contested_until: Millis(0),
             last_random_ping: Some(now.mono),
             last_announcement: None,
@@ -444,13 +444,13 @@ impl Cluster {
 
     /// A name stands for these addresses of the bus: nodes that are lost may be there.
     fn try_addresses(&mut self, host: String, addresses: &[SocketAddr]) {
-        let addresses = &addresses[..addresses.len().min(search::ADDRESSES)];
+        let addresses = &addresses[..addresses.len().min(rediscovery::ADDRESSES)];
         self.autopilot.seeds.note_addresses(host, addresses, &self.context);
         for &address in addresses {
             let seed = self.autopilot.seeds.member_at(address, &self.nodes, &self.context);
             if let Some(member) = seed {
                 self.autopilot.seeds.note_member(address, member);
-            } else if !search::is_known(&self.nodes, address) {
+            } else if !rediscovery::is_known(&self.nodes, address) {
                 self.membership().look_at(address);
             }
         }

@@ -60,7 +60,7 @@ impl Cluster {
             self.context.changed_durably();
         }
         self.tick_claim();
-        self.search.tick(&self.nodes, &self.links, &mut self.context);
+        self.rediscovery.tick(&self.nodes, &self.links, &mut self.context);
         self.tick_manual_failover();
         self.tick_lost_data();
         self.drop_orphans();

@@ -3,7 +3,7 @@
 //! A wide threshold must hold for a while, and the moves then aim at a narrow one. Moves for load
 //! never fill a shard to the threshold for memory, so the two kinds do not undo each other.
 
-use super::{Decision, Obstacle, Planner, Purpose, Shard, SlotMoves, Steps};
+use super::{Decision, Obstacle, Planner, Shard, SlotMoves, StepReason, Steps};
 use crate::balance::{Move, Side, weigh};
 use crate::shares::CALM_FILL;
 use crate::{Memory, SlotUsage, shares};
@@ -157,7 +157,7 @@ impl Planner<'_> {
 
     pub(super) fn balance(&self, decision: &mut Decision, moves: &mut SlotMoves) -> Steps {
         // A resize that is measuring or waiting has the schedule.
-        if matches!(moves.purpose(), Some(Purpose::Resize(_))) || moves.wanted_age(0).is_some() {
+        if matches!(moves.purpose(), Some(StepReason::Resize(_))) || moves.wanted_age(0).is_some() {
             return None;
         }
         if !self.may_balance() {
@@ -183,7 +183,7 @@ impl Planner<'_> {
     }
 
     /// Schedules the moves that are due, if any would help.
-    fn plan_relief(&self, shards: &[&Shard], moves: &mut SlotMoves) -> Option<Purpose> {
+    fn plan_relief(&self, shards: &[&Shard], moves: &mut SlotMoves) -> Option<StepReason> {
         let (pressure, since) = moves.watches.due(moves.now)?;
         moves.measured_after = Some(since);
         let usage = self.measured(moves)?;
@@ -207,7 +207,7 @@ impl Planner<'_> {
             watches.load_rounds += 1;
             watches.load_round_at = moves.now;
         }
-        let purpose = Purpose::Balance(pressure);
+        let purpose = StepReason::Balance(pressure);
         self.schedule(purpose, shards, chosen, usage.iter().map(|it| it.bytes).collect(), moves);
         Some(purpose)
     }

@@ -1,7 +1,7 @@
 //! Gives each shard its number of copies, and takes out the nodes that are draining or dead.
 
 use super::placement::{Admission, Vacancies, Vacancy};
-use super::{Action, Decision, Obstacle, Planner, Purpose, Shard, Steps, without};
+use super::{Action, Decision, Obstacle, Planner, Shard, StepReason, Steps, without};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
@@ -64,7 +64,7 @@ impl Planner<'_> {
             decision.obstacles.push(self.why_open(*vacancy, &decision.spares));
         }
         if !actions.is_empty() {
-            return Some((Purpose::AddCopy, actions));
+            return Some((StepReason::AddCopy, actions));
         }
         let mut crowded = crowded.into_iter();
         let steps = crowded.find_map(|(spare, shard)| self.add_successor(spare, shard, decision));
@@ -106,7 +106,7 @@ impl Planner<'_> {
                 actions.push(Action::Replicate { node, primary: shard.primary });
             }
         }
-        (!actions.is_empty()).then_some((Purpose::Replace, actions))
+        (!actions.is_empty()).then_some((StepReason::Replace, actions))
     }
 
     /// Fills the place of a leaving node, for which `spare` would share a zone or a host.
@@ -114,10 +114,10 @@ impl Planner<'_> {
         match self.admission(spare, shard.primary, &self.staying(shard)) {
             Admission::Now => {
                 let action = Action::Replicate { node: spare, primary: shard.primary };
-                Some((Purpose::AddCopy, vec![action]))
+                Some((StepReason::AddCopy, vec![action]))
             }
             Admission::Exchange(node) => {
-                Some((Purpose::Drain, vec![Action::Relocate(Some((node, spare)))]))
+                Some((StepReason::Drain, vec![Action::Relocate(Some((node, spare)))]))
             }
             Admission::Later => {
                 // Only the exchange may use it meanwhile.
@@ -156,13 +156,13 @@ impl Planner<'_> {
         })
     }
 
-    fn purpose_of_leaving(&self, node: usize) -> Purpose {
+    fn purpose_of_leaving(&self, node: usize) -> StepReason {
         if self.conditions[node].is_draining {
-            Purpose::Drain
+            StepReason::Drain
         } else if self.conditions[node].cannot_sync {
-            Purpose::Replace
+            StepReason::Replace
         } else {
-            Purpose::Spread
+            StepReason::Spread
         }
     }
 
@@ -197,7 +197,7 @@ impl Planner<'_> {
         Some((purpose, all.into_iter().filter(|it| it.0 == purpose).map(|it| it.1).collect()))
     }
 
-    fn remove_copy(&self, shard: &Shard, decision: &mut Decision) -> Option<(Purpose, Action)> {
+    fn remove_copy(&self, shard: &Shard, decision: &mut Decision) -> Option<(StepReason, Action)> {
         let node = self.least_useful(shard)?;
         let others = without(&self.staying(shard), node);
         if self.count_ready(&others) < self.copies() {
@@ -214,7 +214,7 @@ impl Planner<'_> {
                 decision.obstacles.push(Obstacle::Unstable(self.place(other)));
                 None
             }
-            _ => Some((Purpose::RemoveCopy, self.dismiss(shard, node))),
+            _ => Some((StepReason::RemoveCopy, self.dismiss(shard, node))),
         }
     }
 
@@ -234,7 +234,7 @@ impl Planner<'_> {
                 && !self.is_leaving(node)
                 && !self.is_leaving(alone.primary)
                 && self.can_copy(node, alone.primary);
-            can_go.then(|| (Purpose::ShareCopy, vec![self.dismiss(shard, node)]))
+            can_go.then(|| (StepReason::ShareCopy, vec![self.dismiss(shard, node)]))
         })
     }
 
@@ -280,7 +280,7 @@ impl Planner<'_> {
                 }
                 // It has missed a failover, and its former primary cannot tell it.
                 Some(&Shard { primary, .. }) => {
-                    Some((Purpose::AddCopy, vec![Action::Replicate { node, primary }]))
+                    Some((StepReason::AddCopy, vec![Action::Replicate { node, primary }]))
                 }
                 None => self.dissolve(vec![Action::Empty { node }], decision),
             };
@@ -306,6 +306,6 @@ impl Planner<'_> {
                 decision.retiring.push(node);
             }
         }
-        (!nodes.is_empty()).then(|| (Purpose::Forget, vec![Action::Forget { nodes }]))
+        (!nodes.is_empty()).then(|| (StepReason::Forget, vec![Action::Forget { nodes }]))
     }
 }

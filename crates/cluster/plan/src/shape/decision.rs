@@ -8,7 +8,7 @@ use tessera_slot::SlotSet;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Decision {
     /// Steps that may be taken together.
-    pub steps: Option<(Purpose, Vec<Action>)>,
+    pub steps: Option<(StepReason, Vec<Action>)>,
     /// The reasons why other steps are not taken, the most important first.
     pub obstacles: Vec<Obstacle>,
     /// The empty nodes that no shard needs.
@@ -46,7 +46,7 @@ pub enum Action {
 /// Why a step is taken.
 #[allow(missing_docs, reason = "each variant's text says what it is")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Purpose {
+pub enum StepReason {
     Form,
     AddCopy,
     RemoveCopy,
@@ -60,22 +60,22 @@ pub enum Purpose {
     Balance(Pressure),
 }
 
-impl fmt::Display for Purpose {
+impl fmt::Display for StepReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Purpose::Form => "Forming the cluster",
-            Purpose::AddCopy => "Adding a missing replica",
-            Purpose::RemoveCopy => "Removing a surplus replica",
-            Purpose::ShareCopy => "Freeing a replica for a shard that has none",
-            Purpose::Drain => "Draining a node",
-            Purpose::Dissolve => "Dissolving a shard without slots",
-            Purpose::Forget => "Removing dead nodes that no shard needs",
-            Purpose::Spread => "Improving the spread over zones and hosts",
-            Purpose::Replace => "Replacing a replica that cannot sync",
-            Purpose::Balance(Pressure::Memory) => "Balancing memory",
-            Purpose::Balance(Pressure::Load) => "Balancing load",
-            Purpose::Resize(1) => "Resizing to 1 shard",
-            Purpose::Resize(shards) => return write!(f, "Resizing to {shards} shards"),
+            StepReason::Form => "Forming the cluster",
+            StepReason::AddCopy => "Adding a missing replica",
+            StepReason::RemoveCopy => "Removing a surplus replica",
+            StepReason::ShareCopy => "Freeing a replica for a shard that has none",
+            StepReason::Drain => "Draining a node",
+            StepReason::Dissolve => "Dissolving a shard without slots",
+            StepReason::Forget => "Removing dead nodes that no shard needs",
+            StepReason::Spread => "Improving the spread over zones and hosts",
+            StepReason::Replace => "Replacing a replica that cannot sync",
+            StepReason::Balance(Pressure::Memory) => "Balancing memory",
+            StepReason::Balance(Pressure::Load) => "Balancing load",
+            StepReason::Resize(1) => "Resizing to 1 shard",
+            StepReason::Resize(shards) => return write!(f, "Resizing to {shards} shards"),
         })
     }
 }

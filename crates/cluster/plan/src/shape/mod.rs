@@ -18,7 +18,7 @@ mod tests;
 use crate::layout::Site;
 use crate::{Member, Memory};
 pub use balancing::{Pressure, ShardUse, pressures};
-pub use decision::{Action, Decision, Hindrance, Obstacle, Purpose};
+pub use decision::{Action, Decision, Hindrance, Obstacle, StepReason};
 pub use moves::{SlotMoves, Usage};
 use placement::{Tally, Vacancies};
 use std::collections::BTreeMap;
@@ -114,7 +114,7 @@ impl Shard {
 }
 
 /// Steps with their purpose; `None` leaves the turn to the next priority.
-type Steps = Option<(Purpose, Vec<Action>)>;
+type Steps = Option<(StepReason, Vec<Action>)>;
 
 /// The observed cluster, grouped by shard.
 struct Planner<'a> {

@@ -4,7 +4,7 @@
 //! meanwhile, as those of a cache do, therefore cannot keep the slots moving.
 
 use super::balancing::Watches;
-use super::{Action, Obstacle, Planner, Purpose, Shard, Steps};
+use super::{Action, Obstacle, Planner, Shard, StepReason, Steps};
 use crate::balance::Move;
 use crate::{Memory, SlotUsage};
 use std::collections::BTreeMap;
@@ -45,7 +45,7 @@ pub struct SlotMoves {
 
 #[derive(Clone, Debug)]
 struct Schedule {
-    purpose: Purpose,
+    purpose: StepReason,
     /// The shards, to which the moves refer by index.
     shards: Vec<NodeId>,
     /// Whether each of them keeps some slots.
@@ -93,7 +93,7 @@ impl SlotMoves {
         }
     }
 
-    pub(super) fn purpose(&self) -> Option<Purpose> {
+    pub(super) fn purpose(&self) -> Option<StepReason> {
         self.schedule.as_ref().map(|schedule| schedule.purpose)
     }
 
@@ -106,7 +106,7 @@ impl SlotMoves {
     }
 
     pub(super) fn end_resize(&mut self) {
-        if let Some(Purpose::Resize(_)) = self.purpose() {
+        if let Some(StepReason::Resize(_)) = self.purpose() {
             self.discard();
             self.watches.restart();
         }
@@ -143,7 +143,7 @@ impl Planner<'_> {
 
     pub(super) fn schedule(
         &self,
-        purpose: Purpose,
+        purpose: StepReason,
         shards: &[&Shard],
         chosen: Vec<Move>,
         bytes: Vec<u64>,
@@ -168,7 +168,7 @@ impl Planner<'_> {
     /// Whether the schedule has this purpose, and is for these shards.
     pub(super) fn is_scheduled(
         &self,
-        purpose: Purpose,
+        purpose: StepReason,
         shards: &[&Shard],
         moves: &SlotMoves,
     ) -> bool {
@@ -191,7 +191,7 @@ impl Planner<'_> {
     pub(super) fn continue_moves(&self, moves: &mut SlotMoves) -> Steps {
         let purpose = moves.purpose()?;
         let is_wanted = match purpose {
-            Purpose::Resize(count) => {
+            StepReason::Resize(count) => {
                 self.wanted.resizing_to == Some(count)
                     && self.wanted.shards.is_none_or(|it| it == count)
             }
@@ -237,7 +237,7 @@ impl Planner<'_> {
                 round.no_room = Some(Obstacle::NoRoom { node: self.place(node), bytes });
             }
             let is_ready = match schedule.purpose {
-                Purpose::Balance(why) => self.may_give(source, why) && self.is_settled(target),
+                StepReason::Balance(why) => self.may_give(source, why) && self.is_settled(target),
                 _ => {
                     self.is_whole(target)
                         || self.is_settled(target) && self.homes[target.primary].is_some()

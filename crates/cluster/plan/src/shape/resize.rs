@@ -3,7 +3,7 @@
 //! A new shard gets its replicas first, and then slots. A surplus shard gives its slots away first.
 
 use super::placement::{Admission, Vacancies, Vacancy};
-use super::{Action, Condition, Decision, Obstacle, Planner, Purpose, Shard, SlotMoves, Steps};
+use super::{Action, Condition, Decision, Obstacle, Planner, Shard, SlotMoves, StepReason, Steps};
 use crate::balance::{Move, weigh};
 use crate::shares::{self, Holder};
 use std::cmp::Reverse;
@@ -18,7 +18,8 @@ const LATE_FOR: u64 = 5000;
 impl Planner<'_> {
     pub(super) fn resize(&self, decision: &mut Decision, moves: &mut SlotMoves) -> Steps {
         let count = self.wanted.shards.or(self.wanted.resizing_to).unwrap_or(self.serving.len());
-        let purpose = if self.wanted.is_formed { Purpose::Resize(count) } else { Purpose::Form };
+        let purpose =
+            if self.wanted.is_formed { StepReason::Resize(count) } else { StepReason::Form };
         let mut spares = self.large_spares(count, decision);
         let new = self.new_shards(count, &mut spares, decision);
         let surplus = self.surplus_nodes(&new, &spares);
@@ -66,7 +67,7 @@ impl Planner<'_> {
             decision.obstacles.push(Obstacle::Unstable(self.place(node)));
             return None;
         }
-        Some((Purpose::Dissolve, actions))
+        Some((StepReason::Dissolve, actions))
     }
 
     /// The spares with room for one of `count` shards. Smaller ones count if those are too few.
@@ -212,7 +213,7 @@ impl Planner<'_> {
         moves: &mut SlotMoves,
     ) -> Option<Vec<Action>> {
         let resizing_to = self.wanted.resizing_to;
-        let purpose = Purpose::Resize(count);
+        let purpose = StepReason::Resize(count);
         if resizing_to.is_none() && new.is_empty() && self.serving.len() <= count {
             moves.end_resize();
             return None;

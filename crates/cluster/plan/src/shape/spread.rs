@@ -1,7 +1,7 @@
 //! Spreads the copies of each shard, and the primaries, over zones and hosts.
 
 use super::placement::Tally;
-use super::{Action, Decision, Obstacle, Planner, Purpose, Shard, Steps, without};
+use super::{Action, Decision, Obstacle, Planner, Shard, StepReason, Steps, without};
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -11,7 +11,7 @@ const SHARDS_PER_FAILOVER: usize = 10;
 const MOST_FAILOVERS: usize = 32;
 
 fn relocate(node: usize, spare: usize) -> Steps {
-    Some((Purpose::Spread, vec![Action::Relocate(Some((node, spare)))]))
+    Some((StepReason::Spread, vec![Action::Relocate(Some((node, spare)))]))
 }
 
 impl Planner<'_> {
@@ -34,7 +34,7 @@ impl Planner<'_> {
             }
             _ => Action::Relocate(None),
         };
-        Some((Purpose::Spread, vec![action]))
+        Some((StepReason::Spread, vec![action]))
     }
 
     /// Whether a shard would be no worse off with `spare` in the place of `node`.
@@ -155,7 +155,7 @@ impl Planner<'_> {
         };
         let failovers = self.failovers_together(is_fit);
         if !failovers.is_empty() {
-            return Some((Purpose::Spread, failovers));
+            return Some((StepReason::Spread, failovers));
         }
         let (node, from) = self.next_failover(&counts, |node| self.can_take_over(node))?;
         let unstable =

@@ -18,7 +18,7 @@ mod merge;
 mod parts;
 
 use crate::cancellation::Wait;
-use crate::search::Search;
+use crate::locator::Locator;
 use crate::task::{Failure, Task};
 use exchange::{Miss, ask};
 use merge::PartsRoom;
@@ -38,7 +38,7 @@ struct Query<'t> {
     begun: Millis,
     /// The end of its own time limit. Without one it waits for a shard as any command does.
     deadline: Option<Millis>,
-    search: Search,
+    locator: Locator,
     /// `None`: its parts have no rows.
     room: Option<PartsRoom<'t>>,
 }
@@ -89,7 +89,7 @@ async fn run_with(
             task.check_wanted()?;
             task.set_must_finish(true);
             query.gather(None).await?;
-            query.search.note_progress();
+            query.locator.note_progress();
             query.change_catalog().await
         }
         Purpose::Describe => {
@@ -121,8 +121,8 @@ impl<'t> Query<'t> {
         let (user, library) = (task.caller.user.clone(), task.caller.library);
         let is_resp3 = task.caller.is_resp3 && !library.needs_resp2(call.args().at(0));
         let command = Command { call: call.clone(), user, is_resp3, extras: Extras::default() };
-        let search = Search::default();
-        Query { task, command, begun: task.now(), deadline: None, search, room: None }
+        let locator = Locator::default();
+        Query { task, command, begun: task.now(), deadline: None, locator, room: None }
     }
 
     fn own_node(&self) -> Result<NodeId, Failure> {
@@ -154,7 +154,7 @@ impl<'t> Query<'t> {
         if self.deadline.is_some_and(|deadline| self.task.now() >= deadline) {
             return Err(Failure::Refused(why));
         }
-        self.search.pause(self.task, Wait::Shard, why).await
+        self.locator.pause(self.task, Wait::Shard, why).await
     }
 
     /// Has a node make the reply.

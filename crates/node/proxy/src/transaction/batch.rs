@@ -11,7 +11,7 @@ use super::attempt::{Attempt, Stage};
 use super::{Setback, Transaction};
 use crate::LinkId;
 use crate::link::Lane;
-use crate::search::{Place, Search};
+use crate::locator::{Locator, Place};
 use crate::task::{Failure, Lost, Task, Ticket, home};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -173,7 +173,7 @@ pub(crate) async fn run(
 
 /// The places of the first calls that suit a batch, and whose nodes respond.
 fn plan(task: &Task, view: &RoutingView, calls: &[Call]) -> Vec<Step> {
-    let search = Search::default();
+    let locator = Locator::default();
     let mut links = BTreeMap::new();
     let link_to = |node| {
         let mut hub = task.hub();
@@ -182,7 +182,7 @@ fn plan(task: &Task, view: &RoutingView, calls: &[Call]) -> Vec<Step> {
         (is_known && !hub.links.is_late(link, hub.now)).then_some(link)
     };
     let step = |call| {
-        let Ok(Place::One(node, slot)) = search.place(view, call) else { return None };
+        let Ok(Place::One(node, slot)) = locator.place(view, call) else { return None };
         let link = (*links.entry(node).or_insert_with(|| link_to(node)))?;
         Some(Step { node, slot, link })
     };

@@ -9,7 +9,7 @@ use super::Setback;
 use super::attempt::{Attempt, Participant, Stage};
 use crate::cancellation::Wait;
 use crate::link::{Lane, Unreachable};
-use crate::search::Search;
+use crate::locator::Locator;
 use crate::task::{Failure, Lost, Task, Ticket, lost_link, takes_memory};
 use std::borrow::Cow;
 use tessera_peer::wire::{Anchor, ByteBuf, Call, Detour, Ended, Lock, Part, Response, Verb};
@@ -184,10 +184,10 @@ impl Attempt<'_, '_> {
 
 /// Sends a request about a part to whichever node serves its anchor. `None`: no node did in time.
 pub(crate) async fn seek(task: &Task, anchor: Anchor, verb: Verb<'static>) -> Option<Response> {
-    let (task, mut search, mut target) = (Task::of_node(&task.shared), Search::default(), None);
+    let (task, mut locator, mut target) = (Task::of_node(&task.shared), Locator::default(), None);
     loop {
         let asking = target.map(|_| anchor.slot);
-        let node = target.take().map_or_else(|| search.owner(&*task.view()?, anchor.slot), Ok);
+        let node = target.take().map_or_else(|| locator.owner(&*task.view()?, anchor.slot), Ok);
         let response = match node {
             Ok(node) => match task.link(node, Lane::Recovery).await {
                 Ok(link) => task.response(task.ask(link, asking.as_slice(), verb.clone())).await,
@@ -199,7 +199,7 @@ pub(crate) async fn seek(task: &Task, anchor: Anchor, verb: Verb<'static>) -> Op
         };
         match response.unwrap_or_else(|Lost| Response::Detour(lost_link())) {
             Response::Detour(Detour::Ask { to, .. }) if asking.is_none() => target = Some(to),
-            Response::Detour(detour) => search.follow(&task, detour).await.ok()?,
+            Response::Detour(detour) => locator.follow(&task, detour).await.ok()?,
             response => return Some(response),
         }
     }

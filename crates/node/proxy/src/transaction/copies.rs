@@ -122,7 +122,7 @@ impl Attempt<'_, '_> {
                     self.copy_more(self.copied_keys(&copied), patterns, &mut copies).await?;
                 }
                 Response::Detour(Detour::NeedsSubscribers(channels)) => {
-                    self.transaction.search.count_subscribers(self.task, channels).await;
+                    self.transaction.locator.count_subscribers(self.task, channels).await;
                 }
                 _ => return Err(lost_link().into()),
             }
@@ -186,7 +186,7 @@ impl Attempt<'_, '_> {
     ) -> Result<(), Setback> {
         let mut by_node = BTreeMap::<NodeId, Vec<Name>>::new();
         for key in wanted.into_iter().filter(|key| !copies.by_name.contains_key(key)) {
-            by_node.entry(self.transaction.search.node(self.view, &key)?).or_default().push(key);
+            by_node.entry(self.transaction.locator.node(self.view, &key)?).or_default().push(key);
         }
         for node in self.nodes().into_iter().filter(|_| !patterns.is_empty()) {
             by_node.entry(node).or_default();
@@ -258,7 +258,7 @@ impl Attempt<'_, '_> {
         let mut runner = task.clone();
         (runner.caller.is_kept, runner.caller.tracks) = (false, false);
         let lacks_memory = self.transaction.lacks_memory;
-        let conditions = Conditions { lacks_memory, ..self.transaction.search.conditions() };
+        let conditions = Conditions { lacks_memory, ..self.transaction.locator.conditions() };
         let verb = Verb::Evaluate(Cow::Owned(evaluation));
         task.count(|stats| &stats.runs_on_copies, 1);
         match runner.response(runner.ask_under(link, &[], verb, &conditions)).await {

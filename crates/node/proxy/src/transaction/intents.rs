@@ -10,7 +10,7 @@
 use super::attempt::{Attempt, Stage};
 use super::{History, Reach, Setback};
 use crate::cancellation::Wait;
-use crate::search::busy;
+use crate::locator::busy;
 use crate::task::{Lost, Task, Ticket, lost_link};
 use std::borrow::Cow;
 use std::pin::pin;
@@ -50,7 +50,7 @@ impl Attempt<'_, '_> {
 
     pub(super) fn ask_lock(&self, node: NodeId, lock: &Lock) -> Ticket {
         debug_assert_ne!(self.stage, Stage::Deciding, "an intent is requested after the decision");
-        let (link, asking) = (self.link(node), self.transaction.search.asking(node));
+        let (link, asking) = (self.link(node), self.transaction.locator.asking(node));
         let lacks_memory = self.transaction.refuses_large_response(link)
             && (self.stage == Stage::Acquiring || self.transaction.watches.is_empty());
         let conditions = Conditions { lacks_memory, ..Conditions::default() };
@@ -106,7 +106,7 @@ impl Attempt<'_, '_> {
                 self.await_turn(obstacle, Wait::Keys).await?;
                 // Unless its turn was announced, the request is likely to fail again. It must not
                 // disturb the other participants then.
-                if !self.transaction.search.was_woken() {
+                if !self.transaction.locator.was_woken() {
                     end = held + 1;
                 }
             }
@@ -126,8 +126,8 @@ impl Attempt<'_, '_> {
         let limit = self.held_since.map(|since| since.plus(self.hold_time() + 1));
         match obstacle {
             _ if self.has_held_too_long() => return Err(Detour::Busy.into()),
-            Detour::Queued => self.transaction.search.await_wake(self.task, limit).await?,
-            _ => self.transaction.search.pause(self.task, wait, busy()).await?,
+            Detour::Queued => self.transaction.locator.await_wake(self.task, limit).await?,
+            _ => self.transaction.locator.pause(self.task, wait, busy()).await?,
         }
         self.waited = Some(waited + self.task.now().since(begun));
         Ok(())

@@ -36,8 +36,8 @@ pub(crate) use script::ScriptQueue;
 use crate::cancellation::Wait;
 use crate::hub::Watch;
 use crate::link::Unreachable;
+use crate::locator::Locator;
 use crate::room::Room;
-use crate::search::Search;
 use crate::task::{Failure, Lost, Task, home, is_script, lost_link, primaries};
 use crate::{everywhere, foreign, reply};
 use attempt::Attempt;
@@ -112,7 +112,7 @@ struct Transaction<'t> {
     /// EXEC itself, if it has conditions.
     conditions: Option<Call>,
     writes: bool,
-    search: Search,
+    locator: Locator,
     way: Way,
     reach: Reach,
     history: History,
@@ -132,12 +132,12 @@ struct Transaction<'t> {
 pub(crate) async fn one(
     task: &Task,
     call: &Call,
-    search: Search,
+    locator: Locator,
     has_reached: bool,
     room: &mut Room,
 ) -> Result<Vec<u8>, Failure> {
     let mut transaction = Transaction::new(task, vec![call.clone()], BTreeMap::new());
-    transaction.search = search;
+    transaction.locator = locator;
     if has_reached {
         transaction.leave_shard();
     }
@@ -165,7 +165,7 @@ impl<'t> Transaction<'t> {
             calls: Arc::new(calls),
             watches,
             conditions: None,
-            search: Search::default(),
+            locator: Locator::default(),
             way: Way::InPlace { has_tried_copies: false },
             reach: if is_wide { Reach::All { late_attempts: 0 } } else { Reach::Declared },
             history: History::OneShard,
@@ -224,13 +224,13 @@ impl<'t> Transaction<'t> {
                 }
             }
             Detour::NeedsCopies => self.leave_shard(),
-            Detour::NeedsSubscribers(_) if self.search.has_counted_often() => self.leave_shard(),
+            Detour::NeedsSubscribers(_) if self.locator.has_counted_often() => self.leave_shard(),
             Detour::Busy | Detour::Queued | Detour::Lost if self.history != History::OneShard => {
                 self.history = History::Contended;
             }
             _ => {}
         }
-        self.search.follow(self.task, detour).await
+        self.locator.follow(self.task, detour).await
     }
 
     /// One node cannot run the calls, even if it has all declared keys.
@@ -286,7 +286,7 @@ impl<'t> Transaction<'t> {
     /// their large responses may have delayed each other.
     async fn attempt_in_turn(&mut self) -> Result<Vec<Vec<u8>>, Setback> {
         while self.overruns + 1 == MOST_OVERRUNS && self.task.hub().overrun_attempts > 0 {
-            self.search.pause(self.task, Wait::Keys, TOO_LONG.to_owned()).await?;
+            self.locator.pause(self.task, Wait::Keys, TOO_LONG.to_owned()).await?;
         }
         let has_overrun = usize::from(self.overruns > 0);
         self.task.hub().overrun_attempts += has_overrun;
@@ -299,7 +299,7 @@ impl<'t> Transaction<'t> {
         let view = self.task.view()?;
         for (name, watch) in &self.watches {
             if view.owner(name.slot()).is_none_or(|owner| owner.id != watch.node) {
-                self.search.assume(name, watch.node);
+                self.locator.assume(name, watch.node);
             }
         }
         let mut names: BTreeSet<Name> = self.calls.iter().flat_map(Call::keys).collect();
@@ -309,7 +309,7 @@ impl<'t> Transaction<'t> {
         }
         let mut places = BTreeMap::new();
         for name in names {
-            let node = self.search.node(&view, &name)?;
+            let node = self.locator.node(&view, &name)?;
             places.insert(name, node);
         }
         let first = places.values().next().copied().unwrap_or_else(|| home(&view));
@@ -346,13 +346,13 @@ impl<'t> Transaction<'t> {
         node: NodeId,
         places: &BTreeMap<Name, NodeId>,
     ) -> Result<Vec<Vec<u8>>, Setback> {
-        let (task, asking) = (self.task, self.search.asking(node));
+        let (task, asking) = (self.task, self.locator.asking(node));
         let is_slow = self.watches.is_empty() && self.has_script();
         let array = match task.link(node, task.lane(node, is_slow)).await {
             Ok(link) => {
                 let watched = self.watches.len() as u32;
                 let verb = Verb::Exec { calls: self.calls[..].into(), watched };
-                let mut conditions = self.search.conditions();
+                let mut conditions = self.locator.conditions();
                 conditions.lacks_memory = self.refuses_large_response(link);
                 let ticket = task.ask_under(link, &asking, verb, &conditions);
                 match task.response(ticket).await {

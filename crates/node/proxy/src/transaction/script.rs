@@ -144,11 +144,11 @@ impl Steps<'_, '_, '_> {
         for _ in 0..HOPS {
             match self.hold_and_run(call).await {
                 Err(Setback::Detour(Detour::Ask { keys, to })) => {
-                    keys.iter().for_each(|key| self.attempt.transaction.search.assume(key, to));
+                    keys.iter().for_each(|key| self.attempt.transaction.locator.assume(key, to));
                 }
                 Ok(reply) if name(call) == "publish" && !reply::is_error(&reply) => {
-                    let search = &mut self.attempt.transaction.search;
-                    let count = Box::pin(search.subscribers_of(task, call.args().at(1))).await;
+                    let locator = &mut self.attempt.transaction.locator;
+                    let count = Box::pin(locator.subscribers_of(task, call.args().at(1))).await;
                     return Ok(reply::integer(count.cast_signed()));
                 }
                 result => return result,
@@ -167,7 +167,7 @@ impl Steps<'_, '_, '_> {
                 return Ok(reply::error("ERR DB index is out of range"));
             }
             let held_at = places.get(&key).copied();
-            let node = held_at.map_or_else(|| transaction.search.node(view, &key), Ok)?;
+            let node = held_at.map_or_else(|| transaction.locator.node(view, &key), Ok)?;
             let at_node = new_keys.entry(node).or_default();
             if held_at.is_none() {
                 transaction.undeclared.insert(key.clone());
@@ -215,7 +215,7 @@ impl Steps<'_, '_, '_> {
         };
         loop {
             let slot = walk.slot();
-            let owner = || self.attempt.transaction.search.owner(self.attempt.view, slot);
+            let owner = || self.attempt.transaction.locator.owner(self.attempt.view, slot);
             let node = walk.target.map_or_else(owner, Ok)?;
             if !self.attempt.participants.contains_key(&node) {
                 return Err(Detour::Moving.into());

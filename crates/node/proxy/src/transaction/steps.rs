@@ -246,9 +246,9 @@ impl<'s, 'a, 't> Steps<'s, 'a, 't> {
 
     fn send(&mut self, node: NodeId, step: &Step) -> Result<Ticket, Setback> {
         self.attempt.require_steps(node)?;
-        let search = &self.attempt.transaction.search;
+        let locator = &self.attempt.transaction.locator;
         let keys = step.lock.iter().flat_map(|lock| &lock.keys);
-        let asked = keys.filter(|key| search.is_asked(key)).map(Name::slot);
+        let asked = keys.filter(|key| locator.is_asked(key)).map(Name::slot);
         let asking: Vec<Slot> = asked.chain(self.scanned_import).collect();
         // Asking only once keeps the script's own writes from stopping it halfway.
         let needs_memory = self.needs_memory && !self.nodes_with_memory.contains(&node);

@@ -106,7 +106,7 @@ impl Cluster {
             && self.nodes.size() == 0
             && self.may_join()
             && let Some(address) = self.membership().address_in(link, header).bus()
-            && self.make_place(Source::Search)
+            && self.make_place(Source::Probe)
         {
             self.membership().look_at(address);
         }

@@ -7,7 +7,7 @@ use crate::core::Cluster;
 use crate::node::Node;
 use crate::{AutopilotState, LogLevel, VoterRule};
 use std::collections::{BTreeMap, BTreeSet};
-use tessera_plan::shape::{Action, Decision, Obstacle, Purpose, next_steps};
+use tessera_plan::shape::{Action, Decision, Obstacle, StepReason, next_steps};
 use tessera_slot::{Millis, NodeId};
 
 /// The members are polled this often while steps are taken, in milliseconds...
@@ -187,7 +187,7 @@ impl Cluster {
     fn take_steps(
         &mut self,
         seen: &Observation,
-        purpose: Purpose,
+        purpose: StepReason,
         actions: &[Action],
         orders: &mut BTreeMap<NodeId, Order>,
     ) -> (AutopilotState, String) {
@@ -218,7 +218,7 @@ impl Cluster {
             self.autopilot.steps += 1;
             self.leader().stepped_at = now;
             // Only copies are added while another step is under way.
-            if purpose != Purpose::AddCopy {
+            if purpose != StepReason::AddCopy {
                 self.leader().work.clone_from(&text);
             }
             outcome = Some((AutopilotState::Working, text));

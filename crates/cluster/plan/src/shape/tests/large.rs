@@ -36,7 +36,7 @@ impl Model {
                 println!("{phase}: {rounds} rounds, the longest decision took {longest:.1?}");
                 return rounds;
             };
-            rounds += usize::from(purpose != Purpose::Spread);
+            rounds += usize::from(purpose != StepReason::Spread);
             actions.into_iter().for_each(|action| self.perform(action));
         }
         panic!("{phase} does not end");

@@ -267,10 +267,10 @@ fn a_new_shard_is_not_dissolved_for_a_node_that_is_late() {
         assert_eq!(decision.steps, None);
         assert!(decision.obstacles.contains(&Obstacle::Unstable(late.to_string())));
         model.conditions[late].is_draining = true;
-        assert!(matches!(model.decide().steps, Some((Purpose::Dissolve, _))));
+        assert!(matches!(model.decide().steps, Some((StepReason::Dissolve, _))));
         model.conditions[late].is_draining = false;
         model.conditions[late].absence.duration = 60_000;
-        assert!(matches!(model.decide().steps, Some((Purpose::Dissolve, _))));
+        assert!(matches!(model.decide().steps, Some((StepReason::Dissolve, _))));
     }
 }
 
@@ -281,7 +281,7 @@ fn an_impaired_replica_of_a_dead_primary_without_slots_becomes_a_spare() {
     model.conditions[3].is_stable = false;
     assert!(model.decide().obstacles.contains(&Obstacle::Unstable("3".to_owned())));
     model.conditions[3].is_on_sick_host = true;
-    assert_eq!(model.decide().steps, Some((Purpose::Dissolve, vec![Action::Empty { node: 3 }])));
+    assert_eq!(model.decide().steps, Some((StepReason::Dissolve, vec![Action::Empty { node: 3 }])));
 }
 
 #[test]
@@ -289,7 +289,10 @@ fn a_draining_node_waits_for_the_best_node_of_a_dissolving_shard() {
     let mut model = Model::placed(&["013", "123", "201", "302"], true);
     model.conditions[2].is_draining = true;
     for node in [10, 11] {
-        assert_eq!(model.decide().steps, Some((Purpose::Dissolve, vec![Action::Empty { node }])));
+        assert_eq!(
+            model.decide().steps,
+            Some((StepReason::Dissolve, vec![Action::Empty { node }]))
+        );
         model.step();
     }
     assert_eq!(model.settle(), []);
@@ -347,7 +350,7 @@ fn a_primary_is_not_relocated_if_no_replica_can_take_over() {
 
     model.wanted.relocation = Some((0, spare));
     model.step();
-    assert_eq!(model.decide().steps, Some((Purpose::Spread, vec![Action::Relocate(None)])));
+    assert_eq!(model.decide().steps, Some((StepReason::Spread, vec![Action::Relocate(None)])));
 }
 
 #[test]

@@ -25,11 +25,11 @@ pub(crate) const ADDRESSES: usize = 1024;
 
 /// The search for nodes that have moved.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Search {
+pub(crate) struct Rediscovery {
     last: Option<Millis>,
 }
 
-impl Search {
+impl Rediscovery {
     /// Has names resolved, if it is time.
     pub(crate) fn tick(&mut self, nodes: &Nodes, links: &Links, context: &mut Context) {
         let now = context.now();
@@ -70,8 +70,12 @@ mod tests {
     use std::collections::BTreeSet;
 
     /// The places that are looked up in a search at this time.
-    fn places(search: &mut Search, nodes: &Nodes, context: &mut Context) -> BTreeSet<String> {
-        search.tick(nodes, &Links::default(), context);
+    fn places(
+        rediscovery: &mut Rediscovery,
+        nodes: &Nodes,
+        context: &mut Context,
+    ) -> BTreeSet<String> {
+        rediscovery.tick(nodes, &Links::default(), context);
         let effects = effects(context).0.into_iter();
         let place = |effect| match effect {
             Effect::Resolve { host, port } => Some(format!("{host}:{port}")),
@@ -82,7 +86,8 @@ mod tests {
 
     #[test]
     fn lost_nodes_are_looked_for_by_name_and_at_the_seeds() {
-        let (mut nodes, mut context, mut search) = (three_shards(2), context(), Search::default());
+        let (mut nodes, mut context, mut rediscovery) =
+            (three_shards(2), context(), Rediscovery::default());
         let mut config = context.config().clone();
         config.seeds = vec![("seed".to_owned(), 17_000)];
         context.set_config(config);
@@ -92,7 +97,7 @@ mod tests {
             let node = nodes.get_mut(other).expect("it is one of them");
             (node.heartbeat.ping_sent, node.address.ip) = (Some(now), Some([10, 0, 0, 1].into()));
         }
-        assert!(places(&mut search, &nodes, &mut context).is_empty(), "they have a second");
+        assert!(places(&mut rediscovery, &nodes, &mut context).is_empty(), "they have a second");
 
         // When they were not reached for so long.
         for &other in &ids {
@@ -101,8 +106,8 @@ mod tests {
         node(&mut nodes, 1).announced.hostname = "one.example".to_owned();
         node(&mut nodes, 1).address.bus_port = 17_001;
         let wanted = ["one.example:17001", "seed:17000"].map(str::to_owned);
-        assert_eq!(places(&mut search, &nodes, &mut context), BTreeSet::from(wanted));
-        assert!(places(&mut search, &nodes, &mut context).is_empty(), "not again at once");
+        assert_eq!(places(&mut rediscovery, &nodes, &mut context), BTreeSet::from(wanted));
+        assert!(places(&mut rediscovery, &nodes, &mut context).is_empty(), "not again at once");
         assert_ne!(nodes.my_id(), id(1));
     }
 }

@@ -1,5 +1,5 @@
-//! The search for the owners of a command's keys: redirections are followed, and other detours are
-//! waited out for a bounded time.
+//! Finds the owners of a command's keys: redirections are followed, and other detours are waited
+//! out for a bounded time.
 
 use crate::cancellation::Wait;
 use crate::everywhere;
@@ -31,7 +31,7 @@ pub(crate) enum Place {
 
 /// A command's findings: above all, owners that the node's own view does not show yet.
 #[derive(Default)]
-pub(crate) struct Search {
+pub(crate) struct Locator {
     moved: BTreeMap<Slot, NodeId>,
     asked: BTreeMap<Name, NodeId>,
     /// The numbers of subscribers of the channels to which its scripts publish, and how often they
@@ -44,7 +44,7 @@ pub(crate) struct Search {
     deadline: Option<Millis>,
 }
 
-impl Search {
+impl Locator {
     pub(crate) fn owner(&self, view: &RoutingView, slot: Slot) -> Result<NodeId, Detour> {
         let owner = self.moved.get(&slot).copied().or_else(|| Some(view.owner(slot)?.id));
         owner.ok_or_else(|| Detour::Down("CLUSTERDOWN Hash slot not served".to_owned()))
