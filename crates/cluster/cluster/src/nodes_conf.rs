@@ -252,7 +252,7 @@ impl Parser<'_> {
                 "onlycopy" => {
                     self.only_copy = OnlyCopy::parse(value).ok_or("onlyCopy is malformed")?;
                 }
-                other => self.open.by_epoch.read_var(other, value)?,
+                other => self.open.read_claim_var(other, value)?,
             }
         }
         Ok(())

@@ -101,7 +101,7 @@ impl Published {
 /// The state of every slot, as maximal ranges in ascending order.
 fn slot_states(nodes: &Nodes, open: &OpenSlots) -> Vec<(SlotRange, SlotState)> {
     let mut owners: Vec<(SlotRange, NodeId)> = Vec::new();
-    let mut provisional = open.by_epoch.provisional_slots();
+    let mut provisional = open.provisional_slots();
     if nodes.me().is_primary() {
         provisional = union(&provisional, &open.undecided.all());
     }
@@ -192,7 +192,7 @@ fn build_view(
     let me = known.iter().position(|node| node.id == nodes.my_id());
     let me = me.expect("this node is in its own table and never in a handshake");
     let mut view = RoutingView::new(state, config.allow_reads_when_down, views.collect(), me);
-    let claimed = union(&open.by_epoch.provisional_slots(), open.by_epoch.kept());
+    let claimed = union(&open.provisional_slots(), open.kept_slots());
     view.provisional = union(&claimed, &open.undecided.released());
     view.undecided = open.undecided.all();
     view.overdue = open.undecided.overdue.clone();

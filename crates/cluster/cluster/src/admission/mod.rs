@@ -9,7 +9,7 @@
 //!   stays welcome when its address or the password changes.
 //! - A member whose pongs have no check, such as Redis, is believed by its name.
 //!
-//! Not here: defence against those who can read or change the traffic. That takes sealed links
+//! Not here: defense against those who can read or change the traffic. That takes sealed links
 //! ([`crate::bus::seal`]) or TLS.
 
 mod message;

@@ -196,7 +196,7 @@ impl Cluster {
     /// they have replied.
     pub(super) fn ask_former_owners(&mut self) {
         self.outbid_claimants();
-        for id in self.open.by_epoch.former_owners() {
+        for id in self.open.former_owners() {
             if self.nodes.get(id).is_some_and(|node| node.heartbeat.ping_sent.is_none()) {
                 self.ping(id);
             }
@@ -365,7 +365,7 @@ impl Cluster {
     /// A replica asks for this node's place. Slots that have just come must be safe first: a higher
     /// epoch for them would undo the failover, and without it their latest writes would be lost.
     pub(super) fn take_failover_start(&mut self, replica: NodeId) {
-        match self.open.by_epoch.awaits_former_owner(&self.nodes) {
+        match self.open.awaits_former_owner(&self.nodes) {
             true => self.manual.postpone(&self.nodes, &mut self.context, replica),
             false => self.manual.take_start(&self.nodes, &mut self.context, replica),
         }
@@ -376,7 +376,7 @@ impl Cluster {
         let next = self.manual.tick(&mut self.context);
         self.act_on_manual_failover(next);
         if let ManualFailover::Postponed { replica, .. } = self.manual
-            && !self.open.by_epoch.awaits_former_owner(&self.nodes)
+            && !self.open.awaits_former_owner(&self.nodes)
         {
             self.manual.take_start(&self.nodes, &mut self.context, replica);
         }
@@ -484,7 +484,7 @@ impl Cluster {
         let withholds_data = self.withholds_data();
         self.state.update(&self.nodes, &self.links, &mut self.context, withholds_data);
         if self.is_behind() {
-            self.open.by_epoch.outdo_nobody();
+            self.open.outdo_nobody();
         }
     }
 }

@@ -16,7 +16,7 @@ impl Cluster {
         let mut status = self.in_sync.status(&self.nodes, &self.context);
         status.impairment = self.fitness.impairment(&self.context);
         let is_open = !self.open.importing().is_empty() || !self.open.migrating().is_empty();
-        if (self.open.by_epoch.has_moved() || is_open)
+        if (self.open.has_unversioned_moves() || is_open)
             && let Some(node) = self.nodes.without_slot_versions()
         {
             status.flaw.get_or_insert(SyncFlaw::MovedByEpoch(node.id));
@@ -206,7 +206,7 @@ impl Cluster {
         }
         let has_new_entries = self.take_committed(&next.committed);
         // The slots of a provisional claim go back to their source first, which has their keys.
-        if let Some(successor) = next.follows.filter(|_| !self.open.by_epoch.is_provisional()) {
+        if let Some(successor) = next.follows.filter(|_| !self.open.has_provisional_claim()) {
             let outcome = self.ownership().yield_to(successor);
             self.act_on_claims(vec![outcome]);
             self.broadcast_pong(|_| true);

@@ -74,7 +74,7 @@ impl Cluster {
     /// The nodes that may still claim imported slots, for a replica that gets this node's data: the
     /// field `cluster-slot-rivals` of the payload.
     pub fn stale_claimants(&self) -> String {
-        self.open.by_epoch.to_field()
+        self.open.claimants_field()
     }
 
     /// Other shards' slots in which this node may have keys that came by MIGRATE. Such keys may be

@@ -261,7 +261,7 @@ impl Cluster {
             return;
         }
         self.open.take_field(open_slots);
-        if let Err(why) = self.open.by_epoch.take_field(claimants) {
+        if let Err(why) = self.open.take_claimants_field(claimants) {
             let text = format!("Cannot read cluster-slot-rivals in the primary's snapshot: {why}.");
             self.context.log(LogLevel::Warning, text);
         }
@@ -402,7 +402,7 @@ impl Cluster {
         let last_backup = (self.last_backup > 0).then(|| self.last_backup.to_string());
         [
             var("openVotes", self.voting.to_text(&self.nodes, self.context.now())),
-            self.open.by_epoch.to_vars(!self.open.importing().is_empty()),
+            self.open.claim_vars(),
             var("sparedSlots", self.orphans.to_text(&self.open)),
             var("slotVersions", self.open.versions.table().to_text()),
             var("lastBackup", last_backup.unwrap_or_default()),
@@ -473,11 +473,11 @@ impl Cluster {
 
     fn ownership(&mut self) -> Ownership<'_> {
         if self.has_overslept() || self.is_contested() {
-            self.open.by_epoch.outdo_nobody();
+            self.open.outdo_nobody();
         }
         Ownership {
             is_behind: self.may_be_replaced()
-                || self.open.by_epoch.is_provisional()
+                || self.open.has_provisional_claim()
                 || self.attention.is_waking(self.context.now()),
             is_contested: self.is_contested(),
             nodes: &mut self.nodes,

@@ -250,7 +250,7 @@ impl Cluster {
         if self.lost_data.is_loading() {
             message_flags |= MessageFlags::LOADING;
         }
-        if self.open.by_epoch.is_provisional() {
+        if self.open.has_provisional_claim() {
             message_flags |= MessageFlags::PROVISIONAL;
         }
         Header {

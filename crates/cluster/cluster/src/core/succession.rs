@@ -90,7 +90,7 @@ impl Cluster {
         self.succession.awaits_pause_until = Some(now.plus(PAUSE_WITHIN));
         if self.manual.replica() == Some(replica) {
             self.succession.heir = Some(replica);
-        } else if count < MOST_PAUSES && !self.open.by_epoch.awaits_former_owner(&self.nodes) {
+        } else if count < MOST_PAUSES && !self.open.awaits_former_owner(&self.nodes) {
             (self.succession.heir, self.succession.pauses) = (Some(replica), (count + 1, first));
             self.manual.yield_to(replica, &mut self.context);
         } else {

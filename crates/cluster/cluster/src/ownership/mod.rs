@@ -6,7 +6,7 @@
 //!
 //! Not here: the steps of a handover (`core/handover`) and their commit (`in_sync`).
 
-pub(crate) mod by_epoch;
+mod by_epoch;
 pub(crate) mod entry;
 pub(crate) mod open_slots;
 pub(crate) mod orphaned_keys;
@@ -84,16 +84,7 @@ impl Ownership<'_> {
         let is_news = was_replica
             || *node.slots.set() != header.slots
             || self.open.awaits_claim(&header.slots);
-        if header.config_epoch >= node.config_epoch {
-            self.open.by_epoch.note_claim(sender, header, self.context.now());
-        }
-        let mut outcomes = self.outdo(sender, header.config_epoch);
-        // A packet that still claims the slots by a lower epoch may be an old one.
-        if self.open.by_epoch.must_outdo(sender)
-            && (!outcomes.is_empty() || !self.nodes.me().slots.meets(&header.slots))
-        {
-            self.open.by_epoch.has_outdone(sender);
-        }
+        let mut outcomes = self.hear_counterpart(sender, header);
         let may_be_provisional = header.message_flags.contains(MessageFlags::PROVISIONAL);
         if is_news {
             let (epoch, slots) = (header.config_epoch, &header.slots);
@@ -189,8 +180,7 @@ impl Ownership<'_> {
     ) -> Vec<Outcome> {
         let slots = &self.corrected_claim(owner, slots, false);
         let me = self.nodes.me();
-        let is_remote =
-            !self.nodes.same_shard(owner, me.id) && !self.open.by_epoch.must_outdo(owner);
+        let is_remote = !self.nodes.same_shard(owner, me.id) && !self.open.must_outdo(owner);
         let is_beaten = me.is_primary() && me.config_epoch < epoch;
         let lost = common(slots, me.slots.set());
         // Whether a claim from this shard beats the latest term depends on the claimant's kind.
@@ -340,7 +330,7 @@ impl Ownership<'_> {
         let me = self.nodes.my_id();
         assert!(self.nodes.me().slots.is_empty(), "a replica owns no slots");
         assert_ne!(primary, me, "a node does not replicate itself");
-        self.open.by_epoch.follow(self.nodes.same_shard(primary, me));
+        self.open.note_new_primary(self.nodes.same_shard(primary, me));
         if close_open_slots {
             self.open.end_all();
         }
@@ -384,7 +374,7 @@ impl Ownership<'_> {
         }
         let me = self.nodes.me();
         let may_be_replaced = self.is_behind && me.serves_slots() && me.failover.had_replicas;
-        if sender <= me.id || may_be_replaced || self.open.by_epoch.is_provisional() {
+        if sender <= me.id || may_be_replaced || self.open.has_provisional_claim() {
             return;
         }
         let epoch = self.raise_own_epoch();

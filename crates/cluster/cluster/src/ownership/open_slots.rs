@@ -1,11 +1,11 @@
 //! Slots on the move, and slots whose owner no longer claims them.
 
+use super::by_epoch::EpochMoves;
 use super::placement::primary_of;
 use super::versions::{Undecided, Versions};
 use crate::LogLevel;
 use crate::context::Context;
 use crate::nodes::Nodes;
-use crate::ownership::by_epoch::EpochMoves;
 use crate::slot_sets::{common, minus, union};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
@@ -26,7 +26,7 @@ pub(crate) struct OpenSlots {
     importing: BTreeMap<Slot, NodeId>,
     pub(crate) versions: Versions,
     pub(crate) undecided: Undecided,
-    pub(crate) by_epoch: EpochMoves,
+    pub(super) by_epoch: EpochMoves,
     /// Slots whose owner, by our table, no longer claims them: the new owner has not spoken yet.
     disowned: SlotSet,
     /// Slots whose owner, by our table, was named by another node, and has not claimed them itself
@@ -80,7 +80,7 @@ impl OpenSlots {
     /// heard, or was beaten. Otherwise their keys would be deleted as orphaned keys.
     pub(crate) fn resume_unclaimed(&mut self, nodes: &Nodes) {
         for node in nodes.others() {
-            let Some(slots) = self.by_epoch.defended_against(node.id) else { continue };
+            let Some(slots) = self.defended_against(node.id) else { continue };
             let unclaimed = common(slots, node.slots.set());
             self.importing.extend(unclaimed.iter().map(|slot| (slot, node.id)));
         }
@@ -133,7 +133,7 @@ impl OpenSlots {
     pub(crate) fn end_all(&mut self) {
         self.migrating.clear();
         self.importing.clear();
-        self.by_epoch.stop_defending(&SlotSet::FULL);
+        self.stop_defending(&SlotSet::FULL);
     }
 
     /// Ends the moves from and to a node that is no longer in the table.
@@ -189,7 +189,7 @@ impl OpenSlots {
         self.disowned = minus(&self.disowned, slots);
         self.unconfirmed = minus(&self.unconfirmed, slots);
         self.promised = minus(&self.promised, slots);
-        self.by_epoch.end_grants(slots);
+        self.end_grants(slots);
     }
 
     /// Entries decide the owner of these slots from now on.
@@ -224,8 +224,8 @@ impl OpenSlots {
         taken: &SlotSet,
     ) {
         if !nodes.same_shard(taker, nodes.my_id()) {
-            let defended = self.by_epoch.defended_against(taker).unwrap_or(&SlotSet::EMPTY);
-            self.by_epoch.stop_defending(&minus(taken, defended));
+            let defended = self.defended_against(taker).unwrap_or(&SlotSet::EMPTY);
+            self.stop_defending(&minus(taken, defended));
             self.migrating.retain(|slot, to| {
                 // A slot with an entry has only changed its primary.
                 let ended = taken.contains(*slot) && !self.versions.binding().contains(*slot);

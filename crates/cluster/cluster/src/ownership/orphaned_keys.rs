@@ -119,7 +119,7 @@ impl OrphanedKeys {
         }
         // A retained slot is found later, if it turns out to hold keys of a failed atomic import.
         let found =
-            minus(&minus(&minus(&found, open.disowned()), open.by_epoch.kept()), &self.retained);
+            minus(&minus(&minus(&found, open.disowned()), open.kept_slots()), &self.retained);
         let found = minus(&found, &open.undecided.all());
         *left = minus(&minus(left, &found), nodes.me().slots.set());
         if !nodes.others().any(|node| node.slots.meets(left)) {

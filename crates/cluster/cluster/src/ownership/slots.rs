@@ -90,7 +90,7 @@ impl Ownership<'_> {
                 continue;
             }
             if self.nodes.same_shard(node.id, me) != self.nodes.same_shard(sender, me) {
-                self.open.by_epoch.note_move(self.nodes);
+                self.open.note_unversioned_move(self.nodes);
             }
             if node.id == me {
                 taken.mine = held;
@@ -130,7 +130,7 @@ impl Ownership<'_> {
         let same_shard = self.nodes.same_shard(sender, self.nodes.my_id());
         let keeps_keys = claim.may_be_provisional && !same_shard;
         if keeps_keys {
-            self.open.by_epoch.keep(&taken.of_my_shard);
+            self.open.keep_slots(&taken.of_my_shard);
         }
         let me = self.nodes.me();
         let takes_empty_shard = me.primary() != Some(sender)
@@ -190,9 +190,8 @@ impl Ownership<'_> {
         let is_failover = |node: &Node| node.reported.omits_shard && node.slots.set() == lost;
         let may_follow =
             self.context.config().migrates() || self.nodes.get(winner).is_some_and(is_failover);
-        let may_leave = may_follow
-            && self.open.by_epoch.kept().is_empty()
-            && self.open.undecided.all().is_empty();
+        let may_leave =
+            may_follow && self.open.kept_slots().is_empty() && self.open.undecided.all().is_empty();
         let next = match self.nodes.same_shard(winner, me.id) {
             true => winner,
             false => self.successor_of(my_primary).or(may_leave.then_some(winner))?,

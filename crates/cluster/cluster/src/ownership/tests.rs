@@ -128,7 +128,7 @@ fn a_node_that_has_got_a_slot_wins_over_the_old_owner_whenever_it_hears_of_a_hig
     for by_another in [false, true] {
         let mut owner = Owner::new(1);
         owner.borrow().add_slots(&slots(16_383..=16_383));
-        owner.open.by_epoch.outdo(id(3));
+        owner.open.note_former_owner(id(3));
         owner.borrow().bump_epoch();
         // A late packet does not show that the old owner is beaten.
         owner.claim(3, 3, slots(SLOTS[2].clone()));
@@ -427,7 +427,7 @@ fn a_primary_that_was_replaced_during_a_migration_follows_its_successor() {
 #[test]
 fn a_promoted_replica_resumes_the_imports_that_its_primary_never_claimed() {
     let mut owner = Owner::new(4);
-    owner.open.by_epoch.defend(&owner.nodes, id(3), &slots(16_382..=16_383));
+    owner.open.defend(&owner.nodes, id(3), &slots(16_382..=16_383));
     owner.nodes.assign(&slots(16_382..=16_382), Some(id(4)));
     owner.open.resume_unclaimed(&owner.nodes);
     let importing = owner.open.importing().iter().map(|(slot, from)| (slot.number(), *from));
@@ -439,7 +439,7 @@ fn an_imported_slot_is_defended_until_the_stale_claimant_gives_it_up_or_has_outb
     for (gives_up, bids) in [(true, 1), (false, 8)] {
         let (mut owner, theirs) = (Owner::new(1), slots(SLOTS[2].clone()));
         owner.borrow().add_slots(&slots(16_383..=16_383));
-        owner.open.by_epoch.defend(&owner.nodes, id(3), &slots(16_383..=16_383));
+        owner.open.defend(&owner.nodes, id(3), &slots(16_383..=16_383));
         let outbids = |round: &u64| {
             owner.claim(3, 10 * round, theirs.clone());
             let has_bid = owner.borrow().outbid_claimants().is_some();
@@ -459,7 +459,7 @@ fn a_node_that_may_have_been_replaced_takes_no_epoch_for_an_imported_slot() {
     for is_behind in [false, true] {
         let mut owner = Owner::new(1);
         owner.open.import(Slot::MAX, id(3));
-        owner.open.by_epoch.defend(&owner.nodes, id(2), &slots(0..=0));
+        owner.open.defend(&owner.nodes, id(2), &slots(0..=0));
         let mut released = header(&owner.nodes, 3);
         released.slots = without(&released.slots, 16_383);
         let mut ownership = Ownership { is_behind, ..owner.borrow() };

@@ -1,4 +1,4 @@
-//! The limits of the defence of an imported slot: it must undo neither a failover nor a later move.
+//! The limits of the defense of an imported slot: it must undo neither a failover nor a later move.
 
 use crate::common::{Node, at, header, id, sent, three_shards};
 use tessera_cluster::bus::{Body, Header, MessageFlags, Packet, PingKind};

@@ -76,7 +76,7 @@ pub(super) fn bump_epoch(
     _: &CommandContext<'_>,
     _: &[&[u8]],
 ) -> CommandResult {
-    if cluster.open.by_epoch.is_provisional() {
+    if cluster.open.has_provisional_claim() {
         // The claim could beat an election that this node has not heard of.
         return Err(CommandError::ProvisionalSlots);
     }

@@ -72,8 +72,8 @@ pub(super) fn set(
     argv: &[&[u8]],
 ) -> CommandResult {
     let SetSlot { slot, order, .. } = parse(cluster, context, argv)?;
-    if ends_defence(cluster, slot, &order) {
-        cluster.open.by_epoch.stop_defending(&SlotSet::from_iter([slot]));
+    if ends_defense(cluster, slot, &order) {
+        cluster.open.stop_defending(&SlotSet::from_iter([slot]));
     }
     match order {
         Order::Migrate(to) => {
@@ -105,10 +105,10 @@ pub(super) fn set(
 }
 
 /// Whether an order shows that a slot which was given to this shard is not to stay here.
-fn ends_defence(cluster: &Cluster, slot: Slot, order: &Order) -> bool {
+fn ends_defense(cluster: &Cluster, slot: Slot, order: &Order) -> bool {
     let mine = cluster.nodes.me().primary().unwrap_or(cluster.id());
     match *order {
-        Order::Migrate(to) => cluster.open.by_epoch.defended_against(to).is_some(),
+        Order::Migrate(to) => cluster.open.defended_against(to).is_some(),
         Order::Import(_) => true,
         Order::Ignore => false,
         Order::Close => !cluster.nodes.get(mine).is_some_and(|node| node.slots.contains(slot)),
@@ -215,7 +215,7 @@ fn source(
         return Err(CommandError::HandedOver(slot));
     }
     let has_left = cluster.open.versions.binding().contains(slot) && cluster.orphans.is_due(slot);
-    let is_kept = has_left || cluster.open.by_epoch.kept().contains(slot);
+    let is_kept = has_left || cluster.open.kept_slots().contains(slot);
     if is_kept && context.keyspace.keys_in_slot(slot) > 0 {
         // The keys that this node still has would count as imported.
         return Err(CommandError::HandedOver(slot));
@@ -250,7 +250,7 @@ fn owner(
         found => found?,
     };
     let me = cluster.nodes.me();
-    let may_not_claim = cluster.may_be_replaced() || cluster.open.by_epoch.is_provisional();
+    let may_not_claim = cluster.may_be_replaced() || cluster.open.has_provisional_claim();
     if id == me.id && may_not_claim && cluster.open.importing().contains_key(&slot) {
         // It would claim the slot by an epoch that may be older than the present owner's.
         return Err(CommandError::NotCaughtUp);
@@ -308,14 +308,14 @@ fn give(cluster: &mut Cluster, context: &CommandContext<'_>, slot: Slot, to: Nod
     let keys = context.keyspace.keys_in_slot(slot);
     cluster.ownership().give_slot(slot, to, keys);
     if was_mine != (to == mine) {
-        cluster.open.by_epoch.note_move(&cluster.nodes);
+        cluster.open.note_unversioned_move(&cluster.nodes);
     }
     if was_mine && to != mine && owned(cluster).is_empty() {
         leave_empty(cluster, to);
     }
     let former = if to == mine { cluster.open.end_import(slot) } else { None };
     if let Some(former) = former {
-        cluster.open.by_epoch.defend(&cluster.nodes, former, &SlotSet::from_iter([slot]));
+        cluster.open.defend(&cluster.nodes, former, &SlotSet::from_iter([slot]));
     }
     if !is_primary {
         return;

@@ -8,11 +8,11 @@
 //!
 //! Not here: how the data comes (`server`), and slots that move key by key (`open_slots.rs`).
 
-use crate::bus::{Body, Header, MessageFlags, PingKind};
+use crate::bus::{Header, MessageFlags, PingKind};
 use crate::context::Step;
 use crate::core::Cluster;
 use crate::node::Node;
-use crate::ownership::by_epoch::provisional::{HEADROOM, epoch_to_reserve, is_passed};
+use crate::nodes::Nodes;
 use crate::slot_sets::minus;
 use crate::{LinkId, LogLevel, Now};
 use tessera_slot::{Epoch, Millis, NodeId, SlotSet};
@@ -34,23 +34,28 @@ pub enum CannotTake {
     NotYet,
 }
 
+/// Whether a majority of the voters has seen a higher epoch than this one.
+fn is_passed(nodes: &Nodes, epoch: Epoch) -> bool {
+    let others =
+        nodes.others().filter(|node| node.serves_slots() && node.reported.current_epoch > epoch);
+    others.count() + usize::from(nodes.me().serves_slots()) >= nodes.majority_of_primaries()
+}
+
 impl Cluster {
     /// Gives a reserved epoch that beats the claim of `from`. `None`: there are no more epochs.
     pub(super) fn reserve_epoch(&mut self, from: NodeId) -> Option<Epoch> {
         let to_beat = self.nodes.epoch_of(from).max(self.nodes.me().config_epoch);
-        if self.open.by_epoch.claim().reserved.is_none_or(|epoch| epoch <= to_beat) {
-            let epoch = epoch_to_reserve(&self.nodes, self.epochs.current());
-            let current = Some(Epoch(epoch.0 + HEADROOM)).filter(|next| *next < Epoch::HIGHEST)?;
+        if self.open.reserved_epoch().is_none_or(|epoch| epoch <= to_beat) {
+            let current = self.open.reserve_epoch(&self.nodes, self.epochs.current())?;
             self.epochs.see(current, &mut self.context);
-            self.open.by_epoch.claim_mut().reserved = Some(epoch);
             self.ping_all(Node::serves_slots);
         }
-        self.open.by_epoch.claim().reserved
+        self.open.reserved_epoch()
     }
 
     /// The epoch by which slots of `from` can be claimed now, if there is one.
     fn epoch_for_claim(&mut self, from: NodeId) -> Option<Epoch> {
-        if self.open.by_epoch.is_provisional() {
+        if self.open.has_provisional_claim() {
             // A new epoch could beat an election that the open claim has lost.
             let mine = self.nodes.me().config_epoch;
             return (mine > self.nodes.epoch_of(from)).then_some(mine);
@@ -79,7 +84,7 @@ impl Cluster {
         if let Some(epoch) = epoch {
             self.move_by_epoch(slots);
             self.ownership().take_over(slots, from, epoch);
-            self.open.by_epoch.claim_mut().add(&self.nodes, &self.links, from, slots);
+            self.open.add_to_claim(&self.nodes, &self.links, from, slots);
             self.broadcast_pong(|node| !node.serves_slots() && node.id != from);
             self.ping_all(|node| node.serves_slots() || node.id == from);
             self.ask_former_owners();
@@ -93,10 +98,9 @@ impl Cluster {
     pub(crate) fn exchange_verdicts(&mut self, link: LinkId, header: &Header, kind: PingKind) {
         if kind == PingKind::Pong {
             let nth = self.links.count_pong(link);
-            if matches!(link, LinkId::Outgoing(_)) && self.open.by_epoch.is_provisional() {
-                let (epoch, now) = (self.nodes.me().config_epoch, self.context.now());
-                self.open.by_epoch.claim_mut().take_pong((link, nth), header, epoch, now);
-                let deleted = self.open.by_epoch.claim().deleted_by(header, self.id());
+            if matches!(link, LinkId::Outgoing(_)) && self.open.has_provisional_claim() {
+                let now = self.context.now();
+                let deleted = self.open.take_verdict(&self.nodes, (link, nth), header, now);
                 self.confirm(&deleted, "Their former owner");
             }
         } else if header.message_flags.contains(MessageFlags::PROVISIONAL) {
@@ -116,27 +120,19 @@ impl Cluster {
 
     /// Asks the voters again while this node's claim is provisional, or gives its slots back.
     pub(crate) fn tick_claim(&mut self) {
-        if !self.open.by_epoch.is_provisional() {
+        if !self.open.has_provisional_claim() {
             return;
         }
-        let sources = self.open.by_epoch.claim().sources.ids();
+        let sources = self.open.claim_sources();
         let is_asked = |node: &Node| node.serves_slots() || sources.contains(&node.id);
         self.ping_all(|node| is_asked(node) && node.heartbeat.ping_sent.is_none());
-        self.open.by_epoch.claim_mut().is_withdrawn |= self.ownership().is_beaten_by_claimant();
-        let (claim, mine) = (self.open.by_epoch.claim(), self.nodes.me().config_epoch);
-        // An UPDATE about a node itself makes it claim the slots, by this epoch.
-        let update = |source: &Node| {
-            let slots = Box::new(claim.sources.slots_of(source.id)?.clone());
-            let config_epoch = mine.max(source.config_epoch).next();
-            let is_due =
-                claim.has_replied(source.id) && (!self.is_behind() || self.knows_successor());
-            is_due.then_some((source.id, Body::Update { node: source.id, config_epoch, slots }))
-        };
-        let updates: Vec<_> =
-            claim.to_give_back(&self.nodes).into_iter().filter_map(update).collect();
-        for (source, update) in updates {
-            self.open.by_epoch.has_outdone(source);
-            self.send_to(source, update);
+        if self.ownership().is_beaten_by_claimant() {
+            self.open.withdraw_claim();
+        }
+        if !self.is_behind() || self.knows_successor() {
+            for (source, update) in self.open.give_slots_back(&self.nodes) {
+                self.send_to(source, update);
+            }
         }
     }
 
@@ -155,19 +151,13 @@ impl Cluster {
 
     /// Serves the slots of the provisional claim if a majority has accepted it.
     pub(crate) fn confirm_claim(&mut self) {
-        if !self.open.by_epoch.is_provisional() || self.is_behind() || self.open.has_hearsay() {
+        if !self.open.has_provisional_claim() || self.is_behind() || self.open.has_hearsay() {
             return;
         }
         self.open.match_owned(&self.nodes);
-        let claim = self.open.by_epoch.claim();
-        let others = self.nodes.others().filter(|node| node.serves_slots());
-        let accepting = others.filter(|node| claim.is_accepted_by(node.id)).count()
-            + usize::from(self.accepts(&self.header()));
-        let stays = claim.is_open() && claim.to_give_back(&self.nodes).is_empty();
-        if !stays || accepting < self.nodes.majority_of_primaries() {
-            return;
+        if self.open.is_claim_accepted(&self.nodes, self.accepts(&self.header())) {
+            self.confirm(&self.open.provisional_slots(), "A majority");
         }
-        self.confirm(&claim.sources.slots(), "A majority");
     }
 
     /// Serves slots of the provisional claim, and tells their former shards.
@@ -177,8 +167,8 @@ impl Cluster {
         }
         let text = format!("{by} has confirmed my claim to {} slot(s)", slots.len());
         self.context.log(LogLevel::Notice, text);
-        let sources = self.open.by_epoch.claim().sources.ids();
-        self.open.by_epoch.confirm(slots);
+        let sources = self.open.claim_sources();
+        self.open.confirm_slots(slots);
         self.ping_all(|node| sources.contains(&node.id));
         // After a restart this node must not give back slots whose keys the source has deleted.
         self.context.changed_durably();
@@ -190,7 +180,7 @@ impl Cluster {
     pub fn grant_slots(&mut self, now: Now, slots: &SlotSet, to: NodeId) {
         self.context.set_now(now);
         self.move_by_epoch(slots);
-        if self.open.by_epoch.grant(&self.nodes, to, slots) {
+        if self.open.grant(&self.nodes, to, slots) {
             self.context.save_durably();
             self.context.want(Step::Hurry);
         }
@@ -207,11 +197,11 @@ impl Cluster {
         self.context.set_now(now);
         self.check_up_to_date()?;
         let is_recent = |at| self.context.now().since(at) <= self.context.config().node_timeout;
-        let is_claimed = self.open.by_epoch.claimed_at(granted).is_some_and(is_recent);
-        if is_claimed || self.open.by_epoch.is_provisional() || self.open.has_hearsay() {
+        let is_claimed = self.open.grant_claimed_at(granted).is_some_and(is_recent);
+        if is_claimed || self.open.has_provisional_claim() || self.open.has_hearsay() {
             return Err(CannotTake::NotYet);
         }
-        self.open.by_epoch.end_grants(granted);
+        self.open.end_grants(granted);
         self.ownership().reclaim();
         self.broadcast_pong(|_| true);
         self.settle();

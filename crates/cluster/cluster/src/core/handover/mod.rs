@@ -183,7 +183,7 @@ impl Cluster {
     fn raise_epoch_for_tools(&mut self) {
         if self.nodes.me().is_primary()
             && !self.may_be_replaced()
-            && !self.open.by_epoch.is_provisional()
+            && !self.open.has_provisional_claim()
         {
             self.ownership().bump_epoch();
         }

@@ -52,7 +52,7 @@ impl Cluster {
 
     /// Slots move from or to this node by Redis' rule.
     pub(crate) fn move_by_epoch(&mut self, slots: &SlotSet) {
-        self.open.by_epoch.note_move(&self.nodes);
+        self.open.note_unversioned_move(&self.nodes);
         if !self.nodes.is_mixed() {
             let warning = "without a handover. A failover may undo this move.";
             self.log_slots(LogLevel::Warning, "Overriding the owner of", slots, warning);
@@ -62,12 +62,12 @@ impl Cluster {
 
     /// A node without slot versions may claim any slot, and all nodes must judge that alike.
     pub(super) fn leave_to_epochs_if_mixed(&mut self) {
-        if self.open.versions.by_shard().is_empty() && !self.open.by_epoch.has_moved() {
+        if self.open.versions.by_shard().is_empty() && !self.open.has_unversioned_moves() {
             return;
         }
         match self.nodes.is_mixed() {
             true => self.leave_to_epochs(&SlotSet::FULL),
-            false => self.open.by_epoch.forget_moves(),
+            false => self.open.forget_unversioned_moves(),
         }
     }
 }

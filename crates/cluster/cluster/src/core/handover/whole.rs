@@ -72,7 +72,7 @@ impl Cluster {
     /// The migration `name` is bringing slots of `source`. A release of it is not declined for now.
     pub fn expect_slots(&mut self, now: Now, source: NodeId, name: NodeId) {
         self.context.set_now(now);
-        if !self.prepare_handover(source) && !self.open.by_epoch.is_provisional() {
+        if !self.prepare_handover(source) && !self.open.has_provisional_claim() {
             self.reserve_epoch(source);
         }
         for (release, idle_since) in &mut self.handovers.releases {

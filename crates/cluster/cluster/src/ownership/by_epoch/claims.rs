@@ -1,5 +1,6 @@
 //! Takes slots by a config epoch, yields them to one, and takes them back.
 
+use crate::bus::Header;
 use crate::context::Step;
 use crate::node::Node;
 use crate::ownership::slots::Claim;
@@ -19,7 +20,7 @@ impl Ownership<'_> {
         self.open.changed_hands(slots);
         self.open.end_imports_of(slots);
         // The new owner must win over the old one's claim.
-        self.open.by_epoch.outdo(from);
+        self.open.note_former_owner(from);
         self.nodes.me_mut().config_epoch = epoch;
         self.context.changed_durably();
     }
@@ -89,12 +90,27 @@ impl Ownership<'_> {
         Vec::new()
     }
 
+    /// Takes the header of a primary that this node may have granted slots to, or taken them from.
+    pub(crate) fn hear_counterpart(&mut self, sender: NodeId, header: &Header) -> Vec<Outcome> {
+        if self.nodes.get(sender).is_some_and(|node| header.config_epoch >= node.config_epoch) {
+            self.open.by_epoch.grants.note_claim(sender, header, self.context.now());
+        }
+        let outcomes = self.outdo(sender, header.config_epoch);
+        // A packet that still claims the slots by a lower epoch may be an old one.
+        if self.open.must_outdo(sender)
+            && (!outcomes.is_empty() || !self.nodes.me().slots.meets(&header.slots))
+        {
+            self.open.by_epoch.outdone.remove(&sender);
+        }
+        outcomes
+    }
+
     /// The former owner of slots that this node has taken over turns out to have a higher epoch.
     /// This node takes the very next one, which a later election still beats (`provisional.rs`).
     pub(crate) fn outdo(&mut self, former: NodeId, epoch: Epoch) -> Vec<Outcome> {
         let me = self.nodes.me();
         let is_beaten = me.is_primary() && me.config_epoch <= epoch;
-        if !self.open.by_epoch.must_outdo(former) || !is_beaten || epoch >= Epoch::HIGHEST {
+        if !self.open.must_outdo(former) || !is_beaten || epoch >= Epoch::HIGHEST {
             return Vec::new();
         }
         let epoch = epoch.next();

@@ -27,17 +27,17 @@ struct Grant {
 
 /// This node's open grants. A slot is in at most one.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Grants(Vec<Grant>);
+pub(super) struct Grants(Vec<Grant>);
 
 impl Grants {
     /// `target` may claim these slots, by an epoch above `stale_up_to`.
-    pub(crate) fn add(&mut self, target: NodeId, slots: &SlotSet, stale_up_to: Epoch) {
+    pub(super) fn add(&mut self, target: NodeId, slots: &SlotSet, stale_up_to: Epoch) {
         self.end(slots);
         self.0.push(Grant { target, slots: slots.clone(), stale_up_to, claimed_at: None });
     }
 
     /// These slots have changed hands, or were reclaimed.
-    pub(crate) fn end(&mut self, slots: &SlotSet) {
+    pub(super) fn end(&mut self, slots: &SlotSet) {
         self.0.retain_mut(|grant| {
             grant.slots = minus(&grant.slots, slots);
             !grant.slots.is_empty()
@@ -45,13 +45,13 @@ impl Grants {
     }
 
     /// The slots that a node may claim by this epoch.
-    pub(crate) fn to(&self, target: NodeId, epoch: Epoch) -> SlotSet {
+    pub(super) fn to(&self, target: NodeId, epoch: Epoch) -> SlotSet {
         let grants = self.0.iter().filter(|it| it.target == target && epoch > it.stale_up_to);
         grants.fold(SlotSet::EMPTY, |all, grant| union(&all, &grant.slots))
     }
 
     /// Records what a primary claims in a header that no other has overtaken.
-    pub(crate) fn note_claim(&mut self, sender: NodeId, header: &Header, now: Millis) {
+    pub(super) fn note_claim(&mut self, sender: NodeId, header: &Header, now: Millis) {
         for grant in self.0.iter_mut().filter(|grant| grant.target == sender) {
             let is_claimed = header.config_epoch > grant.stale_up_to
                 && !common(&grant.slots, &header.slots).is_empty();
@@ -60,7 +60,7 @@ impl Grants {
     }
 
     /// When a target was last heard to claim some of these slots; `None`: none claims them.
-    pub(crate) fn claimed_at(&self, slots: &SlotSet) -> Option<Millis> {
+    pub(super) fn claimed_at(&self, slots: &SlotSet) -> Option<Millis> {
         let grants = self.0.iter().filter(|grant| !common(&grant.slots, slots).is_empty());
         grants.filter_map(|grant| grant.claimed_at).max()
     }

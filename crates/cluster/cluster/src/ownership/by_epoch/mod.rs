@@ -1,27 +1,31 @@
 //! Moves by Redis' rule: the target claims the slots, and the higher config epoch wins.
 //!
-//! Redis, Valkey and Tessera nodes without slot versions know no other way. These modules make such
-//! moves as safe as the rule allows. A long partition can still undo one.
+//! Redis and Valkey know no other way. These modules make such moves as safe as the rule allows. A
+//! long partition can still undo one.
+//!
+//! The state is private to this folder. The rest of the crate uses the methods that it adds to
+//! [`OpenSlots`], which owns that state, and to [`Ownership`](super::Ownership).
 
 mod claims;
-mod defence;
+mod cutover;
+mod defense;
 mod grants;
-pub(crate) mod provisional;
+mod provisional;
 mod stale_claimants;
 
+use super::open_slots::OpenSlots;
 use crate::Unreadable;
-use crate::bus::Header;
 use crate::nodes::Nodes;
 use crate::slot_sets::{minus, union};
 use grants::Grants;
 use provisional::ProvisionalClaim;
 use stale_claimants::StaleClaimants;
 use std::collections::BTreeSet;
-use tessera_slot::{Millis, NodeId, SlotSet};
+use tessera_slot::{NodeId, SlotSet};
 
 /// The state of this node's moves by config epoch.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct EpochMoves {
+pub(super) struct EpochMoves {
     /// The former owners of slots that this node has taken over as a whole, as long as one of them
     /// may have a higher epoch that this node has not heard of. A restart forgets them on purpose:
     /// such an owner keeps its keys until it is beaten, and serves them again after a while.
@@ -40,124 +44,11 @@ pub(crate) struct EpochMoves {
     has_moved: bool,
 }
 
+/// The owner keeps this state in step with its own.
 impl EpochMoves {
-    /// The variables for nodes.conf, each after a blank.
-    pub(crate) fn to_vars(&self, has_imports: bool) -> String {
-        let mut text = String::new();
-        let claimants = self.claimants.to_text();
-        if !claimants.is_empty() {
-            text.push_str(&format!(" slotRivals {claimants}"));
-        }
-        if self.provisional.is_open() {
-            text.push_str(&format!(" provisionalSlots {}", self.provisional.sources.to_text()));
-        }
-        if self.has_successor && has_imports {
-            text.push_str(" hasSuccessor 1");
-        }
-        text
-    }
-
-    /// Reads a variable of nodes.conf, whose name is in lowercase. Unknown ones are skipped.
-    pub(crate) fn read_var(&mut self, name: &str, value: &str) -> Result<(), &'static str> {
-        match name {
-            "hassuccessor" => self.has_successor = value == "1",
-            "provisionalslots" => {
-                self.provisional.sources =
-                    StaleClaimants::parse(value).ok_or("provisionalSlots is malformed")?;
-                self.provisional.is_withdrawn = true;
-            }
-            "slotrivals" => {
-                self.claimants = StaleClaimants::parse(value).ok_or("slotRivals is malformed")?;
-            }
-            _ => {}
-        }
-        Ok(())
-    }
-
-    /// The stale claimants, as a replica learns them in a full resync.
-    pub(crate) fn to_field(&self) -> String {
-        self.claimants.to_text()
-    }
-
-    /// Takes the stale claimants of this replica's primary.
-    pub(crate) fn take_field(&mut self, text: &str) -> Result<(), Unreadable> {
-        self.claimants.adopt(text)
-    }
-
-    /// Whether this node has a claim that waits for a majority.
-    pub(crate) fn is_provisional(&self) -> bool {
-        self.provisional.is_open()
-    }
-
-    pub(crate) fn provisional_slots(&self) -> SlotSet {
-        self.provisional.sources.slots()
-    }
-
-    /// The provisional claim, for the cutover.
-    pub(crate) fn claim(&self) -> &ProvisionalClaim {
-        &self.provisional
-    }
-
-    pub(crate) fn claim_mut(&mut self) -> &mut ProvisionalClaim {
-        &mut self.provisional
-    }
-
-    /// The claim to these slots is confirmed, so they are defended from now on.
-    pub(crate) fn confirm(&mut self, slots: &SlotSet) {
-        self.claimants.take_from(&mut self.provisional.sources, slots);
-    }
-
-    /// This shard has got slots, which the shard of `former` may still claim.
-    pub(crate) fn defend(&mut self, nodes: &Nodes, former: NodeId, slots: &SlotSet) {
-        self.claimants.add(nodes, former, slots);
-    }
-
-    pub(crate) fn defended_against(&self, node: NodeId) -> Option<&SlotSet> {
-        self.claimants.slots_of(node)
-    }
-
-    pub(crate) fn stop_defending(&mut self, slots: &SlotSet) {
-        self.claimants.give_up(slots);
-    }
-
-    /// Allows `to` to claim slots of this node. True if they were defended against it.
-    pub(crate) fn grant(&mut self, nodes: &Nodes, to: NodeId, slots: &SlotSet) -> bool {
-        let was_defended = self.claimants.release(to, slots);
-        let mut stale_up_to = nodes.me().config_epoch;
-        if !was_defended {
-            // The target may not have heard this node's epoch, and choose a lower one.
-            stale_up_to = stale_up_to.min(nodes.epoch_of(to));
-        }
-        self.grants.add(to, slots, stale_up_to);
-        was_defended
-    }
-
-    /// Notes it if a header claims slots that were granted to its sender.
-    pub(crate) fn note_claim(&mut self, sender: NodeId, header: &Header, now: Millis) {
-        self.grants.note_claim(sender, header, now);
-    }
-
-    /// When granted slots were last claimed by their target.
-    pub(crate) fn claimed_at(&self, slots: &SlotSet) -> Option<Millis> {
-        self.grants.claimed_at(slots)
-    }
-
-    pub(crate) fn end_grants(&mut self, slots: &SlotSet) {
-        self.grants.end(slots);
-    }
-
-    /// The lost slots whose keys stay, since the claim to them may be provisional.
-    pub(crate) fn kept(&self) -> &SlotSet {
-        &self.kept
-    }
-
-    pub(crate) fn keep(&mut self, slots: &SlotSet) {
-        self.kept = union(&self.kept, slots);
-    }
-
     /// Only slots that this node owns are provisional. Slots that its shard owns or imports are
     /// not kept for another.
-    pub(crate) fn match_owned(&mut self, nodes: &Nodes, imported: &SlotSet) {
+    pub(super) fn match_owned(&mut self, nodes: &Nodes, imported: &SlotSet) {
         let me = nodes.me();
         self.provisional.sources.give_up(&minus(&SlotSet::FULL, me.slots.set()));
         let primary = me.primary().and_then(|id| nodes.get(id)).unwrap_or(me);
@@ -165,70 +56,152 @@ impl EpochMoves {
     }
 
     /// Entries decide the owner of these slots from now on.
-    pub(crate) fn end_claims(&mut self, slots: &SlotSet) {
+    pub(super) fn end_claims(&mut self, slots: &SlotSet) {
         self.claimants.give_up(slots);
         self.provisional.sources.give_up(slots);
         self.kept = minus(&self.kept, slots);
     }
 
-    /// This node has a new primary.
-    pub(crate) fn follow(&mut self, stays_in_shard: bool) {
-        self.has_successor = false;
-        self.claimants.forget_claims();
-        if !stays_in_shard {
-            self.kept = SlotSet::EMPTY;
-        }
-    }
-
     /// A node is no longer in the table.
-    pub(crate) fn forget(&mut self, id: NodeId) {
+    pub(super) fn forget(&mut self, id: NodeId) {
         self.outdone.remove(&id);
         self.claimants.release(id, &SlotSet::FULL);
         self.provisional.sources.release(id, &SlotSet::FULL);
     }
 
-    pub(crate) fn has_moved(&self) -> bool {
-        self.has_moved
+    /// This shard has got slots, which the shard of `former` may still claim.
+    pub(super) fn defend(&mut self, nodes: &Nodes, former: NodeId, slots: &SlotSet) {
+        self.claimants.add(nodes, former, slots);
+    }
+}
+
+/// The state in nodes.conf and in snapshots.
+impl OpenSlots {
+    /// The variables for nodes.conf, each after a space.
+    pub(crate) fn claim_vars(&self) -> String {
+        let (moves, mut text) = (&self.by_epoch, String::new());
+        let claimants = moves.claimants.to_text();
+        if !claimants.is_empty() {
+            text.push_str(&format!(" slotRivals {claimants}"));
+        }
+        if moves.provisional.is_open() {
+            text.push_str(&format!(" provisionalSlots {}", moves.provisional.sources.to_text()));
+        }
+        if moves.has_successor && !self.importing().is_empty() {
+            text.push_str(" hasSuccessor 1");
+        }
+        text
     }
 
-    /// The cluster is no longer mixed.
-    pub(crate) fn forget_moves(&mut self) {
-        self.has_moved = false;
+    /// Reads a variable of nodes.conf, whose name is in lowercase. Unknown ones are skipped.
+    pub(crate) fn read_claim_var(&mut self, name: &str, value: &str) -> Result<(), &'static str> {
+        let moves = &mut self.by_epoch;
+        match name {
+            "hassuccessor" => moves.has_successor = value == "1",
+            "provisionalslots" => {
+                moves.provisional.sources =
+                    StaleClaimants::parse(value).ok_or("provisionalSlots is malformed")?;
+                moves.provisional.is_withdrawn = true;
+            }
+            "slotrivals" => {
+                moves.claimants = StaleClaimants::parse(value).ok_or("slotRivals is malformed")?;
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// The stale claimants, as a replica learns them in a full resync.
+    pub(crate) fn claimants_field(&self) -> String {
+        self.by_epoch.claimants.to_text()
+    }
+
+    /// Takes the stale claimants of this replica's primary.
+    pub(crate) fn take_claimants_field(&mut self, text: &str) -> Result<(), Unreadable> {
+        self.by_epoch.claimants.adopt(text)
+    }
+}
+
+/// The effects of these moves on routing, commands and failovers.
+impl OpenSlots {
+    /// Whether this node has a claim that waits for a majority.
+    pub(crate) fn has_provisional_claim(&self) -> bool {
+        self.by_epoch.provisional.is_open()
+    }
+
+    pub(crate) fn provisional_slots(&self) -> SlotSet {
+        self.by_epoch.provisional.sources.slots()
+    }
+
+    /// The lost slots whose keys stay, since the claim to them may be provisional.
+    pub(crate) fn kept_slots(&self) -> &SlotSet {
+        &self.by_epoch.kept
+    }
+
+    pub(super) fn keep_slots(&mut self, slots: &SlotSet) {
+        self.by_epoch.kept = union(&self.by_epoch.kept, slots);
+    }
+
+    /// This shard has got slots, which the shard of `former` may still claim.
+    pub(crate) fn defend(&mut self, nodes: &Nodes, former: NodeId, slots: &SlotSet) {
+        self.by_epoch.defend(nodes, former, slots);
+    }
+
+    pub(crate) fn defended_against(&self, node: NodeId) -> Option<&SlotSet> {
+        self.by_epoch.claimants.slots_of(node)
+    }
+
+    pub(crate) fn stop_defending(&mut self, slots: &SlotSet) {
+        self.by_epoch.claimants.give_up(slots);
+    }
+
+    /// This node has a new primary.
+    pub(super) fn note_new_primary(&mut self, stays_in_shard: bool) {
+        self.by_epoch.has_successor = false;
+        self.by_epoch.claimants.forget_claims();
+        if !stays_in_shard {
+            self.by_epoch.kept = SlotSet::EMPTY;
+        }
     }
 
     /// Slots move from or to this shard without a handover.
-    pub(crate) fn note_move(&mut self, nodes: &Nodes) {
-        self.has_moved |= nodes.is_mixed();
+    pub(crate) fn note_unversioned_move(&mut self, nodes: &Nodes) {
+        self.by_epoch.has_moved |= nodes.is_mixed();
+    }
+
+    /// Whether slots have moved that way since the cluster became mixed.
+    pub(crate) fn has_unversioned_moves(&self) -> bool {
+        self.by_epoch.has_moved
+    }
+
+    /// The cluster is no longer mixed.
+    pub(crate) fn forget_unversioned_moves(&mut self) {
+        self.by_epoch.has_moved = false;
     }
 
     /// The nodes that are yet to show that they have given slots up.
     pub(crate) fn former_owners(&self) -> Vec<NodeId> {
-        self.outdone.iter().copied().chain(self.claimants.ids()).collect()
+        self.by_epoch.outdone.iter().copied().chain(self.by_epoch.claimants.ids()).collect()
     }
 
     /// This node has a slot that was another's.
-    pub(crate) fn outdo(&mut self, former: NodeId) {
-        self.outdone.insert(former);
+    pub(super) fn note_former_owner(&mut self, former: NodeId) {
+        self.by_epoch.outdone.insert(former);
     }
 
     /// Whether this node has a slot that was this one's, and may not have outdone it.
-    pub(crate) fn must_outdo(&self, former: NodeId) -> bool {
-        self.outdone.contains(&former)
+    pub(super) fn must_outdo(&self, former: NodeId) -> bool {
+        self.by_epoch.outdone.contains(&former)
     }
 
     /// Whether a healthy primary may still have to be outdone.
     pub(crate) fn awaits_former_owner(&self, nodes: &Nodes) -> bool {
-        let mut formers = self.outdone.iter().filter_map(|id| nodes.get(*id));
+        let mut formers = self.by_epoch.outdone.iter().filter_map(|id| nodes.get(*id));
         formers.any(|node| node.is_primary() && node.is_healthy())
-    }
-
-    /// The former owner of slots has given them up, or was beaten.
-    pub(crate) fn has_outdone(&mut self, former: NodeId) {
-        self.outdone.remove(&former);
     }
 
     /// This node may have been replaced: whatever it has got is perhaps another's by now.
     pub(crate) fn outdo_nobody(&mut self) {
-        self.outdone.clear();
+        self.by_epoch.outdone.clear();
     }
 }

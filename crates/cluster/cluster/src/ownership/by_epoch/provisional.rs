@@ -21,34 +21,27 @@
 //!
 //! Not here: the packets of these steps (`core/handover/by_epoch.rs`).
 
+use super::stale_claimants::StaleClaimants;
 use crate::LinkId;
 use crate::bus::{Header, MessageFlags};
 use crate::links::Links;
 use crate::node::Node;
 use crate::nodes::Nodes;
-use crate::ownership::by_epoch::stale_claimants::StaleClaimants;
 use crate::slot_sets::minus;
 use std::collections::{BTreeMap, BTreeSet};
 use tessera_slot::{Epoch, Millis, NodeId, SlotSet};
 
 /// The epochs that stay free above a reserved one. A node that hands slots over may claim others at
 /// the same moment, and its own target then needs the next epoch.
-pub(crate) const HEADROOM: u64 = 4;
+pub(super) const HEADROOM: u64 = 4;
 /// How long a Redis or Valkey voter gets to tell of an election, in milliseconds.
 const OBJECTS_WITHIN: u64 = 1000;
 
 /// The next epoch above `current` that no other node reserves, if all know the same nodes.
-pub(crate) fn epoch_to_reserve(nodes: &Nodes, current: Epoch) -> Epoch {
+pub(super) fn epoch_to_reserve(nodes: &Nodes, current: Epoch) -> Epoch {
     let rank = nodes.others().filter(|node| node.id < nodes.my_id()).count() as u64;
     let (count, next) = (nodes.len() as u64, current.next().0);
     Epoch(next + (rank + count - next % count) % count)
-}
-
-/// Whether a majority of the voters has seen a higher epoch than this one.
-pub(crate) fn is_passed(nodes: &Nodes, epoch: Epoch) -> bool {
-    let others =
-        nodes.others().filter(|node| node.serves_slots() && node.reported.current_epoch > epoch);
-    others.count() + usize::from(nodes.me().serves_slots()) >= nodes.majority_of_primaries()
 }
 
 /// A voter's last reply to the claim.
@@ -61,15 +54,15 @@ enum Verdict {
 
 /// This node's claim that waits for a majority.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ProvisionalClaim {
+pub(super) struct ProvisionalClaim {
     /// The slots, by the nodes of their former shards. nodes.conf keeps them.
-    pub(crate) sources: StaleClaimants,
+    pub(super) sources: StaleClaimants,
     /// The nodes that have handed the slots over, since this node's start.
     givers: BTreeSet<NodeId>,
     /// The slots are to go back, although this node was not replaced.
-    pub(crate) is_withdrawn: bool,
+    pub(super) is_withdrawn: bool,
     /// The epoch for the next claim.
-    pub(crate) reserved: Option<Epoch>,
+    pub(super) reserved: Option<Epoch>,
     /// How many pings each link had carried before the claim. Their pongs do not count.
     earlier_pings: BTreeMap<LinkId, u64>,
     verdicts: BTreeMap<NodeId, Verdict>,
@@ -78,12 +71,12 @@ pub(crate) struct ProvisionalClaim {
 }
 
 impl ProvisionalClaim {
-    pub(crate) fn is_open(&self) -> bool {
+    pub(super) fn is_open(&self) -> bool {
         !self.sources.is_empty()
     }
 
     /// Adds slots that `from` hands over. The voters must answer anew.
-    pub(crate) fn add(&mut self, nodes: &Nodes, links: &Links, from: NodeId, slots: &SlotSet) {
+    pub(super) fn add(&mut self, nodes: &Nodes, links: &Links, from: NodeId, slots: &SlotSet) {
         if !self.is_open() {
             self.is_withdrawn = false;
             self.givers.clear();
@@ -96,7 +89,7 @@ impl ProvisionalClaim {
     }
 
     /// Takes the verdict from the `nth` pong of a link. `epoch` is the claim's.
-    pub(crate) fn take_pong(
+    pub(super) fn take_pong(
         &mut self,
         (link, nth): (LinkId, u64),
         header: &Header,
@@ -123,7 +116,7 @@ impl ProvisionalClaim {
     }
 
     /// The slots whose keys a Redis or Valkey source has deleted, as its pong shows.
-    pub(crate) fn deleted_by(&self, header: &Header, me: NodeId) -> SlotSet {
+    pub(super) fn deleted_by(&self, header: &Header, me: NodeId) -> SlotSet {
         let claimed = self.sources.slots_of(header.sender);
         match (claimed.filter(|_| self.is_foreign(header.sender)), header.primary) {
             (Some(claimed), None) => minus(claimed, &header.slots),
@@ -140,7 +133,7 @@ impl ProvisionalClaim {
     }
 
     /// The primaries that are to get slots back.
-    pub(crate) fn to_give_back<'n>(&self, nodes: &'n Nodes) -> Vec<&'n Node> {
+    pub(super) fn to_give_back<'n>(&self, nodes: &'n Nodes) -> Vec<&'n Node> {
         let is_replaced = |node: &Node| {
             let shard = nodes.iter().filter(|other| other.shard == node.shard);
             shard
@@ -159,11 +152,11 @@ impl ProvisionalClaim {
             .collect()
     }
 
-    pub(crate) fn has_replied(&self, node: NodeId) -> bool {
+    pub(super) fn has_replied(&self, node: NodeId) -> bool {
         self.gives_verdicts.contains_key(&node)
     }
 
-    pub(crate) fn is_accepted_by(&self, voter: NodeId) -> bool {
+    pub(super) fn is_accepted_by(&self, voter: NodeId) -> bool {
         self.verdicts.get(&voter) == Some(&Verdict::Accepts)
     }
 }

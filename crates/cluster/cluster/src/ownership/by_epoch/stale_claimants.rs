@@ -33,11 +33,11 @@ struct StaleClaimant {
 
 /// The nodes that may still claim slots of this shard.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub(crate) struct StaleClaimants(BTreeMap<NodeId, StaleClaimant>);
+pub(super) struct StaleClaimants(BTreeMap<NodeId, StaleClaimant>);
 
 impl StaleClaimants {
     /// This shard has got slots from the shard of `former`.
-    pub(crate) fn add(&mut self, nodes: &Nodes, former: NodeId, slots: &SlotSet) {
+    pub(super) fn add(&mut self, nodes: &Nodes, former: NodeId, slots: &SlotSet) {
         let shard = nodes.get(former).map(|node| node.shard);
         for node in nodes.others().filter(|node| Some(node.shard) == shard) {
             let claimant = self.0.entry(node.id).or_default();
@@ -47,7 +47,7 @@ impl StaleClaimants {
     }
 
     /// Takes the stale claimants for these slots over from `other`.
-    pub(crate) fn take_from(&mut self, other: &mut StaleClaimants, slots: &SlotSet) {
+    pub(super) fn take_from(&mut self, other: &mut StaleClaimants, slots: &SlotSet) {
         for (id, given) in &other.0 {
             let added = common(&given.slots, slots);
             if !added.is_empty() {
@@ -58,26 +58,26 @@ impl StaleClaimants {
         other.give_up(slots);
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// The slots that have any stale claimant.
-    pub(crate) fn slots(&self) -> SlotSet {
+    pub(super) fn slots(&self) -> SlotSet {
         self.0.values().fold(SlotSet::EMPTY, |all, claimant| union(&all, &claimant.slots))
     }
 
-    pub(crate) fn ids(&self) -> Vec<NodeId> {
+    pub(super) fn ids(&self) -> Vec<NodeId> {
         self.0.keys().copied().collect()
     }
 
     /// The slots for which a node is a stale claimant.
-    pub(crate) fn slots_of(&self, id: NodeId) -> Option<&SlotSet> {
+    pub(super) fn slots_of(&self, id: NodeId) -> Option<&SlotSet> {
         self.0.get(&id).map(|claimant| &claimant.slots)
     }
 
     /// A node is not a stale claimant for these slots any more. True if it was one.
-    pub(crate) fn release(&mut self, id: NodeId, slots: &SlotSet) -> bool {
+    pub(super) fn release(&mut self, id: NodeId, slots: &SlotSet) -> bool {
         let Some(claimant) = self.0.get_mut(&id) else { return false };
         let was_claimant = !common(&claimant.slots, slots).is_empty();
         claimant.slots = minus(&claimant.slots, slots);
@@ -88,14 +88,14 @@ impl StaleClaimants {
     }
 
     /// These slots are not defended any more.
-    pub(crate) fn give_up(&mut self, slots: &SlotSet) {
+    pub(super) fn give_up(&mut self, slots: &SlotSet) {
         for id in self.ids() {
             self.release(id, slots);
         }
     }
 
     /// This replica's primary claims slots. Gives all defended slots that it has claimed so far.
-    pub(crate) fn note_claim(&mut self, slots: &SlotSet) -> SlotSet {
+    pub(super) fn note_claim(&mut self, slots: &SlotSet) -> SlotSet {
         let mut all = SlotSet::EMPTY;
         for claimant in self.0.values_mut() {
             claimant.claimed = common(&claimant.slots, &union(&claimant.claimed, slots));
@@ -105,7 +105,7 @@ impl StaleClaimants {
     }
 
     /// This replica takes the stale claimants of its primary, which has claimed all their slots.
-    pub(crate) fn adopt(&mut self, text: &str) -> Result<(), Unreadable> {
+    pub(super) fn adopt(&mut self, text: &str) -> Result<(), Unreadable> {
         *self = match text {
             "" => StaleClaimants::default(),
             _ => StaleClaimants::parse(text).ok_or(Unreadable::Malformed)?,
@@ -115,13 +115,13 @@ impl StaleClaimants {
     }
 
     /// This replica has another primary, which has claimed nothing yet.
-    pub(crate) fn forget_claims(&mut self) {
+    pub(super) fn forget_claims(&mut self) {
         self.0.values_mut().for_each(|claimant| claimant.claimed = SlotSet::EMPTY);
     }
 
     /// Counts a bid against a stale claimant. False if there were too many: it is not a stale
     /// claimant from now on.
-    pub(crate) fn bid(&mut self, id: NodeId) -> bool {
+    pub(super) fn bid(&mut self, id: NodeId) -> bool {
         let Some(claimant) = self.0.get_mut(&id).filter(|claimant| claimant.bids < BIDS) else {
             self.0.remove(&id);
             return false;
@@ -132,7 +132,7 @@ impl StaleClaimants {
 
     /// The value of the variable in nodes.conf, such as `id:7:9-12:+7,id:7`. Empty without stale
     /// claimants. A range with a plus sign names slots that this replica's primary has claimed.
-    pub(crate) fn to_text(&self) -> String {
+    pub(super) fn to_text(&self) -> String {
         let of_one = |(id, claimant): (&NodeId, &StaleClaimant)| {
             let slots = claimant.slots.ranges().map(|range| format!(":{range}"));
             let claimed = claimant.claimed.ranges().map(|range| format!(":+{range}"));
@@ -142,7 +142,7 @@ impl StaleClaimants {
     }
 
     /// Reads [`StaleClaimants::to_text`]; `None` if it is malformed.
-    pub(crate) fn parse(text: &str) -> Option<StaleClaimants> {
+    pub(super) fn parse(text: &str) -> Option<StaleClaimants> {
         let claimant = |text: &str| {
             let (id, ranges) = text.split_once(':')?;
             let mut claimant = StaleClaimant::default();

@@ -61,7 +61,7 @@ impl Ownership<'_> {
         }
     }
 
-    /// A replica ends the defence of slots that its primary has claimed and then left to another
+    /// A replica ends the defense of slots that its primary has claimed and then left to another
     /// node. Slots that the primary has never claimed may still be on their way to it.
     pub(crate) fn hear_own_primary(&mut self, sender: NodeId, header: &Header) {
         let is_mine = self.nodes.me().is_replica_of(sender) && header.primary.is_none();
