@@ -69,7 +69,7 @@ mod voters;
 
 pub use crate::core::{
     CannotTake, Claims, Cluster, ClusterFigures, CommandContext, CommandError, Keyspace, Member,
-    Release, ReleaseProgress, SlotCheck, SlotContent, Snapshot,
+    OUTDATED, Release, ReleaseProgress, SlotCheck, SlotContent, Snapshot,
 };
 pub use admission::Guard;
 pub use autopilot::{

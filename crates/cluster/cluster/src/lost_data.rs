@@ -8,17 +8,17 @@
 //! usual way. The replication offset tells which node has more, as in elections.
 //!
 //! Silent replicas and elections are awaited for a limited time: a cluster whose nodes have all
-//! lost their data must serve. Two kinds of replica are awaited for as long as they answer
-//! ([`Awaited`]). The time does not run before a majority of the voters has spoken: all nodes
-//! may have new addresses, and this node could not serve before that anyway.
+//! lost their data must serve. Some kinds of replica are awaited without a limit ([`Awaited`]). The
+//! time does not run before a majority of the voters has spoken: all nodes may have new addresses,
+//! and this node could not serve before that anyway.
 //!
 //! In a shard with durable writes, a primary that is not in sync gives way without a time limit.
 //! So does a primary whose files are damaged.
 
-use crate::LogLevel;
 use crate::context::Context;
 use crate::node::Node;
 use crate::nodes::Nodes;
+use crate::{LogLevel, OUTDATED};
 use tessera_slot::{Millis, NodeId, Offset};
 
 /// The bounds of the time in which replicas are to show what they have, in ms; between them the
@@ -60,6 +60,8 @@ pub(crate) enum Awaited {
     /// It has data and this node has none, but it takes over only on an operator's command
     /// (`cluster-replica-no-failover`).
     Barred(NodeId),
+    /// It is refused for its release, so its offset is not known.
+    Outdated(NodeId),
 }
 
 impl Awaited {
@@ -72,7 +74,8 @@ impl Awaited {
         let is_barred = |node: &&Node| {
             node.failover.no_failover && have == Offset(0) && node.reported.offset > have
         };
-        replicas().find(is_barred).map(|node| Awaited::Barred(node.id))
+        let barred = replicas().find(is_barred).map(|node| Awaited::Barred(node.id));
+        barred.or_else(|| outdated_replica(nodes).map(Awaited::Outdated))
     }
 
     fn warning(self, nodes: &Nodes) -> String {
@@ -80,6 +83,11 @@ impl Awaited {
             Awaited::Loading(id) => format!(
                 "Replica {} is loading its files and may have more data than I have. I serve \
                  nothing until it is done or stopped.",
+                nodes.name_of(id)
+            ),
+            Awaited::Outdated(id) => format!(
+                "Replica {} {OUTDATED}. It may have more data than I have, so I serve nothing \
+                 until it is upgraded or forgotten.",
                 nodes.name_of(id)
             ),
             Awaited::Barred(id) => format!(
@@ -184,7 +192,9 @@ impl LostData {
         }
         self.ask(nodes, context);
         match self {
-            LostData::GivesWay { until, .. } if now >= *until => {
+            LostData::GivesWay { until, .. }
+                if now >= *until && outdated_replica(nodes).is_none() =>
+            {
                 let text = "No replica has taken over. I serve without the data that I had.";
                 context.log(LogLevel::Warning, text);
                 *self = LostData::No;
@@ -276,6 +286,10 @@ impl LostData {
 
 fn has_replicas(nodes: &Nodes) -> bool {
     nodes.replicas_of(nodes.my_id()).next().is_some()
+}
+
+fn outdated_replica(nodes: &Nodes) -> Option<NodeId> {
+    nodes.replicas_of(nodes.my_id()).find(|node| node.dialect.is_outdated).map(|node| node.id)
 }
 
 /// How long silent replicas are awaited, in milliseconds.

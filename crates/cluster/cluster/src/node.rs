@@ -263,6 +263,8 @@ pub(crate) struct Dialect {
     pub(crate) shared_settings: Support,
     /// Whether the node knows autopilot.
     pub(crate) autopilot: Support,
+    /// The node is refused for its release (`core/outdated.rs`).
+    pub(crate) is_outdated: bool,
 }
 
 /// Why this process has no part in its cluster, until CLUSTER RESET.
@@ -492,8 +494,8 @@ impl Node {
         self.heartbeat.data_received.is_none()
     }
 
-    /// Whether the node could take up that primary's offer of its role, as far as is known. Older
-    /// releases send no status, and ignore offers.
+    /// Whether the node could take up that primary's offer of its role, as far as is known. Redis
+    /// and Valkey send no status, and ignore offers.
     pub(crate) fn can_replace(&self, primary: &Node) -> bool {
         primary.serves_slots()
             && self.is_replica_of(primary.id)

@@ -163,13 +163,10 @@ impl Cluster {
         status: Option<&Status>,
     ) -> bool {
         let has_register = extensions.iter().any(|it| matches!(it, Extension::InSync(_)));
-        if !has_register || !self.nodes.same_shard(sender, self.id()) {
-            return false;
-        }
-        // An older release has no list, and counts as having this node's.
-        let theirs = status.map_or(self.in_sync.loads(), |status| &status.loads).clone();
+        let is_sibling = self.nodes.same_shard(sender, self.id());
+        let Some(status) = status.filter(|_| has_register && is_sibling) else { return false };
         let end = (!self.progress.is_up()).then(|| self.progress.offset());
-        self.in_sync.take_loads(sender, &theirs, end, &mut self.context)
+        self.in_sync.take_loads(sender, &status.loads, end, &mut self.context)
     }
 
     pub(super) fn take_sync_request(&mut self, request: SyncRequest) {

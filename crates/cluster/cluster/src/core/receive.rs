@@ -174,7 +174,9 @@ impl Cluster {
         if let Body::Ping { kind, gossip, extensions } = body {
             let status = Status::find(&extensions);
             let asks_again = status.as_ref().is_some_and(|it| self.lacked_own_token(it));
-            if self.admits_process(link, header, Some(kind), status.as_ref()) {
+            if self.admits_process(link, header, Some(kind), status.as_ref())
+                && self.admits_release(link, header, &extensions)
+            {
                 self.receive_ping(link, header, (kind, status), &gossip, extensions);
             }
             if asks_again && self.link_to(header.sender) == Some(link) {

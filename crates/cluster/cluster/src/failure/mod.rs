@@ -129,6 +129,10 @@ impl FailureDetection<'_> {
     pub(crate) fn fail_if_agreed(&mut self, id: NodeId, quorum: usize) -> Finding {
         let Some(node) = self.nodes.get(id) else { return Finding::Nothing };
         let Health::Suspected { gone } = node.health else { return Finding::Nothing };
+        // A refused primary may still be serving, and a failover would lose its latest writes.
+        if node.dialect.is_outdated {
+            return Finding::Nothing;
+        }
         let needed = quorum - usize::from(self.nodes.has_own_vote());
         // The age of the reports is looked at only when they could be enough.
         if node.reports.len() < needed || self.reports_about(id) < needed {

@@ -69,7 +69,7 @@ impl Electorate {
 }
 
 impl Nodes {
-    /// Whether the primaries alone decide, as Redis, Valkey and older nodes assume.
+    /// Whether the primaries alone decide, as Redis and Valkey assume.
     pub(crate) fn follows_redis_rule(&self) -> bool {
         self.electorate().rule == VoterRule::Primaries
     }

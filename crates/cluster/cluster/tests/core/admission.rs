@@ -219,7 +219,7 @@ impl Net {
             slots: SlotSet::FULL,
             port: 7000,
             bus_port: 17_000,
-            message_flags: MessageFlags::EXT_DATA | MessageFlags::DURABLE_WRITES,
+            message_flags: MessageFlags::EXT_DATA | crate::common::TESSERA,
             ..crate::common::header(1)
         };
         for kind in [PingKind::Meet, PingKind::Pong, PingKind::Ping] {

@@ -12,6 +12,9 @@ use tessera_slot::{Epoch, Millis, NodeId, Offset, Slot, SlotSet};
 pub const UNIX: u64 = 1_700_000_000_000;
 pub const START: u64 = 50_000;
 
+/// The flags by which a node is known as Tessera.
+pub const TESSERA: MessageFlags = MessageFlags::DURABLE_WRITES.union(MessageFlags::SLOT_VERSIONS);
+
 pub fn at(mono: u64) -> Now {
     Now { mono: Millis(mono), unix: Millis(UNIX + mono) }
 }

@@ -1,6 +1,6 @@
 //! A node counts as Redis or Valkey only when its own header has shown that.
 
-use crate::common::{Node, header, id};
+use crate::common::{Node, TESSERA, header, id};
 use tessera_cluster::Event;
 use tessera_cluster::bus::{Body, Extension, MessageFlags, PingKind};
 use tessera_resp::Value;
@@ -8,9 +8,7 @@ use tessera_slot::Offset;
 
 #[test]
 fn replicate_right_after_meet_keeps_the_in_sync_set() {
-    for (flags, set) in
-        [(MessageFlags::DURABLE_WRITES, vec![id(1)]), (MessageFlags::default(), vec![])]
-    {
+    for (flags, set) in [(TESSERA, vec![id(1)]), (MessageFlags::default(), vec![])] {
         // Given a new node that has only the reply to its MEET from node 1.
         let mut node = Node::fresh();
         node.handle(Event::Loaded { offset: Offset(0) });
@@ -31,7 +29,7 @@ fn replicate_right_after_meet_keeps_the_in_sync_set() {
         let (link, _) = node.connect_all()[0];
         let register = format!("{0}/1/{1}/1/{1}/1/{1}.7/{2}/", id(0xA1), id(1), id(2));
         let mut second = header(2);
-        second.message_flags = MessageFlags::DURABLE_WRITES | MessageFlags::EXT_DATA;
+        second.message_flags = TESSERA | MessageFlags::EXT_DATA;
         for _ in 0..2 {
             node.receive(link, second.clone(), pong(Extension::InSync(register.clone())));
         }

@@ -1,7 +1,7 @@
 //! A source takes a higher epoch while its target may claim slots. It must not serve them again
 //! once that claim is confirmed.
 
-use crate::common::{Node, at, header, id};
+use crate::common::{Node, TESSERA, at, header, id};
 use crate::provisional::started;
 use crate::stale_claimants::{claim, hear, pass_in_majority, take_whole, with_claimant};
 use tessera_cluster::CannotTake;
@@ -9,7 +9,7 @@ use tessera_cluster::bus::{Header, MessageFlags};
 use tessera_slot::{Slot, SlotSet};
 
 /// The flags of a Tessera node's claim.
-const CONFIRMED: MessageFlags = MessageFlags::DURABLE_WRITES;
+const CONFIRMED: MessageFlags = TESSERA;
 const PROVISIONAL: MessageFlags = CONFIRMED.union(MessageFlags::PROVISIONAL);
 
 /// Node 1 allows node 3 to claim slot 0.

@@ -36,7 +36,8 @@ fn receive(node: &mut Node, link: LinkId, sender: u8, kind: PingKind, extension:
         | MessageFlags::NAMED_VOTERS
         | MessageFlags::SLOT_VERSIONS
         | MessageFlags::DURABLE_WRITES;
-    node.receive(link, header, Body::Ping { kind, gossip: vec![], extensions: vec![extension] });
+    let extensions = vec![Extension::Status(String::new()), extension];
+    node.receive(link, header, Body::Ping { kind, gossip: vec![], extensions });
 }
 
 /// A body as version 9 writes it, with an unknown field.

@@ -11,6 +11,7 @@ mod hostile;
 mod later_release;
 mod new_replica;
 mod nodes_conf;
+mod outdated;
 mod provisional;
 mod stale_claimants;
 mod strangers;

@@ -175,7 +175,7 @@ const SUBCOMMANDS: &[CommandEntry] = &[
         "failover",
         -2,
         CHANGE,
-        failover,
+        to_the_core,
         "3.0.0",
         "Makes this replica the primary.",
         "[FORCE|TAKEOVER]",
@@ -396,19 +396,6 @@ fn reset(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         cx.engine.forget_indexes();
     }
     Ok(())
-}
-
-/// A primary of release 0.3.0 whose disk fails says IFWRITABLE in place of REPLICAID. A replica
-/// with the same fault would only hand the shard back.
-fn failover(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    if cx.session.is_primary
-        && args.is(3, "ifwritable")
-        && cx.engine.mode().intersects(tessera_engine::Mode::DISK_ERROR)
-    {
-        cx.reply.ok();
-        return Ok(());
-    }
-    to_the_core(db, cx, args)
 }
 
 /// Replicas get the order before it is carried out here: if this primary fails then, whoever

@@ -93,11 +93,10 @@ pub(super) fn failover(
         Some(b"takeover") => FailoverMode::Takeover,
         Some(_) => return Err(CommandError::Syntax),
     };
-    // A primary that is about to end sends this to all of its replicas. Up to release 0.3.0, so
-    // does one whose disk fails.
+    // A primary that is about to end sends this to all of its replicas.
     let by = match argv.get(1..).unwrap_or_default() {
         [] => "user",
-        [word, id] if word.eq_ignore_ascii_case(b"replicaid") || *word == b"IFWRITABLE" => {
+        [word, id] if word.eq_ignore_ascii_case(b"replicaid") => {
             if NodeId::from_hex(id) != Ok(cluster.id()) {
                 return ok();
             }

@@ -92,9 +92,9 @@ fn add_node(sim: &mut Simulation, change: impl FnOnce(&mut ClusterConfig)) -> Ho
 }
 
 /// Starts a node that knows only Redis' rule.
-fn add_old_node(sim: &mut Simulation) -> HostId {
+fn add_stock_node(sim: &mut Simulation) -> HostId {
     add_node(sim, |config| {
-        config.slot_versions = false;
+        (config.durable_writes, config.slot_versions) = (false, false);
         config.voters = WantedVoters::Auto;
         config.settings_key = None;
     })

@@ -3,7 +3,7 @@
 //! These clusters are asynchronous, so two majorities would show as two writers of a slot.
 
 use super::outages::survive;
-use super::{TIMEOUT, add_node, add_old_node, begin, change_settings, config, is_member};
+use super::{TIMEOUT, add_node, add_stock_node, begin, change_settings, config, is_member};
 use super::{must_share_settings, rule, settle};
 use crate::durable::{await_that, fail, hosts, pick};
 use crate::night::{FEW, seeds};
@@ -22,7 +22,7 @@ pub(crate) fn suffer(seed: u64) -> Simulation {
         add_node(&mut sim, |config| config.is_arbiter = true);
     }
     let sharing = hosts(&sim);
-    let old = (rng.below(3) == 0).then(|| add_old_node(&mut sim));
+    let old = (rng.below(3) == 0).then(|| add_stock_node(&mut sim));
     let faults = Faults { duration: 12_000, every: pick(rng, &[150, 400, 1000]) };
     sim.suffer_while(faults, |sim| {
         act(sim, setup);

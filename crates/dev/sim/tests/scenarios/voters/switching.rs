@@ -1,6 +1,6 @@
 //! The switch between Redis' rule and named voters.
 
-use super::{SIX, TIMEOUT, add_old_node, begin, config, is_member, rule, serves_without, settle};
+use super::{SIX, TIMEOUT, add_stock_node, begin, config, is_member, rule, serves_without, settle};
 use crate::durable::{await_that, hosts};
 use crate::night::{seeds, test_seeds};
 use tessera_cluster::{ClusterConfig, VoterRule, WantedVoters};
@@ -25,10 +25,10 @@ fn a_new_cluster_names_its_voters_at_once_and_without_a_pause(seed: u64) {
 }
 
 #[test]
-fn an_old_node_becomes_a_member_only_after_the_switch() {
+fn a_stock_node_becomes_a_member_only_after_the_switch() {
     for is_met in [true, false] {
         let mut sim = begin(0, SIX, config());
-        let old = add_old_node(&mut sim);
+        let old = add_stock_node(&mut sim);
         sim.partition(&[0, old]);
         if is_met {
             sim.meet(0, old)
