@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use tessera_client::info_field;
 
-/// A node's report about durable writes. Redis, Valkey and older Tessera have none.
+/// A node's report about durable writes. Redis and Valkey have none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Durability {
     /// Whether the promise holds for its shard.

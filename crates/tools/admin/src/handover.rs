@@ -26,7 +26,7 @@ impl Handover {
 
     fn read(info: &str) -> Handover {
         let has_replied = info_field(info, "cluster_state").is_some();
-        // Redis, Valkey and older Tessera nodes lack the field.
+        // Redis and Valkey lack the field.
         let is_committed = info_field(info, "cluster_slot_handover") == Some("committed");
         Handover {
             is_by_epoch: has_replied && !is_committed,

@@ -75,7 +75,7 @@ impl Transfer {
     }
 }
 
-/// Whether a node may report transfers. Older releases of Tessera reply with an empty section.
+/// Whether a node may report transfers. Redis and Valkey do not.
 pub fn are_reported(node: &NodeStatus) -> bool {
     node.version.starts_with("tessera")
 }

@@ -32,7 +32,7 @@ impl Rule {
     }
 }
 
-/// A node's report about the voters. Redis, Valkey and older Tessera nodes have the default.
+/// A node's report about the voters. Redis and Valkey have the default.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Voting {
     /// The rule in force.

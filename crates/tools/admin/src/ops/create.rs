@@ -65,8 +65,9 @@ impl Proposal {
     }
 }
 
-/// Fails if a node has keys, or knows others.
+/// Fails if a node has keys, knows others, or runs an unsupported release.
 pub(super) fn expect_empty(node: &mut Node) -> Result<(), Error> {
+    expect_supported(node)?;
     let keys = node.ask(&["DBSIZE"])?.integer();
     let info = node.ask(&["CLUSTER", "INFO"])?.text().unwrap_or_default();
     if keys == Some(0) && info_field(&info, "cluster_known_nodes") == Some("1") {
@@ -143,6 +144,7 @@ impl NewNodes for Creation<'_> {
 
 /// Has a new node meet the first one.
 pub(super) fn introduce(cx: &Context<'_>, cluster: &mut Cluster, new: usize) -> Result<(), Error> {
+    expect_supported(&mut cluster.nodes[0])?;
     let words = meet(cx, &cluster.nodes[0])?;
     // A member with a password refuses a node that cannot prove it, unless it is told to meet it.
     if cx.connector.password.is_some()
@@ -157,10 +159,23 @@ pub(super) fn introduce(cx: &Context<'_>, cluster: &mut Cluster, new: usize) -> 
 
 /// Whether a node runs Tessera 0.5.0 or later, which asks for and gives proofs of the password.
 pub(super) fn guards_bus(node: &mut Node) -> Result<bool, Error> {
+    Ok(release_of(node)?.is_some_and(|release| release >= (0, 5)))
+}
+
+/// Fails if a node runs a release that current nodes refuse.
+fn expect_supported(node: &mut Node) -> Result<(), Error> {
+    match release_of(node)? {
+        Some(release) if release < (0, 4) => Err(Obstacle::Outdated { place: node.place() }.into()),
+        _ => Ok(()),
+    }
+}
+
+/// The major and minor version of a Tessera node. `None` for Redis and Valkey, or without INFO.
+fn release_of(node: &mut Node) -> Result<Option<(u32, u32)>, Error> {
     let info = node.try_ask(&["INFO", "server"])?.text().unwrap_or_default();
     let version = info_field(&info, "tessera_version").unwrap_or_default();
-    let numbers = version.split('.').map_while(|number| number.parse::<u32>().ok());
-    Ok(numbers.ge([0, 5]))
+    let mut numbers = version.split('.').map_while(|number| number.parse().ok());
+    Ok(numbers.next().zip(numbers.next()))
 }
 
 /// The command that makes others meet a node. It takes addresses only, no names.

@@ -100,6 +100,8 @@ pub enum Obstacle {
          NODES) or contains some key in database 0."
     )]
     NotEmpty { place: String },
+    #[error("Node {place} runs Tessera older than 0.4.0 and must be upgraded through 0.4.0.")]
+    Outdated { place: String },
     #[error("The arbiter {host}:{port} cannot be a replica.")]
     ArbiterAsReplica { host: String, port: u16 },
     #[error("No such {word} ID {id}")]

@@ -141,7 +141,7 @@ fn recover(cx: &Context<'_>, cluster: &mut Cluster, survey: &Survey) -> Result<(
 
 /// Makes one survivor the only voter. A former voter is preferred, since it has the latest state.
 fn reset_voters(cx: &Context<'_>, cluster: &mut Cluster) -> Result<(), Error> {
-    // Redis, Valkey and older Tessera nodes report no host, and lack the command.
+    // Redis and Valkey report no host, and lack the command.
     let able = cluster.nodes.iter_mut().filter(|node| !node.voting.host.is_empty());
     let Some(node) = able.min_by_key(|node| !node.voting.voters.contains(&node.id)) else {
         return Ok(());

@@ -32,6 +32,7 @@ enum Treatment {
     Serve,
     Ignore,
     Refuse(&'static str),
+    Reply(&'static str),
 }
 
 fn id(number: usize) -> String {
@@ -75,6 +76,7 @@ fn serve(
             match treat(&command) {
                 Treatment::Serve => write!(stream, "${}\r\n{text}\r\n", text.len())?,
                 Treatment::Refuse(error) => write!(stream, "-{error}\r\n")?,
+                Treatment::Reply(text) => write!(stream, "${}\r\n{text}\r\n", text.len())?,
                 Treatment::Ignore => {}
             }
         }
@@ -93,6 +95,27 @@ fn a_node_that_stalls_during_a_survey_counts_as_missing() {
     let survey = check::full_survey(&context(&Options::default()), &entry).unwrap();
     assert_eq!(survey.nodes.iter().map(|node| &node.id).collect::<Vec<_>>(), [&id(0)]);
     assert_eq!(survey.missing.iter().map(|node| &node.id).collect::<Vec<_>>(), [&id(1)]);
+}
+
+#[test]
+fn only_a_node_older_than_0_4_0_is_refused_for_its_release() {
+    for (info, is_refused) in [
+        ("tessera_version:0.1.0\r\n", true),
+        ("tessera_version:0.3.0\r\n", true),
+        ("tessera_version:0.4.0\r\n", false),
+        ("tessera_version:1.0.0\r\n", false),
+        ("redis_version:7.0.15\r\n", false),
+    ] {
+        let entry = start_nodes(move |command| match command {
+            "INFO server" => Treatment::Reply(info),
+            _ => Treatment::Serve,
+        });
+        let options = Options::default();
+        let mut cluster = Cluster::load(&context(&options), &entry).unwrap();
+        let error = super::create::expect_empty(&mut cluster.nodes[1]).unwrap_err().to_string();
+        let expected = if is_refused { "must be upgraded through 0.4.0" } else { "is not empty" };
+        assert!(error.contains(expected), "{info}: {error}");
+    }
 }
 
 #[test]

@@ -209,7 +209,7 @@ mod tests {
             transfer(2, "backup", 10, 1100),
         ];
         assert_eq!(size_by_info(&(keys.to_owned() + &transfers.concat()), 1000), Some(11_000));
-        assert_eq!(size_by_info(keys, 1000), Some(2000), "as from 0.3.0");
+        assert_eq!(size_by_info(keys, 1000), Some(2000), "as from Redis");
         assert_eq!(size_by_info(&transfer(0, "backup", 0, 10), 10), None);
     }
 }
