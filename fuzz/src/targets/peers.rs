@@ -5,8 +5,8 @@ use std::borrow::Cow;
 use std::sync::LazyLock;
 use tessera_engine::Route;
 use tessera_peer::wire::{
-    self, Anchor, Call, Detour, Ended, Frame, Name, Note, Origin, Part, Relay, Request, Response,
-    TransactionId, Unsettled, Verb, Want,
+    self, Anchor, Call, Conditions, Detour, Ended, Frame, Name, Note, Origin, Part, Relay, Request,
+    Response, TransactionId, Unsettled, Verb, Want,
 };
 use tessera_proxy::Scanner;
 use tessera_slot::{NodeId, Slot};
@@ -44,7 +44,9 @@ static MESSAGES: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
     ];
     let mut all = vec![Vec::new(); verbs.len() + frames.len()];
     let mut outs = all.iter_mut();
-    verbs.into_iter().zip(&mut outs).for_each(|(verb, out)| wire::encode(&request(verb), out));
+    for (verb, out) in verbs.into_iter().zip(&mut outs) {
+        wire::encode(&(request(verb), Conditions::default()), out);
+    }
     frames.iter().zip(outs).for_each(|(frame, out)| wire::encode(frame, out));
     all
 });
@@ -64,10 +66,9 @@ pub fn peer_messages(bytes: &[u8]) {
     let mut vary = Vary::new(bytes);
     let (message, note) = (vary.input(&MESSAGES), vary.input(&NOTES));
     let (meter, mut again) = (Meter::start(), Vec::new());
-    if let Some(decoded @ (request, conditions)) = &wire::decode_request(&message) {
-        wire::encode(request, &mut again);
-        conditions.iter().for_each(|conditions| wire::encode(conditions, &mut again));
-        assert_eq!(wire::decode_request(&again).as_ref(), Some(decoded));
+    if let Some(decoded @ (request, _)) = &wire::decode::<(Request<'_>, Conditions)>(&message) {
+        wire::encode(decoded, &mut again);
+        assert_eq!(wire::decode(&again).as_ref(), Some(decoded));
         for call in if let Verb::Run(calls) = &request.verb { &calls[..] } else { &[] } {
             let is_routed = |entry| Route::of(entry, call.args()) == Route::Keys;
             assert!(!call.entry().is_some_and(is_routed) || !call.keys().is_empty(), "{call:?}");

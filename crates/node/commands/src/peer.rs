@@ -7,7 +7,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use tessera_engine::client::remote::{Link, Side};
 use tessera_engine::indexes::job::Source;
 use tessera_engine::{CommandEntry, Cx, Db};
-use tessera_peer::wire::{VERSIONS, proof_of_names};
+use tessera_peer::wire::{VERSION, proof_of_names};
+use tessera_cluster::OUTDATED;
 use tessera_slot::NodeId;
 use tessera_table::values::integer;
 use tessera_table::{Args, Done, Fail, Flags, Group, Role};
@@ -27,7 +28,7 @@ pub(super) const COMMANDS: &[CommandEntry] = &[CommandEntry::new("peer", -2, hel
         "HELLO version node-id [proof]",
     )];
 
-/// Replies with the epoch of the node's transactions.
+/// HELLO replies with the link's version.
 fn hello(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     super::cluster::check_enabled(cx)?;
     if args.is(1, "search") && args.len() == 3 {
@@ -50,21 +51,20 @@ fn hello(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         cx.reply.ok();
         return Ok(());
     }
-    let version = u32::try_from(integer(args.at(2))?).unwrap_or(0);
-    if !VERSIONS.contains(&version) {
-        // Release 0.2.0 takes a node that says "ERR unknown" for Redis or Valkey.
-        let (oldest, newest) = VERSIONS.into_inner();
-        return Err(Fail::text(format!(
-            "NOPROTO This node speaks PEER versions {oldest} to {newest}"
-        )));
+    let version = integer(args.at(2))?;
+    if (1..VERSION.into()).contains(&version) {
+        return Err(Fail::text(format!("NOPROTO The connecting node {OUTDATED}")));
+    }
+    if version != i64::from(VERSION) {
+        return Err(Fail::text(format!("NOPROTO This node speaks PEER version {VERSION}")));
     }
     if args.get(4) != proof_of_names(cx.config).as_deref().map(str::as_bytes) {
         return Err(Fail::text("NOPERM The nodes of a link need the same rename-command lines"));
     }
-    cx.session.side = Some(Box::new(Side::Link(Link { version, ..Link::default() })));
+    cx.session.side = Some(Box::new(Side::Link(Link::default())));
     cx.session.info.options.no_evict.store(true, Relaxed);
     cx.session.info.set_kind(tessera_engine::ClientKind::Link);
-    cx.reply.integer(cx.engine.transactions.lock().epoch.cast_signed());
+    cx.reply.integer(version);
     Ok(())
 }
 

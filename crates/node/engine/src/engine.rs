@@ -167,8 +167,7 @@ impl Engine {
         let budget = Arc::<Budget>::default();
         budget.set_maxmemory(options.config.memory.maxmemory.bytes);
         let forwarding = tessera_peer::Forwarding::new(&budget);
-        let epoch = xxhash_rust::xxh3::xxh3_64(options.replication_id.as_bytes());
-        let transactions = Transactions::new(epoch, Some(forwarding.claim()));
+        let transactions = Transactions::new(Some(forwarding.claim()));
         Engine {
             keyspace: Arc::new(keyspace),
             spill: Arc::new(Spill::new(log.clone())),

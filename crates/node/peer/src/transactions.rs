@@ -5,9 +5,7 @@
 //! pass over. A snapshot has the records of what is still open.
 //!
 //! A node that says that it knows of no decision drops the transaction's intent, so a request that
-//! was delayed until then commits nothing. Releases up to 0.3.0 may ask for that intent only after
-//! other parts are prepared. They name the *epoch* that the node had before, which it raises when
-//! it denies a decision, and when its slots change.
+//! was delayed until then commits nothing.
 
 use super::forwarding::ForwardedBytes;
 use super::intents::{Address, COMMAND_TICKET, Counts, Intent, Owner, Queue, Scope, Stage};
@@ -114,8 +112,6 @@ pub enum Grant {
     Waits,
     /// The intent that was to be extended is not held.
     Lost,
-    /// The node has this other epoch.
-    Stale(u64),
 }
 
 /// The terms on which an intent is asked for.
@@ -123,8 +119,6 @@ pub enum Grant {
 pub struct Terms {
     /// Where its coordinator is told that it may go on.
     pub address: Option<Address>,
-    /// The epoch of the table that has granted its earlier intent.
-    pub epoch: Option<u64>,
     /// It adds to an intent that the transaction holds.
     pub extends: bool,
     /// Something else than intents is in the way just now.
@@ -142,15 +136,15 @@ pub struct Transactions {
 impl Transactions {
     /// The transactions that a node has after it has read this note and no other.
     pub fn of_note(note: &[u8]) -> Transactions {
-        let transactions = Transactions::new(0, None);
+        let transactions = Transactions::new(None);
         let records = Record::of_note(note).unwrap_or_default();
         records.into_iter().for_each(|record| transactions.lock().apply(record, None));
         transactions
     }
 
-    /// `epoch` is a random number. The claim is for the prepared parts.
-    pub fn new(epoch: u64, claim: Option<ForwardedBytes>) -> Transactions {
-        let table = Table { epoch, claim, ..Table::default() };
+    /// The claim is for the prepared parts.
+    pub fn new(claim: Option<ForwardedBytes>) -> Transactions {
+        let table = Table { claim, ..Table::default() };
         Transactions { counts: Arc::clone(&table.queue.counts), table: Mutex::new(table) }
     }
 
@@ -280,8 +274,6 @@ impl Drop for TableGuard<'_> {
 #[derive(Default)]
 pub struct Table {
     pub(super) queue: Queue,
-    /// Changes whenever the intents are lost, as in a change of role.
-    pub epoch: u64,
     /// Each with the time since which its coordinator is waited for; `None`: that one is gone.
     prepared: BTreeMap<TransactionId, (Arc<Prepared>, Option<Millis>)>,
     /// The memory of their calls.
@@ -368,9 +360,6 @@ impl Table {
                 return Grant::Held;
             }
             (Some(Stage::Kept | Stage::Revoked), _) | (_, true) => return Grant::Lost,
-            (None, false) if terms.epoch.is_some_and(|epoch| epoch != self.epoch) => {
-                return Grant::Stale(self.epoch);
-            }
             (None | Some(Stage::Waiting), false) => {}
         }
         self.draining.retain(|(_, since)| now.0.abs_diff(since.0) <= COMMAND_TICKET);
@@ -477,7 +466,6 @@ impl Table {
 
     /// This node will not decide a transaction any more.
     pub fn fence(&mut self, id: TransactionId) {
-        self.epoch = self.epoch.wrapping_add(1);
         let owner = Owner::Transaction(id);
         if self.queue.stage_of(owner) != Some(Stage::Kept) {
             self.queue.dismiss(owner);
@@ -546,14 +534,13 @@ impl Table {
     /// The data was replaced.
     pub fn clear(&mut self) {
         self.queue.remove_if(|_| true);
-        let (queue, epoch) = (std::mem::take(&mut self.queue), self.epoch.wrapping_add(1));
+        let queue = std::mem::take(&mut self.queue);
         self.claim.iter_mut().for_each(|claim| claim.set(0));
-        *self = Table { queue, epoch, claim: self.claim.take(), ..Table::default() };
+        *self = Table { queue, claim: self.claim.take(), ..Table::default() };
     }
 
     /// Slots come or go. Another node may have served them since their intents were granted.
     pub fn note_slots(&mut self, has_changed: impl Fn(Slot) -> bool) {
-        self.epoch = self.epoch.wrapping_add(1);
         self.queue.remove_if(|it| it.stage != Stage::Kept && it.scope.touches(&has_changed));
     }
 
@@ -636,8 +623,7 @@ mod tests {
     const ID: TransactionId = TransactionId { coordinator: 7, number: 9 };
     const OWN: Anchor = Anchor { slot: Slot::MIN, part: 0 };
     const OTHER: Anchor = Anchor { slot: Slot::MAX, part: 1 };
-    const TERMS: Terms =
-        Terms { address: None, epoch: None, extends: false, must_wait: false, lasts: 100 };
+    const TERMS: Terms = Terms { address: None, extends: false, must_wait: false, lasts: 100 };
 
     fn scope() -> Scope {
         Scope::of([&b"k"[..]].into_iter(), true)
@@ -673,7 +659,7 @@ mod tests {
 
     #[test]
     fn a_successor_holds_what_was_prepared_and_takes_it_for_overdue() {
-        let successor = Transactions::new(0, None);
+        let successor = Transactions::new(None);
         records().into_iter().for_each(|record| successor.lock().apply(record, None));
         assert!(successor.holds(Slot::of_key(b"k"), b"k") && successor.pin(|it| it == Slot::MIN));
         assert_eq!(successor.note(), Some(Record::note(&records())));
@@ -713,11 +699,11 @@ mod tests {
     #[test]
     fn a_fenced_transaction_is_not_decided() {
         let mut table = Table::default();
-        let terms = Terms { epoch: Some(table.epoch), ..TERMS };
-        assert_eq!(table.acquire(ID, scope(), terms, Millis(0)), Grant::Held);
+        assert_eq!(table.acquire(ID, scope(), TERMS, Millis(0)), Grant::Held);
         table.fence(ID);
         assert!(table.begin(ID).is_none());
-        assert_eq!(table.acquire(ID, scope(), terms, Millis(0)), Grant::Stale(1));
+        let extension = Terms { extends: true, ..TERMS };
+        assert_eq!(table.acquire(ID, scope(), extension, Millis(0)), Grant::Lost);
     }
 
     #[test]

@@ -1,9 +1,9 @@
 //! The messages of a link between two nodes.
 //!
-//! A link is a connection to a node's client port that has said `PEER HELLO`. Each request is then
-//! the one argument of a `PEER` command, and each [`Frame`] is one bulk string. Both are encoded
-//! with postcard. Responses come in the order of their requests, and no request waits: one that
-//! cannot be served gets a [`Detour`].
+//! A link is a connection to a node's client port that has said `PEER HELLO`. Each [`Request`] and
+//! its [`Conditions`] are then the one argument of a `PEER` command, and each [`Frame`] is one bulk
+//! string. Both are encoded with postcard. Responses come in the order of their requests, and no
+//! request waits: one that cannot be served gets a [`Detour`].
 //!
 //! The order of variants and fields is the format. Add at the end, and raise [`VERSION`].
 
@@ -18,26 +18,10 @@ use std::borrow::Cow;
 use tessera_config::Config;
 use tessera_slot::{NodeId, Slot};
 
-/// The version of these messages.
+/// The version of these messages, since release 0.4.0.
 pub const VERSION: u32 = 4;
-/// The first version with [`Verb::Relay`]. A node closes a link at a request that it does not know.
-pub const RELAY_VERSION: u32 = 2;
-/// The first version with the messages for MONITOR and SLOWLOG.
-pub const OBSERVE_VERSION: u32 = 3;
-/// The first version with [`Detour::Queued`] and [`Verb::Enqueue`].
-pub const WAKE_VERSION: u32 = 3;
-/// The first version with [`Verb::Reserve`].
-pub const BATCH_VERSION: u32 = 3;
 /// A queued request is repeated after at most so many milliseconds without a wake-up.
 pub const RENEW_TICKET: u64 = 15_000;
-/// The first version with [`Verb::Step`] and [`Verb::Library`].
-pub const STEPS_VERSION: u32 = 3;
-/// The first version with [`Extent::SampleUpTo`], and in which [`Conditions`] follow each request.
-pub const CONDITIONS_VERSION: u32 = 4;
-/// The first version with [`Want::Elements`].
-pub const ELEMENTS_VERSION: u32 = 4;
-/// The versions that this release speaks. A link uses the highest that both nodes do.
-pub const VERSIONS: std::ops::RangeInclusive<u32> = 1..=VERSION;
 
 /// Appends the bytes of a message.
 pub fn encode(message: &impl Serialize, out: &mut Vec<u8>) {
@@ -47,14 +31,6 @@ pub fn encode(message: &impl Serialize, out: &mut Vec<u8>) {
 /// The message that these bytes are; `None`: they are none.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     postcard::take_from_bytes(bytes).ok().filter(|(_, rest)| rest.is_empty()).map(|(it, _)| it)
-}
-
-/// A request, and the conditions that follow it if its link's version has them.
-pub fn decode_request(bytes: &[u8]) -> Option<(Request<'static>, Option<Conditions>)> {
-    match postcard::take_from_bytes(bytes).ok()? {
-        (request, []) => Some((request, None)),
-        (request, rest) => Some((request, Some(decode(rest)?))),
-    }
 }
 
 /// The proof that a node knows the names which `rename-command` has given; `None`: there are none.
@@ -157,7 +133,7 @@ pub enum Verb<'a> {
         /// How many keys the client watches here.
         watched: u32,
     },
-    /// Takes an intent, or adds keys to one: [`Response::Locked`], or [`Response::Stale`].
+    /// Takes an intent, or adds keys to one: [`Response::Locked`].
     Lock(Cow<'a, Lock>),
     /// Logs the part of a transaction that holds its intent: [`Response::Done`].
     Prepare {
@@ -282,9 +258,8 @@ pub struct Lock {
     pub is_exclusive: bool,
     /// The keys are added to an intent that is held already. That does not wait in a queue.
     pub extends: bool,
-    /// A new intent is refused unless the node has this epoch. Releases up to 0.3.0 need that,
-    /// because they prepare parts before the decider holds its intent.
-    pub epoch: Option<u64>,
+    /// Always `None`. It keeps the positions of the following fields.
+    pub unused: Option<u64>,
     /// How many keys the client watches here. They are among `keys`.
     pub watched: u32,
     /// Calls that the client must be allowed to make here.
@@ -482,8 +457,8 @@ pub enum Response {
         /// For a wide intent: how many slots the node owns, and one in which it may have keys.
         slots: (u32, Option<Slot>),
     },
-    /// The node has this epoch, and not the one that was named.
-    Stale(u64),
+    /// Never sent. It keeps the numbers of the following variants.
+    Unused,
     /// The transaction has ended so.
     Ended(Ended),
     /// The node serves the anchor, and knows nothing of the transaction.

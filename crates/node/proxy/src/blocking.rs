@@ -11,17 +11,15 @@ use crate::transaction::guide::{Guide, StreamArgs, pop_of, stream_id};
 use crate::transaction::moves::{Move, timeout_of};
 use crate::{LinkId, foreign, forward, pop_queue, reply};
 use std::collections::{BTreeMap, BTreeSet};
+use tessera_peer::wire::{Call, Detour, Name, Response, Verb, Want};
 use tessera_engine::{deadline_in_ms, deadline_in_seconds};
-use tessera_peer::wire::{
-    Call, Detour, ELEMENTS_VERSION, Name, Response, Verb, WAKE_VERSION, Want,
-};
 use tessera_slot::{Millis, NodeId};
 
 /// A waiting client is queued anew after so many milliseconds. So it follows a missing key to the
 /// target of a migration.
 pub(crate) const RENEW: u64 = 2000;
-/// Nodes with [`WAKE_VERSION`] announce migrations, so renewals there only test the link. Their
-/// interval is so many milliseconds for each client of the link, up to a limit.
+/// Nodes announce migrations, so other renewals only test the link. Their interval is so many
+/// milliseconds for each client of the link, up to a limit.
 const RENEW_PER_CLIENT: u64 = 200;
 const RAREST_RENEWAL: u64 = 60_000;
 /// XREADGROUP with CLAIM, which waits for the time too, tries so often.
@@ -207,32 +205,19 @@ impl Blocked<'_> {
             return RENEW;
         }
         let links = &self.task.hub().links;
-        let interval = |&link: &LinkId| match links.version(link) >= Some(WAKE_VERSION) {
-            true => (links.sessions(link) as u64 * RENEW_PER_CLIENT).clamp(RENEW, RAREST_RENEWAL),
-            false => RENEW,
+        let interval = |&link: &LinkId| {
+            (links.sessions(link) as u64 * RENEW_PER_CLIENT).clamp(RENEW, RAREST_RENEWAL)
         };
         self.links.iter().map(interval).min().unwrap_or(RENEW)
     }
 
     /// The request that queues the client at the keys with these positions. It waits for intents
     /// only if it reads streams, or has to justify a timeout.
-    fn request(
-        &self,
-        link: LinkId,
-        positions: &[usize],
-        deadline: Option<Millis>,
-    ) -> Verb<'static> {
-        let version = self.task.hub().links.version(link);
-        // A key may move to an older node, which would close the link at an unknown wish.
-        let want = |&at: &usize| match self.wants[at].clone() {
-            (name, Want::Elements(_)) if version < Some(ELEMENTS_VERSION) => (name, Want::List),
-            want => want,
-        };
-        let wants: Vec<_> = positions.iter().map(want).collect();
+    fn request(&self, positions: &[usize], deadline: Option<Millis>) -> Verb<'static> {
+        let wants: Vec<_> = positions.iter().map(|&at| self.wants[at].clone()).collect();
         let is_strict =
             wants.iter().any(|(_, want)| matches!(want, Want::Entry(_) | Want::Group(_)))
-                || deadline.is_some_and(|at| self.task.now() >= at)
-                || version < Some(WAKE_VERSION);
+                || deadline.is_some_and(|at| self.task.now() >= at);
         if is_strict {
             Verb::Await(wants.into())
         } else {
@@ -288,7 +273,7 @@ impl Blocked<'_> {
         for (node, positions) in by_node {
             match task.link(node, Lane::Commands).await {
                 Ok(link) => {
-                    let request = self.request(link, &positions, deadline);
+                    let request = self.request(&positions, deadline);
                     self.links.insert(link);
                     let ticket = task.ask(link, &self.locator.asking(node), request);
                     asked.push((link, positions, ticket));

@@ -6,7 +6,7 @@
 use crate::link::{Lane, Unreachable, encode_renamed};
 use crate::reply;
 use std::collections::VecDeque;
-use std::ops::RangeInclusive;
+use tessera_cluster::OUTDATED;
 use tessera_config::Config;
 use tessera_peer::wire;
 use tessera_slot::NodeId;
@@ -16,7 +16,7 @@ use tessera_slot::NodeId;
 enum Step {
     Login,
     Identity,
-    /// PEER NODE, on a plain lane. Older releases refuse it, which does no harm.
+    /// PEER NODE, on a plain lane. A node may refuse it, which does no harm.
     Introduction,
     /// HELLO or SELECT, on a plain lane.
     Setting,
@@ -32,16 +32,12 @@ pub(crate) struct Handshake {
     awaited: VecDeque<Step>,
     /// A node without a password refuses AUTH, and lets the link in all the same.
     login_error: Option<String>,
-    /// The versions that have not been offered yet.
-    versions: RangeInclusive<u32>,
-    /// The version that was offered last. It is the link's once the handshake is done.
-    pub(crate) version: Option<u32>,
 }
 
 impl Handshake {
-    /// The handshake of this node with `node`, for one of these versions.
-    pub(crate) fn new(me: NodeId, node: NodeId, versions: RangeInclusive<u32>) -> Handshake {
-        Handshake { me, node, awaited: VecDeque::new(), login_error: None, versions, version: None }
+    /// The handshake of this node with `node`.
+    pub(crate) fn new(me: NodeId, node: NodeId) -> Handshake {
+        Handshake { me, node, awaited: VecDeque::new(), login_error: None }
     }
 
     pub(crate) fn is_done(&self) -> bool {
@@ -78,10 +74,8 @@ impl Handshake {
         }
     }
 
-    /// Offers the highest version that the node has not refused.
     fn offer_version(&mut self, config: &Config, out: &mut Vec<u8>) {
-        self.version = self.versions.next_back();
-        let version = self.version.expect("a version is left").to_string();
+        let version = wire::VERSION.to_string();
         let me = self.me.to_string();
         let proof = wire::proof_of_names(config);
         let words = ["PEER", "HELLO", &version, &me].into_iter().chain(proof.as_deref());
@@ -89,13 +83,8 @@ impl Handshake {
         self.awaited.push_back(Step::PeerHello);
     }
 
-    /// Takes the next reply, and appends any further command to `out`.
-    pub(crate) fn take_reply(
-        &mut self,
-        bytes: &[u8],
-        config: &Config,
-        out: &mut Vec<u8>,
-    ) -> Result<(), Unreachable> {
+    /// Takes the next reply.
+    pub(crate) fn take_reply(&mut self, bytes: &[u8], config: &Config) -> Result<(), Unreachable> {
         let step = *self.awaited.front().expect("the handshake is not done");
         match (step, reply::error_text(bytes)) {
             (Step::Login, error) => self.login_error = error,
@@ -105,14 +94,6 @@ impl Handshake {
                 }
             }
             (Step::Introduction | Step::Probe, _) | (Step::Setting | Step::PeerHello, None) => {}
-            (Step::PeerHello, Some(error)) if refuses_version(&error) => {
-                if self.versions.is_empty() {
-                    let why =
-                        format!("it has no version of PEER in common with this node: {error}");
-                    return Err(Unreachable::Unusable(why));
-                }
-                self.offer_version(config, out);
-            }
             (_, Some(error)) => return Err(self.failure(step, error, config)),
         }
         self.awaited.pop_front();
@@ -129,6 +110,12 @@ impl Handshake {
             (_, Some("NOAUTH")) => Unreachable::Refused(self.login_error.take().unwrap_or(error)),
             (_, Some("NOPERM" | "DENIED")) => Unreachable::Refused(error),
             (Step::Identity, _) if error.ends_with("cluster support disabled") => stranger(),
+            (Step::PeerHello, _) if is_outdated(&error) => {
+                Unreachable::Unusable(format!("it {OUTDATED}"))
+            }
+            (Step::PeerHello, Some("NOPROTO")) => Unreachable::Unusable(format!(
+                "it has no version of PEER in common with this node: {error}"
+            )),
             (Step::PeerHello, _) if error.starts_with("ERR unknown command") => {
                 Unreachable::Foreign
             }
@@ -140,9 +127,9 @@ impl Handshake {
     }
 }
 
-/// Whether PEER HELLO has failed for its version. The second text is that of release 0.2.0.
-fn refuses_version(error: &str) -> bool {
-    error.starts_with("NOPROTO") || error.starts_with("ERR unknown version")
+/// Whether release 0.2.0 or 0.3.0 has refused the version. A later release may refuse it too.
+fn is_outdated(error: &str) -> bool {
+    error.starts_with("ERR unknown version") || error.ends_with("PEER versions 1 to 3")
 }
 
 fn stranger() -> Unreachable {
@@ -155,28 +142,29 @@ mod tests {
 
     const NODE: NodeId = NodeId([2; 20]);
 
-    /// Runs a handshake that knows three versions. Returns what it has sent.
-    fn run(replies: &[&str]) -> Result<String, Unreachable> {
+    fn run(replies: &[&str]) -> Result<(), Unreachable> {
         let config = Config::default();
-        let mut handshake = Handshake::new(NodeId([1; 20]), NODE, 1..=3);
-        let mut out = Vec::new();
-        handshake.begin(Lane::Recovery, false, &config, &mut out);
+        let mut handshake = Handshake::new(NodeId([1; 20]), NODE);
+        handshake.begin(Lane::Recovery, false, &config, &mut Vec::new());
         for reply in replies {
-            handshake.take_reply(format!("{reply}\r\n").as_bytes(), &config, &mut out)?;
+            handshake.take_reply(format!("{reply}\r\n").as_bytes(), &config)?;
         }
         assert!(handshake.is_done());
-        Ok(String::from_utf8(out).unwrap())
+        Ok(())
     }
 
     #[test]
-    fn lower_versions_are_offered_and_a_mismatch_is_no_stock_server() {
+    fn only_an_old_release_is_called_outdated() {
         let id = &format!("$40\r\n{NODE}");
-        for refusal in ["-ERR unknown version of PEER", "-NOPROTO no"] {
-            let sent = run(&[id, refusal, refusal, ":7"]).unwrap();
-            let offers: String = sent.split("HELLO\r\n$1\r\n").skip(1).map(|it| &it[..1]).collect();
-            assert_eq!(offers, "321");
-            assert!(matches!(run(&[id, refusal, refusal, refusal]), Err(Unreachable::Unusable(_))));
+        for (refusal, is_old) in [
+            ("-ERR unknown version of PEER", true),
+            ("-NOPROTO This node speaks PEER versions 1 to 3", true),
+            ("-NOPROTO This node speaks PEER version 5", false),
+        ] {
+            let Err(Unreachable::Unusable(why)) = run(&[id, refusal]) else { panic!("{refusal}") };
+            assert_eq!(why.contains(OUTDATED), is_old, "{why}");
         }
+        assert_eq!(run(&[id, ":7"]), Ok(()));
         assert_eq!(run(&[id, "-ERR unknown command 'PEER'"]), Err(Unreachable::Foreign));
     }
 

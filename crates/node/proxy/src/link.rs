@@ -81,7 +81,7 @@ impl Lane {
 /// Why a node has no link now.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Unreachable {
-    /// It is of another make, or an older release: it takes plain lanes only.
+    /// It has no PEER command, like Redis and Valkey, and takes plain lanes only.
     Foreign,
     /// It may answer later.
     Down(String),
@@ -199,11 +199,6 @@ pub(crate) struct Links {
 impl Links {
     pub(crate) fn lane_of(&self, link: LinkId) -> Option<Lane> {
         self.by_id.get(&link).map(|link| link.lane)
-    }
-
-    /// The version of the messages on a link that takes requests.
-    pub(crate) fn version(&self, link: LinkId) -> Option<u32> {
-        self.by_id.get(&link)?.handshake.version
     }
 
     /// The number of clients for which a link's node keeps a session.
@@ -348,7 +343,7 @@ impl Hub {
         let mut link = Link {
             node,
             lane,
-            handshake: Handshake::new(me, node, wire::VERSIONS),
+            handshake: Handshake::new(me, node),
             round_trip: RoundTrip::default(),
             input: Vec::new(),
             scanner: Scanner::default(),
@@ -411,10 +406,7 @@ impl Hub {
         }
         let mut payload = std::mem::take(&mut self.links.payload);
         let request = Request { caller: Cow::Borrowed(caller), asking: asking.into(), verb };
-        wire::encode(&request, &mut payload);
-        if self.links.version(id) >= Some(wire::CONDITIONS_VERSION) {
-            wire::encode(conditions, &mut payload);
-        }
+        wire::encode(&(request, conditions), &mut payload);
         self.send_command(id, &[b"PEER", &payload], ticket);
         payload.clear();
         payload.shrink_to(KEEP_BUFFER);
@@ -502,13 +494,7 @@ impl Hub {
     fn take_reply(&mut self, engine: &Engine, id: LinkId, bytes: &[u8]) -> Result<(), Unreachable> {
         let link = self.links.by_id.get_mut(&id).expect("its bytes are being read");
         if !link.handshake.is_done() {
-            self.links.memory -= link.output.capacity();
-            let taken = link.handshake.take_reply(bytes, &self.config, &mut link.output);
-            self.links.memory += link.output.capacity();
-            if !link.output.is_empty() {
-                self.links.dirty.push(id);
-            }
-            return taken;
+            return link.handshake.take_reply(bytes, &self.config);
         }
         let taken_before = taken_by_thread();
         let nonsense = || Unreachable::Down("it has sent a reply that was not due".to_owned());

@@ -10,9 +10,7 @@ use crate::task::{Task, Ticket, primaries};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tessera_engine::Engine;
-use tessera_peer::wire::{
-    ByteBuf, Caller, Conditions, Interest, Note, OBSERVE_VERSION, Space, Timing, Verb,
-};
+use tessera_peer::wire::{ByteBuf, Caller, Conditions, Interest, Note, Space, Timing, Verb};
 use tessera_slot::NodeId;
 
 /// How long a client waits for a primary to take its interests, in milliseconds.
@@ -75,14 +73,6 @@ impl Interests {
 }
 
 impl Hub {
-    /// The interests that a link's version has.
-    fn understood(&self, link: LinkId, mut interests: Vec<Interest>) -> Vec<Interest> {
-        if self.links.version(link) < Some(OBSERVE_VERSION) {
-            interests.retain(|it| !matches!(it, Interest::Monitor(_) | Interest::Unmonitor));
-        }
-        interests
-    }
-
     fn is_monitor(&self, id: u64) -> bool {
         self.clients.get(&id).is_some_and(|client| client.interests.monitoring.is_some())
     }
@@ -93,7 +83,7 @@ impl Hub {
         if self.links.listens(link, id).is_some_and(|listens| *listens) {
             return None;
         }
-        let all = self.understood(link, all.interests.all());
+        let all = all.interests.all();
         self.keep_session(link, id, true);
         Some(all)
     }
@@ -171,7 +161,6 @@ pub(crate) async fn change(task: &Task, changes: &[Interest]) {
     });
     for link in links.unwrap_or_default() {
         if task.hub().links.listens(link, id).is_some_and(|listens| *listens) {
-            let changes = task.hub().understood(link, changes.to_vec());
             tickets.push(task.ask(link, &[], Verb::Listen(changes.into())));
         }
     }

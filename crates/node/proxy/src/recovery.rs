@@ -11,9 +11,7 @@ use crate::transaction::seek;
 use crate::{Effect, LinkId};
 use std::collections::BTreeMap;
 use tessera_cluster::RoutingView;
-use tessera_peer::wire::{
-    Anchor, Ended, RELAY_VERSION, Relay, Response, TransactionId, Unsettled, Verb,
-};
+use tessera_peer::wire::{Anchor, Ended, Relay, Response, TransactionId, Unsettled, Verb};
 use tessera_slot::{Millis, NodeId};
 
 /// The most transactions that are being settled at a time. Other nodes get at most half of that.
@@ -86,10 +84,7 @@ fn ask_relay(task: &Task, view: &RoutingView, unsettled: &Unsettled, asked: usiz
     let own = task.clone();
     task.hub().spawn(async move {
         let Some(link) = link_to(&own, candidate).await else { return };
-        let version = own.hub().links.version(link);
-        if version >= Some(RELAY_VERSION) {
-            own.tell(link, Verb::Relay(Box::new(relay)));
-        }
+        own.tell(link, Verb::Relay(Box::new(relay)));
     });
 }
 

@@ -8,7 +8,7 @@ use crate::task::{Failure, Task, name, primaries};
 use std::borrow::Cow;
 use std::cmp::Reverse;
 use tessera_engine::Work;
-use tessera_peer::wire::{Call, Detour, Name, OBSERVE_VERSION, Response, Timing, Verb};
+use tessera_peer::wire::{Call, Detour, Name, Response, Timing, Verb};
 
 /// The number of entries that SLOWLOG GET returns by default.
 const DEFAULT_COUNT: usize = 10;
@@ -84,28 +84,27 @@ fn newest(replies: &[Vec<u8>], count: usize) -> Vec<u8> {
     reply::array(entries.into_iter().take(count))
 }
 
-/// The replies of all nodes. Primaries of older releases, Redis and Valkey give their own log.
+/// The replies of all nodes. Redis and Valkey primaries give their own log.
 async fn ask_nodes(task: &Task, call: &Call) -> Result<Vec<Vec<u8>>, Failure> {
     let soon = || task.now().plus(SOON);
     let is_primary = |node| task.view().is_ok_and(|view| primaries(&view).any(|it| it == node));
-    let is_current = |link| task.hub().links.version(link) >= Some(OBSERVE_VERSION);
-    let mut current = Vec::new();
-    let mut older = Vec::new();
+    let mut linked = Vec::new();
+    let mut foreign = Vec::new();
     for (node, link) in links_to(task, &live_nodes(task), Lane::Commands, soon()).await {
         match link {
-            Ok(link) if is_current(link) => current.push((node, link)),
-            Ok(_) | Err(Unreachable::Foreign) if is_primary(node) => older.push(node),
-            _ => {}
+            Ok(link) => linked.push((node, link)),
+            Err(Unreachable::Foreign) if is_primary(node) => foreign.push(node),
+            Err(_) => {}
         }
     }
-    let plain = links_to(task, &older, task.plain_lane(0, false), soon()).await;
+    let plain = links_to(task, &foreign, task.plain_lane(0, false), soon()).await;
     let plain =
         plain.into_iter().filter_map(|(node, link)| Some((node, link.ok()?, false))).collect();
     let mut tickets = Vec::new();
     for (node, link, _) in check_rights(task, call, plain).await? {
         tickets.push((node, task.command(link, &call.args().to_vec())));
     }
-    for (node, link) in current {
+    for (node, link) in linked {
         tickets.push((node, task.ask(link, &[], Verb::SlowLog(Cow::Borrowed(call)))));
     }
     let deadline = soon();

@@ -17,7 +17,8 @@ const COMMIT: Verb<'static> = Verb::Settle { id: ID, anchor: OWN, commits: true 
 
 fn ask(link: &mut Client, verb: Verb<'_>) -> Response {
     let mut payload = Vec::new();
-    wire::encode(&Request { caller: Cow::default(), asking: Cow::default(), verb }, &mut payload);
+    let request = Request { caller: Cow::default(), asking: Cow::default(), verb };
+    wire::encode(&(request, wire::Conditions::default()), &mut payload);
     let reply = link.command(&[&b"PEER"[..], &payload]);
     let start = reply.iter().position(|&byte| byte == b'\n').expect("a bulk string") + 1;
     match wire::decode(&reply[start..reply.len() - 2]) {
@@ -38,7 +39,7 @@ fn prepared(lines: &[&str]) -> Client {
         is_wide: calls.iter().any(Call::uses_all_keys),
         is_exclusive: true,
         extends: false,
-        epoch: None,
+        unused: None,
         watched: 0,
         checks: Vec::new(),
         looks: Vec::new(),
@@ -120,8 +121,12 @@ fn a_source_that_has_not_heard_the_claim_of_its_target_denies_no_decision() {
 fn a_link_may_offer_another_version_after_a_refusal() {
     let mut link = client_of(1, SETTLED);
     let hello = |version| format!("PEER HELLO {version} {}", id(2));
-    assert!(link.run(&hello(wire::VERSION + 1)).starts_with("-NOPROTO"));
-    assert!(link.run(&hello(1)).starts_with(':'));
+    for (version, is_outdated) in [(wire::VERSION + 1, false), (3, true), (1, true)] {
+        let reply = link.run(&hello(version));
+        assert!(reply.starts_with("-NOPROTO"), "{reply}");
+        assert_eq!(reply.contains("older than 0.4.0"), is_outdated, "{reply}");
+    }
+    assert!(link.run(&hello(wire::VERSION)).starts_with(':'));
 }
 
 #[test]

@@ -87,7 +87,7 @@ impl Shard {
     pub fn send(&mut self, verb: Verb<'_>) -> Option<Detour> {
         let request = Request { caller: Cow::default(), asking: Cow::default(), verb };
         let mut payload = Vec::new();
-        wire::encode(&request, &mut payload);
+        wire::encode(&(request, wire::Conditions::default()), &mut payload);
         let reply = self.link.command(&[&b"PEER"[..], &payload]);
         let start = reply.iter().position(|&byte| byte == b'\n').expect("a bulk string") + 1;
         let (replies, detour) = match wire::decode(&reply[start..reply.len() - 2]) {

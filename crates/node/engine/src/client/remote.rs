@@ -79,8 +79,6 @@ pub struct Job {
 /// A link from a coordinator.
 #[derive(Debug, Default)]
 pub struct Link {
-    /// The version of its messages.
-    pub version: u32,
     /// The sessions of clients that watch, wait or listen here, by their ids at the coordinator.
     pub kept: BTreeMap<u64, Box<Session>>,
     /// The session for all other clients.
@@ -96,8 +94,8 @@ pub struct Remote {
     pub(crate) owner: u64,
     /// The importing slots that the present request may use.
     pub asking: Vec<Slot>,
-    /// The conditions of the present request; `None`: the coordinator is of an older release.
-    pub(crate) conditions: Option<Conditions>,
+    /// The conditions of the present request.
+    pub(crate) conditions: Conditions,
     /// The channels to which its scripts have published without knowing all subscribers.
     pub(crate) uncounted: BTreeSet<ByteBuf>,
     /// Why the last command has not run.
@@ -143,7 +141,7 @@ impl Remote {
 
     /// Whether the coordinator takes [`Detour::NeedsRoom`] instead of a large reply.
     pub(crate) fn lacks_room(&self) -> bool {
-        self.workspace.is_none() && self.conditions.as_ref().is_some_and(|it| it.lacks_memory)
+        self.workspace.is_none() && self.conditions.lacks_memory
     }
 }
 

@@ -16,7 +16,7 @@ use crate::task::{Failure, Lost, Task, Ticket, home};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use tessera_cluster::RoutingView;
-use tessera_peer::wire::{BATCH_VERSION, Call, Detour, Response, Verb};
+use tessera_peer::wire::{Call, Detour, Response, Verb};
 use tessera_slot::{Millis, NodeId, Slot};
 
 /// A batch sends each participant so many requests.
@@ -178,8 +178,7 @@ fn plan(task: &Task, view: &RoutingView, calls: &[Call]) -> Vec<Step> {
     let link_to = |node| {
         let mut hub = task.hub();
         let link = hub.link(node, Lane::Commands)?.ok()?;
-        let is_known = hub.links.version(link) >= Some(BATCH_VERSION);
-        (is_known && !hub.links.is_late(link, hub.now)).then_some(link)
+        (!hub.links.is_late(link, hub.now)).then_some(link)
     };
     let step = |call| {
         let Ok(Place::One(node, slot)) = locator.place(view, call) else { return None };

@@ -9,8 +9,7 @@ use crate::reply;
 use crate::task::{Failure, lost_link, name};
 use std::collections::{BTreeMap, BTreeSet};
 use tessera_peer::wire::{
-    CONDITIONS_VERSION, Call, Excerpt, Extent, KeyCopy, MEMORY_PER_BYTE, Name, Step, Stepped,
-    TOO_MANY_BYTES,
+    Call, Excerpt, Extent, KeyCopy, MEMORY_PER_BYTE, Name, Step, Stepped, TOO_MANY_BYTES,
 };
 use tessera_slot::NodeId;
 
@@ -110,11 +109,8 @@ impl Steps<'_, '_, '_> {
     fn extent_of_samples(&self, calls: &[&Call], keys: &BTreeSet<Name>) -> Extent {
         let links = &self.attempt.task.hub().links;
         let used = keys.iter().map(|key| self.attempt.link(self.attempt.places[key]));
-        let millis = used.clone().map(|link| links.round_trip(link)).max().unwrap_or(0);
-        if millis == 0
-            || calls.iter().all(|call| sources(call).len() < 2)
-            || used.clone().any(|link| links.version(link) < Some(CONDITIONS_VERSION))
-        {
+        let millis = used.map(|link| links.round_trip(link)).max().unwrap_or(0);
+        if millis == 0 || calls.iter().all(|call| sources(call).len() < 2) {
             return Extent::Sample;
         }
         let bytes = (millis * BYTES_PER_MILLISECOND).min(ROUND_TRIP_BYTES);

@@ -33,7 +33,7 @@ const FRESH_RUNS: u32 = 2;
 /// Why a transaction runs on copies.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum CopyReason {
-    /// A participant is of an older release, or the keys of a command cannot be listed.
+    /// Steps cannot run it, for example because the keys of a command cannot be listed.
     Required,
     /// Its steps take too many round trips. It returns to them if its values are not small.
     ManyCalls,

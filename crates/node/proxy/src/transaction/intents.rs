@@ -163,7 +163,7 @@ impl Attempt<'_, '_> {
     async fn probe(&mut self) -> Result<u64, Detour> {
         let task = self.task;
         let begun = task.now();
-        // Every link version has this request, and it changes nothing.
+        // This request changes nothing.
         let ask = |node| task.ask(self.link(node), &[], Verb::Count(ByteBuf::new()));
         for ticket in self.nodes().into_iter().map(ask).collect::<Vec<_>>() {
             task.response(ticket).await.map_err(|Lost| lost_link())?;

@@ -41,7 +41,7 @@ impl Attempt<'_, '_> {
             return Ok(());
         }
         // A replica gets its libraries a little after its primary, and a spare may have missed one.
-        self.require_steps(shard)?;
+        self.require_link(shard)?;
         for _ in 0..LIBRARY_TRIES {
             let ticket = task.ask(self.link(shard), &[], Verb::Library(script.to_vec().into()));
             let Ok(Response::Count(checksum)) = task.response(ticket).await else {

@@ -11,8 +11,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use tessera_config::table::proxy::DEFAULT_HOLD_TIME;
 use tessera_peer::wire::{
-    Call, Detour, Excerpt, Name, Response, STEPS_VERSION, Step, Stepped, TOO_LONG, TOO_MANY_BYTES,
-    Verb,
+    Call, Detour, Excerpt, Name, Response, Step, Stepped, TOO_LONG, TOO_MANY_BYTES, Verb,
 };
 use tessera_slot::{Millis, NodeId, Slot};
 
@@ -245,7 +244,7 @@ impl<'s, 'a, 't> Steps<'s, 'a, 't> {
     }
 
     fn send(&mut self, node: NodeId, step: &Step) -> Result<Ticket, Setback> {
-        self.attempt.require_steps(node)?;
+        self.attempt.require_link(node)?;
         let locator = &self.attempt.transaction.locator;
         let keys = step.lock.iter().flat_map(|lock| &lock.keys);
         let asked = keys.filter(|key| locator.is_asked(key)).map(Name::slot);
@@ -285,13 +284,9 @@ impl<'s, 'a, 't> Steps<'s, 'a, 't> {
 }
 
 impl Attempt<'_, '_> {
-    /// Ends the attempt if a participant is of a release without steps. The next runs on copies.
-    pub(super) fn require_steps(&mut self, node: NodeId) -> Result<(), Setback> {
-        let version = self.task.hub().links.version(self.link(node)).ok_or_else(lost_link)?;
-        if version < STEPS_VERSION {
-            return Err(self.transaction.switch_to(Way::OnCopies(CopyReason::Required)));
-        }
-        Ok(())
+    /// Ends the attempt if a participant's link has closed.
+    pub(super) fn require_link(&self, node: NodeId) -> Result<(), Detour> {
+        self.task.hub().links.lane_of(self.link(node)).map(drop).ok_or_else(lost_link)
     }
 
     /// Makes a node a participant, for a key that was not known in advance. Returns whether it has

@@ -36,7 +36,7 @@ fn a_user_has_the_same_rights_as_on_the_normal_port() {
 #[test]
 fn only_nodes_use_the_commands_of_nodes() {
     let shards = Shards::start("");
-    let hello = format!("PEER HELLO 1 {}", crate::common::primaries::id(&shards.nodes[1]));
+    let hello = format!("PEER HELLO 4 {}", crate::common::primaries::id(&shards.nodes[1]));
     assert_has(&run(&mut shards.client(0), &hello), "not available on the proxy port");
     shards.nodes[0].run_all(&["ACL SETUSER app on >pw +@all ~app:*"]);
     let mut client = shards.nodes[0].wire();
@@ -57,7 +57,7 @@ fn renamed_commands_work_under_their_new_names_only() {
     assert_eq!(run(&mut client, "MSET a 1 b 2; secret SET notify-keyspace-events El"), "OK");
     assert_has(&show(&shards.nodes[2].say("secret GET notify-keyspace-events")), "lE");
     assert_has(&run(&mut client, "FLUSHALL"), "unknown command");
-    let hello = format!("PEER HELLO 1 {}", crate::common::primaries::id(&shards.nodes[1]));
+    let hello = format!("PEER HELLO 4 {}", crate::common::primaries::id(&shards.nodes[1]));
     assert!(shards.nodes[0].say(&hello).is_error("NOPERM"));
 }
 

@@ -184,7 +184,7 @@ fn a_participant_ends_its_prepared_part_and_tells_its_links_before_it_stops() {
     let [preparing, deciding] =
         if id(&shards.nodes[1]) < id(&shards.nodes[2]) { [1, 2] } else { [2, 1] };
     let mut link = shards.nodes[preparing].wire();
-    assert!(!link.say(&format!("PEER HELLO 1 {}", id(&shards.nodes[0]))).is_error(""));
+    assert!(!link.say(&format!("PEER HELLO 4 {}", id(&shards.nodes[0]))).is_error(""));
     let mut client = shards.client(0);
     assert_eq!(run(&mut client, "MULTI; INCR a; INCR c; EXEC"), "[1 1]");
     assert_eq!(run(&mut client, "MGET a c; MULTI; INCR a; INCR c"), "QUEUED");

@@ -92,9 +92,7 @@ impl<'k> Serving<'_, '_, 'k> {
         engine.begin_intents();
         let config = self.iteration.config;
         let mut response = self.with_keys(&used, |db, session| {
-            if let Some(epoch) = acquire(engine, db, session, lock, &used)? {
-                return Ok(Response::Stale(epoch));
-            }
+            acquire(engine, db, session, lock, &used)?;
             used.check_presence(engine, db)?;
             if lock.watched > 0 && has_watched_change(db, session, lock.watched) {
                 return Err(Detour::Changed);
@@ -132,15 +130,14 @@ impl<'k> Serving<'_, '_, 'k> {
     }
 }
 
-/// Takes the intent of a request, whose slots are locked. Gives the node's epoch if the request
-/// names another.
+/// Takes the intent of a request, whose slots are locked.
 pub(super) fn acquire(
     engine: &Engine,
     db: &mut Db<'_, '_>,
     session: &Session,
     lock: &Lock,
     used: &Used<'_>,
-) -> Result<Option<u64>, Detour> {
+) -> Result<(), Detour> {
     let (mode, asking) = (engine.mode(), session.remote.as_ref().map_or(&[][..], |it| &it.asking));
     used.check_slots(engine, db, asking)?;
     // The role may have changed while a wide request waited to be alone.
@@ -153,12 +150,11 @@ pub(super) fn acquire(
     let grant = engine.with_transactions(|table| {
         // A script with the write token may reach any key, and cannot wait for one.
         let must_wait = engine.scripting.scripts.reaching.is_taken();
-        let terms = Terms { address, epoch: lock.epoch, extends: lock.extends, must_wait, lasts };
+        let terms = Terms { address, extends: lock.extends, must_wait, lasts };
         table.acquire(lock.id, used.scope(), terms, db.now)
     });
     match grant {
-        Grant::Held => Ok(None),
-        Grant::Stale(epoch) => Ok(Some(epoch)),
+        Grant::Held => Ok(()),
         Grant::Waits => Err(Detour::Busy),
         Grant::Lost => Err(Detour::Lost),
     }

@@ -73,7 +73,8 @@ pub(super) fn serve<'k>(
 ) -> Outcome {
     // The request is copied when it is decoded, and again when its calls run as one.
     let _copies = engine.forwarding.claim_for(2 * args.bytes());
-    let request = args.get(1).filter(|_| args.len() == 2).and_then(wire::decode_request);
+    let payload = args.get(1).filter(|_| args.len() == 2);
+    let request = payload.and_then(wire::decode::<(Request<'static>, Conditions)>);
     let is_trusted = engine.acl.of(link).is_unrestricted();
     let Some((Request { caller, asking, verb }, conditions)) = request.filter(|_| is_trusted)
     else {
@@ -85,7 +86,7 @@ pub(super) fn serve<'k>(
         caller.is_kept || matches!(verb, Verb::Await(_) | Verb::Enqueue { .. } | Verb::Listen(_));
     let (mut session, was_kept) = take_session(engine, link, caller.client, is_kept);
     let ends = verb == Verb::End;
-    let lacks_room = conditions.as_ref().is_some_and(|it| it.lacks_memory)
+    let lacks_room = conditions.lacks_memory
         && match &verb {
             Verb::Exec { calls, watched } => *watched == 0 && !calls.iter().any(Call::writes),
             verb => matches!(verb, Verb::Lock(_) | Verb::Step(_)),
@@ -100,7 +101,7 @@ pub(super) fn serve<'k>(
     serving.remote().asking = asking.into_owned();
     serving.remote().conditions = conditions;
     serving.remote().uncounted.clear();
-    let mut response = serving.serve_timed(&caller, verb).unwrap_or_else(Response::Detour);
+    let response = serving.serve_timed(&caller, verb).unwrap_or_else(Response::Detour);
     // ASK tells that keys have left.
     if let Response::Detour(Detour::Ask { .. })
     | Response::Ran { detour: Some(Detour::Ask { .. }), .. } = response
@@ -109,13 +110,7 @@ pub(super) fn serve<'k>(
     }
     link.depends = serving.depends;
     link.has_popped = std::mem::take(&mut session.has_popped);
-    observe::report_timings(link, &session, caller.client, reply);
-    if let Response::Detour(detour) | Response::Ran { detour: Some(detour), .. } = &mut response
-        && *detour == Detour::Queued
-        && matches!(link.side.as_deref(), Some(Side::Link(it)) if it.version < wire::WAKE_VERSION)
-    {
-        *detour = Detour::Busy;
-    }
+    observe::report_timings(&session, caller.client, reply);
     reply.bulk(&payload_of(response, lacks_room));
     if let Some(Side::Link(link)) = link.side.as_deref_mut() {
         match is_kept || was_kept {
@@ -243,7 +238,7 @@ impl<'k> Serving<'_, '_, 'k> {
     }
 
     fn conditions(&self) -> Option<&Conditions> {
-        self.session.remote.as_ref()?.conditions.as_ref()
+        self.session.remote.as_ref().map(|remote| &remote.conditions)
     }
 
     /// The time at which a transaction that holds its intent runs here.

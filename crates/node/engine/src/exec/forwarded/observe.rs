@@ -3,7 +3,6 @@
 
 use super::{Served, Serving};
 use crate::client::acl::access;
-use crate::client::remote::Side;
 use crate::observe::command_log::About;
 use crate::{Outcome, Session};
 use tessera_peer::wire::{self, Call, Caller, Detour, Frame, Note, Origin, Response, Timing, Verb};
@@ -63,12 +62,9 @@ impl Serving<'_, '_, '_> {
 }
 
 /// Writes the timings of a request before its response, so that they arrive during the job.
-pub(super) fn report_timings(link: &Session, session: &Session, client: u64, reply: &mut Reply) {
+pub(super) fn report_timings(session: &Session, client: u64, reply: &mut Reply) {
     let timings = std::mem::take(&mut *session.info.timings.lock());
-    if !timings.is_empty()
-        && let Some(Side::Link(link)) = link.side.as_deref()
-        && link.version >= wire::OBSERVE_VERSION
-    {
+    if !timings.is_empty() {
         let mut payload = Vec::new();
         wire::encode(&Frame::Note(vec![client], Note::Slow(timings)), &mut payload);
         reply.bulk(&payload);

@@ -259,9 +259,7 @@ impl Serving<'_, '_, '_> {
                 Refusal::Wait(Park::WritesPaused) => self.paused(),
                 Refusal::Wait(_) => Detour::Busy,
             })?;
-            // Older coordinators leave the memory of every call to the participant.
-            let needs_memory = self.conditions().is_none()
-                || memory == Memory::ForClientCalls && call.origin == Origin::Client;
+            let needs_memory = memory == Memory::ForClientCalls && call.origin == Origin::Client;
             match evict::room_for(engine, self.global, iteration, session, command) {
                 Room::Running if flags.intersects(PROPAGATED) => room = Room::Running,
                 Room::None if needs_memory && flags.contains(Flags::DENYOOM) => {

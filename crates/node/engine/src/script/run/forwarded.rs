@@ -79,7 +79,7 @@ impl Run<'_, '_, '_, '_> {
         start: usize,
     ) {
         let Some(remote) = &mut self.cx.session.remote else { return };
-        let Some(Conditions { subscribers, .. }) = &remote.conditions else { return };
+        let Conditions { subscribers, .. } = &remote.conditions;
         let found = subscribers.binary_search_by(|(known, _)| known[..].cmp(channel));
         if found.is_err() {
             remote.uncounted.insert(channel.to_vec().into());
