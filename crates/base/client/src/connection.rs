@@ -270,6 +270,13 @@ impl Connection {
         self.send_raw(&request)
     }
 
+    /// Sends several commands in one write, without waiting for their replies.
+    pub fn send_all<A: AsRef<[u8]>>(&mut self, commands: &[impl AsRef<[A]>]) -> Result<(), Fault> {
+        let mut request = Vec::new();
+        commands.iter().for_each(|words| encode(&mut request, words.as_ref()));
+        self.send_raw(&request)
+    }
+
     /// Sends bytes as they are.
     pub fn send_raw(&mut self, bytes: &[u8]) -> Result<(), Fault> {
         let stream = self.socket.stream();
@@ -309,6 +316,15 @@ impl Connection {
         }
     }
 
+    /// Waits for the next reply, and returns it only if it is an error. `+OK` and integers need no
+    /// allocation, which matters for bulk writes.
+    pub fn receive_error(&mut self) -> Result<Option<Vec<u8>>, Fault> {
+        if self.parser.skip_ok() {
+            return Ok(None);
+        }
+        Ok(if let Reply::Error(why) = self.receive()? { Some(why) } else { None })
+    }
+
     /// Sends a command and waits for its reply. An error of the server is a reply, too.
     pub fn ask<A: AsRef<[u8]>>(&mut self, words: &[A]) -> Result<Reply, Fault> {
         self.send(words)?;
@@ -321,7 +337,7 @@ impl Connection {
     }
 
     /// Waits for bytes that belong to no reply.
-    pub fn receive_raw(&mut self) -> Result<Vec<u8>, Fault> {
+    pub(crate) fn receive_raw(&mut self) -> Result<Vec<u8>, Fault> {
         let rest = self.parser.take_rest();
         if !rest.is_empty() {
             return Ok(rest);
@@ -423,6 +439,11 @@ impl Connection {
         };
         self.set_nonblocking(false).is_err() || !is_open
     }
+}
+
+/// The words of the command that logs in. Without a `user` it is the default user.
+pub fn auth_command<'a>(user: Option<&'a [u8]>, password: &'a [u8]) -> Vec<&'a [u8]> {
+    [b"AUTH".as_slice()].into_iter().chain(user).chain([password]).collect()
 }
 
 /// The client's side of TLS. A server that is to hear no name hears none.

@@ -15,7 +15,8 @@ pub mod snapshot;
 
 pub use client::{Client, ClientError, info_field, restore_functions};
 pub use connection::{
-    Address, ConnectOptions, Connection, Fault, encode, reason, resolve, tls_session, without_login,
+    Address, ConnectOptions, Connection, Fault, auth_command, encode, reason, resolve, tls_session,
+    without_login,
 };
 pub use interrupt::Interrupts;
 pub use reply::{Malformed, Redirection, Reply, ReplyParser, without_arguments};

@@ -147,6 +147,16 @@ impl ReplyParser {
         rest
     }
 
+    /// Skips the next reply if it is `+OK` and has arrived. Returns whether it did.
+    pub(crate) fn skip_ok(&mut self) -> bool {
+        const OK: &[u8] = b"+OK\r\n";
+        let is_ok = self.open.is_empty() && self.buffer[self.parsed..].starts_with(OK);
+        if is_ok {
+            self.parsed += OK.len();
+        }
+        is_ok
+    }
+
     /// The next reply, if all of it is there.
     ///
     /// # Errors
@@ -301,6 +311,9 @@ pub struct Redirection {
 }
 
 impl Redirection {
+    /// The encoded command that precedes each command sent after an ASK.
+    pub const ASKING: &[u8] = b"*1\r\n$6\r\nASKING\r\n";
+
     /// Reads an error of a server; `None`: it is none of this kind.
     pub fn read(error: &[u8]) -> Option<Redirection> {
         let error = String::from_utf8_lossy(error);
@@ -313,6 +326,12 @@ impl Redirection {
         let slot = words.next()?.parse().ok()?;
         let (host, port) = words.next()?.rsplit_once(':')?;
         Some(Redirection { slot, host: host.to_owned(), port: port.parse().ok()?, asks })
+    }
+
+    /// The target's host. A node that does not know its own address omits it, and means `asked`,
+    /// the host at which it was reached.
+    pub fn host_or<'a>(&'a self, asked: &'a str) -> &'a str {
+        if self.host.is_empty() { asked } else { &self.host }
     }
 }
 
@@ -451,5 +470,18 @@ mod tests {
         for other in ["ERR MOVED 7 :1", "MOVED", "MOVED x y:1", "ASK 1 nowhere"] {
             assert_eq!(read(other), None, "{other}");
         }
+    }
+
+    #[test]
+    fn only_a_complete_ok_outside_of_an_array_is_skipped() {
+        let mut parser = ReplyParser::default();
+        parser.feed(b"+OK\r\n+OK\r");
+        assert_eq!([parser.skip_ok(), parser.skip_ok()], [true, false]);
+        parser.feed(b"\n*1\r\n");
+        assert_eq!([parser.skip_ok(), parser.skip_ok()], [true, false]);
+        assert_eq!(parser.next_reply(), Ok(None));
+        parser.feed(b"+OK\r\n");
+        assert!(!parser.skip_ok());
+        assert_eq!(parser.next_reply(), Ok(Some(Reply::Array(vec![Reply::Status("OK".into())]))));
     }
 }

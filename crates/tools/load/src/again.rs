@@ -29,8 +29,8 @@ impl Next {
             return Some(Next::Home);
         }
         let to = Redirection::read(error.as_bytes())?;
-        let host = if to.host.is_empty() { asked.ip().to_string() } else { to.host };
-        let address = (host.as_str(), to.port).to_socket_addrs().ok()?.next()?;
+        let asked = asked.ip().to_string();
+        let address = (to.host_or(&asked), to.port).to_socket_addrs().ok()?.next()?;
         Some(if to.asks { Next::Ask(address) } else { Next::Moved(address) })
     }
 }
@@ -48,7 +48,7 @@ impl Unit {
         let asks = matches!(self.next, Next::Ask(_));
         for command in &self.commands {
             if asks {
-                bytes.extend_from_slice(b"*1\r\n$6\r\nASKING\r\n");
+                bytes.extend_from_slice(Redirection::ASKING);
             }
             bytes.extend_from_slice(command);
         }

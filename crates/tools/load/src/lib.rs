@@ -7,6 +7,9 @@
 //!
 //! With a way to renew the map of the slots, a load follows its cluster ([`follow`]).
 //!
+//! It has its own sockets and reads replies in place ([`replies`]), for speed. [`tessera_client`]
+//! encodes its commands, starts its TLS sessions, and parses the slot map and redirections.
+//!
 //! `tessera bench` and the developers' harness (`bench/`) both use this. Deliberately not here:
 //! what is done with the figures.
 

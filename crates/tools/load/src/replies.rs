@@ -1,4 +1,8 @@
-//! Counting replies in a stream of bytes, without building them.
+//! Counts the replies in a stream of bytes, without building them.
+//!
+//! All other tools use [`tessera_client::ReplyParser`], which buffers the stream and allocates for
+//! each reply. The generator must be faster than the server that it measures, so it reads replies
+//! in place and skips their contents.
 
 /// The longest error text that is kept.
 const ERROR_TEXT_MAX: usize = 200;

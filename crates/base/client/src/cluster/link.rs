@@ -4,7 +4,9 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use super::{SeenNode, parse_nodes};
-use crate::{Address, ConnectOptions, Connection, Fault, Reply, encode, reason, without_arguments};
+use crate::{
+    Address, ConnectOptions, Connection, Fault, Reply, auth_command, reason, without_arguments,
+};
 
 /// How many commands of a pipeline are in flight.
 const BATCH: usize = 256;
@@ -124,8 +126,7 @@ impl Link {
 
     /// Sends AUTH.
     pub fn log_in(&mut self, user: Option<&[u8]>, password: &[u8]) -> Result<(), LinkError> {
-        let words: Vec<&[u8]> = [&b"AUTH"[..]].into_iter().chain(user).chain([password]).collect();
-        match self.call(&words) {
+        match self.call(&auth_command(user, password)) {
             Err(LinkError::Refused(refusal)) => Err(LinkError::Login(refusal)),
             reply => reply.map(drop),
         }
@@ -161,9 +162,7 @@ impl Link {
     ) -> Result<Vec<Reply>, LinkError> {
         let mut replies = Vec::with_capacity(commands.len());
         for batch in commands.chunks(BATCH) {
-            let mut request = Vec::new();
-            batch.iter().for_each(|words| encode(&mut request, words.as_ref()));
-            self.connection.send_raw(&request)?;
+            self.connection.send_all(batch)?;
             for _ in batch {
                 replies.push(self.receive()?);
             }

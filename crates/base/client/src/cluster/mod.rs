@@ -93,7 +93,7 @@ impl ClusterClient {
 
     /// The node that `source` redirects to. After MOVED it is the slot's owner.
     pub fn follow(&mut self, source: usize, slot: Slot, to: &Redirection) -> usize {
-        let node = self.addresses.named_by(source, &to.host, to.port);
+        let node = self.addresses.target_of(source, to);
         if !to.asks {
             self.set_owner(slot, node);
         }

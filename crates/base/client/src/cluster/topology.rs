@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use tessera_slot::Slot;
 
 use super::{Link, LinkError, SeenNode};
-use crate::info_field;
+use crate::{Redirection, info_field};
 
 /// Numbers the nodes, so that an operation need not carry an address. Clones share the numbers.
 #[derive(Clone, Default)]
@@ -31,6 +31,11 @@ impl Addresses {
             "" => self.number(&self.get(source).0, port),
             host => self.number(host, port),
         }
+    }
+
+    /// The number of the node that `source` redirects to.
+    pub fn target_of(&self, source: usize, to: &Redirection) -> usize {
+        self.number(to.host_or(&self.get(source).0), to.port)
     }
 
     /// A node's host and port.

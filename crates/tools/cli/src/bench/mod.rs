@@ -23,7 +23,7 @@ use commands::Test;
 use options::{Form, Parsed, Spread, Wanted};
 use report::Measured;
 
-use tessera_client::{Fault, Reply, resolve};
+use tessera_client::{Fault, Reply, auth_command, resolve};
 
 use crate::console::options::{UsageError, text};
 use crate::console::session::{Failure, Session};
@@ -383,9 +383,7 @@ fn first_key(session: &mut Session, words: &[Vec<u8>]) -> Result<Option<usize>, 
 fn greeting(wanted: &Wanted) -> Greeting {
     let (server, mut greeting) = (&wanted.server, Greeting::default());
     if let Some(password) = &server.password {
-        let user = server.user.iter().map(Vec::as_slice);
-        let words = [b"AUTH".as_slice()].into_iter().chain(user).chain([password.as_slice()]);
-        greeting.say(&words.collect::<Vec<_>>());
+        greeting.say(&auth_command(server.user.as_deref(), password));
     }
     if server.protocol == Some(3) {
         greeting.say(&["HELLO", "3"]);

@@ -9,7 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tessera_client::{
-    Address, ConnectOptions, Connection, Fault, Interrupts, Redirection, Reply, reason,
+    Address, ConnectOptions, Connection, Fault, Interrupts, Redirection, Reply, auth_command,
+    reason,
 };
 use tessera_platform::os::AUTHORITIES;
 use tessera_tls::{Files, tool_config};
@@ -202,10 +203,8 @@ impl Session {
 
     fn log_in(&mut self) -> Result<(), Failure> {
         let Some(password) = self.options.password.clone() else { return Ok(()) };
-        let mut command = vec![b"AUTH".to_vec()];
-        command.extend(self.options.user.clone());
-        command.push(password);
-        match self.ask(&command)? {
+        let user = self.options.user.clone();
+        match self.ask(&auth_command(user.as_deref(), &password))? {
             Reply::Error(why) => Err(Failure::Said(format!("AUTH failed: {}", text(&why)))),
             _ => Ok(()),
         }
@@ -317,8 +316,7 @@ impl Session {
 
     /// Connects to where a command belongs.
     fn follow(&mut self, to: Redirection) -> Result<(), Failure> {
-        // A node that does not know its own address leaves it out: it is the one asked.
-        let host = if to.host.is_empty() { self.options.host.clone() } else { to.host };
+        let host = to.host_or(&self.options.host).to_owned();
         self.move_to(host, to.port);
         if self.is_interactive {
             let (slot, place) = (to.slot, self.address());

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 use rustls::ClientConfig;
 use tessera_admin::view::{self, SeenNode};
-use tessera_client::{Client, ClientError, ConnectOptions, Reply};
+use tessera_client::{Client, ClientError, ConnectOptions, Reply, auth_command};
 
 use tessera_config::split_args;
 use tessera_platform::process::Handle;
@@ -370,9 +370,7 @@ impl Node {
         let mut client =
             Client::connect_by(("127.0.0.1", self.port), REPLY_TIMEOUT, connect_options)?;
         if let Login { user, password: Some(password) } = Login::of(&self.files) {
-            let words: Vec<_> =
-                [b"AUTH".to_vec()].into_iter().chain(user).chain([password]).collect();
-            client.command(&words)?;
+            client.command(&auth_command(user.as_deref(), &password))?;
         }
         Ok(client)
     }

@@ -97,11 +97,9 @@ fn locate<'a>(
             kind => return Ok((reader, kind.text().unwrap_or_default())),
         };
         let to = Redirection::read(&why).ok_or_else(|| Failure::of_reply(&why))?;
-        let host = if to.host.is_empty() { &owner.place.host } else { &to.host };
-        member = snapshot
-            .members
-            .iter()
-            .find(|one| one.place.port == to.port && one.place.host == *host);
+        let host = to.host_or(&owner.place.host);
+        member =
+            snapshot.members.iter().find(|one| one.place.port == to.port && one.place.host == host);
         asks = to.asks;
     }
     Err(Code::Unreachable.because("No known node serves the key's slot."))

@@ -114,24 +114,12 @@ impl Lane {
             Some(link) => link,
             none => none.insert(links.connect(node)?),
         };
-        let connection = &mut link.connection;
-        let (mut refused, mut line, mut index) = (Vec::new(), Vec::new(), 0);
-        // Each reply is one line. The general parser would allocate for each.
-        while index < self.sent.addresses.len() {
-            for piece in connection.receive_raw()?.split_inclusive(|&byte| byte == b'\n') {
-                line.extend_from_slice(piece);
-                if !line.ends_with(b"\n") {
-                    continue;
-                }
-                if let (Some(why), Some(&address)) =
-                    (line.strip_prefix(b"-"), self.sent.addresses.get(index))
-                {
-                    let mut command = Commands::default();
-                    command.push(self.sent.commands.get(index));
-                    refused.push(Refused { address, command, why: text(why.trim_ascii_end()) });
-                }
-                line.clear();
-                index += 1;
+        let mut refused = Vec::new();
+        for (index, &address) in self.sent.addresses.iter().enumerate() {
+            if let Some(why) = link.connection.receive_error()? {
+                let mut command = Commands::default();
+                command.push(self.sent.commands.get(index));
+                refused.push(Refused { address, command, why: text(why.trim_ascii_end()) });
             }
         }
         let (time, database) =
@@ -370,7 +358,7 @@ fn exchange(
     let mut out = BufWriter::new(Sending(connection));
     for index in range.clone() {
         if asks {
-            out.write_all(b"*1\r\n$6\r\nASKING\r\n")?;
+            out.write_all(Redirection::ASKING)?;
         }
         request.write(index, &mut out)?;
     }

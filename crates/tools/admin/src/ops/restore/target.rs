@@ -155,7 +155,7 @@ impl Marker {
         if let Reply::Error(why) = &reply {
             let mut node = owner;
             if let Some(to) = tessera_client::Redirection::read(why) {
-                node = links.client.addresses.named_by(owner, &to.host, to.port);
+                node = links.client.addresses.target_of(owner, &to);
                 links.ask(node, &["ASKING"])?;
             }
             reply = links.ask(node, &["GET", &self.key])?;

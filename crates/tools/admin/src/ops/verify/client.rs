@@ -9,7 +9,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use tessera_client::cluster::{ClusterClient, Link, LinkError, Topology};
-use tessera_client::{Redirection, Reply, encode};
+use tessera_client::{Redirection, Reply};
 
 use super::Run;
 use super::workload::Request;
@@ -225,7 +225,7 @@ impl<'a> Client<'a> {
             if request == Request::ReplicaRead || (self.habit.home().is_some() && !to.asks) {
                 return false;
             }
-            node = self.run.addresses.named_by(node, &to.host, to.port);
+            node = self.run.addresses.target_of(node, &to);
             asks = to.asks;
         }
         false
@@ -316,14 +316,11 @@ fn exchange(link: &mut Link, commands: &[Vec<String>]) -> Result<Reply, LinkErro
     if let [command] = commands {
         return link.ask(command);
     }
-    let mut bytes = Vec::new();
-    commands.iter().for_each(|command| encode(&mut bytes, command));
-    encode(&mut bytes, &["EXEC"]);
     let connection = &mut link.connection;
-    connection.send_raw(&bytes)?;
+    connection.send_all(&[commands, &[vec!["EXEC".to_owned()]]].concat())?;
     let mut redirection = None;
     for _ in commands {
-        if let Reply::Error(why) = connection.receive()?
+        if let Some(why) = connection.receive_error()?
             && Redirection::read(&why).is_some()
         {
             redirection = Some(why);

@@ -7,8 +7,8 @@ use std::sync::{Mutex, MutexGuard};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use tessera_client::Reply;
 use tessera_client::cluster::{ClusterClient, Link, LinkError};
-use tessera_client::{Reply, encode};
 
 use super::Run;
 use super::client::{DELETE_TIMEOUT, Errors, FINAL_READ_TIMEOUT, REDIRECTIONS_MAX, RETRY_PAUSE};
@@ -195,12 +195,11 @@ impl<'a> Client<'a> {
 fn exchange(link: &mut Link, request: &mut Request) -> Result<(), LinkError> {
     let connection = &mut link.connection;
     loop {
-        let (commands, mut bytes) = (request.next_round(), Vec::new());
+        let commands = request.next_round();
         if commands.is_empty() {
             return Ok(());
         }
-        commands.iter().for_each(|command| encode(&mut bytes, command));
-        connection.send_raw(&bytes)?;
+        connection.send_all(&commands)?;
         for _ in commands {
             request.replies.push(connection.receive()?);
         }

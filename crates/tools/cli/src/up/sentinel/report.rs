@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::time::Duration;
 
-use tessera_client::{Address, ConnectOptions, Connection, Fault, Reply};
+use tessera_client::cluster::Connector;
+use tessera_client::{ConnectOptions, Connection, Fault, Reply, auth_command};
 
 use super::{NAME, followed_by};
 use crate::up::process::{Node, password};
@@ -110,12 +111,10 @@ impl Reporter {
 
 /// A connection that gets a Sentinel's events, and does not block.
 fn subscribe(sentinel: &Node) -> Option<Connection> {
-    let options = ConnectOptions { timeout: Some(SUBSCRIBE_TIMEOUT), ..ConnectOptions::default() };
-    let address = Address::Tcp("127.0.0.1".to_owned(), sentinel.port);
-    let mut connection = Connection::open(&address, &options).ok()?;
-    connection.set_timeout(SUBSCRIBE_TIMEOUT).ok()?;
+    let connector = Connector::new(ConnectOptions::default()).with_timeout(SUBSCRIBE_TIMEOUT);
+    let mut connection = connector.open("127.0.0.1", sentinel.port).ok()?.connection;
     if let Some(password) = password(&sentinel.files) {
-        connection.ask(&[b"AUTH".as_slice(), &password]).ok()?;
+        connection.ask(&auth_command(None, &password)).ok()?;
     }
     connection.ask(&["SUBSCRIBE", "+odown", "+switch-master", NO_REPLICA]).ok()?.array()?;
     connection.set_nonblocking(true).ok()?;
