@@ -12,7 +12,7 @@ use crate::autopilot::Autopilot;
 use crate::checkup::Checkup;
 use crate::durability::{Durability, SyncSettings};
 use crate::transfer::{self, Transfer};
-use crate::view::{SeenNode, parse_nodes};
+use crate::view::{SeenNode, myself, parse_nodes};
 use crate::voting::Voting;
 use crate::{Query, Refusal};
 
@@ -125,8 +125,7 @@ impl NodeStatus {
         const ANSWERS_WITHIN: i64 = 1000;
         for other in seen.iter().filter(|other| other.port != 0 && !other.host.is_empty()) {
             let is_late = other.ping_sent > 0 && now - other.ping_sent as i64 > ANSWERS_WITHIN;
-            let is_suspected = other.flags.iter().any(|flag| flag == "fail?");
-            if !other.linked || is_suspected || other.failing && is_late {
+            if !other.linked || other.has_flag("fail?") || other.failing && is_late {
                 self.unreached.push(format!("{}:{}", other.host, other.port));
             } else if other.failing {
                 self.distrusted.push(other.id.clone());
@@ -164,7 +163,16 @@ pub struct Missing {
     pub refusal: Option<String>,
 }
 
-/// The status of all nodes of a cluster.
+impl Missing {
+    /// A node as another one describes it.
+    pub(crate) fn of(seen: SeenNode) -> Missing {
+        let (place, slots) = (format!("{}:{}", seen.host, seen.port), seen.slots());
+        let SeenNode { host, hostname, id, primary, .. } = seen;
+        Missing { place, host, hostname, id, primary, slots, refusal: None }
+    }
+}
+
+/// The status of all nodes of a cluster. Everything that shows or judges a cluster reads this.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Survey {
     /// Shard by shard: the primary, then its replicas. Arbiters come last.
@@ -270,12 +278,12 @@ pub fn ask<Q: Query>(
     if transfer::are_reported(&status) {
         status.transfers = transfer::ask(session)?;
     }
-    if let Some(own) = seen.iter().find(|node| node.myself) {
+    if let Some(own) = myself(&seen) {
         status.id = own.id.clone();
         status.hostname = own.hostname.clone();
         status.replica_of = own.primary.clone();
         status.slots = own.slots();
-        status.never_fails_over = own.flags.iter().any(|flag| flag == "nofailover");
+        status.never_fails_over = own.has_flag("nofailover");
         status.has_open_slots = !own.migrating.is_empty() || !own.importing.is_empty();
     }
     Ok((NodeStatus { place: format!("{host}:{port}"), host: host.to_owned(), ..status }, seen))

@@ -1,33 +1,15 @@
 //! The cluster as a node describes it (CLUSTER NODES).
 
-pub use tessera_client::cluster::{SeenNode, parse_nodes};
+pub use tessera_client::cluster::{SeenNode, Shard, myself, parse_nodes};
 use tessera_slot::SlotSet;
 
-/// A primary with slots, and its replicas.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Shard {
-    /// First and last slots of its ranges.
-    pub ranges: Vec<(u16, u16)>,
-    /// The primary's port.
-    pub primary: u16,
-    /// The replicas' ports, ascending.
-    pub replicas: Vec<u16>,
-}
-
-/// The shards among the nodes, by their first slot.
+/// The shards of nodes on one host, which their ports identify. They are sorted by their first
+/// slot, and their replicas by port, so that the views of two nodes can be compared.
 pub fn shards(nodes: &[SeenNode]) -> Vec<Shard> {
-    let serving = |node: &&SeenNode| node.primary.is_none() && !node.ranges.is_empty();
-    let mut shards: Vec<Shard> =
-        nodes.iter().filter(serving).map(|node| shard(node, nodes)).collect();
+    let mut shards = Shard::all_of(nodes, |node| node.port);
+    shards.iter_mut().for_each(|shard| shard.replicas.sort_unstable());
     shards.sort_by_key(|shard| shard.ranges[0]);
     shards
-}
-
-fn shard(primary: &SeenNode, nodes: &[SeenNode]) -> Shard {
-    let replica_of = |node: &&SeenNode| node.primary.as_deref() == Some(primary.id.as_str());
-    let mut replicas: Vec<u16> = nodes.iter().filter(replica_of).map(|node| node.port).collect();
-    replicas.sort_unstable();
-    Shard { ranges: primary.ranges.clone(), primary: primary.port, replicas }
 }
 
 /// Ranges as people write them.

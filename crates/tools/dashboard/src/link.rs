@@ -6,7 +6,7 @@ use std::net::ToSocketAddrs as _;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tessera_client::cluster::{self, Connector, LinkError};
+use tessera_client::cluster::{self, Connector, LinkError, SeenNode};
 use tessera_client::{ConnectOptions, Reply, reason};
 
 use crate::failure::{Code, Failure};
@@ -210,6 +210,11 @@ impl Link {
         commands: &[C],
     ) -> Result<Vec<Reply>, Failure> {
         self.link.ask_all(commands).map_err(|error| failure(&self.place, error))
+    }
+
+    /// All nodes, as this one sees them.
+    pub(crate) fn view(&mut self) -> Result<Vec<SeenNode>, Failure> {
+        self.link.view().map_err(|error| failure(&self.place, error))
     }
 
     /// Whether the node has closed the connection.

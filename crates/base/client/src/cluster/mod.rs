@@ -1,12 +1,19 @@
 //! The client for whole clusters, which all tools share.
 //!
-//! A [`Connector`] opens a [`Link`] to a node. A [`ClusterClient`] keeps a link to each node and
-//! learns the owners of slots from redirections. [`Topology`] is one node's map of the shards.
+//! | job | where |
+//! | --- | --- |
+//! | connect with TLS, log in, send commands | [`Connector`], which opens a [`Link`] |
+//! | read one node's view | [`Link::view`], which gives [`SeenNode`]s; [`Shard`] groups them |
+//! | keep a link to each node, find a slot's owner, follow MOVED and ASK | [`ClusterClient`] |
+//! | find a slot's replicas too, ignoring redirections | [`RoutingTable`] |
 //!
-//! No command is ever sent twice, because only the caller knows whether that is safe.
+//! No command is ever sent twice, because only the caller knows whether that is safe: `restore`
+//! repeats a write whose outcome is unknown, and `verify` must not.
+//!
+//! Deliberately not here: the state of all nodes together, which is `Survey` in `tessera-admin`.
 
 mod link;
-mod topology;
+mod routing;
 mod view;
 
 use std::collections::hash_map::{Entry, HashMap};
@@ -15,8 +22,8 @@ use tessera_slot::{SLOT_COUNT, Slot};
 
 use crate::{Redirection, Reply};
 pub use link::{Connector, Link, LinkError, Refusal};
-pub use topology::{Addresses, Shard, Topology};
-pub use view::{SeenNode, parse_nodes, parse_slots};
+pub use routing::{Addresses, RoutingTable};
+pub use view::{SeenNode, Shard, myself, parse_nodes, parse_slots};
 
 /// Links to the nodes of a cluster, opened on demand. Nodes are given by their numbers.
 pub struct ClusterClient {
@@ -85,8 +92,18 @@ impl ClusterClient {
         self.owners.get(slot.index())?.map(|node| node as usize)
     }
 
-    /// Notes the owner of a slot.
-    pub fn set_owner(&mut self, slot: Slot, node: usize) {
+    /// Notes the slots of a node that `source` has described, and returns that node's number.
+    pub fn learn(&mut self, source: usize, seen: &SeenNode) -> usize {
+        // The address at which a node has replied is better than the one that it announces.
+        let node = match seen.myself {
+            true => source,
+            false => self.addresses.number(seen.host_or(&self.addresses.get(source).0), seen.port),
+        };
+        seen.slots().iter().for_each(|slot| self.set_owner(slot, node));
+        node
+    }
+
+    fn set_owner(&mut self, slot: Slot, node: usize) {
         self.owners.resize(SLOT_COUNT, None);
         self.owners[slot.index()] = Some(node as u32);
     }

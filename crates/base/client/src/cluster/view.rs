@@ -1,4 +1,4 @@
-//! Parses CLUSTER NODES and CLUSTER SLOTS.
+//! One node's view of its cluster. All tools parse CLUSTER NODES and CLUSTER SLOTS here.
 
 use tessera_slot::{Slot, SlotSet};
 
@@ -48,6 +48,55 @@ impl SeenNode {
     pub fn slots(&self) -> SlotSet {
         let slots = self.ranges.iter().flat_map(|&(first, last)| first..=last);
         slots.filter_map(Slot::new).collect()
+    }
+
+    /// Whether it has this flag, such as `noaddr`.
+    pub fn has_flag(&self, flag: &str) -> bool {
+        self.flags.iter().any(|own| own == flag)
+    }
+
+    /// Whether it has completed its handshake and has a port for clients.
+    pub fn is_listening_member(&self) -> bool {
+        self.port != 0 && !self.handshake
+    }
+
+    /// Its host, or else `asked`: the host at which the describing node was reached.
+    pub fn host_or<'a>(&'a self, asked: &'a str) -> &'a str {
+        if self.host.is_empty() { asked } else { &self.host }
+    }
+}
+
+/// The entry of the node that was asked.
+pub fn myself(nodes: &[SeenNode]) -> Option<&SeenNode> {
+    nodes.iter().find(|node| node.myself)
+}
+
+/// A primary with slots, and its replicas. `N` identifies a node; by default it is the port.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Shard<N = u16> {
+    /// First and last slots of its ranges.
+    pub ranges: Vec<(u16, u16)>,
+    /// The node that serves them.
+    pub primary: N,
+    /// The nodes that follow it.
+    pub replicas: Vec<N>,
+}
+
+impl<N> Shard<N> {
+    /// The shards among these nodes, in their order.
+    pub fn all_of(nodes: &[SeenNode], identify: impl Fn(&SeenNode) -> N) -> Vec<Shard<N>> {
+        let shard = |primary: &SeenNode| {
+            let follows = |node: &&SeenNode| node.primary.as_ref() == Some(&primary.id);
+            let replicas = nodes.iter().filter(follows).map(&identify).collect();
+            Shard { ranges: primary.ranges.clone(), primary: identify(primary), replicas }
+        };
+        let serves = |node: &&SeenNode| node.primary.is_none() && !node.ranges.is_empty();
+        nodes.iter().filter(serves).map(shard).collect()
+    }
+
+    /// Whether the slot is in its ranges.
+    pub fn serves(&self, slot: Slot) -> bool {
+        self.ranges.iter().any(|&(first, last)| (first..=last).contains(&slot.number()))
     }
 }
 

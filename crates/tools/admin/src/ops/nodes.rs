@@ -351,13 +351,12 @@ impl Node {
 }
 
 fn is_absent(node: &SeenNode) -> bool {
-    node.flags.iter().any(|flag| ABSENT.contains(&flag.as_str()))
+    ABSENT.iter().any(|flag| node.has_flag(flag))
 }
 
 /// The host of a node; empty if the cluster has lost it.
 fn host_of<'a>(node: &'a SeenNode, first_host: &'a str) -> &'a str {
-    let has_address = !node.flags.iter().any(|flag| flag == "noaddr");
-    if has_address && node.host.is_empty() { first_host } else { &node.host }
+    if node.has_flag("noaddr") { &node.host } else { node.host_or(first_host) }
 }
 
 /// The nodes of a cluster that can be reached.
@@ -441,15 +440,8 @@ impl Cluster {
         {
             cx.found(Finding::Refuses { place: place.clone(), why });
         }
-        self.missing.push(Missing {
-            place,
-            host: host.to_owned(),
-            slots: other.slots(),
-            hostname: other.hostname,
-            id: other.id,
-            primary: other.primary,
-            refusal,
-        });
+        let host = host.to_owned();
+        self.missing.push(Missing { place, host, refusal, ..Missing::of(other) });
     }
 
     /// The nodes at two different places.

@@ -14,7 +14,7 @@ use super::nodes::{Cluster, Node};
 use super::released::{self, Outcome};
 use super::{Context, Error};
 use crate::migration::{exports, imports, percent};
-use crate::view::parse_nodes;
+use crate::view::SeenNode;
 
 /// How often a node is asked how far it is.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
@@ -204,8 +204,7 @@ pub(super) fn await_end(
         } else if last.state == "success" {
             return Ok(());
         } else if is_decided {
-            let nodes = node.ask(&["CLUSTER", "NODES"])?.text().unwrap_or_default();
-            if has_left(&nodes, slots, &last.target) {
+            if has_left(&node.view()?, slots, &last.target) {
                 return Ok(());
             }
             return stayed(if last.message.starts_with(UNDECIDED) {
@@ -223,8 +222,7 @@ pub(super) fn await_end(
 
 /// Whether the source's CLUSTER NODES lists the slots outside of the source's shard. A source that
 /// has given its last slot away may follow the target.
-fn has_left(nodes: &str, slots: &SlotSet, target: &str) -> bool {
-    let nodes = parse_nodes(nodes).unwrap_or_default();
+fn has_left(nodes: &[SeenNode], slots: &SlotSet, target: &str) -> bool {
     let Some(slot) = slots.iter().next() else { return false };
     let Some(owner) = nodes.iter().find(|node| node.slots().contains(slot)) else { return false };
     let shard = || nodes.iter().filter(|it| *it.primary.as_ref().unwrap_or(&it.id) == owner.id);
@@ -234,6 +232,7 @@ fn has_left(nodes: &str, slots: &SlotSet, target: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::view::parse_nodes;
 
     #[test]
     fn the_owner_after_the_decision_tells_whether_the_slots_have_moved() {
@@ -255,7 +254,8 @@ mod tests {
                 line("target", "master", "-"),
                 line("successor", "master", "-"),
             ];
-            assert_eq!(has_left(&nodes.concat(), &slots, "target"), expected, "{nodes:?}");
+            let seen = parse_nodes(&nodes.concat()).expect("three nodes");
+            assert_eq!(has_left(&seen, &slots, "target"), expected, "{nodes:?}");
         }
     }
 }

@@ -12,7 +12,7 @@ use tessera_slot::Slot;
 
 use crate::size::slot_times;
 use crate::survey::{self, NodeStatus};
-use crate::view::SeenNode;
+use crate::view::{SeenNode, myself};
 use crate::{Query, Refusal, migration, names};
 
 /// The number of slots per node whose load is sampled. The busiest so far are chosen.
@@ -154,8 +154,8 @@ impl Poller {
         self.names = names::by_id(nodes.map(|(it, place)| (&*it.id, &*it.hostname, &**place)));
         let members: BTreeSet<&String> = seen.iter().map(|node| &node.id).collect();
         self.known.retain(|node| node.id.as_ref().is_some_and(|id| members.contains(id)));
-        for node in seen.iter().filter(|node| node.port != 0 && !node.handshake) {
-            let host = if node.host.is_empty() { host } else { &node.host };
+        for node in seen.iter().filter(|node| node.is_listening_member()) {
+            let host = node.host_or(host);
             match self.known.iter_mut().find(|known| known.id.as_ref() == Some(&node.id)) {
                 // It may be somewhere else by now.
                 Some(known) if !known.is_reachable => {
@@ -206,8 +206,7 @@ fn moving<Q: Query>(session: &mut Q, seen: &[SeenNode]) -> Result<Vec<Moving>, Q
         let state = format!("{}{percent}", export.state);
         all.push(Moving { slots: ranges.join(", "), to: export.target, state });
     }
-    let own = seen.iter().find(|node| node.myself);
-    for (slot, to) in own.map(|own| own.migrating.as_slice()).unwrap_or_default() {
+    for (slot, to) in myself(seen).map(|own| own.migrating.as_slice()).unwrap_or_default() {
         let slots = slot.to_string();
         let left = session.ask(&["CLUSTER", "COUNTKEYSINSLOT", &slots])?.integer().unwrap_or(0);
         all.push(Moving { slots, to: to.clone(), state: format!("{left} keys left") });

@@ -113,8 +113,7 @@ impl Past {
                 Ok(reply) => reply.status.clone(),
                 Err(_) => {
                     let others = seen.iter().find(|node| node.id == *id);
-                    let is_failed =
-                        others.is_some_and(|node| node.flags.iter().any(|flag| flag == "fail"));
+                    let is_failed = others.is_some_and(|node| node.has_flag("fail"));
                     down.insert(id.clone(), if is_failed { "failed" } else { "no answer" });
                     self.silent(outcome, id, others)
                 }
@@ -296,21 +295,12 @@ mod tests {
         let seen = |node: &NodeStatus| SeenNode {
             id: node.id.clone(),
             host: node.host.clone(),
-            hostname: String::new(),
             port: 7000,
-            bus_port: 17_000,
             flags: silent.iter().filter(|id| **id == node.id).map(|_| "fail".to_owned()).collect(),
-            myself: false,
             primary: node.replica_of.clone(),
-            failing: false,
-            handshake: false,
-            pong_received: 0,
-            ping_sent: 0,
-            epoch: 0,
             linked: true,
             ranges: node.slots.ranges().map(|one| (one.start.number(), one.end.number())).collect(),
-            migrating: Vec::new(),
-            importing: Vec::new(),
+            ..SeenNode::default()
         };
         let seen: Vec<SeenNode> = nodes.iter().map(seen).collect();
         let outcome = |node: &NodeStatus| Outcome {

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use tessera_admin::create::{self, NewNodes, Stage};
 use tessera_admin::plan::Step;
-use tessera_admin::view::{self, SeenNode, Shard};
+use tessera_admin::view::{self, SeenNode, Shard, myself};
 use tessera_client::{ClientError, Reply, info_field, restore_functions};
 
 use super::plan::Plan;
@@ -81,7 +81,7 @@ impl<'a> Formation<'a> {
     /// Whether a node knows nobody, or is a primary without slots.
     pub(super) fn has_newcomers(&mut self) -> Result<bool, UpError> {
         let views = self.views()?;
-        Ok(views.iter().any(|view| view.len() == 1 || own(view).is_some_and(is_empty)))
+        Ok(views.iter().any(|view| view.len() == 1 || myself(view).is_some_and(is_empty)))
     }
 
     /// Has a member of the cluster meet a new node.
@@ -106,7 +106,7 @@ impl<'a> Formation<'a> {
         }
         self.await_acquaintance(plan.node_count().into())?;
         let views = self.views()?;
-        let members: Vec<&SeenNode> = views.iter().filter_map(|view| own(view)).collect();
+        let members: Vec<&SeenNode> = views.iter().filter_map(|view| myself(view)).collect();
         for (replica, primary) in share_replicas(&members, plan) {
             let (port, id) = (self.nodes[replica].port, &members[primary].id);
             // A primary that has given its slots away may have keys of theirs for another moment.
@@ -384,11 +384,6 @@ impl NewNodes for Formation<'_> {
     }
 
     fn begin(&mut self, _: Stage) {}
-}
-
-/// A node's own entry in its view.
-fn own(view: &[SeenNode]) -> Option<&SeenNode> {
-    view.iter().find(|node| node.myself)
 }
 
 /// A primary that serves nothing.

@@ -381,7 +381,7 @@ impl Node {
         let seen = view::parse_nodes(&text)
             .ok_or(ClientError::Protocol("CLUSTER NODES has another form".to_owned()))?;
         if self.id.is_none() {
-            self.id = seen.iter().find(|node| node.myself).map(|node| node.id.clone());
+            self.id = view::myself(&seen).map(|node| node.id.clone());
         }
         Ok(seen)
     }

@@ -1,6 +1,6 @@
 //! The state of each node of a running cluster, and its shards as a table.
 
-use tessera_admin::view::{SeenNode, Shard, show_ranges};
+use tessera_admin::view::{SeenNode, Shard, myself, show_ranges};
 use tessera_admin::watch::NodeState;
 
 use super::RunningCluster;
@@ -22,10 +22,10 @@ pub(super) fn state_of(node: &mut super::process::Node) -> NodeState {
 }
 
 fn own_state(seen: &[SeenNode]) -> NodeState {
-    match seen.iter().find(|node| node.myself) {
+    match myself(seen) {
         None => NodeState::Silent,
-        Some(myself) => match &myself.primary {
-            None => NodeState::Primary(myself.ranges.clone()),
+        Some(own) => match &own.primary {
+            None => NodeState::Primary(own.ranges.clone()),
             Some(id) => {
                 NodeState::Replica(seen.iter().find(|node| node.id == *id).map(|node| node.port))
             }

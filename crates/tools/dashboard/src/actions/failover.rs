@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use tessera_admin::view::parse_nodes;
+use tessera_admin::view::myself;
 
 use super::Run;
 use crate::failure::{Code, Failure};
@@ -34,7 +34,5 @@ pub(super) fn run(monitor: &Monitor, replica: &Place, run: &Run) -> Result<(), F
 }
 
 fn is_primary(monitor: &Monitor, node: &Place) -> Result<bool, Failure> {
-    let reply = monitor.open(node)?.call(&["CLUSTER", "NODES"])?;
-    let seen = parse_nodes(&reply.text().unwrap_or_default());
-    Ok(seen.iter().flatten().any(|node| node.myself && node.primary.is_none()))
+    Ok(myself(&monitor.open(node)?.view()?).is_some_and(|own| own.primary.is_none()))
 }

@@ -7,7 +7,7 @@ use serde_json::Value;
 use tessera_admin::ops::plan::{Change, NodeShare, PlannedStep, Summary};
 use tessera_admin::ops::{self, Context, Event, Operator, Options, Question, Share};
 use tessera_admin::protection::Protection;
-use tessera_admin::view::{SeenNode, parse_nodes, show_ranges};
+use tessera_admin::view::{SeenNode, show_ranges};
 
 use super::autopilot::{self, Request};
 use crate::ActionSettings;
@@ -88,9 +88,9 @@ impl<'a> Planner<'a> {
         let member = snapshot.members.iter().find(|member| member.is_up);
         let member = member.ok_or_else(|| Code::Unreachable.because("No node answers."))?;
         let mut link = monitor.open(&member.place)?;
-        let seen = parse_nodes(&link.call(&["CLUSTER", "NODES"])?.text().unwrap_or_default());
+        let seen = link.view()?;
         let entry = (member.place.host.clone(), member.place.port);
-        Ok(Planner { monitor, settings, link, entry, seen: seen.unwrap_or_default() })
+        Ok(Planner { monitor, settings, link, entry, seen })
     }
 
     pub(super) fn plan(&mut self, action: &Value) -> Result<Plan, Failure> {

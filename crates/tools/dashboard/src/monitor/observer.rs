@@ -189,8 +189,7 @@ impl Observer {
         let (status, mut old) = (&reference.report.status, std::mem::take(&mut self.probes));
         for node in reference.seen.iter().filter(|node| !node.handshake).take(NODES_MAX) {
             let is_up = readings.get(&node.id).is_some_and(Result::is_ok);
-            let host = if node.host.is_empty() { &status.host } else { &node.host };
-            let place = Place { host: host.clone(), port: node.port };
+            let place = Place { host: node.host_or(&status.host).to_owned(), port: node.port };
             // The address at which a node has replied is better than the one that it announces.
             let place = Place::parse(&status.place).filter(|_| node.myself).unwrap_or(place);
             let kept = old.remove(&node.id);

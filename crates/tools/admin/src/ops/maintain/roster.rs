@@ -153,13 +153,7 @@ impl Roster {
                 }
             }
         }
-        for member in missing {
-            let place = format!("{}:{}", member.host, member.port);
-            let slots = member.slots();
-            let SeenNode { host, hostname, id, primary, .. } = member;
-            let missing = Missing { place, host, hostname, id, primary, slots, refusal: None };
-            picture.survey.missing.push(missing);
-        }
+        picture.survey.missing.extend(missing.into_iter().map(Missing::of));
         picture.survey.use_host_names();
         picture
     }
@@ -259,5 +253,5 @@ fn places(members: &[SeenNode]) -> Vec<(String, u16)> {
 }
 
 fn has_address(member: &SeenNode) -> bool {
-    member.port != 0 && !member.host.is_empty() && member.flags.iter().all(|flag| flag != "noaddr")
+    member.port != 0 && !member.host.is_empty() && !member.has_flag("noaddr")
 }

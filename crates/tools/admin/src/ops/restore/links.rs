@@ -78,14 +78,8 @@ impl Links {
         let mut covered = 0;
         let info = self.ask(guide, &["CLUSTER", "INFO"])?.text().unwrap_or_default();
         let arbiters = Voting::read(&info).arbiters;
-        for seen in self.view(guide)?.iter().filter(|seen| seen.port != 0 && !seen.handshake) {
-            let node = if seen.myself {
-                guide
-            } else {
-                self.client.addresses.named_by(guide, &seen.host, seen.port)
-            };
-            let slots = seen.slots();
-            slots.iter().for_each(|slot| self.client.set_owner(slot, node));
+        for seen in self.view(guide)?.iter().filter(|seen| seen.is_listening_member()) {
+            let (node, slots) = (self.client.learn(guide, seen), seen.slots());
             covered += slots.len();
             let is_primary = seen.primary.is_none() && !arbiters.contains(&seen.id);
             if is_primary && !(slots.is_empty() && (seen.failing || !seen.linked)) {

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use tessera_client::cluster::{ClusterClient, Link, LinkError, Topology};
+use tessera_client::cluster::{ClusterClient, Link, LinkError, RoutingTable};
 use tessera_client::{Redirection, Reply};
 
 use super::Run;
@@ -91,7 +91,7 @@ pub(super) struct Client<'a> {
     run: &'a Run,
     habit: Habit,
     random: Random,
-    topology: Topology,
+    routes: RoutingTable,
     refreshed_at: Instant,
     nodes: ClusterClient,
     /// The same nodes, on READONLY connections.
@@ -107,7 +107,7 @@ impl<'a> Client<'a> {
             run,
             habit,
             random: Random::new(seed),
-            topology: run.topology.clone(),
+            routes: run.routes.clone(),
             refreshed_at: run.start,
             nodes: run.client(habit.reply_timeout()),
             readonly: run.client(habit.reply_timeout()),
@@ -156,7 +156,7 @@ impl<'a> Client<'a> {
             self.refresh(REFRESH_AFTER_ERROR);
             left.retain(|&at| {
                 let slot = self.run.targets[at].slot;
-                let shard = self.topology.shards.iter().find(|shard| shard.serves(slot));
+                let shard = self.routes.shard_of(slot);
                 let node = shard.map(|shard| shard.primary).filter(|node| !self.avoids(*node));
                 let is_done = node.is_some_and(|node| self.perform(at, node, request));
                 if is_done {
@@ -173,7 +173,7 @@ impl<'a> Client<'a> {
     fn choose(&mut self) -> Option<(usize, usize, Request)> {
         let at = self.random.below(self.run.targets.len() as u64) as usize;
         let target = &self.run.targets[at];
-        let shard = self.topology.shards.iter().find(|shard| shard.serves(target.slot))?;
+        let shard = self.routes.shard_of(target.slot)?;
         let node = self.habit.home().unwrap_or(shard.primary);
         let request = match self.habit {
             _ if shard.replicas.contains(&node) => Request::ReplicaRead,
@@ -192,7 +192,7 @@ impl<'a> Client<'a> {
 
     /// Asks a node for the slots, if the last time is longer ago than `age`.
     fn refresh(&mut self, age: Duration) {
-        if !self.topology.is_cluster || self.refreshed_at.elapsed() < age {
+        if !self.routes.is_cluster || self.refreshed_at.elapsed() < age {
             return;
         }
         let addresses = &self.run.addresses;
@@ -201,8 +201,8 @@ impl<'a> Client<'a> {
         if self.avoids(node) {
             return;
         }
-        match self.link(node, false).and_then(|one| Topology::of_cluster(one, addresses)) {
-            Ok(topology) if !topology.shards.is_empty() => self.topology = topology,
+        match self.link(node, false).and_then(|one| RoutingTable::of_cluster(one, addresses)) {
+            Ok(routes) if !routes.shards.is_empty() => self.routes = routes,
             _ => self.disconnect(node),
         }
         self.refreshed_at = Instant::now();

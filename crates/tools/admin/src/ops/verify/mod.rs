@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use tessera_client::cluster::{Addresses, ClusterClient, Connector, Topology};
+use tessera_client::cluster::{Addresses, ClusterClient, Connector, RoutingTable};
 
 use super::{Context, Error, Place};
 use crate::verify::{History, Key, check};
@@ -35,7 +35,7 @@ struct Run {
     targets: Vec<Target>,
     addresses: Addresses,
     /// The cluster at the start.
-    topology: Topology,
+    routes: RoutingTable,
     start: Instant,
     /// The value of the next write.
     next_value: AtomicU64,
@@ -49,7 +49,7 @@ pub fn run(cx: &Context<'_>, entry: Place, pause: Duration) -> Result<Verdict, E
     if cx.options.verifies_transactions {
         return transactions::verify(cx, &run);
     }
-    let nodes = run.topology.nodes();
+    let nodes = run.routes.nodes();
     let mut records = run.work(cx, |number, pause| {
         Client::new(&run, Habit::of(number, &nodes), 1 + number as u64).work(pause)
     })?;
@@ -73,8 +73,8 @@ impl Run {
     fn prepare(cx: &Context<'_>, (host, port): Place, pause: Duration) -> Result<Run, Error> {
         let addresses = Addresses::default();
         let connector = cx.expecting_faults().connector;
-        let topology = Topology::discover(&mut connector.open(&host, port)?, &addresses)?;
-        if topology.shards.is_empty() {
+        let routes = RoutingTable::discover(&mut connector.open(&host, port)?, &addresses)?;
+        if routes.shards.is_empty() {
             return Err(Error::NoSlots { host, port });
         }
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -83,11 +83,11 @@ impl Run {
         let count = cx.options.keys.div_ceil(1 + usize::from(cx.options.verifies_transactions));
         cx.operator.defer_stops()?;
         Ok(Run {
-            targets: workload::targets(&prefix, count, &topology),
+            targets: workload::targets(&prefix, count, &routes),
             connector,
             prefix,
             addresses,
-            topology,
+            routes,
             start: Instant::now(),
             next_value: AtomicU64::new(1),
             pause: if pause.is_zero() { PAUSE } else { pause },
@@ -101,7 +101,7 @@ impl Run {
         cx: &Context<'_>,
         client: impl Fn(usize, Duration) -> T + Sync,
     ) -> Result<Vec<T>, Error> {
-        let count = (4 * self.topology.nodes().len()).clamp(8, 256);
+        let count = (4 * self.routes.nodes().len()).clamp(8, 256);
         let (count, duration) = (cx.options.clients.unwrap_or(count), cx.options.duration);
         cx.step(&format!(
             "Running clients for {} s: {count} of them, with keys under {}",

@@ -45,7 +45,7 @@ pub(super) fn verify(cx: &Context<'_>, run: &Run) -> Result<Verdict, Error> {
     let workload = Mutex::new(Workload::new(&run.prefix, slots));
     let shared = Shared { run, proxies: proxies(run)?, workload, errors: Mutex::default() };
     run.work(cx, |number, pause| {
-        let is_direct = run.topology.is_cluster && number % 4 == 3;
+        let is_direct = run.routes.is_cluster && number % 4 == 3;
         Client::new(&shared, if is_direct { Port::Cluster } else { Port::Proxy }, number)
             .work(pause);
     })?;
@@ -67,8 +67,8 @@ pub(super) fn verify(cx: &Context<'_>, run: &Run) -> Result<Verdict, Error> {
 
 /// The proxy ports of a cluster's nodes. A server that says it is alone may be one itself.
 fn proxies(run: &Run) -> Result<Vec<usize>, Error> {
-    let (nodes, mut proxies) = (run.topology.nodes(), Vec::new());
-    if !run.topology.is_cluster {
+    let (nodes, mut proxies) = (run.routes.nodes(), Vec::new());
+    if !run.routes.is_cluster {
         return Ok(nodes);
     }
     let directive =
@@ -132,7 +132,7 @@ impl<'a> Client<'a> {
     fn choose_node(&mut self) {
         let nodes = match self.port {
             Port::Proxy => &self.shared.proxies,
-            Port::Cluster => &self.shared.run.topology.nodes(),
+            Port::Cluster => &self.shared.run.routes.nodes(),
         };
         self.node = nodes[self.random.below(nodes.len() as u64) as usize];
     }

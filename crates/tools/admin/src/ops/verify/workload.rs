@@ -1,7 +1,7 @@
 //! The keys of a run, the commands on them, and the meaning of the replies.
 
 use tessera_client::Reply;
-use tessera_client::cluster::Topology;
+use tessera_client::cluster::RoutingTable;
 use tessera_slot::{SLOT_COUNT, Slot};
 
 use crate::random::Random;
@@ -25,10 +25,10 @@ pub(super) struct Target {
 }
 
 /// Spreads keys evenly over the slots. A shard that gets none that way gets one of each shape.
-pub(super) fn targets(prefix: &str, count: usize, topology: &Topology) -> Vec<Target> {
+pub(super) fn targets(prefix: &str, count: usize, routes: &RoutingTable) -> Vec<Target> {
     let evenly = (0..count).map(|number| Slot::from_low_bits((number * SLOT_COUNT / count) as u16));
     let mut slots: Vec<Slot> = evenly.collect();
-    for shard in &topology.shards {
+    for shard in &routes.shards {
         if !slots.iter().any(|slot| shard.serves(*slot)) {
             slots.extend([Slot::from_low_bits(shard.ranges[0].0); SHAPES.len()]);
         }
@@ -173,7 +173,7 @@ mod tests {
     fn a_shard_with_one_slot_gets_keys_too() {
         let shard = |ranges| Shard { primary: 0, replicas: Vec::new(), ranges };
         let shards = vec![shard(vec![(0, 16_382)]), shard(vec![(16_383, 16_383)])];
-        let targets = targets("p:", 4, &Topology { is_cluster: true, shards });
+        let targets = targets("p:", 4, &RoutingTable { is_cluster: true, shards });
         let slot = |target: &Target| Slot::of_key(target.names[1].as_bytes()).number();
         let expected = [0, 4096, 8192, 12_288, 16_383, 16_383, 16_383, 16_383];
         assert_eq!(targets.iter().map(slot).collect::<Vec<_>>(), expected);

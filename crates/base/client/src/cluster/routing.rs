@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use tessera_slot::Slot;
 
-use super::{Link, LinkError, SeenNode};
+use super::{Link, LinkError, SeenNode, Shard};
 use crate::{Redirection, info_field};
 
 /// Numbers the nodes, so that an operation need not carry an address. Clones share the numbers.
@@ -23,14 +23,6 @@ impl Addresses {
             all.push((host.to_owned(), port));
             all.len() - 1
         })
-    }
-
-    /// The same for an address that the node `source` has named. An empty host is its own.
-    pub fn named_by(&self, source: usize, host: &str, port: u16) -> usize {
-        match host {
-            "" => self.number(&self.get(source).0, port),
-            host => self.number(host, port),
-        }
     }
 
     /// The number of the node that `source` redirects to.
@@ -54,61 +46,40 @@ impl Addresses {
     }
 }
 
-/// A primary with slots, and its replicas.
+/// The numbers of the nodes that serve each slot, according to one node. A single server is one
+/// shard.
 #[derive(Clone)]
-pub struct Shard {
-    /// The primary's number.
-    pub primary: usize,
-    /// The replicas' numbers.
-    pub replicas: Vec<usize>,
-    /// First and last slots of its ranges.
-    pub ranges: Vec<(u16, u16)>,
-}
-
-impl Shard {
-    /// Whether the slot is in its ranges.
-    pub fn serves(&self, slot: Slot) -> bool {
-        self.ranges.iter().any(|&(first, last)| (first..=last).contains(&slot.number()))
-    }
-}
-
-/// The shards, as one node sees them. A single server is one shard.
-#[derive(Clone)]
-pub struct Topology {
+pub struct RoutingTable {
     /// False for a single server.
     pub is_cluster: bool,
     /// Empty if no node serves a slot.
-    pub shards: Vec<Shard>,
+    pub shards: Vec<Shard<usize>>,
 }
 
-impl Topology {
+impl RoutingTable {
     /// Asks a server that may or may not be a node of a cluster.
-    pub fn discover(link: &mut Link, addresses: &Addresses) -> Result<Topology, LinkError> {
+    pub fn discover(link: &mut Link, addresses: &Addresses) -> Result<RoutingTable, LinkError> {
         let info = link.call(&["INFO", "cluster"])?.text().unwrap_or_default();
         if info_field(&info, "cluster_enabled") == Some("1") {
-            return Topology::of_cluster(link, addresses);
+            return RoutingTable::of_cluster(link, addresses);
         }
         let primary = addresses.number(&link.host, link.port);
         let ranges = vec![(Slot::MIN.number(), Slot::MAX.number())];
         let shards = vec![Shard { primary, replicas: Vec::new(), ranges }];
-        Ok(Topology { is_cluster: false, shards })
+        Ok(RoutingTable { is_cluster: false, shards })
     }
 
     /// Asks a node of a cluster.
-    pub fn of_cluster(link: &mut Link, addresses: &Addresses) -> Result<Topology, LinkError> {
+    pub fn of_cluster(link: &mut Link, addresses: &Addresses) -> Result<RoutingTable, LinkError> {
         let mut seen = link.view()?;
-        seen.retain(|node| node.port != 0 && !node.handshake);
-        let number = |node: &SeenNode| {
-            let host = if node.host.is_empty() { &link.host } else { &node.host };
-            addresses.number(host, node.port)
-        };
-        let shard = |primary: &SeenNode| {
-            let follows = |node: &&SeenNode| node.primary.as_ref() == Some(&primary.id);
-            let replicas = seen.iter().filter(follows).map(number).collect();
-            Shard { primary: number(primary), replicas, ranges: primary.ranges.clone() }
-        };
-        let serving = seen.iter().filter(|node| node.primary.is_none() && !node.ranges.is_empty());
-        Ok(Topology { is_cluster: true, shards: serving.map(shard).collect() })
+        seen.retain(SeenNode::is_listening_member);
+        let number = |node: &SeenNode| addresses.number(node.host_or(&link.host), node.port);
+        Ok(RoutingTable { is_cluster: true, shards: Shard::all_of(&seen, number) })
+    }
+
+    /// The shard that serves a slot.
+    pub fn shard_of(&self, slot: Slot) -> Option<&Shard<usize>> {
+        self.shards.iter().find(|shard| shard.serves(slot))
     }
 
     /// All nodes, the primaries first.
