@@ -3,7 +3,7 @@
 //! [`plan`] gives all steps towards a goal that names nodes, for the tools and the dashboard.
 //! [`shape::next_steps`] chooses the nodes itself, for autopilot. Both place copies by `layout.rs`
 //! and slots by `balance.rs`. `shares.rs` weighs the slots' bytes and load for that, and
-//! `division/` divides them in a resize.
+//! `division/` divides them in a resize. [`survival`] tells which shards a lost host would stop.
 //!
 //! Deliberately not here: observing a cluster, and carrying steps out.
 
@@ -15,6 +15,7 @@ mod memory;
 pub mod shape;
 mod shares;
 mod steps;
+pub mod survival;
 
 pub use balance::weigh;
 pub use layout::{Layout, Overlap, even_share};

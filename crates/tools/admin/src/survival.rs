@@ -1,10 +1,12 @@
 //! Decides for each host and zone whether the cluster survives its loss without an operator.
 //!
-//! Nodes that do not reply count as lost already.
+//! Nodes that do not reply count as lost already. The rule for shards is in
+//! [`tessera_plan::survival`], which the nodes use too.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
+use tessera_plan::survival::{Outage, Survivor, outages};
 
 use crate::survey::{NodeStatus, Survey};
 use crate::voting::Electorate;
@@ -100,27 +102,30 @@ fn problems(survey: &Survey, electorates: &[Electorate], left: &[&NodeStatus]) -
             problems.push(format!("no majority ({count} of {all} {})", electorate.noun()));
         }
     }
-    let replying = survey.nodes.iter().map(|node| (&node.id, &node.slots, Some(node)));
-    let missing = survey.missing.iter().map(|node| (&node.id, &node.slots, None));
-    let mut shards: BTreeMap<&str, Vec<&NodeStatus>> = BTreeMap::new();
-    left.iter().for_each(|node| shards.entry(node.primary_id()).or_default().push(node));
-    let mut without_copy = Vec::new();
-    let mut below_minimum = Vec::new();
-    for (id, _, primary) in replying.chain(missing).filter(|(_, slots, _)| !slots.is_empty()) {
-        let shard = shards.remove(id.as_str()).unwrap_or_default();
-        match shard.iter().find(|node| node.id == *id || is_electable(node, primary)) {
-            None => without_copy.push(id),
-            Some(leader) if shard.len() <= required_replicas(leader) => below_minimum.push(id),
-            Some(_) => {}
+    let stopped = stopped_shards(survey, left);
+    for (outage, text) in [
+        (Outage::NoLeader, "no eligible replica of"),
+        (Outage::TooFewReplicas, "min-sync-replicas stops"),
+    ] {
+        let ids: Vec<_> = stopped.iter().filter(|it| it.1 == outage).map(|it| it.0).collect();
+        if !ids.is_empty() {
+            problems.push(format!("{text} {}", survey.places_of(ids)));
         }
     }
-    if !without_copy.is_empty() {
-        problems.push(format!("no eligible replica of {}", survey.places_of(without_copy)));
-    }
-    if !below_minimum.is_empty() {
-        problems.push(format!("min-sync-replicas stops {}", survey.places_of(below_minimum)));
-    }
     problems
+}
+
+/// The shards that the nodes that are left could not serve, by the ids of their primaries.
+fn stopped_shards<'a>(survey: &'a Survey, left: &[&'a NodeStatus]) -> Vec<(&'a String, Outage)> {
+    let serving = survey.nodes.iter().filter(|node| !node.slots.is_empty());
+    let replying: BTreeMap<&String, &NodeStatus> = serving.map(|node| (&node.id, node)).collect();
+    let missing = survey.missing.iter().filter(|node| !node.slots.is_empty()).map(|node| &node.id);
+    let survivors = left.iter().map(|&node| {
+        let primary = node.replica_of.as_ref().unwrap_or(&node.id);
+        let is_electable = is_electable(node, replying.get(primary).copied());
+        Survivor { id: &node.id, primary, is_electable, required_replicas: required_replicas(node) }
+    });
+    outages(replying.keys().copied().chain(missing), survivors)
 }
 
 /// Whether a replica can replace its primary, which is `None` if it does not reply.

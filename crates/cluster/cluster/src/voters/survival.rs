@@ -3,8 +3,7 @@
 use super::choice::host_of;
 use crate::node::Node;
 use crate::nodes::Nodes;
-use std::collections::BTreeMap;
-use tessera_slot::NodeId;
+use tessera_plan::survival::{Survivor, outages};
 
 impl Nodes {
     /// Whether the loss of this host would leave no majority, or a shard without an electable copy
@@ -12,17 +11,14 @@ impl Nodes {
     pub(crate) fn depend_on_own_host(&self, least_replicas: usize) -> bool {
         let own = host_of(self.me());
         let survives = |node: &Node| node.is_healthy() && host_of(node) != own;
-        let mut shards: BTreeMap<NodeId, Vec<&Node>> = BTreeMap::new();
-        for node in self.members().filter(|node| survives(node)) {
-            shards.entry(node.primary().unwrap_or(node.id)).or_default().push(node);
-        }
-        let stops = |primary: &Node| {
-            let left = shards.get(&primary.id).map_or(&[][..], Vec::as_slice);
-            let can_lead = |node: &&Node| node.id == primary.id || node.may_stand();
-            left.len() <= least_replicas || !left.iter().any(can_lead)
-        };
-        let mut primaries = self.iter().filter(|node| node.serves_slots());
-        self.size() > 0 && (!self.is_quorum(survives) || primaries.any(stops))
+        let survivors = self.members().filter(|node| survives(node)).map(|node| Survivor {
+            id: node.id,
+            primary: node.primary().unwrap_or(node.id),
+            is_electable: node.may_stand(),
+            required_replicas: least_replicas,
+        });
+        let primaries = self.iter().filter(|node| node.serves_slots()).map(|node| node.id);
+        self.size() > 0 && (!self.is_quorum(survives) || !outages(primaries, survivors).is_empty())
     }
 }
 
