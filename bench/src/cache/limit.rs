@@ -4,7 +4,7 @@
 //! Fragmentation grows when evictions begin, so a part of the target is held back until then.
 
 /// The search for one server. All values are bytes.
-pub(super) struct Search {
+pub(super) struct LimitFinder {
     target: u64,
     reserve: u64,
     limit: u64,
@@ -12,9 +12,9 @@ pub(super) struct Search {
     fitting: u64,
 }
 
-impl Search {
-    pub(super) fn new(target: u64) -> Search {
-        Search { target, reserve: target / 16, limit: 0, fitting: 0 }
+impl LimitFinder {
+    pub(super) fn new(target: u64) -> LimitFinder {
+        LimitFinder { target, reserve: target / 16, limit: 0, fitting: 0 }
     }
 
     /// Aims at the whole target from now on.
@@ -46,15 +46,15 @@ mod tests {
     #[test]
     fn the_target_is_met_from_below_and_an_excess_is_subtracted_once() {
         let resident = |counted: u64| 10_000 + counted * 3 / 2;
-        let mut search = Search::new(100_000);
-        search.release_reserve();
+        let mut finder = LimitFinder::new(100_000);
+        finder.release_reserve();
         let mut limit = 1000;
         for _ in 0..10 {
-            limit = search.step(limit, resident(limit));
+            limit = finder.step(limit, resident(limit));
             assert!(resident(limit) <= 100_000);
         }
         assert!(resident(limit) > 99_900);
-        assert_eq!(search.step(limit, 103_000), limit - 3000);
-        assert_eq!(search.step(limit - 3000, 103_000), limit - 3000);
+        assert_eq!(finder.step(limit, 103_000), limit - 3000);
+        assert_eq!(finder.step(limit - 3000, 103_000), limit - 3000);
     }
 }

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, bail, ensure};
 use tessera_client::info_field;
 
 use super::clients::Clients;
-use super::limit::Search;
+use super::limit::LimitFinder;
 use super::protocol::Protocol;
 use super::trace::Request;
 use super::{Case, Memory, Plan};
@@ -33,7 +33,7 @@ pub(super) struct Subject {
     pub(super) cpu_in_slices: Duration,
     replica: Option<Server>,
     protocol: Protocol,
-    search: Option<Search>,
+    finder: Option<LimitFinder>,
 }
 
 impl Subject {
@@ -56,7 +56,7 @@ impl Subject {
             cpu_in_slices: Duration::ZERO,
             replica,
             protocol,
-            search: None,
+            finder: None,
         };
         let Some(policy) = case.policy() else { return Ok(subject) };
         if protocol == Protocol::Resp {
@@ -67,7 +67,7 @@ impl Subject {
             Memory::Resident(bytes) => {
                 let empty = subject.server.resident_memory()?;
                 ensure!(empty < bytes, "the empty server already takes {} MiB", empty >> 20);
-                subject.search = Some(Search::new(bytes));
+                subject.finder = Some(LimitFinder::new(bytes));
             }
         }
         Ok(subject)
@@ -89,11 +89,11 @@ impl Subject {
 
     /// Moves the limit towards the target for resident memory, if there is one.
     pub(super) fn adjust_limit(&mut self, status: Status) -> Result<()> {
-        let Some(search) = &mut self.search else { return Ok(()) };
+        let Some(finder) = &mut self.finder else { return Ok(()) };
         if status.evicted > status.keys / 3 {
-            search.release_reserve();
+            finder.release_reserve();
         }
-        let limit = search.step(status.counted, self.server.resident_memory()?);
+        let limit = finder.step(status.counted, self.server.resident_memory()?);
         self.set_limit(limit)
     }
 

@@ -34,7 +34,7 @@ const LATENCY_MAX: u64 = 60_000_000_000;
 
 /// The measurements of one thread.
 #[derive(Debug)]
-pub(super) struct Part {
+pub(super) struct Measurements {
     pub(super) started: Instant,
     pub(super) last_reply: Instant,
     pub(super) latencies: Histogram<u64>,
@@ -58,10 +58,10 @@ pub(super) fn run(
     common: &Common,
     share: (usize, usize),
     news: Option<Sender<News>>,
-) -> Result<Part, LoadError> {
+) -> Result<Measurements, LoadError> {
     let mut generator = Generator::new(load, common, share, news)?;
     generator.run()?;
-    Ok(generator.part())
+    Ok(generator.measurements())
 }
 
 /// CPU time of this thread so far.
@@ -492,9 +492,9 @@ impl<'a> Generator<'a> {
         Ok(())
     }
 
-    fn part(self) -> Part {
+    fn measurements(self) -> Measurements {
         let nulls: u64 = self.connections.iter().map(|one| one.counter.nulls).sum();
-        Part {
+        Measurements {
             started: self.started,
             last_reply: self.last_reply,
             latencies: self.latencies,

@@ -39,7 +39,7 @@ pub use replies::{NotResp, ReplyCounter};
 pub use requests::{Places, Template, TemplateError};
 
 use follow::Map;
-use generator::Part;
+use generator::Measurements;
 use keys::Turns;
 use requests::Recipe;
 
@@ -232,8 +232,8 @@ pub(crate) struct Common {
 /// A report from a load thread.
 #[derive(Debug)]
 enum News {
-    /// Its part is over.
-    Over(Box<Result<Part, LoadError>>),
+    /// A thread has finished.
+    Over(Box<Result<Measurements, LoadError>>),
     /// A node has not taken a command, by the map of this version.
     Moved {
         version: u64,
@@ -324,24 +324,24 @@ pub fn run_watched(
     };
     let threads = load.threads.clamp(1, load.connections.max(nodes.len()));
     let (sender, receiver) = channel();
-    let mut parts = Vec::new();
+    let mut measured = Vec::new();
     std::thread::scope(|scope| {
         for thread in 0..threads {
             let (common, sender) = (&common, sender.clone());
             let news = ask.map(|_| sender.clone());
             scope.spawn(move || {
-                let part = generator::run(load, common, (thread, threads), news);
+                let one = generator::run(load, common, (thread, threads), news);
                 // It is waited for.
-                let _ = sender.send(News::Over(Box::new(part)));
+                let _ = sender.send(News::Over(Box::new(one)));
             });
         }
         // Only the threads have one now, so that a panic of theirs is noticed.
         drop(sender);
-        while parts.len() < threads {
+        while measured.len() < threads {
             match receiver.recv_timeout(LOOK_EVERY) {
-                Ok(News::Over(part)) => {
-                    common.is_over.fetch_or(part.is_err(), Relaxed);
-                    parts.push(*part);
+                Ok(News::Over(one)) => {
+                    common.is_over.fetch_or(one.is_err(), Relaxed);
+                    measured.push(*one);
                 }
                 Ok(News::Moved { version, witness }) => {
                     let is_news = version == common.version.load(Relaxed);
@@ -356,15 +356,15 @@ pub fn run_watched(
             }
         }
     });
-    let parts = parts.into_iter().collect::<Result<Vec<Part>, _>>()?;
-    Ok(together(parts))
+    let measured = measured.into_iter().collect::<Result<Vec<Measurements>, _>>()?;
+    Ok(together(measured))
 }
 
 /// One outcome of those of all threads.
-fn together(parts: Vec<Part>) -> Outcome {
+fn together(measured: Vec<Measurements>) -> Outcome {
     let now = Instant::now();
-    let started = parts.iter().map(|part| part.started).min().unwrap_or(now);
-    let ended = parts.iter().map(|part| part.last_reply).max().unwrap_or(now);
+    let started = measured.iter().map(|one| one.started).min().unwrap_or(now);
+    let ended = measured.iter().map(|one| one.last_reply).max().unwrap_or(now);
     let mut all = Outcome {
         commands: 0,
         elapsed: ended.saturating_duration_since(started),
@@ -375,14 +375,14 @@ fn together(parts: Vec<Part>) -> Outcome {
         sent_again: 0,
         own_cpu: Duration::ZERO,
     };
-    for part in parts {
-        all.commands += part.latencies.len();
-        all.latencies.add(&part.latencies).expect("all have the same bounds");
-        all.response_times.add(&part.response_times).expect("all have the same bounds");
-        all.batches.extend(part.batches);
-        all.nulls += part.nulls;
-        all.sent_again += part.sent_again;
-        all.own_cpu += part.own_cpu;
+    for one in measured {
+        all.commands += one.latencies.len();
+        all.latencies.add(&one.latencies).expect("all have the same bounds");
+        all.response_times.add(&one.response_times).expect("all have the same bounds");
+        all.batches.extend(one.batches);
+        all.nulls += one.nulls;
+        all.sent_again += one.sent_again;
+        all.own_cpu += one.own_cpu;
     }
     all
 }

@@ -113,7 +113,7 @@ enum Outcome {
 }
 
 /// A file of a set.
-struct Part<'a> {
+struct AofFile<'a> {
     /// As it is called in messages.
     name: &'a str,
     path: &'a Path,
@@ -150,7 +150,7 @@ impl Check<'_> {
         self.say("Start checking Old-Style AOF")?;
         let name = path.display().to_string();
         let has_rdb = starts_with_rdb(path)?;
-        let outcome = self.file(&Part { name: &name, path, is_last: true }, has_rdb)?;
+        let outcome = self.file(&AofFile { name: &name, path, is_last: true }, has_rdb)?;
         self.conclude(&outcome, "AOF", &name)
     }
 
@@ -171,8 +171,8 @@ impl Check<'_> {
             let has_rdb = starts_with_rdb(&path)?;
             let form = if has_rdb { "RDB" } else { "RESP" };
             self.say(&format!("Start to check BASE AOF ({form} format)."))?;
-            let part = Part { name: &base.name, path: &path, is_last: left == 0 };
-            let outcome = self.file(&part, has_rdb)?;
+            let aof = AofFile { name: &base.name, path: &path, is_last: left == 0 };
+            let outcome = self.file(&aof, has_rdb)?;
             self.conclude(&outcome, "BASE AOF", &base.name)?;
             self.before = None;
         }
@@ -182,8 +182,8 @@ impl Check<'_> {
         for file in &manifest.increments {
             left -= 1;
             let path = dir.join(&file.name);
-            let part = Part { name: &file.name, path: &path, is_last: left == 0 };
-            let outcome = self.file(&part, false)?;
+            let aof = AofFile { name: &file.name, path: &path, is_last: left == 0 };
+            let outcome = self.file(&aof, false)?;
             self.compare_end(file)?;
             self.conclude(&outcome, "INCR AOF", &file.name)?;
         }
@@ -202,8 +202,8 @@ impl Check<'_> {
         }
     }
 
-    fn file(&mut self, part: &Part<'_>, has_rdb: bool) -> Result<Outcome, Stop> {
-        let mut file = open(part.path)?;
+    fn file(&mut self, aof: &AofFile<'_>, has_rdb: bool) -> Result<Outcome, Stop> {
+        let mut file = open(aof.path)?;
         let size = file.metadata()?.len();
         if size == 0 {
             return Ok(Outcome::Empty);
@@ -212,7 +212,7 @@ impl Check<'_> {
         let position = self.before.as_ref().and_then(|before| before.position);
         let start = Start { from, position, ..Start::of(size) };
         if self.args.accept_edits {
-            self.accept_edits(part, start)?;
+            self.accept_edits(aof, start)?;
         }
         file.seek(SeekFrom::Start(from))?;
         let mut objection = None;
@@ -223,18 +223,18 @@ impl Check<'_> {
         })?;
         self.before = Some(check.clone());
         let outcome = match check.cut {
-            Some(cut) => self.cut_to_time(part, cut)?,
-            None => self.report(part, size, &check)?,
+            Some(cut) => self.cut_to_time(aof, cut)?,
+            None => self.report(aof, size, &check)?,
         };
         // Such a command is no damage, so --fix does not cut the file there.
         match objection.filter(|(at, _)| *at < check.valid_up_to) {
-            Some((_, why)) => stop(format!("AOF {} cannot be applied in full. {why}.", part.name)),
+            Some((_, why)) => stop(format!("AOF {} cannot be applied in full. {why}.", aof.name)),
             None => Ok(outcome),
         }
     }
 
-    fn accept_edits(&mut self, part: &Part<'_>, start: Start) -> Result<(), Stop> {
-        let mut file = OpenOptions::new().read(true).write(true).open(part.path)?;
+    fn accept_edits(&mut self, aof: &AofFile<'_>, start: Start) -> Result<(), Stop> {
+        let mut file = OpenOptions::new().read(true).write(true).open(aof.path)?;
         file.seek(SeekFrom::Start(start.from))?;
         let mut count = 0;
         correct_checksums(&file, start, |at, line| {
@@ -242,7 +242,7 @@ impl Check<'_> {
             file.write_all_at(line, at)
         })?;
         file.sync_all()?;
-        self.say(&format!("Renewed {count} checksums in AOF {}", part.name))
+        self.say(&format!("Renewed {count} checksums in AOF {}", aof.name))
     }
 
     /// Reads the RDB part of a file, and gives its length.
@@ -264,13 +264,13 @@ impl Check<'_> {
         }
     }
 
-    fn cut_to_time(&mut self, part: &Part<'_>, at: u64) -> Result<Outcome, Stop> {
+    fn cut_to_time(&mut self, aof: &AofFile<'_>, at: u64) -> Result<Outcome, Stop> {
         let time = self.args.truncate_to_timestamp.unwrap_or_default();
-        let path = part.path.display();
+        let path = aof.path.display();
         if at == 0 {
             return stop(format!("AOF {path} has nothing before timestamp {time}, aborting..."));
         }
-        if !part.is_last {
+        if !aof.is_last {
             self.say(&format!(
                 "Failed to truncate AOF {path} to timestamp {time} to offset {at} because it is \
                  not the last file."
@@ -281,7 +281,7 @@ impl Check<'_> {
                  check-aof.",
             );
         }
-        match truncate(part.path, at) {
+        match truncate(aof.path, at) {
             Ok(()) => Ok(Outcome::CutToTime(time)),
             Err(error) => {
                 stop(format!("Failed to truncate AOF {path} to timestamp {time}: {error}"))
@@ -291,11 +291,11 @@ impl Check<'_> {
 
     fn report(
         &mut self,
-        part: &Part<'_>,
+        aof: &AofFile<'_>,
         size: u64,
         check: &CommandCheck,
     ) -> Result<Outcome, Stop> {
-        let name = part.name;
+        let name = aof.name;
         if let Some((at, what)) = &check.fault {
             self.say(&format!("AOF {name} format error"))?;
             self.say(&format!("0x{at:16x}: {what}"))?;
@@ -323,7 +323,7 @@ impl Check<'_> {
                 "AOF {name} is not valid. Use the --fix option to try fixing it."
             ));
         }
-        if !part.is_last {
+        if !aof.is_last {
             return stop(format!("Failed to truncate AOF {name} because it is not the last file"));
         }
         self.say(&format!(
@@ -332,7 +332,7 @@ impl Check<'_> {
         if !self.args.yes && !self.is_agreed()? {
             return stop("Aborting...");
         }
-        match truncate(part.path, valid) {
+        match truncate(aof.path, valid) {
             Ok(()) => Ok(Outcome::Cut),
             Err(error) => stop(format!("Failed to truncate AOF {name}: {error}")),
         }

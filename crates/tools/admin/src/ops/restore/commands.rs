@@ -156,8 +156,8 @@ fn payload(out: &mut Vec<u8>, kind: ValueType, encode: impl FnOnce(&mut Encoder<
 
 /// The elements of a string, list, set, sorted set or hash that are not sent yet.
 #[derive(Default)]
-pub(super) struct Part {
-    /// The plain type of the value; `None` while the part is empty.
+pub(super) struct PendingElements {
+    /// The plain type of the value; `None` while there are no elements.
     kind: Option<ValueType>,
     /// The elements; of a hash field, value, field, value … A string has only the bytes.
     texts: Texts,
@@ -165,7 +165,7 @@ pub(super) struct Part {
     expiries: Vec<Option<Millis>>,
 }
 
-impl Part {
+impl PendingElements {
     /// Adds a piece of one of these types. False: it has an element that is not held.
     pub(super) fn add(&mut self, piece: &Piece<'_>) -> bool {
         let (kind, text) = match *piece {

@@ -10,7 +10,7 @@ use tessera_slot::{Millis, Slot, SlotSet};
 use super::Error;
 use super::check::{Contents, Watched, meter};
 use super::commands::{
-    Commands, Formats, PART_BYTES, Part, payload_len, restore_head, stream_payload,
+    Commands, Formats, PART_BYTES, PendingElements, payload_len, restore_head, stream_payload,
 };
 use super::pipeline::{Address, Pipeline, Repeat, Request};
 use super::reread::{Cursor, LongCommand, RawRestore};
@@ -139,7 +139,7 @@ struct Loader<'a> {
     plan: &'a Plan<'a>,
     snapshot: &'a Snapshot,
     cursor: &'a mut Option<Cursor>,
-    part: Part,
+    part: PendingElements,
     payload: Vec<u8>,
     /// The commands of a large value that are not sent yet.
     commands: Commands,

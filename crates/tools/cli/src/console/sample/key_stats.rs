@@ -8,7 +8,7 @@ use super::super::options::quoted;
 use super::super::session::{Failure, Session};
 use super::super::stop::Stop;
 use super::super::{scan, screen};
-use super::keys::{Survey, begin};
+use super::keys::{KeySizes, begin};
 use super::percent;
 use crate::table::{columns, human};
 
@@ -54,7 +54,7 @@ struct Seen {
 pub(crate) fn run(session: &mut Session, samples: i64) -> Result<(), Failure> {
     let stop = Stop::at_interrupt()?;
     let total = begin(session, "the largest")?;
-    let mut survey = Survey::new(None);
+    let mut survey = KeySizes::new(None);
     let sizes = Histogram::new_with_max(MEMORY_MAX, 2).expect("these are good bounds");
     let mut seen = Seen { top: Vec::new(), top_max: session.options.top, sums: Vec::new(), sizes };
     let mut cursor = session.options.cursor;
@@ -104,7 +104,7 @@ impl Seen {
         }
     }
 
-    fn summary(&self, survey: &Survey) -> String {
+    fn summary(&self, survey: &KeySizes) -> String {
         let size = |bytes: u64| human(i64::try_from(bytes).unwrap_or(i64::MAX));
         let owned = |titles: &[&str; 4]| titles.map(str::to_owned);
         let mut rows = vec![owned(&["memory", "type", "length", "key"])];
@@ -154,7 +154,7 @@ mod tests {
         for (memory, name) in [(100, "a"), (5000, "b"), (70, "c"), (200, "d")] {
             seen.add(Key { memory, length: 3, kind: 1, name: name.into() });
         }
-        let summary = seen.summary(&Survey::new(None));
+        let summary = seen.summary(&KeySizes::new(None));
         let shown = "  memory   type  length   key\n  4.9 KiB  list  3 items  \"b\"\n  \
                      200 B    list  3 items  \"d\"\n\n";
         assert!(summary.starts_with(&format!("\nThe largest keys\n{shown}Types\n")), "{summary}");

@@ -42,8 +42,8 @@ impl Type {
     }
 }
 
-/// Everything that was seen.
-pub(super) struct Survey {
+/// The numbers and sizes of the keys seen so far, by type.
+pub(super) struct KeySizes {
     types: Vec<Type>,
     /// Count memory, and look at so many elements of each key; 0: as many as the server likes.
     memory: Option<i64>,
@@ -54,7 +54,7 @@ pub(super) struct Survey {
 /// Walks through all keys. `memory`: sizes are those in memory, measured by so many elements.
 pub(crate) fn run(session: &mut Session, memory: Option<i64>) -> Result<(), Failure> {
     let stop = Stop::at_interrupt()?;
-    let mut survey = Survey::new(memory);
+    let mut survey = KeySizes::new(memory);
     let total = begin(session, "biggest")?;
     let (mut cursor, mut done) = (session.options.cursor, 0.0);
     for step in 1.. {
@@ -92,11 +92,11 @@ pub(super) fn begin(session: &mut Session, looked_for: &str) -> Result<u64, Fail
     Ok(total)
 }
 
-impl Survey {
-    pub(super) fn new(memory: Option<i64>) -> Survey {
+impl KeySizes {
+    pub(super) fn new(memory: Option<i64>) -> KeySizes {
         let unit = |unit| if memory.is_some() { "bytes" } else { unit };
         let types = TYPES.map(|(name, command, what)| Type::new(name, command, unit(what)));
-        Survey { types: types.into(), memory, sampled: 0, key_bytes: 0 }
+        KeySizes { types: types.into(), memory, sampled: 0, key_bytes: 0 }
     }
 
     /// The name of a type, and what its lengths count.
@@ -170,7 +170,7 @@ impl Survey {
         Ok(found)
     }
 
-    /// The size of each key; 0 if nobody knows it. `memory`: as in [`Survey`].
+    /// The size of each key; 0 if nobody knows it. `memory`: as in [`KeySizes`].
     pub(super) fn sizes_of(
         &self,
         session: &mut Session,
