@@ -10,7 +10,7 @@ use tessera_admin::raise_descriptor_limit;
 use tessera_client::Reply;
 
 use crate::failure::{Code, Failure};
-use crate::link::{Cluster, Credentials, Link, Place};
+use crate::link::{Credentials, Gateway, Link, Place};
 use crate::monitor::Monitor;
 
 /// A session ends after this time without a request.
@@ -97,7 +97,7 @@ fn expect_room(monitors: usize, nodes: usize, descriptor_limit: usize) -> Result
 
 /// The sessions, and the monitors of their users.
 pub(crate) struct Access {
-    cluster: Arc<Cluster>,
+    gateway: Arc<Gateway>,
     sessions: Mutex<HashMap<String, Session>>,
     /// Oldest first. A monitor ends with its last session.
     monitors: Mutex<Vec<Weak<Monitor>>>,
@@ -113,11 +113,11 @@ pub(crate) struct Access {
 impl Access {
     /// Fails if the seed does not reply, or refuses the credentials.
     pub(crate) fn start(
-        cluster: Cluster,
+        gateway: Gateway,
         credentials: Option<Credentials>,
     ) -> Result<Access, Failure> {
         let mut access = Access {
-            cluster: Arc::new(cluster),
+            gateway: Arc::new(gateway),
             sessions: Mutex::default(),
             monitors: Mutex::default(),
             descriptor_limit: raise_descriptor_limit(),
@@ -155,7 +155,7 @@ impl Access {
     /// Lets everybody in if the cluster does.
     fn check_open(&self) -> Result<(), Failure> {
         // A failed AUTH would fill the nodes' ACL log.
-        let reply = self.cluster.try_members(|mut link| link.ask(&["PING"]))?;
+        let reply = self.gateway.try_members(|mut link| link.ask(&["PING"]))?;
         if matches!(reply, Reply::Error(why) if why.starts_with(b"NOAUTH")) {
             return Ok(());
         }
@@ -207,7 +207,7 @@ impl Access {
             link.refuse_sentinel()?;
             Ok(link.place)
         };
-        let first = self.cluster.try_members(log_in)?;
+        let first = self.gateway.try_members(log_in)?;
         self.monitor_for(credentials, first)
     }
 
@@ -222,9 +222,9 @@ impl Access {
         if own.len() >= MONITORS_PER_USER {
             own[own.len() - 1].end();
         } else {
-            expect_room(monitors.len(), self.cluster.members.lock().len(), self.descriptor_limit)?;
+            expect_room(monitors.len(), self.gateway.members.lock().len(), self.descriptor_limit)?;
         }
-        let monitor = Arc::new(Monitor::start(Arc::clone(&self.cluster), credentials, first)?);
+        let monitor = Arc::new(Monitor::start(Arc::clone(&self.gateway), credentials, first)?);
         monitors.push(Arc::downgrade(&monitor));
         Ok(monitor)
     }

@@ -4,7 +4,8 @@
 //! rest on a thread that may block. `access` finds the user of a request. Each user has a
 //! `monitor`, which polls the nodes with that user's password, so no user sees what another's
 //! rights fetched. `closer` asks the nodes on demand, and `actions` runs the operations of
-//! [`tessera_admin::ops`].
+//! [`tessera_admin::ops`]. `link` decides which addresses may get a password, and connects through
+//! [`tessera_client::cluster`].
 //!
 //! Deliberately not here: argument parsing, users and rights of its own, and any state on disk.
 
@@ -82,7 +83,7 @@ impl Dashboard {
     pub fn new(settings: Settings, listener: TcpListener) -> Result<Dashboard, StartError> {
         let Settings { seed, connect_options, credentials, tls, allowed_hosts, actions } = settings;
         let address = listener.local_addr()?;
-        let access = access::Access::start(link::Cluster::new(seed, connect_options), credentials)
+        let access = access::Access::start(link::Gateway::new(seed, connect_options), credentials)
             .map_err(|failure| StartError::Cluster(failure.to_string()))?;
         let guard = guard::Guard::new(allowed_hosts, address.port(), tls.is_some());
         let state =

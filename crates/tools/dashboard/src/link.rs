@@ -74,7 +74,7 @@ impl fmt::Debug for Credentials {
 }
 
 /// The way to the cluster, which all users share.
-pub(crate) struct Cluster {
+pub(crate) struct Gateway {
     pub(crate) seed: Place,
     connector: Connector,
     /// Logins go to these: the seed until the members are known. Those that reply come first.
@@ -83,11 +83,11 @@ pub(crate) struct Cluster {
     pub(crate) departed: Mutex<BTreeSet<Place>>,
 }
 
-impl Cluster {
-    pub(crate) fn new(seed: Place, options: ConnectOptions) -> Cluster {
+impl Gateway {
+    pub(crate) fn new(seed: Place, options: ConnectOptions) -> Gateway {
         let options = ConnectOptions { timeout: Some(SILENCE_TIMEOUT), ..options };
         let connector = Connector::new(options).with_timeout(SILENCE_TIMEOUT);
-        Cluster {
+        Gateway {
             members: Mutex::new(vec![seed.clone()]),
             departed: Mutex::default(),
             seed,

@@ -124,7 +124,7 @@ fn session(state: &State, visitor: Option<Visitor>, cookie: Option<String>) -> R
         Some(Visitor { monitor, is_logged_in }) => json!({
             "user": monitor.credentials().user,
             "logged_in": is_logged_in,
-            "cluster": monitor.cluster().seed.to_string(),
+            "cluster": monitor.gateway().seed.to_string(),
             "actions": state.actions.kinds(&monitor),
         }),
         None => json!({ "user": null, "logged_in": false, "cluster": null, "actions": [] }),

@@ -206,7 +206,7 @@ fn carry_out(
             Code::Conflict.because("The cluster has changed since the plan. Make a new one.")
         );
     }
-    let connector = monitor.cluster().connector(monitor.credentials());
+    let connector = monitor.gateway().connector(monitor.credentials());
     let cx = &Context::new(connector, &offer.plan.options, run);
     match &offer.plan.work {
         _ if offer.plan.steps.is_empty() => Ok(()),

@@ -212,7 +212,7 @@ impl<'a> Planner<'a> {
 
     /// The plan of a new primary, made without a login there. `apply` checks that it is empty.
     fn grow_unseen(&self, new: &Place, change: Change) -> Result<Plan, Failure> {
-        match self.monitor.cluster().connect(new)?.call(&["CLUSTER", "INFO"]) {
+        match self.monitor.gateway().connect(new)?.call(&["CLUSTER", "INFO"]) {
             Err(failure) if failure.code == Code::Refused => {
                 return Err(Code::Refused.because(format!("{new}: {failure}")));
             }
@@ -260,7 +260,7 @@ impl<'a> Planner<'a> {
 
     /// The plan that `tessera cluster plan` shows too.
     fn computed(&self, title: String, change: Change, options: Options) -> Result<Plan, Failure> {
-        let connector = self.monitor.cluster().connector(self.monitor.credentials());
+        let connector = self.monitor.gateway().connector(self.monitor.credentials());
         let deadline = Deadline(Instant::now() + PLAN_TIMEOUT);
         let plan = ops::plan::Plan::make(&Context::new(connector, &options, &deadline), &change)?;
         let Summary { steps, nodes, warnings, .. } = plan.summary();

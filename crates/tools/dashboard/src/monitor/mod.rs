@@ -21,7 +21,7 @@ use tessera_slot::SlotSet;
 
 use crate::closer::slots::SlotCache;
 use crate::failure::{Code, Failure};
-use crate::link::{Cluster, Credentials, Link, Place};
+use crate::link::{Credentials, Gateway, Link, Place};
 use history::History;
 
 /// The time between two probes of a node while somebody looks.
@@ -68,7 +68,7 @@ impl Snapshot {
 
 /// The state that a monitor shares with its threads.
 struct Shared {
-    cluster: Arc<Cluster>,
+    gateway: Arc<Gateway>,
     credentials: Credentials,
     started: Instant,
     has_ended: AtomicBool,
@@ -115,12 +115,12 @@ impl Drop for Turn<'_> {
 impl Monitor {
     /// Begins at a node that has accepted the credentials.
     pub(crate) fn start(
-        cluster: Arc<Cluster>,
+        gateway: Arc<Gateway>,
         credentials: Credentials,
         first: Place,
     ) -> std::io::Result<Monitor> {
         let shared = Arc::new(Shared {
-            cluster,
+            gateway,
             credentials,
             started: Instant::now(),
             has_ended: AtomicBool::new(false),
@@ -138,8 +138,8 @@ impl Monitor {
         &self.shared.credentials
     }
 
-    pub(crate) fn cluster(&self) -> &Arc<Cluster> {
-        &self.shared.cluster
+    pub(crate) fn gateway(&self) -> &Arc<Gateway> {
+        &self.shared.gateway
     }
 
     /// Whether its sessions are over, as they are once no node accepts the credentials.
@@ -154,7 +154,7 @@ impl Monitor {
     /// A new connection with the user's rights.
     pub(crate) fn open(&self, place: &Place) -> Result<Link, Failure> {
         // The session goes on if only this node does not know the user.
-        self.shared.cluster.open(place, self.credentials()).map_err(|failure| match failure.code {
+        self.shared.gateway.open(place, self.credentials()).map_err(|failure| match failure.code {
             Code::Login => Code::Forbidden.because(format!("{place} does not accept this user.")),
             _ => failure,
         })

@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 
 use tessera_admin::survey::{NodeStatus, Survey};
 use tessera_admin::view::SeenNode;
-use tessera_admin::watch::{Look, Outcome, Past, Scene};
+use tessera_admin::watch::{Look, Outcome, Past, WatchView};
 
 use super::overview::Picture;
-use super::probe::{Probe, Reading, Topology};
+use super::probe::{Deployment, Probe, Reading};
 use super::{Member, SAMPLE_EVERY, SECOND, Shared, Snapshot};
 use crate::failure::{Code, Failure};
 use crate::link::{Credentials, Place};
@@ -43,7 +43,7 @@ pub(super) struct Observer {
     last_survey: Survey,
     /// The layout that each node has reported, and the tick of the last change among them.
     layouts: (Vec<u64>, u64),
-    topology: Topology,
+    deployment: Deployment,
     last_contact: Option<u64>,
     /// The time of the monitor's start, in milliseconds since 1970.
     started_ms: u64,
@@ -60,7 +60,7 @@ impl Observer {
             past: Past::default(),
             last_survey: Survey::default(),
             layouts: (Vec::new(), 0),
-            topology: Topology::Cluster,
+            deployment: Deployment::Cluster,
             last_contact: None,
             started_ms: crate::now_ms(),
         })
@@ -109,7 +109,7 @@ impl Observer {
     /// Replaces the first node, which has fallen silent before it has named the others.
     fn try_next_member(&mut self) {
         let Some(probe) = self.probes.get_mut("") else { return };
-        let members = self.shared.cluster.members.lock().clone();
+        let members = self.shared.gateway.members.lock().clone();
         let later = members.iter().skip_while(|place| **place != probe.place);
         if let Some(place) = later.chain(&members).find(|place| **place != probe.place)
             && let Ok(next) = Probe::start(Arc::clone(&self.shared), place.clone())
@@ -139,7 +139,7 @@ impl Observer {
     /// Looks for the cluster when no member replies: at the seed, and then at the old addresses,
     /// where it may have been created again with new ids.
     fn find_cluster(&mut self) -> Option<Reading> {
-        match self.shared.cluster.fallback() {
+        match self.shared.gateway.fallback() {
             None => self.fallback = None,
             Some(seed) if self.fallback.is_none() => {
                 self.fallback = Probe::start(Arc::clone(&self.shared), seed.clone()).ok();
@@ -167,7 +167,7 @@ impl Observer {
             };
             self.announced.insert(node.id.clone(), place);
         }
-        let mut departed = self.shared.cluster.departed.lock();
+        let mut departed = self.shared.gateway.departed.lock();
         departed.extend(before.into_values());
         for place in self.announced.values() {
             departed.remove(place);
@@ -198,7 +198,7 @@ impl Observer {
             let probe = probe.or_else(|| (node.port != 0).then(start)?);
             self.probes.extend(probe.map(|probe| (node.id.clone(), probe)));
         }
-        self.topology = reference.topology;
+        self.deployment = reference.deployment;
     }
 
     /// Has those nodes describe the cluster again whose description may be out of date.
@@ -210,9 +210,9 @@ impl Observer {
             let is_in_doubt = reading.layout != reference.layout
                 || reading.report.status.has_open_slots
                 || reading.seen.iter().any(|node| !node.linked && is_up(node));
-            let limit = match reading.topology {
-                Topology::Cluster if is_in_doubt => SECOND,
-                Topology::Cluster if self.shared.is_watched(tick) => oldest,
+            let limit = match reading.deployment {
+                Deployment::Cluster if is_in_doubt => SECOND,
+                Deployment::Cluster if self.shared.is_watched(tick) => oldest,
                 _ => 5 * oldest,
             };
             if tick.saturating_sub(reading.seen_at) >= limit {
@@ -238,7 +238,7 @@ impl Observer {
         owners.collect::<Vec<_>>().windows(2).all(|pair| pair[0] == pair[1])
     }
 
-    fn scene(&mut self, readings: &Readings, reference: Option<&Reading>, at: Instant) -> Scene {
+    fn view(&mut self, readings: &Readings, reference: Option<&Reading>, at: Instant) -> WatchView {
         let outcome = |(id, probe): (&String, &Probe)| {
             let reply = readings.get(id)?.as_ref().map_err(drop).map(|reading| {
                 let mut report = reading.report.clone();
@@ -251,48 +251,48 @@ impl Observer {
             Some(Outcome { id, place: probe.place.to_string(), reply })
         };
         let outcomes = self.probes.iter().filter_map(outcome).collect();
-        let mut scene = self.past.take(Look { at, outcomes });
+        let mut view = self.past.take(Look { at, outcomes });
         if readings.values().any(Result::is_ok) {
-            self.last_survey = scene.survey.clone();
+            self.last_survey = view.survey.clone();
         } else {
             // The last report of a replaced primary still claims its slots.
-            scene.survey = self.last_survey.clone();
-            scene.down =
-                scene.survey.nodes.iter().map(|node| (node.id.clone(), "no answer")).collect();
+            view.survey = self.last_survey.clone();
+            view.down =
+                view.survey.nodes.iter().map(|node| (node.id.clone(), "no answer")).collect();
         }
-        scene
+        view
     }
 
     fn publish(&mut self, readings: &Readings, reference: Option<&Reading>, tick: u64) {
         let at = Instant::now();
-        let scene = self.scene(readings, reference, at);
+        let view = self.view(readings, reference, at);
         let member = |node: &NodeStatus| {
             Some(Member {
                 id: node.id.clone(),
                 place: self.probes.get(&node.id)?.place.clone(),
                 is_primary: node.replica_of.is_none(),
-                is_up: !scene.down.contains_key(&node.id),
+                is_up: !view.down.contains_key(&node.id),
                 slots: node.slots.clone(),
             })
         };
-        let members: Vec<Member> = scene.survey.nodes.iter().filter_map(member).collect();
+        let members: Vec<Member> = view.survey.nodes.iter().filter_map(member).collect();
         let (up, down): (Vec<_>, Vec<_>) = members.iter().partition(|one| one.is_up);
         if !up.is_empty() {
             self.last_contact = Some(crate::now_ms());
-            if self.topology == Topology::Cluster {
+            if self.deployment == Deployment::Cluster {
                 let places = up.iter().chain(&down).map(|one| one.place.clone());
-                *self.shared.cluster.members.lock() = places.collect();
+                *self.shared.gateway.members.lock() = places.collect();
             }
         }
         let picture = Picture {
-            scene: &scene,
+            view: &view,
             readings,
             agrees: self.agrees(readings, tick),
-            topology: self.topology,
+            deployment: self.deployment,
             last_contact: self.last_contact,
             taken: Duration::from_millis(self.started_ms) + (at - self.shared.started),
         };
-        let is_standalone = self.topology == Topology::Standalone;
+        let is_standalone = self.deployment == Deployment::Standalone;
         let snapshot = Snapshot { overview: picture.json(), members, is_standalone };
         *self.shared.snapshot.lock() = Some(Arc::new(snapshot));
         self.shared.published.notify_all();

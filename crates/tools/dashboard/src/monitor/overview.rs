@@ -10,21 +10,21 @@ use tessera_admin::survey::{Missing, NodeStatus, Survey};
 use tessera_admin::survival::{self, Domain, Forecast};
 use tessera_admin::transfer;
 use tessera_admin::voting::Voting;
-use tessera_admin::watch::Scene;
+use tessera_admin::watch::WatchView;
 use tessera_slot::SLOT_COUNT;
 
 use super::observer::Readings;
-use super::probe::Topology;
+use super::probe::Deployment;
 use crate::failure::Code;
 
 /// Everything that is known at one moment.
 pub(super) struct Picture<'a> {
-    pub(super) scene: &'a Scene,
+    pub(super) view: &'a WatchView,
     pub(super) readings: &'a Readings,
     pub(super) agrees: bool,
-    pub(super) topology: Topology,
+    pub(super) deployment: Deployment,
     pub(super) last_contact: Option<u64>,
-    /// The time of the scene, since 1970.
+    /// The time of the view, since 1970.
     pub(super) taken: Duration,
 }
 
@@ -37,11 +37,11 @@ impl Picture<'_> {
         let forecasts: Vec<Forecast> = forecasts.collect();
         let (state, text) = self.health(&findings);
         let event = |(age, text): &(Duration, String)| json!({ "time": self.taken.saturating_sub(*age).as_millis() as u64, "text": text });
-        let moving = self.scene.moving.iter();
+        let moving = self.view.moving.iter();
         let moving = moving.map(
             |one| json!({ "slots": one.slots, "from": one.from, "to": one.to, "state": one.state }),
         );
-        let survey = &self.scene.survey;
+        let survey = &self.view.survey;
         let current = survey.nodes.iter().filter(|node| self.is_up(node) || self.is_lost());
         let voting = Voting::prevailing(current);
         let senders = survey.nodes.iter().filter(|node| self.is_up(node));
@@ -49,7 +49,7 @@ impl Picture<'_> {
             "time": crate::now_ms(),
             "health": { "state": state, "text": text },
             "last_contact": self.last_contact,
-            "standalone": self.topology == Topology::Standalone,
+            "standalone": self.deployment == Deployment::Standalone,
             "durable": survey.is_durable(),
             "voting": voting.json(survey),
             "autopilot": survey.autopilot().map(Autopilot::json),
@@ -58,18 +58,18 @@ impl Picture<'_> {
             "backup": self.backup(),
             "moving": moving.collect::<Value>(),
             "transfers": transfer::json(survey, senders),
-            "events": self.scene.events.iter().map(event).collect::<Value>(),
+            "events": self.view.events.iter().map(event).collect::<Value>(),
             "findings": doctor::json(&findings),
             "gaps": self.gaps(),
         })
     }
 
     fn is_up(&self, node: &NodeStatus) -> bool {
-        !self.scene.down.contains_key(&node.id)
+        !self.view.down.contains_key(&node.id)
     }
 
     fn is_lost(&self) -> bool {
-        !self.scene.survey.nodes.iter().any(|node| self.is_up(node))
+        !self.view.survey.nodes.iter().any(|node| self.is_up(node))
     }
 
     /// Whether a node runs, but does not accept the user.
@@ -79,11 +79,11 @@ impl Picture<'_> {
 
     /// The survey with the silent nodes as missing ones; `None` if there is no cluster to judge.
     fn replying(&self) -> Option<Survey> {
-        if self.is_lost() || self.topology != Topology::Cluster {
+        if self.is_lost() || self.deployment != Deployment::Cluster {
             return None;
         }
         let (up, down): (Vec<_>, Vec<_>) =
-            self.scene.survey.nodes.iter().cloned().partition(|node| self.is_up(node));
+            self.view.survey.nodes.iter().cloned().partition(|node| self.is_up(node));
         let missing = down.into_iter().map(|node| {
             let refusal = self.refuses(&node).then(|| "it does not accept this login".to_owned());
             let NodeStatus { place, host, hostname, id, replica_of, slots, .. } = node;
@@ -107,25 +107,25 @@ impl Picture<'_> {
 
     /// The age of the last backup that any node knows of.
     fn backup(&self) -> Option<Value> {
-        let nodes = self.scene.survey.nodes.iter().filter(|node| self.is_up(node));
+        let nodes = self.view.survey.nodes.iter().filter(|node| self.is_up(node));
         let ages: Vec<Option<u64>> = nodes.filter_map(|node| node.checkup.backup_age()).collect();
         (!ages.is_empty()).then(|| json!({ "age_seconds": ages.into_iter().flatten().min() }))
     }
 
     fn health(&self, findings: &[Finding]) -> (&'static str, String) {
-        let nodes = &self.scene.survey.nodes;
+        let nodes = &self.view.survey.nodes;
         if self.is_lost() {
             return ("lost", "The dashboard has lost the cluster: no node answers.".to_owned());
         }
-        match self.topology {
-            Topology::Standalone => {
+        match self.deployment {
+            Deployment::Standalone => {
                 return ("ok", "One server answers. It is not a cluster.".to_owned());
             }
-            Topology::Hidden => {
+            Deployment::Hidden => {
                 let text = "This user may not run CLUSTER NODES, so only one node is shown.";
                 return ("warning", text.to_owned());
             }
-            Topology::Cluster => {}
+            Deployment::Cluster => {}
         }
         let primaries = || nodes.iter().filter(|node| !node.slots.is_empty());
         let serving = primaries().filter(|node| self.is_up(node) || self.refuses(node));
@@ -153,7 +153,7 @@ impl Picture<'_> {
 
     /// The survey has the nodes shard by shard. A replica of an unknown node is a shard itself.
     fn shards(&self, voting: &Voting) -> Value {
-        let nodes = &self.scene.survey.nodes;
+        let nodes = &self.view.survey.nodes;
         let shard_of =
             |node: &'_ NodeStatus| node.replica_of.clone().unwrap_or_else(|| node.id.clone());
         let shards = nodes.chunk_by(|one, other| shard_of(one) == shard_of(other));
@@ -177,7 +177,7 @@ impl Picture<'_> {
         let figures = reading.map(|reading| reading.figures);
         let is_replica = node.replica_of.is_some();
         let is_known = is_replica && figures.is_none_or(|figures| figures.are_known);
-        let is_spare = self.scene.survey.is_spare(node);
+        let is_spare = self.view.survey.is_spare(node);
         let holds_data = !node.is_arbiter() && !is_spare;
         let durability = primary.durability.as_ref().filter(|report| report.is_on() && holds_data);
         let role = match is_replica {
@@ -190,7 +190,7 @@ impl Picture<'_> {
             "id": node.id,
             "address": node.place,
             "role": role,
-            "state": self.scene.down.get(&node.id).unwrap_or(&"up"),
+            "state": self.view.down.get(&node.id).unwrap_or(&"up"),
             "version": node.version,
             "zone": node.zone,
             "host": Domain::Host.of(node),
@@ -210,7 +210,7 @@ impl Picture<'_> {
     /// The nodes that deny the user something. Equal refusals are reported once.
     fn gaps(&self) -> Value {
         let mut gaps = BTreeMap::new();
-        for node in &self.scene.survey.nodes {
+        for node in &self.view.survey.nodes {
             let failure = match self.readings.get(&node.id) {
                 Some(Ok(reading)) => reading.denied.as_ref(),
                 Some(Err(failure)) if failure.code != Code::Unreachable => Some(failure),

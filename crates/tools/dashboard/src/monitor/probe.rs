@@ -42,7 +42,7 @@ const LOGIN_RETRY: u64 = 30 * SECOND;
 
 /// Whether a node describes a cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Topology {
+pub(super) enum Deployment {
     #[default]
     Cluster,
     Standalone,
@@ -60,7 +60,7 @@ pub(super) struct Reading {
     pub(super) seen_at: u64,
     /// The [`layout_of`] `seen`.
     pub(super) layout: u64,
-    pub(super) topology: Topology,
+    pub(super) deployment: Deployment,
     /// Whether its `cluster_state` is `fail`.
     pub(super) says_down: bool,
     pub(super) figures: Figures,
@@ -146,7 +146,7 @@ impl Worker {
         let open = self.visit.take().and_then(|mut old| (!old.link.is_closed()).then_some(old));
         let mut visit = match open {
             Some(visit) => visit,
-            None => Visit::new(self.shared.cluster.open(&self.place, &self.shared.credentials)?),
+            None => Visit::new(self.shared.gateway.open(&self.place, &self.shared.credentials)?),
         };
         self.was_accepted = true;
         visit.probe(&self.shared, tick, self.mailbox.wants_nodes.swap(false, Relaxed))?;
@@ -231,7 +231,7 @@ impl Visit {
 
     fn read_nodes(&mut self, tick: u64) -> Result<(), Failure> {
         let Place { host, port } = self.link.place.clone();
-        self.reading.topology = Topology::Cluster;
+        self.reading.deployment = Deployment::Cluster;
         let mut report = Report::ask(self, &host, port)?;
         let old = &mut self.reading.report.status;
         report.status.refusal = old.refusal.take().filter(|_| report.status.replica_of.is_none());
@@ -245,8 +245,8 @@ impl Visit {
     }
 
     /// A reply to CLUSTER NODES in which this node has all slots.
-    fn alone(&mut self, topology: Topology) -> Reply {
-        self.reading.topology = topology;
+    fn alone(&mut self, deployment: Deployment) -> Reply {
+        self.reading.deployment = deployment;
         let place = &self.link.place;
         Reply::Bulk(format!("{place} {place}@0 myself,master - 0 0 0 connected 0-16383").into())
     }
@@ -258,7 +258,7 @@ impl Query for Visit {
 
     fn ask(&mut self, words: &[&str]) -> Result<Reply, Failure> {
         // A server that is no cluster would count an error at each tick.
-        let is_in_vain = self.reading.topology != Topology::Cluster && words[0] == "CLUSTER";
+        let is_in_vain = self.reading.deployment != Deployment::Cluster && words[0] == "CLUSTER";
         if is_in_vain {
             return Ok(Reply::Null);
         }
@@ -267,9 +267,9 @@ impl Query for Visit {
         let (failure, is_nodes) = (Failure::of_reply(why), words == ["CLUSTER", "NODES"]);
         if failure.code == Code::Forbidden {
             self.reading.denied.get_or_insert(failure);
-            return Ok(if is_nodes { self.alone(Topology::Hidden) } else { Reply::Null });
+            return Ok(if is_nodes { self.alone(Deployment::Hidden) } else { Reply::Null });
         }
         let is_standalone = is_nodes && failure.text.contains("cluster support disabled");
-        Ok(if is_standalone { self.alone(Topology::Standalone) } else { reply })
+        Ok(if is_standalone { self.alone(Deployment::Standalone) } else { reply })
     }
 }

@@ -7,7 +7,7 @@ use ratatui::layout::{Constraint, Layout, Rect};
 use ratatui::style::{Style, Stylize as _};
 use ratatui::text::Line;
 use ratatui::widgets::Paragraph;
-use tessera_admin::watch::{Hot, Moving, Scene};
+use tessera_admin::watch::{Hot, Moving, WatchView};
 
 use super::super::status::{self, durable_rows, picture, rows};
 use crate::table::columns;
@@ -21,15 +21,15 @@ const DURABLE: usize = 6;
 /// How many events are shown if there is room.
 const EVENTS: usize = 8;
 
-/// Draws the scene. `top`: how many nodes are scrolled over. Gives how many that may be.
-pub(super) fn draw(frame: &mut Frame<'_>, scene: &Scene, top: usize) -> usize {
-    let nodes = nodes(scene);
-    let parts = [autopilot(scene), durable(scene), moving(scene), hot(scene), events(scene)];
+/// Draws the view. `top`: how many nodes are scrolled over. Gives how many that may be.
+pub(super) fn draw(frame: &mut Frame<'_>, view: &WatchView, top: usize) -> usize {
+    let nodes = nodes(view);
+    let parts = [autopilot(view), durable(view), moving(view), hot(view), events(view)];
     let heights = parts.iter().map(|lines| Constraint::Length(lines.len() as u16));
     let table = Constraint::Min(4);
     let constraints = [Constraint::Length(3), table].into_iter().chain(heights);
     let areas = Layout::vertical(constraints).split(frame.area());
-    frame.render_widget(Paragraph::new(head(scene)), areas[0]);
+    frame.render_widget(Paragraph::new(head(view)), areas[0]);
     let hidden = draw_nodes(frame, areas[1], nodes, top);
     for (lines, area) in parts.into_iter().zip(&areas[2..]) {
         frame.render_widget(Paragraph::new(lines), *area);
@@ -38,10 +38,10 @@ pub(super) fn draw(frame: &mut Frame<'_>, scene: &Scene, top: usize) -> usize {
 }
 
 /// The whole cluster in two lines.
-fn head(scene: &Scene) -> Vec<Line<'static>> {
-    let survey = &scene.survey;
+fn head(view: &WatchView) -> Vec<Line<'static>> {
+    let survey = &view.survey;
     let shards = survey.shards().iter().filter(|(primary, _)| !primary.slots.is_empty()).count();
-    let (nodes, down) = (survey.nodes.len(), scene.down.len());
+    let (nodes, down) = (survey.nodes.len(), view.down.len());
     let rate: i64 = survey.nodes.iter().map(|node| node.rate).sum();
     let keys: i64 =
         survey.nodes.iter().filter(|node| node.replica_of.is_none()).map(|node| node.keys).sum();
@@ -55,9 +55,9 @@ fn head(scene: &Scene) -> Vec<Line<'static>> {
 }
 
 /// A line for each node, behind one with the titles.
-fn nodes(scene: &Scene) -> Vec<Line<'static>> {
-    let state = |id: &String| scene.down.get(id).copied().unwrap_or("ok");
-    let text = columns(&rows(&scene.survey, "state", |node| state(&node.id).to_owned()));
+fn nodes(view: &WatchView) -> Vec<Line<'static>> {
+    let state = |id: &String| view.down.get(id).copied().unwrap_or("ok");
+    let text = columns(&rows(&view.survey, "state", |node| state(&node.id).to_owned()));
     let style = |line: &str| match line {
         line if line.ends_with("failed") || line.ends_with("no answer") => Style::new().red(),
         line if line.ends_with("state") => Style::new().bold(),
@@ -89,16 +89,16 @@ fn part(title: String, lines: Vec<String>) -> Vec<Line<'static>> {
     all
 }
 
-fn autopilot(scene: &Scene) -> Vec<Line<'static>> {
-    status::autopilot(&scene.survey).map_or(Vec::new(), |[state, goal]| part(state, vec![goal]))
+fn autopilot(view: &WatchView) -> Vec<Line<'static>> {
+    status::autopilot(&view.survey).map_or(Vec::new(), |[state, goal]| part(state, vec![goal]))
 }
 
 /// Where not all shards have room, those that are not durable or hold most replies are shown.
-fn durable(scene: &Scene) -> Vec<Line<'static>> {
-    if !scene.survey.is_durable() {
+fn durable(view: &WatchView) -> Vec<Line<'static>> {
+    if !view.survey.is_durable() {
         return Vec::new();
     }
-    let mut rows = durable_rows(&scene.survey, |node| !scene.down.contains_key(&node.id));
+    let mut rows = durable_rows(&view.survey, |node| !view.down.contains_key(&node.id));
     let hidden = rows.len().saturating_sub(1 + DURABLE);
     if hidden > 0 {
         rows[1..].sort_by_key(|[_, durable, _, _, held, ..]| {
@@ -111,17 +111,17 @@ fn durable(scene: &Scene) -> Vec<Line<'static>> {
     part(lines.remove(0), lines)
 }
 
-fn moving(scene: &Scene) -> Vec<Line<'static>> {
-    if scene.moving.is_empty() {
+fn moving(view: &WatchView) -> Vec<Line<'static>> {
+    if view.moving.is_empty() {
         return Vec::new();
     }
     let line = |one: &Moving| format!("  {} -> {}, {}: {}", one.from, one.to, one.state, one.slots);
-    let lines = scene.moving.iter().take(MOVING).map(line).collect();
+    let lines = view.moving.iter().take(MOVING).map(line).collect();
     part("  slots on their way".to_owned(), lines)
 }
 
-fn hot(scene: &Scene) -> Vec<Line<'static>> {
-    match &scene.hot {
+fn hot(view: &WatchView) -> Vec<Line<'static>> {
+    match &view.hot {
         None => {
             let how = "  hot slots: CONFIG SET cluster-slot-stats-enabled yes shows them";
             vec![Line::from(how.dim()), Line::default()]
@@ -143,11 +143,11 @@ fn hot(scene: &Scene) -> Vec<Line<'static>> {
     }
 }
 
-fn events(scene: &Scene) -> Vec<Line<'static>> {
+fn events(view: &WatchView) -> Vec<Line<'static>> {
     let line = |(ago, event): &(Duration, String)| format!("  {:>9}  {event}", since(*ago));
-    let lines: Vec<String> = match scene.events.is_empty() {
+    let lines: Vec<String> = match view.events.is_empty() {
         true => vec!["  nothing since you watch".to_owned()],
-        false => scene.events.iter().take(EVENTS).map(line).collect(),
+        false => view.events.iter().take(EVENTS).map(line).collect(),
     };
     part("  events".to_owned(), lines)
 }
@@ -196,10 +196,10 @@ mod tests {
     }
 
     /// The lines on a screen of this size, and the number of hidden nodes.
-    fn shown(scene: &Scene, (width, height): (u16, u16), top: usize) -> (Vec<String>, usize) {
+    fn shown(view: &WatchView, (width, height): (u16, u16), top: usize) -> (Vec<String>, usize) {
         let mut terminal = Terminal::new(TestBackend::new(width, height)).expect("a screen");
         let mut hidden = 0;
-        terminal.draw(|frame| hidden = draw(frame, scene, top)).expect("it can be drawn on");
+        terminal.draw(|frame| hidden = draw(frame, view, top)).expect("it can be drawn on");
         let buffer = terminal.backend().buffer();
         let cells = buffer.content().chunks(width.into());
         let line = |cells: &[ratatui::buffer::Cell]| -> String {
@@ -213,10 +213,10 @@ mod tests {
         (cells.map(line).collect(), hidden)
     }
 
-    fn scene() -> Scene {
+    fn view() -> WatchView {
         let place = |number: u8| format!("10.0.0.{number}:7000");
         let (from, to) = (place(2), place(3));
-        Scene {
+        WatchView {
             survey: Survey::of(status(), Vec::new(), true),
             down: BTreeMap::from([("f".to_owned(), "failed")]),
             moving: vec![Moving {
@@ -237,7 +237,7 @@ mod tests {
 
     #[test]
     fn everything_has_its_place() {
-        let (lines, hidden) = shown(&scene(), (100, 24), 0);
+        let (lines, hidden) = shown(&view(), (100, 24), 0);
         let (ones, twos, threes) = ("1".repeat(21), "2".repeat(22), "3".repeat(21));
         let picture = format!("  slots  0 [{ones}{twos}{threes}] 16383");
         assert_eq!(hidden, 0);
@@ -274,7 +274,7 @@ mod tests {
 
     #[test]
     fn durable_writes_have_a_line_for_each_shard() {
-        let mut scene = scene();
+        let mut view = view();
         let report = Durability {
             holds: true,
             state: "leading".to_owned(),
@@ -285,10 +285,10 @@ mod tests {
             commit_latency: 120,
             ..Durability::default()
         };
-        scene.survey.nodes[0].durability = Some(report.clone());
-        scene.survey.nodes[2].durability = Some(report);
-        scene.down.insert("b".to_owned(), "failed");
-        let (lines, _) = shown(&scene, (100, 25), 0);
+        view.survey.nodes[0].durability = Some(report.clone());
+        view.survey.nodes[2].durability = Some(report);
+        view.down.insert("b".to_owned(), "failed");
+        let (lines, _) = shown(&view, (100, 25), 0);
         assert_eq!(
             lines[11..15],
             [
@@ -302,26 +302,26 @@ mod tests {
 
     #[test]
     fn autopilot_shows_its_state_and_its_goal() {
-        let mut scene = scene();
-        scene.survey.nodes[0].autopilot = Some(Autopilot {
+        let mut view = view();
+        view.survey.nodes[0].autopilot = Some(Autopilot {
             text: "Why.".to_owned(),
             shards: 3,
             draining: vec!["b".to_owned()],
             ..Autopilot::default()
         });
-        let (lines, _) = shown(&scene, (100, 23), 0);
+        let (lines, _) = shown(&view, (100, 23), 0);
         assert_eq!(lines[11], "  autopilot  idle: Why");
         assert!(lines[12].ends_with("0 spare(s); draining 10.0.0.2:7000"), "{lines:?}");
     }
 
     #[test]
     fn nodes_that_have_no_room_are_scrolled_to() {
-        let (lines, hidden) = shown(&scene(), (100, 16), 0);
+        let (lines, hidden) = shown(&view(), (100, 16), 0);
         assert_eq!(hidden, 4);
         assert!(lines[3].starts_with("  shard") && lines[4].contains("10.0.0.1:7000"), "{lines:?}");
-        let (lines, _) = shown(&scene(), (100, 16), 99);
+        let (lines, _) = shown(&view(), (100, 16), 99);
         assert!(lines[3].starts_with("  shard") && lines[5].contains("10.0.0.6:7000"), "{lines:?}");
         // The smallest screens do no harm.
-        assert_eq!(shown(&scene(), (3, 1), 0).0.len(), 1);
+        assert_eq!(shown(&view(), (3, 1), 0).0.len(), 1);
     }
 }

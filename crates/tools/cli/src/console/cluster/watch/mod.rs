@@ -1,7 +1,7 @@
 //! `watch`: a live view of a cluster on the whole screen.
 //!
 //! A thread polls the nodes, so a node that does not reply cannot freeze the screen. Each poll
-//! becomes a [`Scene`], which [`draw`] puts on the screen.
+//! becomes a [`WatchView`], which [`draw`] puts on the screen.
 
 mod draw;
 
@@ -18,7 +18,7 @@ use ratatui::crossterm::event::{self, Event, KeyCode, KeyEvent, KeyEventKind, Ke
 use rustix::event::{PollFd, PollFlags, Timespec};
 use rustix::io::Errno;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
-use tessera_admin::watch::{Past, Poller, Scene};
+use tessera_admin::watch::{Past, Poller, WatchView};
 use tessera_client::cluster::{Connector, LinkError};
 use tessera_client::{reason, resolve};
 
@@ -146,14 +146,14 @@ fn show(
     ended: &dyn Fn() -> bool,
 ) -> Result<(), Failure> {
     let mut past = Past::default();
-    let mut scene: Scene = past.take(first);
+    let mut view: WatchView = past.take(first);
     let mut top = 0;
     while !ended() {
         for look in looks.try_iter() {
-            scene = past.take(look);
+            view = past.take(look);
         }
         let mut hidden = 0;
-        terminal.draw(|frame| hidden = draw::draw(frame, &scene, top))?;
+        terminal.draw(|frame| hidden = draw::draw(frame, &view, top))?;
         top = top.min(hidden);
         let mut timeout = KEY_WITHIN;
         while input(timeout)? {

@@ -1,4 +1,4 @@
-//! Builds the scene of a cluster from the present poll and the earlier ones.
+//! Builds the live view of a cluster from the current poll and the earlier ones.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -48,9 +48,9 @@ pub struct Moving {
     pub state: String,
 }
 
-/// Everything that is shown.
+/// A survey and the changes since earlier ones, as `watch` and the dashboard show them.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Scene {
+pub struct WatchView {
     /// All nodes; those that are down have their last known status.
     pub survey: Survey,
     /// How the nodes are that do not reply, by their ids.
@@ -63,8 +63,8 @@ pub struct Scene {
     pub events: Vec<(Duration, String)>,
 }
 
-impl Scene {
-    /// The scene for programs. It has only the events since the look before.
+impl WatchView {
+    /// The view for programs. It has only the events since the look before.
     pub fn json(&self) -> Value {
         let moving = |one: &Moving| {
             let Moving { slots, from, to, state } = one;
@@ -101,7 +101,7 @@ pub struct Past {
 
 impl Past {
     /// Takes in a look at all nodes; gives what is to be shown.
-    pub fn take<E>(&mut self, look: Look<E>) -> Scene {
+    pub fn take<E>(&mut self, look: Look<E>) -> WatchView {
         let Look { at, outcomes } = look;
         let replies = || outcomes.iter().filter_map(|outcome| outcome.reply.as_ref().ok());
         let widest = replies().max_by_key(|reply| reply.seen.len());
@@ -148,7 +148,7 @@ impl Past {
             .iter()
             .map(|(when, event)| (at.saturating_duration_since(*when), event.to_string()));
         let events = events.collect();
-        Scene { survey, down, moving, hot, events }
+        WatchView { survey, down, moving, hot, events }
     }
 
     /// Describes a node that does not reply, from its last report and the other nodes' view.
@@ -319,19 +319,19 @@ mod tests {
     #[test]
     fn a_failed_primary_stays_in_its_shard() {
         let (start, mut past, mut nodes) = (Instant::now(), Past::default(), status());
-        let scene = past.take(look(start, &nodes, &[]));
-        assert_eq!((scene.down.len(), scene.events.len()), (0, 0));
+        let view = past.take(look(start, &nodes, &[]));
+        assert_eq!((view.down.len(), view.events.len()), (0, 0));
 
         // Given: its process has ended. The others hold it to be failed, and its replica took over.
         nodes[3].slots = std::mem::take(&mut nodes[0].slots);
         nodes[3].replica_of = None;
         let later = start + Duration::from_secs(1);
-        let scene = past.take(look(later, &nodes, &["a"]));
-        assert_eq!(scene.down, BTreeMap::from([("a".to_owned(), "failed")]));
-        let shards = scene.survey.shards();
+        let view = past.take(look(later, &nodes, &["a"]));
+        assert_eq!(view.down, BTreeMap::from([("a".to_owned(), "failed")]));
+        let shards = view.survey.shards();
         assert_eq!((shards.len(), shards[0].0.id.as_str()), (3, "d"));
         assert_eq!(shards[0].1.iter().map(|node| node.id.as_str()).collect::<Vec<_>>(), ["a"]);
-        let events: Vec<&str> = scene.events.iter().map(|(_, event)| event.as_str()).collect();
+        let events: Vec<&str> = view.events.iter().map(|(_, event)| event.as_str()).collect();
         assert_eq!(
             events,
             [
@@ -342,9 +342,9 @@ mod tests {
 
         // When nobody replies, all are still there.
         let all = ["a", "b", "c", "d", "e", "f"];
-        let scene = past.take(look(later, &nodes, &all));
-        assert_eq!((scene.survey.nodes.len(), scene.down.len()), (6, 6));
-        assert_eq!(scene.down["b"], "no answer", "nobody is there to say more");
+        let view = past.take(look(later, &nodes, &all));
+        assert_eq!((view.survey.nodes.len(), view.down.len()), (6, 6));
+        assert_eq!(view.down["b"], "no answer", "nobody is there to say more");
     }
 
     #[test]
@@ -354,8 +354,8 @@ mod tests {
         past.take(look(Instant::now(), &nodes, &[]));
 
         nodes[3].replica_of = None;
-        let scene = past.take(look(Instant::now(), &nodes, &["d"]));
-        let shards = scene.survey.shards();
+        let view = past.take(look(Instant::now(), &nodes, &["d"]));
+        let shards = view.survey.shards();
         assert_eq!(shards.len(), 3);
         assert_eq!(shards[0].1[0].id, "d");
     }
