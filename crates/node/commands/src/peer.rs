@@ -4,11 +4,11 @@
 //! of the coordinator of a search command (`indexes/wire.rs`).
 
 use std::sync::atomic::Ordering::Relaxed;
+use tessera_cluster::OUTDATED;
 use tessera_engine::client::remote::{Link, Side};
 use tessera_engine::indexes::job::Source;
 use tessera_engine::{CommandEntry, Cx, Db};
 use tessera_peer::wire::{VERSION, proof_of_names};
-use tessera_cluster::OUTDATED;
 use tessera_slot::NodeId;
 use tessera_table::values::integer;
 use tessera_table::{Args, Done, Fail, Flags, Group, Role};

@@ -11,8 +11,8 @@ use crate::transaction::guide::{Guide, StreamArgs, pop_of, stream_id};
 use crate::transaction::moves::{Move, timeout_of};
 use crate::{LinkId, foreign, forward, pop_queue, reply};
 use std::collections::{BTreeMap, BTreeSet};
-use tessera_peer::wire::{Call, Detour, Name, Response, Verb, Want};
 use tessera_engine::{deadline_in_ms, deadline_in_seconds};
+use tessera_peer::wire::{Call, Detour, Name, Response, Verb, Want};
 use tessera_slot::{Millis, NodeId};
 
 /// A waiting client is queued anew after so many milliseconds. So it follows a missing key to the

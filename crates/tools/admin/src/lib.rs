@@ -1,5 +1,8 @@
 //! The model of a cluster as its operator sees it from outside, and the operations on it ([`ops`]).
 //!
+//! A [`survey::Survey`] is the description of a cluster: what each node reports about itself. The
+//! connections, and the parsers of one node's view, are those of [`tessera_client::cluster`].
+//!
 //! [`view`], [`survey`], [`migration`] and [`size`] read what nodes report. [`doctor`] finds the
 //! problems in a survey, [`watch`] follows a cluster over time, [`plan`] computes the steps of a
 //! change, and [`create`] forms a new cluster. All use commands that Redis and Valkey know too.

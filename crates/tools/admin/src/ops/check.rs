@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use tessera_client::cluster::LinkError;
 use tessera_slot::{SLOT_COUNT, SlotSet};
 
-use super::nodes::{Cluster, Node};
+use super::nodes::{LiveCluster, Node};
 use super::{Context, Error, Finding, Place, logins, owners, released, unreachable};
 use crate::checkup::Checkup;
 use crate::survey::Survey;
@@ -20,14 +20,14 @@ pub struct Verdict {
 }
 
 /// Looks at a cluster, and repairs it if `fixes`.
-pub fn run(cx: &Context<'_>, cluster: &mut Cluster, fixes: bool) -> Result<(), Error> {
+pub fn run(cx: &Context<'_>, cluster: &mut LiveCluster, fixes: bool) -> Result<(), Error> {
     let verdict = check(cx, cluster, false, fixes)?;
     let are_reachable = check_keys(cx, cluster, fixes)?;
     if verdict.is_well && are_reachable { Ok(()) } else { Err(Error::Unhealthy) }
 }
 
 /// Gives whether clients can reach all keys. It prints nothing then, as redis-cli has no such step.
-fn check_keys(cx: &Context<'_>, cluster: &mut Cluster, fixes: bool) -> Result<bool, Error> {
+fn check_keys(cx: &Context<'_>, cluster: &mut LiveCluster, fixes: bool) -> Result<bool, Error> {
     let found = match unreachable::find(cluster) {
         // The user may lack the right to count keys.
         Err(failure @ (Error::Link(LinkError::Refused(_)) | Error::OwnersUnheard { .. }))
@@ -58,7 +58,7 @@ fn check_keys(cx: &Context<'_>, cluster: &mut Cluster, fixes: bool) -> Result<bo
 /// Looks at a cluster. `is_quiet`: without a list of its nodes. `fixes`: repairs it.
 pub fn check(
     cx: &Context<'_>,
-    cluster: &mut Cluster,
+    cluster: &mut LiveCluster,
     is_quiet: bool,
     fixes: bool,
 ) -> Result<Verdict, Error> {
@@ -93,7 +93,7 @@ pub fn check(
 }
 
 /// Whether all nodes say the same about who serves which slots.
-pub(super) fn agree(cluster: &mut Cluster) -> Result<bool, Error> {
+pub(super) fn agree(cluster: &mut LiveCluster) -> Result<bool, Error> {
     let views = cluster.ask_nodes(who_serves_what)?;
     Ok(views.windows(2).all(|pair| pair[0] == pair[1]))
 }
@@ -111,7 +111,7 @@ fn who_serves_what(node: &mut Node) -> Result<Owners, Error> {
 
 fn check_open_slots(
     cx: &Context<'_>,
-    cluster: &mut Cluster,
+    cluster: &mut LiveCluster,
     fixes: bool,
     verdict: &mut Verdict,
 ) -> Result<(), Error> {
@@ -146,7 +146,7 @@ fn check_open_slots(
 
 fn check_coverage(
     cx: &Context<'_>,
-    cluster: &mut Cluster,
+    cluster: &mut LiveCluster,
     fixes: bool,
     verdict: &mut Verdict,
 ) -> Result<(), Error> {
@@ -166,7 +166,7 @@ fn check_coverage(
 /// Looks for slots that several nodes have, or have keys of.
 fn check_owners(
     cx: &Context<'_>,
-    cluster: &mut Cluster,
+    cluster: &mut LiveCluster,
     fixes: bool,
     verdict: &mut Verdict,
 ) -> Result<(), Error> {
@@ -195,7 +195,7 @@ fn check_owners(
 /// Asks every node for all that the findings need.
 pub fn full_survey(cx: &Context<'_>, entry: &Place) -> Result<Survey, Error> {
     let cx = &Context { asks_failed_nodes: true, ..cx.expecting_faults() };
-    let mut cluster = Cluster::load(cx, entry)?;
+    let mut cluster = LiveCluster::load(cx, entry)?;
     let answers = cluster.ask_each(cx, |node| {
         let owners = who_serves_what(node)?;
         let mut status = node.status()?;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use tessera_client::info_field;
 
 use super::check::check;
-use super::nodes::{Cluster, Node};
+use super::nodes::{LiveCluster, Node};
 use super::plan::look;
 use super::replicas::warn_of_unlinked;
 use super::{Context, Error, Event, Finding, Obstacle, voters};
@@ -24,7 +24,7 @@ const WARN_AFTER: Duration = Duration::from_secs(20);
 /// The layout of a new cluster, which waits for the operator's consent.
 pub struct Proposal {
     /// The empty nodes.
-    pub cluster: Cluster,
+    pub cluster: LiveCluster,
     /// Their roles and slots.
     pub layout: Layout,
     /// The copies of a shard that share a host or a zone.
@@ -36,7 +36,7 @@ pub struct Proposal {
 impl Proposal {
     /// Connects to the nodes at these addresses, and spreads the shards over them.
     pub fn make(cx: &Context<'_>, addresses: &[String]) -> Result<Proposal, Error> {
-        let mut cluster = Cluster { nodes: Vec::new(), missing: Vec::new() };
+        let mut cluster = LiveCluster { nodes: Vec::new(), missing: Vec::new() };
         for address in addresses {
             let (mut node, _) = look::connect(cx, address)?;
             expect_empty(&mut node)?;
@@ -60,7 +60,7 @@ impl Proposal {
         warn_of_unlinked(cx, &mut cluster, layout.replicas.iter().map(|&(at, _)| at).collect());
         voters::await_settled(cx, &mut cluster)?;
         let first = &cluster.nodes[0];
-        let mut cluster = Cluster::load(cx, &(first.host.clone(), first.port))?;
+        let mut cluster = LiveCluster::load(cx, &(first.host.clone(), first.port))?;
         check(cx, &mut cluster, false, false).map(drop)
     }
 }
@@ -79,7 +79,7 @@ pub(super) fn expect_empty(node: &mut Node) -> Result<(), Error> {
 /// Creates the cluster. `is_quiet`: without redis-cli's texts.
 pub(super) fn form(
     cx: &Context<'_>,
-    cluster: &mut Cluster,
+    cluster: &mut LiveCluster,
     steps: &[Step],
     is_quiet: bool,
 ) -> Result<(), Error> {
@@ -88,7 +88,7 @@ pub(super) fn form(
 
 struct Creation<'a> {
     cx: &'a Context<'a>,
-    cluster: &'a mut Cluster,
+    cluster: &'a mut LiveCluster,
     is_quiet: bool,
     has_joined: bool,
 }
@@ -143,7 +143,11 @@ impl NewNodes for Creation<'_> {
 }
 
 /// Has a new node meet the first one.
-pub(super) fn introduce(cx: &Context<'_>, cluster: &mut Cluster, new: usize) -> Result<(), Error> {
+pub(super) fn introduce(
+    cx: &Context<'_>,
+    cluster: &mut LiveCluster,
+    new: usize,
+) -> Result<(), Error> {
     expect_supported(&mut cluster.nodes[0])?;
     let words = meet(cx, &cluster.nodes[0])?;
     // A member with a password refuses a node that cannot prove it, unless it is told to meet it.
@@ -195,7 +199,7 @@ pub(super) fn meet(cx: &Context<'_>, node: &Node) -> Result<Vec<String>, Error> 
 }
 
 /// Sends MEET again to the nodes that know no other. A node gives up a handshake that takes long.
-fn repeat_meet(cx: &Context<'_>) -> impl FnMut(&mut Cluster) -> Result<(), Error> {
+fn repeat_meet(cx: &Context<'_>) -> impl FnMut(&mut LiveCluster) -> Result<(), Error> {
     const MEET_EVERY: Duration = Duration::from_secs(5);
     let mut met_at = Instant::now();
     move |cluster| {
@@ -216,7 +220,7 @@ fn repeat_meet(cx: &Context<'_>) -> impl FnMut(&mut Cluster) -> Result<(), Error
 }
 
 /// Waits until new nodes are known to all.
-pub(super) fn await_join(cx: &Context<'_>, cluster: &mut Cluster) -> Result<(), Error> {
+pub(super) fn await_join(cx: &Context<'_>, cluster: &mut LiveCluster) -> Result<(), Error> {
     cx.detail("Waiting for the cluster to join\n");
     if !await_agreement(cx, cluster, &mut repeat_meet(cx))? {
         cx.detail("\n");
@@ -228,8 +232,8 @@ pub(super) fn await_join(cx: &Context<'_>, cluster: &mut Cluster) -> Result<(), 
 /// two looks. Gives whether it took so long that a line of dots was shown.
 pub(super) fn await_agreement(
     cx: &Context<'_>,
-    cluster: &mut Cluster,
-    retry: &mut dyn FnMut(&mut Cluster) -> Result<(), Error>,
+    cluster: &mut LiveCluster,
+    retry: &mut dyn FnMut(&mut LiveCluster) -> Result<(), Error>,
 ) -> Result<bool, Error> {
     let mut has_dots = false;
     let mut start = Instant::now();
@@ -255,7 +259,7 @@ pub(super) fn await_agreement(
 }
 
 /// A node, and another that it does not know yet; `None`: all know each other and agree.
-fn first_unknown(cluster: &mut Cluster) -> Result<Option<(String, String)>, Error> {
+fn first_unknown(cluster: &mut LiveCluster) -> Result<Option<(String, String)>, Error> {
     let all: Vec<(String, String)> =
         cluster.nodes.iter().map(|node| (node.id.clone(), node.place())).collect();
     let unknown = cluster.ask_nodes(|node| {

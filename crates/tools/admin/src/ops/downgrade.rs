@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::create::guards_bus;
-use super::nodes::{Cluster, Node};
+use super::nodes::{LiveCluster, Node};
 use super::{Context, Error, Obstacle, Risk};
 use crate::durability::Durability;
 use crate::handover::Handover;
@@ -22,7 +22,7 @@ pub(super) struct Downgrades {
 impl Downgrades {
     /// Compares each source with its target. Nodes are given by their places.
     pub(super) fn find(
-        cluster: &mut Cluster,
+        cluster: &mut LiveCluster,
         pairs: impl IntoIterator<Item = (usize, usize)>,
     ) -> Result<Downgrades, Error> {
         let pairs: BTreeSet<(usize, usize)> = pairs.into_iter().collect();
@@ -48,7 +48,7 @@ impl Downgrades {
     /// Adds a refusal if slots would move by epoch from or to a durable shard.
     pub(super) fn check_handover(
         &mut self,
-        cluster: &mut Cluster,
+        cluster: &mut LiveCluster,
         moves: &BTreeSet<(usize, usize)>,
     ) -> Result<(), Error> {
         let nodes: BTreeSet<usize> = moves.iter().flat_map(|&(from, to)| [from, to]).collect();
@@ -93,7 +93,7 @@ impl Downgrades {
 /// Warns or fails before slots move between these sources and targets.
 pub(super) fn check(
     cx: &Context<'_>,
-    cluster: &mut Cluster,
+    cluster: &mut LiveCluster,
     pairs: impl IntoIterator<Item = (usize, usize)>,
 ) -> Result<(), Error> {
     let pairs: BTreeSet<(usize, usize)> = pairs.into_iter().collect();
@@ -107,7 +107,7 @@ pub(super) fn check(
 /// Warns if a node that is about to join would end the durable writes of `auto`.
 pub(super) fn warn_of_older(
     cx: &Context<'_>,
-    cluster: &mut Cluster,
+    cluster: &mut LiveCluster,
     new: &mut Node,
 ) -> Result<(), Error> {
     if guards_bus(new)? {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::nodes::Cluster;
+use super::nodes::LiveCluster;
 use super::{Context, Error, Risk};
 
 /// How many keys each node had evicted before slots began to move, by its id.
@@ -10,7 +10,7 @@ pub(super) struct Evictions(BTreeMap<String, u64>);
 
 impl Evictions {
     /// Asks all nodes.
-    pub(super) fn of(cluster: &mut Cluster) -> Result<Evictions, Error> {
+    pub(super) fn of(cluster: &mut LiveCluster) -> Result<Evictions, Error> {
         let counts = cluster
             .ask_nodes(|node| Ok((node.id.clone(), node.info_number("stats", "evicted_keys")?)))?;
         Ok(Evictions(counts.into_iter().collect()))
@@ -19,7 +19,7 @@ impl Evictions {
     /// A risk for each of the nodes at these places that has evicted keys since.
     pub(super) fn since(
         &self,
-        cluster: &mut Cluster,
+        cluster: &mut LiveCluster,
         targets: &[usize],
     ) -> Result<Vec<Risk>, Error> {
         let mut losses = Vec::new();
@@ -39,7 +39,7 @@ impl Evictions {
     pub(super) fn warn(
         &self,
         cx: &Context<'_>,
-        cluster: &mut Cluster,
+        cluster: &mut LiveCluster,
         targets: &[usize],
     ) -> Result<(), Error> {
         for loss in self.since(cluster, targets)? {

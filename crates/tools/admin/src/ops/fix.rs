@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 use tessera_slot::{Slot, SlotSet};
 
 use super::moving::{MoveMode, move_slot};
-use super::nodes::Cluster;
+use super::nodes::LiveCluster;
 use super::{Context, Error, Obstacle, Question, downgrade, owners};
 use crate::view::show_slots;
 
 /// Refuses to repair a cluster without some of its primaries: what they have would be taken for
 /// lost.
-fn guard(cx: &Context<'_>, cluster: &Cluster) -> Result<(), Error> {
+fn guard(cx: &Context<'_>, cluster: &LiveCluster) -> Result<(), Error> {
     let missing = cluster.missing_primaries();
     if missing == 0 || cx.options.ignores_unreachable {
         return Ok(());
@@ -38,7 +38,7 @@ struct OpenSlot {
 }
 
 /// Ends the move of a slot: forwards if its owner still sends clients to a target, else back.
-pub(super) fn close(cx: &Context<'_>, cluster: &mut Cluster, slot: Slot) -> Result<(), Error> {
+pub(super) fn close(cx: &Context<'_>, cluster: &mut LiveCluster, slot: Slot) -> Result<(), Error> {
     guard(cx, cluster)?;
     cx.step(&format!("Fixing open slot {slot}"));
     owners::await_same_epoch(cluster)?;
@@ -73,7 +73,7 @@ pub(super) fn close(cx: &Context<'_>, cluster: &mut Cluster, slot: Slot) -> Resu
 }
 
 /// Finds out who has something to do with a slot.
-fn look_at(cx: &Context<'_>, cluster: &mut Cluster, slot: Slot) -> Result<OpenSlot, Error> {
+fn look_at(cx: &Context<'_>, cluster: &mut LiveCluster, slot: Slot) -> Result<OpenSlot, Error> {
     let holders = owners::of(cluster, slot)?;
     let mut open = OpenSlot { slot, migrating: Vec::new(), importing: Vec::new(), holders };
     for at in cluster.primaries() {
@@ -96,7 +96,7 @@ fn look_at(cx: &Context<'_>, cluster: &mut Cluster, slot: Slot) -> Result<OpenSl
 /// The node that the owner is moving the slot to; `None` if the move has not begun on both sides.
 fn target_of(
     cx: &Context<'_>,
-    cluster: &Cluster,
+    cluster: &LiveCluster,
     open: &OpenSlot,
     owner: usize,
 ) -> Result<Option<usize>, Error> {
@@ -116,7 +116,7 @@ fn target_of(
 /// No node serves the open slot, or several do.
 fn close_without_owner(
     cx: &Context<'_>,
-    cluster: &mut Cluster,
+    cluster: &mut LiveCluster,
     open: &OpenSlot,
 ) -> Result<(), Error> {
     cx.step("No single clear owner for the slot, selecting an owner by # of keys...");
@@ -128,7 +128,7 @@ fn close_without_owner(
 }
 
 /// A slot can be open on a replica alone. Only a SETSLOT from its primary closes it there.
-fn close_on_replicas(cluster: &mut Cluster, slot: Slot) -> Result<(), Error> {
+fn close_on_replicas(cluster: &mut LiveCluster, slot: Slot) -> Result<(), Error> {
     for at in 0..cluster.nodes.len() {
         let node = &cluster.nodes[at];
         let is_open = node.migrating.contains_key(&slot) || node.importing.contains_key(&slot);
@@ -143,7 +143,7 @@ fn close_on_replicas(cluster: &mut Cluster, slot: Slot) -> Result<(), Error> {
 /// gives the slot to the node with more keys, as redis-cli does.
 pub(super) fn reunite(
     cx: &Context<'_>,
-    cluster: &mut Cluster,
+    cluster: &mut LiveCluster,
     slot: Slot,
     holder: usize,
     owner: usize,
@@ -162,7 +162,7 @@ pub(super) fn reunite(
 /// Moves the keys that other primaries have of a slot to its owner, and closes the slot on them.
 fn gather(
     cx: &Context<'_>,
-    cluster: &mut Cluster,
+    cluster: &mut LiveCluster,
     slot: Slot,
     others: &[usize],
     owner: usize,
@@ -188,7 +188,7 @@ fn gather(
 /// Gives owners to the slots that are not covered; gives how many. It asks first, always.
 pub(super) fn cover(
     cx: &Context<'_>,
-    cluster: &mut Cluster,
+    cluster: &mut LiveCluster,
     covered: &SlotSet,
 ) -> Result<usize, Error> {
     guard(cx, cluster)?;
@@ -237,7 +237,7 @@ pub(super) fn cover(
 }
 
 /// Gives each primary one run of these slots, so that the numbers of slots become most even.
-fn cover_empty(cx: &Context<'_>, cluster: &mut Cluster, slots: &SlotSet) -> Result<(), Error> {
+fn cover_empty(cx: &Context<'_>, cluster: &mut LiveCluster, slots: &SlotSet) -> Result<(), Error> {
     let primaries = cluster.primaries();
     let mut totals: Vec<usize> = cluster.nodes.iter().map(|node| node.slots.len()).collect();
     for _ in 0..slots.len() {
@@ -259,7 +259,7 @@ fn cover_empty(cx: &Context<'_>, cluster: &mut Cluster, slots: &SlotSet) -> Resu
 
 fn cover_with(
     cx: &Context<'_>,
-    cluster: &mut Cluster,
+    cluster: &mut LiveCluster,
     slot: Slot,
     at: usize,
 ) -> Result<usize, Error> {
@@ -272,7 +272,7 @@ fn cover_with(
 /// Several nodes have keys of a slot: the one with most becomes its owner and gets those of others.
 pub(super) fn choose_owner(
     cx: &Context<'_>,
-    cluster: &mut Cluster,
+    cluster: &mut LiveCluster,
     slot: Slot,
     nodes: &[usize],
 ) -> Result<(), Error> {

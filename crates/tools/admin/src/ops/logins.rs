@@ -8,7 +8,7 @@ use tessera_client::Reply;
 use tessera_client::cluster::{Connector, LinkError};
 
 use super::Context;
-use super::nodes::{Cluster, Node};
+use super::nodes::{LiveCluster, Node};
 use crate::concurrent;
 use crate::survey::Survey;
 
@@ -52,7 +52,7 @@ impl Login {
 }
 
 /// Marks the nodes of the survey whose current login is refused.
-pub(super) fn check(cx: &Context<'_>, cluster: &mut Cluster, survey: &mut Survey) {
+pub(super) fn check(cx: &Context<'_>, cluster: &mut LiveCluster, survey: &mut Survey) {
     let connector = &cx.connector;
     check_with(cluster, survey, |_| (), |login, node| login.is_refused_by(connector, node));
 }
@@ -60,7 +60,7 @@ pub(super) fn check(cx: &Context<'_>, cluster: &mut Cluster, survey: &mut Survey
 /// The same for the logins after a change. Each node of a shard may become its primary, so each
 /// must accept the logins of the others. A node that is alone tries its own, if it has one.
 pub(super) fn check_with(
-    cluster: &mut Cluster,
+    cluster: &mut LiveCluster,
     survey: &mut Survey,
     change: impl Fn(&mut Login),
     is_refused: impl Fn(&Login, &Node) -> bool + Sync,

@@ -7,7 +7,7 @@ use tessera_client::{Reply, restore_functions};
 use super::check::check;
 use super::create::{await_join, expect_empty, introduce};
 use super::downgrade::{Downgrades, warn_of_older};
-use super::nodes::{Cluster, Node};
+use super::nodes::{LiveCluster, Node};
 use super::replicas::warn_of_unlinked;
 use super::{Context, Error, Obstacle, Place, released, text, voters};
 
@@ -21,7 +21,7 @@ const UNKNOWN: &[u8] = b"ERR Unknown node";
 pub fn add(cx: &Context<'_>, entry: &Place, (host, port): Place) -> Result<(), Error> {
     let (known_host, known_port) = entry;
     cx.step(&format!("Adding node {host}:{port} to cluster {known_host}:{known_port}"));
-    let mut cluster = Cluster::load(cx, entry)?;
+    let mut cluster = LiveCluster::load(cx, entry)?;
     if !check(cx, &mut cluster, false, false)?.is_well {
         return Err(Error::Unhealthy);
     }
@@ -57,7 +57,7 @@ pub fn add(cx: &Context<'_>, entry: &Place, (host, port): Place) -> Result<(), E
 }
 
 /// The primary that the new node is to follow.
-fn find_primary(cx: &Context<'_>, cluster: &Cluster) -> Result<usize, Error> {
+fn find_primary(cx: &Context<'_>, cluster: &LiveCluster) -> Result<usize, Error> {
     let word = cx.primary();
     if let Some(id) = &cx.options.primary_id {
         return match cluster.find(id).filter(|&at| !cluster.nodes[at].is_arbiter()) {
@@ -74,7 +74,7 @@ fn find_primary(cx: &Context<'_>, cluster: &Cluster) -> Result<usize, Error> {
 }
 
 /// The place of a member that has the cluster's functions.
-pub(super) fn function_source(cluster: &Cluster) -> usize {
+pub(super) fn function_source(cluster: &LiveCluster) -> usize {
     cluster.nodes.iter().position(|node| !node.is_arbiter()).unwrap_or(0)
 }
 
@@ -117,7 +117,7 @@ pub(super) fn copy_functions(
 pub fn remove(cx: &Context<'_>, entry: &Place, id: String) -> Result<(), Error> {
     let (host, port) = entry;
     cx.step(&format!("Removing node {id} from cluster {host}:{port}"));
-    let mut cluster = Cluster::load(cx, entry)?;
+    let mut cluster = LiveCluster::load(cx, entry)?;
     if let Some(obstacle) = released::removal_error(&mut cluster, &id)? {
         return Err(obstacle.into());
     }
@@ -152,7 +152,7 @@ pub fn remove(cx: &Context<'_>, entry: &Place, id: String) -> Result<(), Error> 
 }
 
 /// Has all nodes forget one, which is not among them any more. Its replicas get another primary.
-pub(super) fn forget(cx: &Context<'_>, cluster: &mut Cluster, id: &str) -> Result<(), Error> {
+pub(super) fn forget(cx: &Context<'_>, cluster: &mut LiveCluster, id: &str) -> Result<(), Error> {
     cx.step("Sending CLUSTER FORGET messages to the cluster...");
     for at in 0..cluster.nodes.len() {
         if cluster.nodes[at].primary.as_deref() == Some(id)

@@ -1,8 +1,9 @@
 //! The operations on a cluster, which the command line and the dashboard share.
 //!
 //! Each takes a [`Context`], reports [`Event`]s to its [`Operator`], and fails with an [`Error`].
-//! [`nodes::Cluster`] is the state that the nodes report. `moving.rs` and `whole.rs` move slots for
-//! all operations. Scripts look for the texts of steps and findings, so they are redis-cli's.
+//! A [`nodes::LiveCluster`] holds the connections to the nodes. `moving.rs` and `whole.rs` move
+//! slots for all operations. Scripts look for the texts of steps and findings, so they are
+//! redis-cli's.
 
 pub mod backup;
 pub mod check;

@@ -10,7 +10,7 @@ use tessera_client::Reply;
 use tessera_client::cluster::parse_slots;
 use tessera_slot::Slot;
 
-use super::nodes::{Cluster, Node};
+use super::nodes::{LiveCluster, Node};
 use super::{Context, Error, Event, Obstacle, text, values};
 use crate::durability::Durability;
 
@@ -40,7 +40,7 @@ pub(super) enum MoveMode {
 /// Moves a slot between the nodes at these places.
 pub(super) fn move_slot(
     cx: &Context<'_>,
-    cluster: &mut Cluster,
+    cluster: &mut LiveCluster,
     (source, target): (usize, usize),
     slot: Slot,
     mode: MoveMode,

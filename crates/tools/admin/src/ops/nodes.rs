@@ -1,4 +1,4 @@
-//! The nodes of a cluster, as each describes itself.
+//! Open connections to the nodes of a cluster, on which operations act.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -359,19 +359,20 @@ fn host_of<'a>(node: &'a SeenNode, first_host: &'a str) -> &'a str {
     if node.has_flag("noaddr") { &node.host } else { node.host_or(first_host) }
 }
 
-/// The nodes of a cluster that can be reached.
-pub struct Cluster {
+/// A connection to each node that can be reached, with the role and slots that an operation
+/// updates as it changes them. [`LiveCluster::survey`] gives a description to show or judge.
+pub struct LiveCluster {
     /// The first is the one that was named.
     pub nodes: Vec<Node>,
     /// The nodes that cannot be reached.
     pub missing: Vec<Missing>,
 }
 
-impl Cluster {
+impl LiveCluster {
     /// Asks a node for the others, and each for itself.
-    pub fn load(cx: &Context<'_>, (host, port): &Place) -> Result<Cluster, Error> {
+    pub fn load(cx: &Context<'_>, (host, port): &Place) -> Result<LiveCluster, Error> {
         let (first, mut others) = Node::connect(cx, host, *port)?;
-        let mut cluster = Cluster { nodes: vec![first], missing: Vec::new() };
+        let mut cluster = LiveCluster { nodes: vec![first], missing: Vec::new() };
         let Context { connector, asks_failed_nodes, .. } = cx;
         // A handshake that is absent is only an address that was given to CLUSTER MEET.
         others.retain(|other| !(*asks_failed_nodes && other.handshake && is_absent(other)));

@@ -8,7 +8,7 @@ use tessera_slot::{Slot, SlotSet};
 
 use super::Error;
 use super::moving::notify_former_owner;
-use super::nodes::{Cluster, Node};
+use super::nodes::{LiveCluster, Node};
 use crate::view::SeenNode;
 
 /// How long the primaries may take to hear of each other's epochs.
@@ -16,7 +16,7 @@ const EPOCHS_SPREAD_WITHIN: Duration = Duration::from_secs(30);
 
 /// Waits until all primaries know the same current epoch. A node that knows an older one takes a
 /// slot by an epoch that the former owner's claim beats. Redis then deletes the slot's keys.
-pub(super) fn await_same_epoch(cluster: &mut Cluster) -> Result<(), Error> {
+pub(super) fn await_same_epoch(cluster: &mut LiveCluster) -> Result<(), Error> {
     let deadline = Instant::now() + EPOCHS_SPREAD_WITHIN;
     loop {
         let infos = cluster.ask_primaries(|node| Ok(node.ask(&["CLUSTER", "INFO"])?.text()))?;
@@ -33,13 +33,13 @@ pub(super) fn await_same_epoch(cluster: &mut Cluster) -> Result<(), Error> {
 }
 
 /// The primaries that serve a slot or have keys of it, by their places.
-pub(super) fn of(cluster: &mut Cluster, slot: Slot) -> Result<Vec<usize>, Error> {
+pub(super) fn of(cluster: &mut LiveCluster, slot: Slot) -> Result<Vec<usize>, Error> {
     Ok(of_each(cluster, &SlotSet::from_iter([slot]))?.remove(&slot).unwrap_or_default())
 }
 
 /// The same for each of many slots.
 pub(super) fn of_each(
-    cluster: &mut Cluster,
+    cluster: &mut LiveCluster,
     slots: &SlotSet,
 ) -> Result<BTreeMap<Slot, Vec<usize>>, Error> {
     let mut all: BTreeMap<_, _> = slots.iter().map(|slot| (slot, Vec::new())).collect();
@@ -57,7 +57,7 @@ pub(super) fn of_each(
 }
 
 /// The place of the primary that serves a slot, if exactly one does.
-pub(super) fn sole(cluster: &Cluster, slot: Slot) -> Option<usize> {
+pub(super) fn sole(cluster: &LiveCluster, slot: Slot) -> Option<usize> {
     let mut serving = cluster.primaries();
     serving.retain(|&at| cluster.nodes[at].slots.contains(slot));
     if let [only] = serving[..] { Some(only) } else { None }
@@ -65,7 +65,7 @@ pub(super) fn sole(cluster: &Cluster, slot: Slot) -> Option<usize> {
 
 /// The one among these nodes with most keys of a slot.
 pub(super) fn with_most_keys(
-    cluster: &mut Cluster,
+    cluster: &mut LiveCluster,
     among: &[usize],
     slot: Slot,
 ) -> Result<Option<usize>, Error> {
@@ -118,7 +118,7 @@ fn reassign(node: &mut Node, deleted: &SlotSet, added: &SlotSet) -> Result<(), E
 /// Has the `others` name a new owner of a slot, before that one claims it. A former owner that
 /// hears the claim first deletes its keys.
 pub(super) fn give_up(
-    cluster: &mut Cluster,
+    cluster: &mut LiveCluster,
     slot: Slot,
     others: &[usize],
     owner: usize,

@@ -5,7 +5,7 @@ use tessera_slot::SLOT_COUNT;
 use super::check::check;
 use super::evictions::Evictions;
 use super::moving::{MoveMode, move_slot};
-use super::nodes::Cluster;
+use super::nodes::LiveCluster;
 use super::reshard::choose;
 use super::whole::move_slots;
 use super::{Context, Error, Event, Obstacle, Place, downgrade, unreachable};
@@ -19,7 +19,7 @@ struct Balance {
 
 /// Moves as few slots as it takes.
 pub fn run(cx: &Context<'_>, entry: &Place) -> Result<(), Error> {
-    let mut cluster = Cluster::load(cx, entry)?;
+    let mut cluster = LiveCluster::load(cx, entry)?;
     let weights = weights(cx, &cluster)?;
     if check(cx, &mut cluster, true, false)?.problems > 0 {
         return Err(Obstacle::NeedsFix.into());
@@ -59,7 +59,7 @@ pub fn run(cx: &Context<'_>, entry: &Place) -> Result<(), Error> {
 }
 
 /// The primaries that take part, with their weights.
-pub(super) fn weights(cx: &Context<'_>, cluster: &Cluster) -> Result<Vec<(usize, f64)>, Error> {
+pub(super) fn weights(cx: &Context<'_>, cluster: &LiveCluster) -> Result<Vec<(usize, f64)>, Error> {
     let primaries = cluster.primaries().into_iter();
     let takes_part =
         |at: &usize| cx.options.uses_empty_primaries || !cluster.nodes[*at].slots.is_empty();
@@ -120,7 +120,7 @@ fn surplus(has: &[usize], wanted: &[f64], threshold: f64) -> Option<Vec<i64>> {
 /// Moves slots from the last ones to the first ones.
 fn even_out(
     cx: &Context<'_>,
-    cluster: &mut Cluster,
+    cluster: &mut LiveCluster,
     mut balances: Vec<Balance>,
 ) -> Result<(), Error> {
     let (mut to, mut from) = (0, balances.len() - 1);

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use tessera_client::{Reply, info_field};
 use tessera_slot::{Slot, SlotSet};
 
-use super::nodes::Cluster;
+use super::nodes::LiveCluster;
 use super::{
     Context, Error, Event, Obstacle, Place, Question, check, fix, members, owners, released, text,
     voters,
@@ -59,8 +59,8 @@ pub fn run(cx: &Context<'_>, entry: &Place) -> Result<(), Error> {
 }
 
 /// Asks the survivors. Fails if nodes are missing that must not be given up.
-fn look(cx: &Context<'_>, entry: &Place) -> Result<(Cluster, Survey), Error> {
-    let mut cluster = Cluster::load(cx, entry)?;
+fn look(cx: &Context<'_>, entry: &Place) -> Result<(LiveCluster, Survey), Error> {
+    let mut cluster = LiveCluster::load(cx, entry)?;
     cluster.refresh_slots()?;
     let survey = cluster.survey()?;
     match objection(&mut cluster, &survey)? {
@@ -69,7 +69,7 @@ fn look(cx: &Context<'_>, entry: &Place) -> Result<(Cluster, Survey), Error> {
     }
 }
 
-fn objection(cluster: &mut Cluster, survey: &Survey) -> Result<Option<String>, Error> {
+fn objection(cluster: &mut LiveCluster, survey: &Survey) -> Result<Option<String>, Error> {
     if survey.missing.is_empty() {
         return Ok(None);
     }
@@ -118,7 +118,7 @@ fn show(cx: &Context<'_>, survey: &Survey, losses: &[String]) {
     );
 }
 
-fn recover(cx: &Context<'_>, cluster: &mut Cluster, survey: &Survey) -> Result<(), Error> {
+fn recover(cx: &Context<'_>, cluster: &mut LiveCluster, survey: &Survey) -> Result<(), Error> {
     for node in &mut cluster.nodes {
         node.link().connection.set_timeout(STEP_TIMEOUT)?;
     }
@@ -140,7 +140,7 @@ fn recover(cx: &Context<'_>, cluster: &mut Cluster, survey: &Survey) -> Result<(
 }
 
 /// Makes one survivor the only voter. A former voter is preferred, since it has the latest state.
-fn reset_voters(cx: &Context<'_>, cluster: &mut Cluster) -> Result<(), Error> {
+fn reset_voters(cx: &Context<'_>, cluster: &mut LiveCluster) -> Result<(), Error> {
     // Redis and Valkey report no host, and lack the command.
     let able = cluster.nodes.iter_mut().filter(|node| !node.voting.host.is_empty());
     let Some(node) = able.min_by_key(|node| !node.voting.voters.contains(&node.id)) else {
@@ -157,7 +157,11 @@ fn reset_voters(cx: &Context<'_>, cluster: &mut Cluster) -> Result<(), Error> {
 }
 
 /// Promotes a shard's successor, and waits until the other replicas follow it.
-fn take_over(cx: &Context<'_>, cluster: &mut Cluster, shard: &Remnant<'_>) -> Result<(), Error> {
+fn take_over(
+    cx: &Context<'_>,
+    cluster: &mut LiveCluster,
+    shard: &Remnant<'_>,
+) -> Result<(), Error> {
     let at = cluster.find(&shard.successor.id).expect("the survey is of this cluster");
     let node = &mut cluster.nodes[at];
     cx.step(&format!("{} takes over", node.place()));
@@ -180,7 +184,7 @@ fn take_over(cx: &Context<'_>, cluster: &mut Cluster, shard: &Remnant<'_>) -> Re
 
 /// Gives each slot without an owner to the primary that has keys of it from an unfinished move, or
 /// else to the primary with the fewest slots.
-fn cover_lost_slots(cx: &Context<'_>, cluster: &mut Cluster) -> Result<(), Error> {
+fn cover_lost_slots(cx: &Context<'_>, cluster: &mut LiveCluster) -> Result<(), Error> {
     // Slots that were released to a forgotten shard return to their source.
     if let Some(obstacle) = released::settle(cluster)? {
         return Err(obstacle.into());
@@ -209,9 +213,9 @@ fn cover_lost_slots(cx: &Context<'_>, cluster: &mut Cluster) -> Result<(), Error
 
 /// Waits for a condition, and fails with the complaint after the timeout.
 fn wait(
-    cluster: &mut Cluster,
+    cluster: &mut LiveCluster,
     complaint: &str,
-    is_done: impl Fn(&mut Cluster) -> Result<bool, Error>,
+    is_done: impl Fn(&mut LiveCluster) -> Result<bool, Error>,
 ) -> Result<(), Error> {
     let begun = Instant::now();
     while !is_done(cluster)? {

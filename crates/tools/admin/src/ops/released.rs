@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use tessera_slot::SlotSet;
 
-use super::nodes::{Cluster, Node};
+use super::nodes::{LiveCluster, Node};
 use super::{Error, Obstacle};
 use crate::Query;
 use crate::handover::{Handover, take_back_command};
@@ -54,7 +54,7 @@ pub(super) fn await_decision<Q: Query>(
 }
 
 /// Waits for the undecided slots of all nodes. Returns an obstacle if some stay undecided.
-pub(super) fn settle(cluster: &mut Cluster) -> Result<Option<Obstacle>, Error> {
+pub(super) fn settle(cluster: &mut LiveCluster) -> Result<Option<Obstacle>, Error> {
     let mut may_be_stale = !cluster.missing.is_empty();
     let outcomes = cluster
         .ask_nodes(|node| Ok(await_decision(node.link(), &SlotSet::FULL, DECISION_TIMEOUT)?))?;
@@ -76,7 +76,10 @@ pub(super) fn undecided(node: &Node, slots: &str) -> Obstacle {
 }
 
 /// Returns an obstacle if undecided slots forbid the removal of this node.
-pub(super) fn removal_error(cluster: &mut Cluster, id: &str) -> Result<Option<Obstacle>, Error> {
+pub(super) fn removal_error(
+    cluster: &mut LiveCluster,
+    id: &str,
+) -> Result<Option<Obstacle>, Error> {
     let Some(at) = cluster.find(id) else {
         let reports = cluster.ask_nodes(|node| Ok(Handover::ask(node.link())?))?;
         cluster.refresh_slots()?;
@@ -93,7 +96,7 @@ pub(super) fn removal_error(cluster: &mut Cluster, id: &str) -> Result<Option<Ob
 }
 
 /// The same for a node that does not reply. `reports` has an entry for each node that does.
-fn dead_node_error(cluster: &Cluster, reports: &[Handover], id: &str) -> Option<Obstacle> {
+fn dead_node_error(cluster: &LiveCluster, reports: &[Handover], id: &str) -> Option<Obstacle> {
     let dead = cluster.find_missing(id)?;
     let place = &dead.place;
     for (node, report) in cluster.nodes.iter().zip(reports) {

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use tessera_client::info_field;
 
-use super::nodes::Cluster;
+use super::nodes::LiveCluster;
 use super::{Context, Error, Obstacle, Risk};
 
 const LOOK_EVERY: Duration = Duration::from_millis(50);
@@ -24,7 +24,7 @@ enum Link {
     Up,
 }
 
-fn link(cluster: &mut Cluster, replica: usize) -> Result<Link, Error> {
+fn link(cluster: &mut LiveCluster, replica: usize) -> Result<Link, Error> {
     let node = &mut cluster.nodes[replica];
     let info = node.ask(&["INFO", "replication"])?.text().unwrap_or_default();
     if info_field(&info, "master_link_status") == Some("up") {
@@ -41,7 +41,7 @@ fn link(cluster: &mut Cluster, replica: usize) -> Result<Link, Error> {
     Ok(if info.contains("state=wait_bgsave") { Link::Syncing } else { Link::Down })
 }
 
-fn complaint(cluster: &Cluster, replicas: &[usize]) -> Risk {
+fn complaint(cluster: &LiveCluster, replicas: &[usize]) -> Risk {
     let places: Vec<String> = replicas.iter().map(|&at| cluster.nodes[at].place()).collect();
     Risk::Unlinked { places }
 }
@@ -49,7 +49,7 @@ fn complaint(cluster: &Cluster, replicas: &[usize]) -> Risk {
 /// Waits until these replicas have the data, for as long as any of them is getting it.
 pub(super) fn await_data(
     cx: &Context<'_>,
-    cluster: &mut Cluster,
+    cluster: &mut LiveCluster,
     mut replicas: Vec<usize>,
 ) -> Result<(), Error> {
     let mut last_progress = Instant::now();
@@ -74,7 +74,11 @@ pub(super) fn await_data(
 }
 
 /// Warns of the replicas that do not begin to synchronise soon.
-pub(super) fn warn_of_unlinked(cx: &Context<'_>, cluster: &mut Cluster, mut replicas: Vec<usize>) {
+pub(super) fn warn_of_unlinked(
+    cx: &Context<'_>,
+    cluster: &mut LiveCluster,
+    mut replicas: Vec<usize>,
+) {
     let begun = Instant::now();
     while !replicas.is_empty() && begun.elapsed() < WARN_AFTER {
         sleep(LOOK_EVERY);

@@ -5,7 +5,7 @@ use tessera_slot::{SLOT_COUNT, Slot, SlotSet};
 
 use super::evictions::Evictions;
 use super::moving::{MoveMode, move_slot};
-use super::nodes::Cluster;
+use super::nodes::LiveCluster;
 use super::plan::measure;
 use super::progress::Tracker;
 use super::whole::move_slots;
@@ -15,7 +15,7 @@ use crate::size::{Size, sum};
 /// Warns or fails if keys would be at risk. `moves` has each slot with its source.
 pub fn check(
     cx: &Context<'_>,
-    cluster: &mut Cluster,
+    cluster: &mut LiveCluster,
     moves: &[(Slot, usize)],
     target: usize,
 ) -> Result<(), Error> {
@@ -32,7 +32,7 @@ pub fn check(
 /// Moves the slots. `lists_slots`: each one is reported too.
 pub fn run(
     cx: &Context<'_>,
-    cluster: &mut Cluster,
+    cluster: &mut LiveCluster,
     moves: &[(Slot, usize)],
     target: usize,
     lists_slots: bool,
@@ -65,7 +65,7 @@ pub fn run(
 }
 
 /// Chooses slots of the nodes at these places: of each in proportion to what it has.
-pub fn choose(cluster: &Cluster, sources: &[usize], count: usize) -> Vec<(Slot, usize)> {
+pub fn choose(cluster: &LiveCluster, sources: &[usize], count: usize) -> Vec<(Slot, usize)> {
     let mut sources = sources.to_vec();
     sources.sort_by_key(|&at| std::cmp::Reverse(cluster.nodes[at].slots.len()));
     let all: usize = sources.iter().map(|&at| cluster.nodes[at].slots.len()).sum();

@@ -5,7 +5,7 @@ use tessera_client::cluster::Link;
 use tessera_config::{Config, SetContext};
 
 use super::logins::{self, Login};
-use super::nodes::{Cluster, Node};
+use super::nodes::{LiveCluster, Node};
 use super::{Context, Error, Place, text};
 use crate::directives::Directives;
 use crate::doctor::values::MINIMUMS;
@@ -49,7 +49,7 @@ fn asking_all<'a>(cx: &Context<'a>) -> Context<'a> {
 
 fn look(cx: &Context<'_>, entry: &Place, values: &[Value]) -> Result<Survey, Error> {
     let cx = &asking_all(cx);
-    let mut cluster = Cluster::load(cx, entry)?;
+    let mut cluster = LiveCluster::load(cx, entry)?;
     let nodes = cluster.ask_each(cx, |node| {
         let (host, port) = (node.host.clone(), node.port);
         let (mut status, _) = survey::ask(node.link(), &host, port)?;
@@ -115,7 +115,7 @@ pub fn repair_bus(
         return Ok(false);
     }
     let cx = &asking_all(cx);
-    let mut cluster = Cluster::load(cx, entry)?;
+    let mut cluster = LiveCluster::load(cx, entry)?;
     for (name, value) in &corrections {
         cx.step(&format!("The old {name} keeps the nodes apart. Setting {value} on each of them"));
         cluster.ask_each(cx, |node| node.ask(&["CONFIG", "SET", name, value]))?;

@@ -8,7 +8,7 @@ use std::thread;
 use tessera_client::cluster::Connector;
 use tessera_client::{ConnectOptions, Reply, ReplyParser};
 
-use super::nodes::Cluster;
+use super::nodes::LiveCluster;
 use super::{Context, Event, Operator, Options, Place, Question, check, members};
 
 const HOST: &str = "127.0.0.1";
@@ -132,7 +132,7 @@ fn a_node_that_loads_data_is_told_to_forget_afterward() {
     });
     let options = Options::default();
     let cx = context(&options);
-    let mut cluster = Cluster::load(&cx, &entry).unwrap();
+    let mut cluster = LiveCluster::load(&cx, &entry).unwrap();
     members::forget(&cx, &mut cluster, &id(2)).unwrap();
     assert_eq!(served.try_iter().last(), Some(format!("CLUSTER FORGET {}", id(2))));
 }

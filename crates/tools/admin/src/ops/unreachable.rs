@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use tessera_client::Reply;
 use tessera_slot::{Slot, SlotSet};
 
-use super::nodes::{Cluster, Node};
+use super::nodes::{LiveCluster, Node};
 use super::{Context, Error, Obstacle};
 use crate::handover::Handover;
 use crate::migration::{exports, imports};
@@ -28,7 +28,7 @@ pub(super) type Counts = BTreeMap<usize, BTreeMap<Slot, u64>>;
 
 /// Searches all primaries. Stale keys that a node is deleting do not count, since moving them to
 /// the owner would bring deleted keys back.
-pub(super) fn find(cluster: &mut Cluster) -> Result<Counts, Error> {
+pub(super) fn find(cluster: &mut LiveCluster) -> Result<Counts, Error> {
     let before = count(cluster)?;
     if before.is_empty() {
         return Ok(before);
@@ -48,7 +48,7 @@ pub(super) fn find(cluster: &mut Cluster) -> Result<Counts, Error> {
 /// It would drop them when it becomes a replica.
 pub(super) fn protect(
     cx: &Context<'_>,
-    cluster: &mut Cluster,
+    cluster: &mut LiveCluster,
     emptied: &[usize],
 ) -> Result<(), Error> {
     let Some(&first) = emptied.first() else { return Ok(()) };
@@ -92,7 +92,7 @@ pub(super) fn warn_of_failure(cx: &Context<'_>, failure: &Error) {
     cx.aside(&format!("The keys outside of each node's slots could not be counted. {failure}"));
 }
 
-fn count(cluster: &mut Cluster) -> Result<Counts, Error> {
+fn count(cluster: &mut LiveCluster) -> Result<Counts, Error> {
     cluster.look_again()?;
     let reached = |at: usize| -> (String, SlotSet) {
         let node = &cluster.nodes[at];
@@ -122,7 +122,7 @@ fn count_on(node: &mut Node, reached: &SlotSet) -> Result<BTreeMap<Slot, u64>, E
 }
 
 /// Whether a node serves a slot, or imports it from an owner that redirects with ASK.
-fn gets_clients(cluster: &Cluster, at: usize, slot: Slot) -> bool {
+fn gets_clients(cluster: &LiveCluster, at: usize, slot: Slot) -> bool {
     let node = &cluster.nodes[at];
     if !node.importing.contains_key(&slot) {
         return node.slots.contains(slot);

@@ -3,7 +3,7 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use super::nodes::Cluster;
+use super::nodes::LiveCluster;
 use super::{Context, Error, Obstacle, Risk};
 use crate::voting::Voting;
 
@@ -14,7 +14,7 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Waits until all nodes report the same voters and no change that is due. After the timeout it
 /// warns and returns false.
-pub(super) fn await_settled(cx: &Context<'_>, cluster: &mut Cluster) -> Result<bool, Error> {
+pub(super) fn await_settled(cx: &Context<'_>, cluster: &mut LiveCluster) -> Result<bool, Error> {
     let begun = Instant::now();
     while !are_settled(cluster)? {
         cx.check_stop()?;
@@ -27,7 +27,7 @@ pub(super) fn await_settled(cx: &Context<'_>, cluster: &mut Cluster) -> Result<b
     Ok(true)
 }
 
-fn are_settled(cluster: &mut Cluster) -> Result<bool, Error> {
+fn are_settled(cluster: &mut LiveCluster) -> Result<bool, Error> {
     cluster.ask_nodes(|node| {
         node.voting = Voting::ask(node.link())?;
         Ok(())
@@ -40,7 +40,7 @@ fn are_settled(cluster: &mut Cluster) -> Result<bool, Error> {
 /// Fails if a live voter is to leave while the voters change, since that can cost the majority.
 pub(super) fn prepare_removal(
     cx: &Context<'_>,
-    cluster: &mut Cluster,
+    cluster: &mut LiveCluster,
     id: &str,
 ) -> Result<(), Error> {
     // A dead node has no vote to lose, and may be what the change waits for.

@@ -10,7 +10,7 @@ use tessera_client::Reply;
 use tessera_client::cluster::LinkError;
 use tessera_slot::{Slot, SlotSet};
 
-use super::nodes::{Cluster, Node};
+use super::nodes::{LiveCluster, Node};
 use super::released::{self, Outcome};
 use super::{Context, Error};
 use crate::migration::{exports, imports, percent};
@@ -69,7 +69,7 @@ pub(super) fn refused_access(
 /// slots that are moving and how many percent are done; `None`: they have arrived.
 pub(super) fn move_slots(
     cx: &Context<'_>,
-    cluster: &mut Cluster,
+    cluster: &mut LiveCluster,
     moves: &[(Slot, usize)],
     target: usize,
     on_progress: &mut dyn FnMut(&SlotSet, Option<u8>),
@@ -94,7 +94,7 @@ pub(super) fn move_slots(
 /// Moves slots between the nodes at these places. `on_progress` hears how many percent are done.
 pub(super) fn migrate(
     cx: &Context<'_>,
-    cluster: &mut Cluster,
+    cluster: &mut LiveCluster,
     (source, target): (usize, usize),
     slots: &SlotSet,
     on_progress: &mut dyn FnMut(u8),
@@ -106,7 +106,7 @@ pub(super) fn migrate(
 /// or if that does not help.
 pub(super) fn migrate_with_login(
     cx: &Context<'_>,
-    cluster: &mut Cluster,
+    cluster: &mut LiveCluster,
     ends: (usize, usize),
     slots: &SlotSet,
 ) -> Result<bool, Error> {
@@ -124,7 +124,7 @@ pub(super) fn migrate_with_login(
 
 fn migrate_as(
     cx: &Context<'_>,
-    cluster: &mut Cluster,
+    cluster: &mut LiveCluster,
     (source, target): (usize, usize),
     slots: &SlotSet,
     login: &[&[u8]],

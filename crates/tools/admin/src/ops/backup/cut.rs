@@ -14,7 +14,7 @@ use tessera_slot::SlotSet;
 
 use super::Setback;
 use crate::ops::manifest::Cut;
-use crate::ops::nodes::{Cluster, Node};
+use crate::ops::nodes::{LiveCluster, Node};
 use crate::ops::{Context, Error, text};
 
 /// The longest wait of writes in the first attempt, in milliseconds. A pause lasts all of it.
@@ -73,7 +73,7 @@ pub(super) fn kind_of(sources: &[Source]) -> Cut {
 /// Connects to the primaries, and waits until each could begin a snapshot at once.
 pub(super) fn prepare(
     cx: &Context<'_>,
-    cluster: &mut Cluster,
+    cluster: &mut LiveCluster,
     is_separate: bool,
     delays: &mut BTreeMap<String, String>,
 ) -> Result<Vec<Source>, Setback> {
@@ -127,7 +127,11 @@ fn way_of(node: &mut Node, delays: &mut BTreeMap<String, String>) -> Result<Way,
 }
 
 /// Waits until no primary writes a snapshot. Tessera nodes begin no automatic one meanwhile.
-fn await_idle(cx: &Context<'_>, cluster: &mut Cluster, sources: &[Source]) -> Result<(), Setback> {
+fn await_idle(
+    cx: &Context<'_>,
+    cluster: &mut LiveCluster,
+    sources: &[Source],
+) -> Result<(), Setback> {
     const SIGNS: [&str; 3] =
         ["rdb_bgsave_in_progress", "aof_rewrite_in_progress", "current_save_keys_total"];
     let (begun, mut is_said) = (Instant::now(), false);
@@ -158,12 +162,13 @@ fn await_idle(cx: &Context<'_>, cluster: &mut Cluster, sources: &[Source]) -> Re
 /// Makes all snapshots begin. The nodes then have the slots that they had at the cut, which must
 /// include `wanted`. `late`: the earlier attempts whose wait was too short.
 pub(super) fn take(
-    cluster: &mut Cluster,
+    cluster: &mut LiveCluster,
     sources: &mut [Source],
     wanted: &SlotSet,
     late: u32,
 ) -> Result<Taken, Setback> {
-    let roles = |cluster: &Cluster| cluster.nodes.iter().map(Node::is_primary).collect::<Vec<_>>();
+    let roles =
+        |cluster: &LiveCluster| cluster.nodes.iter().map(Node::is_primary).collect::<Vec<_>>();
     let (kind, roles_before) = (kind_of(sources), roles(cluster));
     let slots_before: Vec<SlotSet> = cluster.nodes.iter().map(|node| node.slots.clone()).collect();
     let owned: SlotSet = slots_before.iter().flat_map(SlotSet::iter).collect();
@@ -211,7 +216,7 @@ fn moved() -> Setback {
 
 /// The steps during which writes wait.
 struct Cutter<'a> {
-    cluster: &'a mut Cluster,
+    cluster: &'a mut LiveCluster,
     sources: &'a mut [Source],
     wait: Duration,
     begun: Instant,
@@ -310,7 +315,7 @@ fn slots_of(reply: &Reply) -> Option<[SlotSet; 3]> {
 /// Gives each slot to the primary that has served it at the cut. At the end of a move key by key,
 /// the source and the target may disagree for long. The target then has all keys.
 fn assign_slots(
-    cluster: &mut Cluster,
+    cluster: &mut LiveCluster,
     released: &[(usize, Reply)],
     wanted: &SlotSet,
 ) -> Result<(), Setback> {

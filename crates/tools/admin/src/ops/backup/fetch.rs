@@ -15,7 +15,7 @@ use super::Setback;
 use super::cut::Source;
 use super::output::Output;
 use crate::ops::manifest::{Hasher, Listed, Shard, Sum};
-use crate::ops::nodes::{Cluster, Node};
+use crate::ops::nodes::{LiveCluster, Node};
 use crate::ops::restore::keys_by_database;
 use crate::ops::{Context, Error, Event, Phase, Progress};
 use crate::storage::Location;
@@ -31,7 +31,7 @@ const LONG_STALL: Duration = Duration::from_secs(1);
 /// Writes all snapshots, and shows the progress.
 pub(super) fn all(
     cx: &Context<'_>,
-    cluster: &mut Cluster,
+    cluster: &mut LiveCluster,
     sources: Vec<Source>,
     output: &mut Output,
 ) -> Result<Vec<Listed>, Setback> {

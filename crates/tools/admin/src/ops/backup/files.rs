@@ -10,14 +10,14 @@ use super::output::Output;
 use super::replaced;
 use super::shared::Shared;
 use crate::ops::manifest::{Listed, Manifest, NODES, SETTINGS, Sum};
-use crate::ops::nodes::{Cluster, Node};
+use crate::ops::nodes::{LiveCluster, Node};
 use crate::ops::{Context, Error, Event, Obstacle, collapse};
 use crate::view::show_slots;
 
 /// Writes the list of nodes. `problems` is the number that the check has found.
 pub(super) fn put_nodes(
     cx: &Context<'_>,
-    cluster: &Cluster,
+    cluster: &LiveCluster,
     problems: usize,
     output: &mut Output,
 ) -> Result<Listed, Error> {

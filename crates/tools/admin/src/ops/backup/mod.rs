@@ -21,7 +21,7 @@ use tessera_slot::{Slot, SlotSet};
 
 use super::check::{Verdict, check};
 use super::manifest::{Cut, Manifest, NODES};
-use super::nodes::Cluster;
+use super::nodes::LiveCluster;
 use super::{Context, Error, Event, Obstacle, Place};
 use crate::storage::Location;
 use output::Output;
@@ -83,7 +83,7 @@ pub fn run(cx: &Context<'_>, entry: &Place, place: &Path) -> Result<(), Error> {
     let warn = |warning: String| cx.warn(&warning);
     let destination = Location::named(place, cx.options.uses_instance_credentials, warn)
         .map_err(Error::InvalidStorage)?;
-    let mut cluster = Cluster::load(cx, entry)?;
+    let mut cluster = LiveCluster::load(cx, entry)?;
     let output = open(cx, &mut cluster, destination)?;
     let path = output.folder.to_string();
     let has_replica = |id: &String| cluster.nodes.iter().any(|it| it.primary.as_ref() == Some(id));
@@ -119,7 +119,11 @@ pub fn run(cx: &Context<'_>, entry: &Place, place: &Path) -> Result<(), Error> {
 }
 
 /// Checks the storage before any write has to wait for the backup.
-fn open(cx: &Context<'_>, cluster: &mut Cluster, destination: Location) -> Result<Output, Error> {
+fn open(
+    cx: &Context<'_>,
+    cluster: &mut LiveCluster,
+    destination: Location,
+) -> Result<Output, Error> {
     let path = destination.to_string();
     if let Err(error) = destination.create_folder() {
         return Err(Obstacle::NoDirectory { path, why: reason(&error) }.into());
@@ -136,7 +140,7 @@ fn open(cx: &Context<'_>, cluster: &mut Cluster, destination: Location) -> Resul
 
 impl Backup {
     /// Makes attempts until one succeeds.
-    fn persist(&mut self, cx: &Context<'_>, cluster: Cluster) -> Result<Manifest, Error> {
+    fn persist(&mut self, cx: &Context<'_>, cluster: LiveCluster) -> Result<Manifest, Error> {
         let (mut loaded, mut since) = (Ok(cluster), None);
         let (mut transfers, mut said) = (0, String::new());
         loop {
@@ -181,10 +185,10 @@ impl Backup {
     }
 
     /// The cluster, from the first node that replies.
-    fn load(&mut self, cx: &Context<'_>) -> Result<Cluster, Error> {
+    fn load(&mut self, cx: &Context<'_>) -> Result<LiveCluster, Error> {
         // The first look has said which nodes are gone.
         let cx = &Context { expects_faults: true, ..cx.clone() };
-        let cluster = Cluster::load(cx, &self.places[0]);
+        let cluster = LiveCluster::load(cx, &self.places[0]);
         self.places.rotate_left(usize::from(cluster.is_err()));
         cluster
     }
@@ -198,7 +202,7 @@ impl Backup {
 
     /// Whether slots have a primary that does not reply. A backup never replaces one that has slots
     /// which it lacks.
-    fn is_partial(&self, cluster: &Cluster) -> Result<bool, Setback> {
+    fn is_partial(&self, cluster: &LiveCluster) -> Result<bool, Setback> {
         let is_lacking = |slot| !cluster.nodes.iter().any(|node| node.slots.contains(slot));
         let gone = cluster.missing.iter().find(|node| node.slots.iter().any(is_lacking));
         let replaces_more = match Manifest::read(&self.output.folder) {
@@ -233,7 +237,7 @@ impl Backup {
         Ok(true)
     }
 
-    fn attempt(&mut self, cx: &Context<'_>, mut cluster: Cluster) -> Result<Manifest, Setback> {
+    fn attempt(&mut self, cx: &Context<'_>, mut cluster: LiveCluster) -> Result<Manifest, Setback> {
         let verdict = match self.verdict {
             Some(verdict) => verdict,
             None => *self.verdict.insert(check(cx, &mut cluster, false, false)?),

@@ -4,11 +4,11 @@ use tessera_client::info_field;
 use tessera_slot::SlotSet;
 
 use crate::ops::manifest::Manifest;
-use crate::ops::nodes::{Cluster, Node};
+use crate::ops::nodes::{LiveCluster, Node};
 use crate::ops::{Context, Error};
 
 /// The newest time that any node has counts, so one node is enough.
-pub(super) fn time_of(cx: &Context<'_>, cluster: &Cluster, manifest: &Manifest) {
+pub(super) fn time_of(cx: &Context<'_>, cluster: &LiveCluster, manifest: &Manifest) {
     let shards = manifest.files.iter().filter_map(|file| file.shard.as_ref());
     let saved: SlotSet = shards.flat_map(|shard| shard.slots.iter()).collect();
     if manifest.is_partial() || saved != SlotSet::FULL {

@@ -3,7 +3,7 @@
 use tessera_client::{Reply, info_field};
 
 use crate::ops::manifest::Claim;
-use crate::ops::nodes::{Cluster, Node};
+use crate::ops::nodes::{LiveCluster, Node};
 use crate::ops::{Error, SavedSettings, text};
 
 /// The shared settings at the time of a backup.
@@ -15,7 +15,7 @@ pub(super) enum Shared {
 }
 
 /// A claim without a folder.
-pub(super) fn claim(cluster: &mut Cluster) -> Claim {
+pub(super) fn claim(cluster: &mut LiveCluster) -> Claim {
     // Any one node can tell the id, and the backup copes with those that fail.
     let id = |node: &mut Node| Some(info_field(&info(node).ok()?, "cluster_settings_id")?.into());
     let settings_id = cluster.nodes.iter_mut().find_map(id);
@@ -24,7 +24,7 @@ pub(super) fn claim(cluster: &mut Cluster) -> Claim {
 }
 
 /// Reads the settings from the primary that has the latest.
-pub(super) fn settings(cluster: &mut Cluster) -> Result<Shared, Error> {
+pub(super) fn settings(cluster: &mut LiveCluster) -> Result<Shared, Error> {
     let mut sharing = Vec::new();
     for node in cluster.nodes.iter_mut().filter(|node| node.is_primary()) {
         let info = info(node)?;

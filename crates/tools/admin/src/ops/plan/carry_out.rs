@@ -11,7 +11,7 @@ use tessera_slot::{Slot, SlotSet};
 use super::{Moving, total};
 use crate::ops::evictions::Evictions;
 use crate::ops::moving::{MoveMode, move_slot};
-use crate::ops::nodes::{Cluster, Node};
+use crate::ops::nodes::{LiveCluster, Node};
 use crate::ops::progress::Tracker;
 use crate::ops::{
     Context, Error, Obstacle, Risk, create, fix, members, released, replicas, voters, whole,
@@ -42,7 +42,7 @@ const PART: (u64, u64) = (32 << 20, 50);
 /// A plan under way.
 pub(super) struct Work<'a> {
     cx: &'a Context<'a>,
-    pub(super) cluster: Cluster,
+    pub(super) cluster: LiveCluster,
     /// The ids of the members, as the steps number them.
     ids: Vec<String>,
     /// The size of each slot.
@@ -57,7 +57,7 @@ pub(super) struct Work<'a> {
 impl<'a> Work<'a> {
     pub(super) fn new(
         cx: &'a Context<'a>,
-        (cluster, ids): (Cluster, Vec<String>),
+        (cluster, ids): (LiveCluster, Vec<String>),
         sizes: &'a [Size],
     ) -> Work<'a> {
         Work {
@@ -263,7 +263,7 @@ impl<'a> Work<'a> {
     fn wait(
         &mut self,
         limit: Option<Duration>,
-        mut has_come: impl FnMut(&mut Cluster) -> Result<bool, Error>,
+        mut has_come: impl FnMut(&mut LiveCluster) -> Result<bool, Error>,
     ) -> Result<bool, Error> {
         let begun = Instant::now();
         while !has_come(&mut self.cluster)? {

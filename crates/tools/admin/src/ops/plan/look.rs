@@ -9,7 +9,7 @@ use tessera_slot::SlotSet;
 
 use super::Moving;
 use crate::migration;
-use crate::ops::nodes::{Cluster, Node, read_place};
+use crate::ops::nodes::{LiveCluster, Node, read_place};
 use crate::ops::{Context, Error, Obstacle, Place, check, create, released};
 use crate::plan::Member;
 use crate::view::SeenNode;
@@ -21,8 +21,8 @@ const SETTLES: Duration = Duration::from_secs(5);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 /// The cluster, once its nodes agree about it.
-pub(super) fn load(cx: &Context<'_>, entry: &Place) -> Result<Cluster, Error> {
-    let mut cluster = Cluster::load(cx, entry)?;
+pub(super) fn load(cx: &Context<'_>, entry: &Place) -> Result<LiveCluster, Error> {
+    let mut cluster = LiveCluster::load(cx, entry)?;
     if let Some(obstacle) = released::settle(&mut cluster)? {
         return Err(obstacle.into());
     }
@@ -39,8 +39,11 @@ pub(super) fn load(cx: &Context<'_>, entry: &Place) -> Result<Cluster, Error> {
 
 /// Connects to nodes that are to form a cluster. Gives the ids of those that the first does not
 /// know yet.
-pub(super) fn found(cx: &Context<'_>, words: &[String]) -> Result<(Cluster, Vec<String>), Error> {
-    let mut cluster = Cluster { nodes: Vec::new(), missing: Vec::new() };
+pub(super) fn found(
+    cx: &Context<'_>,
+    words: &[String],
+) -> Result<(LiveCluster, Vec<String>), Error> {
+    let mut cluster = LiveCluster { nodes: Vec::new(), missing: Vec::new() };
     let mut known = Vec::new();
     for word in words {
         let (node, others) = connect(cx, word)?;
@@ -63,7 +66,7 @@ pub(super) fn found(cx: &Context<'_>, words: &[String]) -> Result<(Cluster, Vec<
 /// does not know yet.
 pub(super) fn newcomers(
     cx: &Context<'_>,
-    cluster: &mut Cluster,
+    cluster: &mut LiveCluster,
     words: &[String],
 ) -> Result<Vec<String>, Error> {
     let mut new = Vec::new();
@@ -99,7 +102,7 @@ fn host_of(node: &Node) -> String {
 }
 
 /// All nodes, those that do not reply last.
-pub(crate) fn members(cluster: &mut Cluster, new: &[String]) -> Result<Vec<Member>, Error> {
+pub(crate) fn members(cluster: &mut LiveCluster, new: &[String]) -> Result<Vec<Member>, Error> {
     let zones = cluster.ask_nodes(|node| {
         let info = node.try_ask(&["INFO", "server"])?.text().unwrap_or_default();
         Ok(info_field(&info, "availability_zone").unwrap_or_default().to_owned())
@@ -141,7 +144,7 @@ pub(crate) fn members(cluster: &mut Cluster, new: &[String]) -> Result<Vec<Membe
 /// already are not among them.
 pub(super) fn named(
     cx: &Context<'_>,
-    cluster: &Cluster,
+    cluster: &LiveCluster,
     members: &[Member],
     words: &[String],
 ) -> Result<Vec<usize>, Error> {
@@ -169,7 +172,10 @@ pub(super) fn named(
 }
 
 /// Slots on their way.
-pub(super) fn unfinished(cluster: &mut Cluster, members: &[Member]) -> Result<Vec<Moving>, Error> {
+pub(super) fn unfinished(
+    cluster: &mut LiveCluster,
+    members: &[Member],
+) -> Result<Vec<Moving>, Error> {
     let find = |id: &str| members.iter().position(|member| member.id == id);
     let mut all = Vec::new();
     for (at, exports) in cluster.ask_primaries(|node| Ok(migration::exports(node.link())?))? {

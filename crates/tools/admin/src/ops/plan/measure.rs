@@ -6,7 +6,7 @@ use std::time::Duration;
 use tessera_client::Reply;
 use tessera_slot::{SLOT_COUNT, Slot, SlotSet};
 
-use super::super::nodes::{Cluster, Node};
+use super::super::nodes::{LiveCluster, Node};
 use crate::concurrent;
 use crate::ops::Error;
 use crate::plan::Member;
@@ -24,7 +24,7 @@ fn request(words: &[&str]) -> Vec<Vec<u8>> {
 }
 
 /// The size of each slot. Only those in `wanted` are measured.
-pub(crate) fn sizes(cluster: &mut Cluster, wanted: &SlotSet) -> Result<Vec<Size>, Error> {
+pub(crate) fn sizes(cluster: &mut LiveCluster, wanted: &SlotSet) -> Result<Vec<Size>, Error> {
     let mut sizes = vec![Size { slots: 1, ..Size::default() }; SLOT_COUNT];
     let owners =
         cluster.nodes.iter_mut().filter(|node| node.slots.iter().any(|it| wanted.contains(it)));
@@ -37,7 +37,7 @@ pub(crate) fn sizes(cluster: &mut Cluster, wanted: &SlotSet) -> Result<Vec<Size>
 }
 
 /// Notes the memory of the members that reply.
-pub(super) fn memory(cluster: &mut Cluster, members: &mut [Member]) -> Result<(), Error> {
+pub(super) fn memory(cluster: &mut LiveCluster, members: &mut [Member]) -> Result<(), Error> {
     let found = cluster.ask_nodes(|node| Ok(NodeUsage::ask(node.link(), Some(0))?))?;
     for (member, usage) in members.iter_mut().zip(found) {
         member.memory = usage.unwrap_or_default().total.memory;
@@ -83,8 +83,8 @@ fn key_sizes(node: &mut Node, slots: &[(Slot, u64)]) -> Result<Vec<f64>, Error> 
 
 /// The current load of each slot: its key accesses in a second, or its processor time if some
 /// primary does not count those.
-pub(super) fn load(cluster: &mut Cluster) -> Result<Vec<f64>, Error> {
-    let ask_all = |cluster: &mut Cluster, limit| -> Result<Option<Vec<NodeUsage>>, Error> {
+pub(super) fn load(cluster: &mut LiveCluster) -> Result<Vec<f64>, Error> {
+    let ask_all = |cluster: &mut LiveCluster, limit| -> Result<Option<Vec<NodeUsage>>, Error> {
         let owners = cluster.nodes.iter_mut().filter(|node| !node.slots.is_empty());
         let replies = concurrent::each(owners, |node| NodeUsage::ask(node.link(), limit));
         Ok(replies.into_iter().collect::<Result<_, _>>()?)
@@ -102,7 +102,7 @@ pub(super) fn load(cluster: &mut Cluster) -> Result<Vec<f64>, Error> {
 }
 
 /// The microseconds that the commands of each slot take in [`MEASURED`].
-fn processor_time(cluster: &mut Cluster) -> Result<Vec<f64>, Error> {
+fn processor_time(cluster: &mut LiveCluster) -> Result<Vec<f64>, Error> {
     let mut load = vec![0.0; SLOT_COUNT];
     for sign in [-1.0, 1.0] {
         for at in cluster.primaries() {

@@ -16,7 +16,7 @@ use std::time::Duration;
 use tessera_slot::SlotSet;
 
 use super::downgrade::Downgrades;
-use super::nodes::Cluster;
+use super::nodes::LiveCluster;
 use super::{Context, Error, Obstacle, Place, Question, Risk, Share, rebalance};
 use crate::plan::{self, Goal, Member, Step};
 use crate::size::{Size, sum};
@@ -39,7 +39,7 @@ struct Moving {
 /// Everything that a plan is made of, and the plan.
 pub struct Plan {
     change: Change,
-    cluster: Cluster,
+    cluster: LiveCluster,
     members: Vec<Member>,
     /// The size of each slot.
     pub sizes: Vec<Size>,
@@ -76,7 +76,7 @@ pub enum Change {
 
 impl Change {
     /// Connects to all nodes. Gives the ids of those that the others do not know yet, too.
-    fn look(&self, cx: &Context<'_>) -> Result<(Cluster, Vec<String>), Error> {
+    fn look(&self, cx: &Context<'_>) -> Result<(LiveCluster, Vec<String>), Error> {
         let (entry, new) = match self {
             Change::Create(nodes) => return look::found(cx, nodes),
             Change::Grow(entry, new) => (entry, &new[..]),
@@ -92,7 +92,7 @@ impl Change {
     fn goal(
         &self,
         cx: &Context<'_>,
-        cluster: &Cluster,
+        cluster: &LiveCluster,
         members: &[Member],
     ) -> Result<Option<Goal>, Error> {
         let named = |names: &[String]| look::named(cx, cluster, members, names);
@@ -243,7 +243,7 @@ impl Plan {
     fn work<'a>(&'a mut self, cx: &'a Context<'a>) -> Result<Work<'a>, Error> {
         let limit = Duration::from_millis(cx.options.timeout.max(0) as u64) + REPLY_MARGIN;
         let cluster =
-            Cluster { nodes: std::mem::take(&mut self.cluster.nodes), missing: Vec::new() };
+            LiveCluster { nodes: std::mem::take(&mut self.cluster.nodes), missing: Vec::new() };
         let mut work = Work::new(cx, (cluster, self.ids()), &self.sizes);
         work.syncing.clone_from(&self.syncing);
         for node in &mut work.cluster.nodes {

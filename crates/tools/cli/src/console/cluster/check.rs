@@ -1,7 +1,7 @@
 //! `info`, `check` and `fix`.
 
 use tessera_admin::ops::check;
-use tessera_admin::ops::nodes::Cluster;
+use tessera_admin::ops::nodes::LiveCluster;
 
 use super::{Manager, Tone};
 use crate::console::session::Failure;
@@ -15,7 +15,7 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>], fixes: bool) -> Resu
 
 impl Manager {
     /// Counts keys, slots and replicas.
-    pub(super) fn show_summary(&self, cluster: &mut Cluster) -> Result<(), Failure> {
+    pub(super) fn show_summary(&self, cluster: &mut LiveCluster) -> Result<(), Failure> {
         let (mut keys, primaries) = (0, cluster.primaries());
         for &at in &primaries {
             let replicas = cluster.replicas_of(at);

@@ -1,7 +1,7 @@
 //! `create`: shows the layout of a new cluster, and asks for consent.
 
 use tessera_admin::ops::create::Proposal;
-use tessera_admin::ops::nodes::Cluster;
+use tessera_admin::ops::nodes::LiveCluster;
 use tessera_admin::plan::{Layout, Overlap};
 use tessera_admin::view::show_slots;
 
@@ -42,7 +42,7 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failur
     Ok(proposal.apply(cx)?)
 }
 
-fn show_plan(manager: &Manager, cluster: &Cluster, plan: &Layout, overlap: Overlap) {
+fn show_plan(manager: &Manager, cluster: &LiveCluster, plan: &Layout, overlap: Overlap) {
     let mut word = manager.context().primary().to_owned();
     word[..1].make_ascii_uppercase();
     let place = |at: usize| cluster.nodes[at].place();

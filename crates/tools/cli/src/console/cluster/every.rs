@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tessera_admin::ops::Context;
-use tessera_admin::ops::nodes::{Cluster, Node};
+use tessera_admin::ops::nodes::{LiveCluster, Node};
 use tessera_admin::survey::Missing;
 use tessera_client::Reply;
 
@@ -23,10 +23,10 @@ const GREETING_TIMEOUT: Duration = Duration::from_secs(5);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(365 * 86_400);
 
 /// The nodes that the options choose, whether they reply or not.
-fn load_chosen(manager: &mut Manager, words: &[Vec<u8>]) -> Result<Cluster, Failure> {
+fn load_chosen(manager: &mut Manager, words: &[Vec<u8>]) -> Result<LiveCluster, Failure> {
     let connector = manager.connector.with_timeout(GREETING_TIMEOUT);
     let cx = Context { connector, asks_failed_nodes: true, ..manager.context().expecting_faults() };
-    let mut cluster = Cluster::load(&cx, &place(words)?)?;
+    let mut cluster = LiveCluster::load(&cx, &place(words)?)?;
     let is_chosen = |is_primary: bool| match is_primary {
         true => !manager.options.only_replicas,
         false => !manager.options.only_primaries,

@@ -33,7 +33,7 @@ use meter::Meter;
 use options::{Call, ClusterOptions};
 use report::Report;
 
-use tessera_admin::ops::nodes::{self, Cluster, read_place};
+use tessera_admin::ops::nodes::{self, LiveCluster, read_place};
 use tessera_admin::ops::{Context, Place, backup, members, rebalance, recover};
 use tessera_client::cluster::{Connector, LinkError};
 
@@ -451,8 +451,8 @@ impl Manager {
     }
 
     /// All nodes of the cluster that a node belongs to.
-    fn load(&self, words: &[Vec<u8>]) -> Result<Cluster, Failure> {
-        Ok(Cluster::load(&self.context(), &place(words)?)?)
+    fn load(&self, words: &[Vec<u8>]) -> Result<LiveCluster, Failure> {
+        Ok(LiveCluster::load(&self.context(), &place(words)?)?)
     }
 
     /// Prints the result for programs, with its fields sorted.

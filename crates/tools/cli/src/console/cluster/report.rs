@@ -4,7 +4,7 @@ use serde_json::{Map, Value, json};
 use tessera_admin::survey::nodes_json;
 use tessera_client::Reply;
 
-use super::{Cluster, Manager, place, read_place};
+use super::{LiveCluster, Manager, place, read_place};
 use crate::console::options::text;
 use crate::console::screen;
 use crate::console::session::Failure;
@@ -75,6 +75,6 @@ pub(super) fn print(
 fn nodes(manager: &mut Manager, words: &[Vec<u8>]) -> Option<Value> {
     let address = if read_place(words.first()?).is_some() { &words[..1] } else { words };
     let mut cluster =
-        Cluster::load(&manager.context().expecting_faults(), &place(address).ok()?).ok()?;
+        LiveCluster::load(&manager.context().expecting_faults(), &place(address).ok()?).ok()?;
     Some(nodes_json(&cluster.survey().ok()?))
 }

@@ -1,7 +1,7 @@
 //! `reshard`: asks which slots are to move where.
 
 use tessera_admin::ops::check::check;
-use tessera_admin::ops::nodes::Cluster;
+use tessera_admin::ops::nodes::LiveCluster;
 use tessera_admin::ops::reshard::{self, choose};
 use tessera_slot::SLOT_COUNT;
 
@@ -69,7 +69,7 @@ fn how_many(manager: &Manager) -> Result<usize, Failure> {
 }
 
 /// The place of the primary with this id.
-fn find(manager: &Manager, cluster: &Cluster, id: &str) -> Result<usize, Failure> {
+fn find(manager: &Manager, cluster: &LiveCluster, id: &str) -> Result<usize, Failure> {
     match cluster.find(id).filter(|&at| cluster.nodes[at].is_primary()) {
         Some(at) => Ok(at),
         None => {
@@ -82,7 +82,7 @@ fn find(manager: &Manager, cluster: &Cluster, id: &str) -> Result<usize, Failure
 }
 
 /// The nodes that give slots.
-fn sources(manager: &Manager, cluster: &Cluster, target: usize) -> Result<Vec<usize>, Failure> {
+fn sources(manager: &Manager, cluster: &LiveCluster, target: usize) -> Result<Vec<usize>, Failure> {
     let all = || cluster.primaries().into_iter().filter(|&at| at != target).collect();
     let mut sources = Vec::new();
     let mut add = |id: &str| {
