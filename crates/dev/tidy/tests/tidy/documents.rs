@@ -9,25 +9,6 @@ use crate::{COLUMNS_MAX, files, none, root};
 /// Names between backticks that look like files and are none.
 const NO_FILES: &[&str] = &[];
 
-/// Links in the alerts, systemd units and chart of release 0.3.0. Operators keep copies of those
-/// files, so each of these pages forwards to its successor in `docs/guides`.
-const RELEASED_LINKS: &[&str] = &[
-    "kubernetes.md",
-    "operating.md",
-    "production.md",
-    "troubleshooting.md#a-certificate-expires",
-    "troubleshooting.md#a-node-is-down",
-    "troubleshooting.md#a-replica-has-halted",
-    "troubleshooting.md#a-replica-lags",
-    "troubleshooting.md#autopilot-does-nothing",
-    "troubleshooting.md#keys-stay-held",
-    "troubleshooting.md#memory-is-nearly-full",
-    "troubleshooting.md#slots-are-down",
-    "troubleshooting.md#the-cluster-depends-on-one-host",
-    "troubleshooting.md#the-last-backup-is-old",
-    "troubleshooting.md#writes-are-not-durable",
-];
-
 const INDEX: &str = "docs/README.md";
 
 fn all_documents() -> Vec<Document> {
@@ -94,21 +75,11 @@ fn links_lead_somewhere() {
 }
 
 #[test]
-fn released_links_are_forwarded() {
-    for link in RELEASED_LINKS {
-        assert!(resolves(INDEX, link), "docs/{link} is gone");
-        let page = format!("docs/{}", split_anchor(link).0);
-        assert!(links_to(&page, &format!("guides/{link}")), "docs/{link} does not forward");
-    }
-}
-
-#[test]
 fn every_page_is_in_the_index() {
     let mut complaints = Vec::new();
     for Document { path, .. } in all_documents() {
         let Some(page) = path.strip_prefix("docs/") else { continue };
-        let forwards = RELEASED_LINKS.iter().any(|link| split_anchor(link).0 == page);
-        if path != INDEX && !forwards && !links_to(INDEX, page) {
+        if path != INDEX && !links_to(INDEX, page) {
             complaints.push(format!("{path}: not in {INDEX}"));
         }
     }
