@@ -1,4 +1,4 @@
-//! The documents: their width, their links, the files that they name.
+//! The documents: their width and length, their links, the files that they name.
 
 use std::fs;
 
@@ -8,6 +8,12 @@ use crate::{COLUMNS_MAX, files, none, root};
 
 /// Names between backticks that look like files and are none.
 const NO_FILES: &[&str] = &[];
+
+/// A longer guide has cases that belong in the reference, or covers two tasks.
+const GUIDE_WORDS_MAX: usize = 1200;
+
+/// A release tells users what to do and what they gain. The commits have the rest.
+const RELEASE_WORDS_MAX: usize = 800;
 
 const INDEX: &str = "docs/README.md";
 
@@ -32,6 +38,55 @@ fn documents_have_a_hundred_columns() {
 fn read(path: &str) -> Document {
     let text = fs::read_to_string(root().join(path)).unwrap_or_else(|why| panic!("{path}: {why}"));
     Document { path: path.to_owned(), text }
+}
+
+#[test]
+fn guides_are_short() {
+    let mut guides = all_documents();
+    guides.retain(|document| document.path.starts_with("docs/guides/"));
+    assert!(!guides.is_empty(), "no guides were found");
+    let mut complaints = Vec::new();
+    for Document { path, text } in guides {
+        let words = text.split_whitespace().count();
+        if words > GUIDE_WORDS_MAX {
+            complaints.push(format!("{path}: {words} words, at most {GUIDE_WORDS_MAX}"));
+        }
+    }
+    none(complaints);
+}
+
+/// The heading of each release in a changelog, and the words of its section, heading included.
+fn releases(changelog: &str) -> Vec<(&str, usize)> {
+    let mut found: Vec<(&str, usize)> = Vec::new();
+    for line in changelog.lines() {
+        if let Some(heading) = line.strip_prefix("## ") {
+            found.push((heading, 0));
+        }
+        if let Some((_, words)) = found.last_mut() {
+            *words += line.split_whitespace().count();
+        }
+    }
+    found
+}
+
+#[test]
+fn a_release_includes_its_subsections() {
+    let changelog = "# Changelog\nNo release.\n## [2]\n### Added\n- A thing.\n\n## [1]\nFirst.\n";
+    assert_eq!(releases(changelog), [("[2]", 7), ("[1]", 3)]);
+}
+
+#[test]
+fn releases_are_short() {
+    let changelog = read("CHANGELOG.md");
+    let found = releases(&changelog.text);
+    assert!(!found.is_empty(), "no releases were found");
+    let mut complaints = Vec::new();
+    for (release, words) in found {
+        if words > RELEASE_WORDS_MAX {
+            complaints.push(format!("{release}: {words} words, at most {RELEASE_WORDS_MAX}"));
+        }
+    }
+    none(complaints);
 }
 
 fn split_anchor(link: &str) -> (&str, &str) {
