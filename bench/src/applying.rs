@@ -105,8 +105,8 @@ fn measure(plan: &Plan, program: &Program, pipeline: usize) -> Result<[f64; 2]> 
     replica.set_halted(false)?;
     await_all(&primary, &replica)?;
     let applied = compare::sample(&outcome, replica.cpu_time()? - before).per_cpu_second;
-    ensure!(replica.info("stats", "sync_full")? == "0", "the replica has begun anew");
-    ensure!(primary.info("stats", "sync_full")? == "1", "the replica has synchronised in full");
+    ensure!(replica.info("stats", "sync_full")? == "0", "the replica has started again");
+    ensure!(primary.info("stats", "sync_full")? == "1", "the replica has synchronized in full");
     Ok([accepted, applied])
 }
 

@@ -151,7 +151,7 @@ fn synchronise(server: &Server) -> Result<()> {
 
 fn read(stream: &mut TcpStream, buffer: &mut [u8]) -> Result<usize> {
     match stream.read(buffer)? {
-        0 => bail!("the server ended a synchronisation"),
+        0 => bail!("the server ended a synchronization"),
         count => Ok(count),
     }
 }

@@ -74,7 +74,7 @@ pub enum Refused {
     NotIpv6,
     #[error("Hostnames may only contain alphanumeric characters, hyphens or dots")]
     HostNameCharacter,
-    #[error("A host id may have at most 255 bytes, and no blanks or control characters")]
+    #[error("A host id may have at most 255 bytes, and no spaces or control characters")]
     HostId,
     #[error("Announced human node name contained invalid character")]
     NodeNameCharacter,

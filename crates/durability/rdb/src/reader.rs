@@ -425,7 +425,7 @@ impl<R: Read> Reader<R> {
             // Both are Valkey's here.
             opcode::KEY_META_OR_SLOT_IMPORT => self.parse_slot_import(),
             opcode::HASH_TEMPLATE_OR_UPDATE => {
-                Err(unsupported("a command in the middle of a full synchronisation"))
+                Err(unsupported("a command in the middle of a full synchronization"))
             }
             opcode::EOF => self.parse_end(),
             _ => Err(Error::UnknownOpcode { offset, byte }),

@@ -148,7 +148,7 @@ fn numbers_mean_what_the_magic_word_says() {
     // 242 is a template in Redis' files, a command in Valkey's.
     assert!(read(b"REDIS0015", b"\xf2\x01\x01\x01f").expect("Redis").is_empty());
     let error = message(b"VALKEY081", b"\xf2*1\r\n$4\r\nPING\r\n");
-    assert!(error.contains("a command in the middle of a full synchronisation"), "{error}");
+    assert!(error.contains("a command in the middle of a full synchronization"), "{error}");
     // 22 and 23 are hashes of release candidates in Redis' files.
     let redis = read(b"REDIS0012", b"\x16\x01h\x01\x00\x01f\x01v").expect("Redis");
     let valkey = read(b"VALKEY080", b"\x16\x01h\x01\x01f\x01v\xff\xff\xff\xff\xff\xff\xff\xff");

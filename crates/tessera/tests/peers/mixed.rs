@@ -410,7 +410,7 @@ fn cut_links_are_resumed(primary: &Server, replica: &Server) {
         wire.say(&format!("SET {key} x"));
         eventually("the link is resumed", || {
             let (full_now, partial_now) = syncs(primary);
-            assert_eq!(full_now, full, "there was a full resynchronisation");
+            assert_eq!(full_now, full, "there was a full resynchronization");
             if partial_now > partial { Ok(()) } else { Err(format!("{partial_now} resumed")) }
         });
         eventually("the write after the cut arrives", || {

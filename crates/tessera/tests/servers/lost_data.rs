@@ -111,7 +111,7 @@ fn a_backup_is_restored_on_a_shard_whose_replica_has_newer_data() {
     [&mut replica, &mut primary].into_iter().for_each(Server::restart);
     primary.await_info("master_link_status", "up");
     primary.await_log("THE DATA THAT I HAVE LOADED IS GIVEN UP");
-    primary.await_log("a full synchronisation replaces its 100 keys");
+    primary.await_log("a full synchronization replaces its 100 keys");
 
     // When the steps are followed, then both have the keys.
     let (mut primary, mut replica) = (replica, primary);

@@ -435,7 +435,7 @@ fn a_file_that_has_grown_is_rewritten() {
         ok(&mut wire, "SET k v");
     }
     wire.ask(&["CONFIG", "SET", "save", ""]);
-    assert_eq!(wire.info("persistence", "aof_rewrites"), "1", "0 per cent is never");
+    assert_eq!(wire.info("persistence", "aof_rewrites"), "1", "0 percent is never");
     ok(&mut wire, "CONFIG SET auto-aof-rewrite-percentage 100");
     await_info(&server, "aof_rewrites", "2");
     let manifest = server.dir.join("appendonlydir/appendonly.aof.manifest");
@@ -566,7 +566,7 @@ fn both_sides_resume_after_a_restart_from_the_append_only_file() {
             if link == "up" && offsets[0] == offsets[1] { Ok(()) } else { Err(link) }
         });
     };
-    synced(&primary, &replica, "the first synchronisation");
+    synced(&primary, &replica, "the first synchronization");
     for number in 0..100 {
         primary.say(&format!("SET k{number} {}", "v".repeat(100)));
     }

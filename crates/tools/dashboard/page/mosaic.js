@@ -163,7 +163,7 @@ export class Mosaic {
     const tooltip = this.#slot !== null && this.#tooltip(overview, this.#slot);
     return card(
       "Slots",
-      choice("Colour by", ["Owner", "Keys", "Load"], this.mode, (mode) => (this.mode = mode)),
+      choice("Color by", ["Owner", "Keys", "Load"], this.mode, (mode) => (this.mode = mode)),
       h("div.mosaic", {}, canvas, h("div", { "aria-live": "polite" }, tooltip)),
       this.#legend(overview),
       this.mode !== "Owner" && [problem(slots.error), gaps(slots.data?.gaps ?? [])],

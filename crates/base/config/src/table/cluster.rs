@@ -86,9 +86,9 @@ family! {
         /// Let the cluster form, heal and resize itself. Needs `cluster-bus-secret`, and turns on
         /// shared settings and named voters.
         autopilot: bool = false, "cluster-autopilot", FLAG.takes(Effect::Cluster);
-        /// Shards that autopilot maintains; 0: the present number, or 3 in a new cluster.
+        /// Shards that autopilot maintains; 0: the current number, or 3 in a new cluster.
         shards: u16 = 0, "cluster-shards", integer(0, 16_384).takes(Effect::Cluster);
-        /// Replicas that autopilot gives each shard; -1: the present number, or 1 in a new cluster.
+        /// Replicas that autopilot gives each shard; -1: the current number, or 1 in a new cluster.
         replicas: i64 = -1, "cluster-replicas", integer(-1, 30).takes(Effect::Cluster);
         /// Seconds after which autopilot replaces a failed node by a spare.
         replace_after: u32 = 300, "cluster-replace-after", COUNT.takes(Effect::Cluster);

@@ -115,10 +115,10 @@ family! {
         /// Percentage of waste at which it works hardest.
         active_defrag_threshold_upper: u32 = 25,
             "active-defrag-threshold-upper", integer(0, 1000).effective();
-        /// Least CPU for defragmentation, in per cent.
+        /// Least CPU for defragmentation, in percent.
         active_defrag_cycle_min: u32 = 1,
             "active-defrag-cycle-min", integer(1, 99).effective();
-        /// Most CPU for defragmentation, in per cent.
+        /// Most CPU for defragmentation, in percent.
         active_defrag_cycle_max: u32 = 25,
             "active-defrag-cycle-max", integer(1, 99).effective();
         /// Microseconds of one step of defragmentation.

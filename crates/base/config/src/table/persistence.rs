@@ -103,7 +103,7 @@ family! {
             "appendfsync", choice(AppendFsync::WORDS).takes(Effect::AppendFsync);
         /// Do not flush while a snapshot or a rewrite is written.
         no_appendfsync_on_rewrite: bool = false, "no-appendfsync-on-rewrite", FLAG.effective();
-        /// Growth in per cent that starts a rewrite of the append-only file; 0: never.
+        /// Growth in percent that starts a rewrite of the append-only file; 0: never.
         auto_aof_rewrite_percentage: u32 = 100, "auto-aof-rewrite-percentage", COUNT.effective();
         /// Size in bytes below which there is no rewrite.
         auto_aof_rewrite_min_size: Bytes = Bytes::mib(64),

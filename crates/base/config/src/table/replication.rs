@@ -162,13 +162,13 @@ family! {
         /// Send snapshot and stream of a full sync side by side.
         dual_channel_replication_enabled: bool = false,
             "dual-channel-replication-enabled", FLAG
-                .ignored("a full synchronisation takes one connection");
+                .ignored("a full synchronization takes one connection");
         /// Send snapshot and stream of a full sync side by side, as Redis 8 does.
         repl_rdb_channel: bool = true,
-            "repl-rdb-channel", FLAG.hidden().ignored("a full synchronisation takes one connection");
+            "repl-rdb-channel", FLAG.hidden().ignored("a full synchronization takes one connection");
         /// Bytes of the stream that a replica of Redis 8 keeps during a full sync.
         replica_full_sync_buffer_limit: Bytes = Bytes(0), "replica-full-sync-buffer-limit",
-            bytes(0, SIZE_MAX).ignored("a full synchronisation takes one connection");
+            bytes(0, SIZE_MAX).ignored("a full synchronization takes one connection");
         /// Replicas without which writes are refused; 0: none.
         min_replicas_to_write: u32 = 0,
             "min-replicas-to-write",

@@ -62,7 +62,7 @@ family! {
         /// The part of a client's certificate that names the user for whom it acts.
         auth_clients_user: TlsAuthClientsUser = TlsAuthClientsUser::Off,
             "tls-auth-clients-user", choice(TlsAuthClientsUser::WORDS).effective();
-        /// Use TLS towards a primary.
+        /// Use TLS toward a primary.
         replication: bool = false, "tls-replication", begins(FLAG);
         /// Use TLS on the cluster bus.
         cluster: bool = false, "tls-cluster", begins(FLAG);

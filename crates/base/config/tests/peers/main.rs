@@ -22,7 +22,7 @@ const OUR_CHOICE: &[(&str, &str)] = &[
     ("cluster-fast-failover", "ours alone"),
     ("aof-manifest-offsets", "ours alone"),
     ("rdb-save-version", "ours alone"),
-    ("repl-diskless-sync-delay", "a full synchronisation needs no fork that is worth a wait"),
+    ("repl-diskless-sync-delay", "a full synchronization needs no fork that is worth a wait"),
     ("propagation-error-behavior", "a replica that cannot apply a write must not acknowledge it"),
 ];
 

@@ -195,7 +195,7 @@ impl Candidacy<'_> {
             // lost.
             if node.has_failed() || self.manual.can_start() {
                 self.complain(
-                    "The data is not whole: a full synchronisation has not ended well, or a \
+                    "The data is not whole: a full synchronization has not ended well, or a \
                      command of the primary could not be applied.",
                 );
             }

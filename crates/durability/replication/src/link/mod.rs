@@ -172,7 +172,7 @@ pub enum LinkFault {
     #[error("another server has the primary's address now. This replica keeps its data")]
     WrongNode,
     /// The primary cannot serve now, but will later.
-    #[error("the primary cannot synchronise now: {0}")]
+    #[error("the primary cannot synchronize now: {0}")]
     NotNow(String),
     /// PSYNC was refused.
     #[error("the primary refused PSYNC: {0}")]

@@ -183,9 +183,9 @@ fn what_ends_the_handshake() {
     let wrong_password = "-WRONGPASS invalid username-password pair";
     let cases = [
         ("-ERR max number of clients reached\r\n", 0, "answered PING by an error: ERR max"),
-        ("-LOADING Redis is loading\r\n", 0, "cannot synchronise now: LOADING"),
+        ("-LOADING Redis is loading\r\n", 0, "cannot synchronize now: LOADING"),
         (&format!("{wrong_password}\r\n"), 1, "refused AUTH: WRONGPASS"),
-        ("-NOMASTERLINK Can't SYNC\r\n", 5, "cannot synchronise now: NOMASTERLINK"),
+        ("-NOMASTERLINK Can't SYNC\r\n", 5, "cannot synchronize now: NOMASTERLINK"),
         ("-NOAUTH Authentication required.\r\n", 5, "refused PSYNC: NOAUTH"),
         ("+DUALCHANNELSYNC\r\n", 5, "does not follow the replication protocol"),
     ];

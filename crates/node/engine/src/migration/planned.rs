@@ -78,7 +78,7 @@ impl PlannedMoves {
             let status = job.status();
             return match status.phase {
                 Phase::Success => Some(Ok(())),
-                Phase::Cancelled => Some(Err("the migration was cancelled".to_owned())),
+                Phase::Cancelled => Some(Err("the migration was canceled".to_owned())),
                 phase => phase.is_over().then_some(Err(status.message)),
             };
         }

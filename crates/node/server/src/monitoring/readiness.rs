@@ -65,7 +65,7 @@ fn lateness(
         let is_syncing =
             status.is_some_and(|status| status.loading || status.link.phase == LinkPhase::Sync);
         return Some(match is_syncing {
-            true => format!("a full synchronisation with the primary {host}:{port} is under way"),
+            true => format!("a full synchronization with the primary {host}:{port} is under way"),
             false => format!("the link to the primary {host}:{port} is down"),
         });
     };
@@ -120,9 +120,9 @@ mod tests {
         let up = LinkPhase::Connected;
         assert_eq!(said(None), "the link to the primary p:1 is down");
         assert_eq!(said(Some(status(LinkPhase::Connect, 99, 99))), said(None));
-        assert!(said(Some(status(LinkPhase::Sync, 99, 99))).starts_with("a full synchronisation"));
+        assert!(said(Some(status(LinkPhase::Sync, 99, 99))).starts_with("a full synchronization"));
         let loading = ReceiverStatus { loading: true, ..status(up, 99, 99) };
-        assert!(said(Some(loading)).starts_with("a full synchronisation"));
+        assert!(said(Some(loading)).starts_with("a full synchronization"));
         assert_eq!(said(Some(status(up, 99, 99))), "");
         assert_eq!(said(Some(status(up, 80, 99))), "");
         let silent = "nothing has come from the primary p:1 for 21 s";

@@ -287,7 +287,7 @@ impl Saves {
         let rules = &config.persistence.save.0;
         if state.is_outdated && !rules.is_empty() {
             return Some(
-                "The data of the last full synchronisation or import is not on disk".to_owned(),
+                "The data of the last full synchronization or import is not on disk".to_owned(),
             );
         }
         let changes = dirty(server).saturating_sub(state.saved_dirty);

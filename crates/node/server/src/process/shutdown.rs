@@ -485,7 +485,7 @@ fn bring_to_disk(server: &Arc<Server>, ending: Ending) -> Option<Files> {
     let request = server.stop.current()?;
     if server.receiver.is_incomplete() {
         tracing::warn!(
-            "The data of a full synchronisation is not whole: the files stay as they are."
+            "The data of a full synchronization is not whole: the files stay as they are."
         );
         return Some(Files::Partial);
     }

@@ -348,7 +348,7 @@ fn warn_of_loss(engine: &Engine, reason: CannotServe, offset: Offset, addr: &str
         limited!(
             warn,
             "DATA LOSS: replica {addr} has {} bytes of writes that this server lacks (offset \
-             {offset} against {mine}). The full synchronisation replaces all of its data. If this \
+             {offset} against {mine}). The full synchronization replaces all of its data. If this \
              server has restarted without its data, run REPLICAOF NO ONE on the replica at once.",
             offset.0 - mine.0
         );

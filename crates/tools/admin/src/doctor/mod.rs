@@ -131,7 +131,7 @@ fn slots(survey: &Survey, find: &mut Find<'_>) {
         find(
             true,
             "The nodes do not agree about who serves which slots".to_owned(),
-            "Wait some seconds. If it stays so, `tessera cluster fix` mends it.",
+            "Wait some seconds. If it stays so, `tessera cluster fix` repairs it.",
         );
     }
     let open = places(survey.nodes.iter().filter(|node| node.has_open_slots));

@@ -191,7 +191,7 @@ fn wait<F: Future>(object: &Object, is_cancelled: &AtomicBool, future: F) -> io:
                 return Ok(output);
             }
         }
-        Err(io::Error::other("the upload was cancelled"))
+        Err(io::Error::other("the upload was canceled"))
     })
 }
 

@@ -380,11 +380,11 @@ pub(crate) static MODES: &[Choice] = &[
     ),
     flag(
         &["--latency-dist"],
-        "The same as a coloured spectrum",
+        "The same as a colored spectrum",
         set!(options =>
         options.choose(Mode::LatencySpectrum)),
     ),
-    flag(&["--mono"], "A spectrum without colours", set!(options => options.monochrome = true)),
+    flag(&["--mono"], "A spectrum without colors", set!(options => options.monochrome = true)),
     value(
         &["--intrinsic-latency"],
         "seconds",

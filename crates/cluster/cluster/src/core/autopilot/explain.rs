@@ -65,7 +65,7 @@ impl Cluster {
             } else {
                 return None;
             };
-            Some(format!("Standing still because {} {why}", self.place_of(node.id)))
+            Some(format!("Paused because {} {why}", self.place_of(node.id)))
         })
     }
 

@@ -74,7 +74,7 @@ mod tests {
             ("it stands still", &[&[Some(1)], &[Some(1)], &[Some(1)]]),
             ("it stays away", &[&[], &[], &[]]),
             ("it is dropped, and comes back", &[&[], &[], &[None], &[None], &[Some(100)]]),
-            ("its synchronisation never ends", &[&[None][..]; 7]),
+            ("its synchronization never ends", &[&[None][..]; 7]),
             (
                 "a second one comes",
                 &[

@@ -16,7 +16,7 @@ pub(crate) type SnapshotFile = DataFile<OsDisk>;
 /// Why a snapshot has not become a file that stays.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SaveError {
-    #[error("it was cancelled")]
+    #[error("it was canceled")]
     Cancelled,
     /// It did not begin, for this reason.
     #[error("{0}")]
@@ -33,7 +33,7 @@ pub(crate) enum SaveError {
     /// It could not be written anew as commands.
     #[error(transparent)]
     Translation(anyhow::Error),
-    #[error("the file has begun anew since")]
+    #[error("the file has been restarted since")]
     Outdated,
 }
 

@@ -39,7 +39,7 @@ impl Receiver {
         };
         tracing::error!(
             "This replica has stopped following its primary, and stands for no election. CLIENT \
-             KILL TYPE master has it synchronise in full, which works if the primary holds only \
+             KILL TYPE master has it synchronize in full, which works if the primary holds only \
              types and databases that this server has.{other_way}"
         );
         self.is_halted = true;

@@ -225,7 +225,7 @@ impl Receiver {
         };
         if let keys @ 1.. = count_keys(&self.server, self.server.mailboxes.len()) {
             tracing::warn!(
-                "THE DATA OF THIS NODE IS GIVEN UP: a full synchronisation replaces its {keys} keys \
+                "THE DATA OF THIS NODE IS GIVEN UP: a full synchronization replaces its {keys} keys \
                  by those of its primary. That is expected if it was far behind, or if its slots \
                  have moved away. If they were a backup, restore that on the shard's present \
                  primary, and remove the data files of its replicas."

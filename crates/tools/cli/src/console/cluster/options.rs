@@ -116,7 +116,7 @@ pub(crate) static CLUSTER: &[Choice] = &[
     ),
     value(
         &["--cluster-threshold"],
-        "per cent",
+        "percent",
         "rebalance: differences that stay as they are (2)",
         set!(options, value =>
         options.cluster_options.ops.threshold = decimal(value)),
