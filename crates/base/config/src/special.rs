@@ -552,7 +552,7 @@ bitflags::bitflags! {
     #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
     pub struct KeyspaceEvents: u32 {
         /// `A`: all classes but new, replaced and missed keys, and `a`. That letter stands for the
-        /// arrays of Redis 8.8; it is accepted and has no events.
+        /// arrays of Redis 8.8, whose events `A` also publishes.
         const USUAL_CLASSES = (1 << 10) - 1;
         /// `K`: a channel for each key.
         const BY_KEY = 1 << 14;

@@ -52,9 +52,9 @@ family! {
         tcp_keepalive: u32 = 300, "tcp-keepalive", COUNT.effective();
         /// Maximum number of clients.
         maxclients: u32 = 10_000, "maxclients", integer(1, UINT_MAX).takes(Effect::Descriptors);
-        /// Threads that serve clients. The default is the number of cores; more than 128 count as
-        /// 128. A change needs a restart, since each thread has its own share of the locks and
-        /// queues.
+        /// Threads that serve clients. The default is the number of cores, and 1 is only an
+        /// example. More than 128 count as 128. A change needs a restart, since each thread has its
+        /// own share of the locks and queues.
         io_threads: u16 = 1,
             "io-threads", integer(1, 256).immutable().effective();
         /// Read in I/O threads too. They always do here, so `no` has no effect.
