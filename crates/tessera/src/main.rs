@@ -14,7 +14,7 @@ use tessera_server::{CalledAs, CommandTrial};
 #[global_allocator]
 static ALLOCATOR: tessera_store::CountingAlloc = tessera_store::CountingAlloc;
 
-/// Redis Cluster, built anew: a sharded, replicated in-memory data store that speaks Redis'
+/// Redis Cluster, rebuilt: a sharded, replicated in-memory data store that speaks Redis'
 /// protocols.
 #[derive(Parser)]
 #[command(name = "tessera", version)]

@@ -104,14 +104,14 @@ impl Task {
         }
     }
 
-    /// Fails if the client's commands are cancelled. No wait may come between this check and a
+    /// Fails if the client's commands are canceled. No wait may come between this check and a
     /// request that makes a command take effect.
     pub(crate) fn check_wanted(&self) -> Result<(), Failure> {
         match self.with_client(|it| (it.is_withdrawn, it.cancellation.is_cancelled())) {
             Some((true, _)) => Err(Failure::refused(STOPPING)),
             Some((false, true)) => Err(Failure::refused(
                 "ERR The client closed its connection while a command had to wait. This command \
-                 was cancelled",
+                 was canceled",
             )),
             _ => Ok(()),
         }
@@ -197,7 +197,7 @@ impl Task {
         }
     }
 
-    /// The link of a lane, if it takes requests soon. A cancelled command gets none.
+    /// The link of a lane, if it takes requests soon. A canceled command gets none.
     pub(crate) async fn link(&self, node: NodeId, lane: Lane) -> Result<LinkId, Unreachable> {
         let deadline = self.now().plus(LINK_WAIT);
         let cancelled = |_| Unreachable::Down("the client has hung up".to_owned());
@@ -282,7 +282,7 @@ impl Task {
     }
 
     /// The same for a blocked client. `None`: it is lost, the deadline has come, the client has
-    /// given up, or, if it `can_be_woken`, a node has signalled it.
+    /// given up, or, if it `can_be_woken`, a node has signaled it.
     pub(crate) async fn response_unless_woken(
         &self,
         ticket: Ticket,
@@ -311,7 +311,7 @@ impl Task {
         self.arrival(ticket, None).await.map_or(Err(Lost), Arrived::into_reply)
     }
 
-    /// The same for a client's command, which is abandoned if the client is cancelled. Only its
+    /// The same for a client's command, which is abandoned if the client is canceled. Only its
     /// silence shows that a node of another make is paused.
     pub(crate) async fn reply_while_wanted(
         &self,
