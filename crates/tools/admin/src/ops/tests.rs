@@ -111,7 +111,7 @@ fn only_a_node_older_than_0_4_0_is_refused_for_its_release() {
             _ => Treatment::Serve,
         });
         let options = Options::default();
-        let mut cluster = Cluster::load(&context(&options), &entry).unwrap();
+        let mut cluster = LiveCluster::load(&context(&options), &entry).unwrap();
         let error = super::create::expect_empty(&mut cluster.nodes[1]).unwrap_err().to_string();
         let expected = if is_refused { "must be upgraded through 0.4.0" } else { "is not empty" };
         assert!(error.contains(expected), "{info}: {error}");
