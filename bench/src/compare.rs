@@ -52,7 +52,7 @@ pub(crate) struct Sample {
     pub(crate) max: f64,
     /// Commands per second of the server's CPU.
     pub(crate) per_cpu_second: f64,
-    /// The part of its core that the generator used, in per cent.
+    /// The part of its core that the generator used, in percent.
     generator_busy: f64,
 }
 

@@ -15,7 +15,7 @@ use crate::workload::{Workload, set_all};
 pub(crate) const DURABLE: [&str; 2] = ["--target-sync-replicas", "-1"];
 pub(crate) const ASYNCHRONOUS: [&str; 2] = ["--target-sync-replicas", "0"];
 
-/// The arguments that spare a replica the wait for its first synchronisation.
+/// The arguments that spare a replica the wait for its first synchronization.
 pub(crate) const SYNC_AT_ONCE: [&str; 2] = ["--repl-diskless-sync-delay", "0"];
 
 /// The options of a measurement.

@@ -37,7 +37,7 @@ enum Command {
     /// Compare the speed, hit rate and resident memory of full caches.
     #[command(alias = "lru")]
     Cache(CacheArgs),
-    /// Compare what clients notice while two servers save, rewrite and synchronise.
+    /// Compare what clients notice while two servers save, rewrite and synchronize.
     Saving(DiskArgs),
     /// Compare writes a second with the append-only file on two servers.
     Appendfsync(DiskArgs),

@@ -1,5 +1,5 @@
 //! How much clients notice while a server saves its data: a paced load while nothing else happens,
-//! and while snapshots, rewrites of the append-only file or full synchronisations follow one
+//! and while snapshots, rewrites of the append-only file or full synchronizations follow one
 //! another.
 //!
 //! The pace is half of what the server can do by itself, so that no queue builds up but by stalls.
@@ -114,7 +114,7 @@ fn await_zero(server: &Server, field: &str) -> Result<()> {
     Ok(())
 }
 
-/// Reads the payload of a full synchronisation, as a replica does that has time for nothing else.
+/// Reads the payload of a full synchronization, as a replica does that has time for nothing else.
 fn synchronise(server: &Server) -> Result<()> {
     let mut stream = TcpStream::connect(server.node().address)?;
     stream.set_read_timeout(Some(TIMEOUT))?;

@@ -133,7 +133,7 @@ impl Server {
         Ok(server)
     }
 
-    /// Starts a replica of this node of a cluster, and waits until it has synchronised.
+    /// Starts a replica of this node of a cluster, and waits until it has synchronized.
     pub(crate) fn start_replica(&self, core: Option<usize>) -> Result<Server> {
         let replica = Server::launch(&self.program, core, true, self.access.clone())?;
         let address = self.node.address;

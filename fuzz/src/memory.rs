@@ -53,7 +53,7 @@ pub struct Meter {
 }
 
 impl Meter {
-    /// Begins to measure. One at a time: another one on the same thread starts this one's anew.
+    /// Begins to measure. One at a time: another one on the same thread starts this one's again.
     pub fn start() -> Meter {
         let before = LIVE.get();
         PEAK.set(before);

@@ -84,7 +84,7 @@ impl Cluster {
         agreed.context("the nodes do not agree within --limit")
     }
 
-    /// Waits until all replicas have synchronised.
+    /// Waits until all replicas have synchronized.
     pub(super) fn await_replication(&self) -> Result<()> {
         let mut replicas = self.servers[self.shards..].iter();
         replicas.try_for_each(|replica| replica.await_info("master_link_status", "up"))

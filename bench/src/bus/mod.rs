@@ -1,7 +1,7 @@
 //! A large cluster of real nodes: how soon they agree, what they send, and how they fail over.
 //!
 //! Each program's cluster runs in a network namespace of its own, so the loopback device there
-//! counts the bytes of that cluster alone. This program starts itself anew under `unshare` for
+//! counts the bytes of that cluster alone. This program starts itself again under `unshare` for
 //! that. It is the first process of a PID namespace there, so no node outlives it.
 
 mod cluster;

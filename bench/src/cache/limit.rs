@@ -22,7 +22,7 @@ impl LimitFinder {
         self.reserve = 0;
     }
 
-    /// The next limit, given the memory that counts towards it and the resident memory.
+    /// The next limit, given the memory that counts toward it and the resident memory.
     pub(super) fn step(&mut self, counted: u64, resident: u64) -> u64 {
         if resident <= self.target {
             // A server that exceeds its limit must not raise it by doing so.

@@ -23,7 +23,7 @@ pub struct Figures {
     pub hit_rate: Option<f64>,
     /// Mean resident memory, in bytes.
     pub resident: f64,
-    /// Bytes that count towards `maxmemory` at the end.
+    /// Bytes that count toward `maxmemory` at the end.
     pub counted: f64,
     /// Keys at the end.
     pub keys: f64,

@@ -20,7 +20,7 @@ pub(super) struct Status {
     pub(super) keys: u64,
     pub(super) evicted: u64,
     pub(super) expired: u64,
-    /// Bytes that count towards the limit.
+    /// Bytes that count toward the limit.
     pub(super) counted: u64,
 }
 
@@ -87,7 +87,7 @@ impl Subject {
         })
     }
 
-    /// Moves the limit towards the target for resident memory, if there is one.
+    /// Moves the limit toward the target for resident memory, if there is one.
     pub(super) fn adjust_limit(&mut self, status: Status) -> Result<()> {
         let Some(finder) = &mut self.finder else { return Ok(()) };
         if status.evicted > status.keys / 3 {

@@ -1,4 +1,4 @@
-//! Values as RESTORE and a full synchronisation make them of payloads: refused, or as good as what
+//! Values as RESTORE and a full synchronization make them of payloads: refused, or as good as what
 //! commands make.
 
 use super::rdb::{LIMITS, PAYLOADS, is_long_bitmap, seal};

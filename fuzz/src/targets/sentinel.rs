@@ -37,7 +37,7 @@ fn options() -> Options {
     }
 }
 
-/// Both go to their parsers, and to a Sentinel whose file must load afterwards.
+/// Both go to their parsers, and to a Sentinel whose file must load afterward.
 pub fn sentinel_messages(bytes: &[u8]) {
     let mut vary = Vary::new(bytes);
     let (hello, infos) = (vary.input(&HELLOS), [vary.input(&INFOS), vary.input(&INFOS)]);

@@ -1,4 +1,4 @@
-//! CONFIG REWRITE: the present settings written into the text of a configuration file.
+//! CONFIG REWRITE: the current settings written into the text of a configuration file.
 //!
 //! Comments, order and all lines that still hold are kept to the letter. A directive whose lines
 //! differ from its value is replaced at its first line, and its other lines go; one that is back at
@@ -202,7 +202,7 @@ impl File {
         }
     }
 
-    /// Whether the lines mentioned, read one after the other, give the present value.
+    /// Whether the lines mentioned, read one after the other, give the current value.
     fn says(&self, mentions: &[usize], directive: &Directive, config: &Config) -> bool {
         let mut read = config.defaults();
         for &at in mentions {

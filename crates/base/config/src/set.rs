@@ -37,7 +37,7 @@ pub enum SetError {
 const IMMUTABLE: &str = "can't set immutable config";
 
 impl Config {
-    /// Sets directives by name, all or none, and gives those that are to take effect anew: their
+    /// Sets directives by name, all or none, and gives those that are to take effect again: their
     /// value has changed, or the files that it names may have.
     pub fn set<N: AsRef<[u8]>, V: AsRef<[u8]>>(
         &mut self,

@@ -42,7 +42,7 @@ impl Kind {
 
 /// A type of field: how it is read from arguments and printed.
 pub trait Setting: Clone + PartialEq {
-    /// Reads the arguments of a directive. `previous` is the present value, which a few directives
+    /// Reads the arguments of a directive. `previous` is the current value, which a few directives
     /// amend instead of replacing it.
     fn parse(previous: &Self, args: &[Vec<u8>], kind: &Kind) -> Result<Self, Refused>;
 
@@ -69,7 +69,7 @@ pub(crate) fn single(args: &[Vec<u8>]) -> Result<&[u8], Refused> {
     }
 }
 
-/// A strict decimal integer: no sign but a minus, no leading zeros, no blanks.
+/// A strict decimal integer: no sign but a minus, no leading zeros, no spaces.
 pub(crate) fn strict_integer(text: &[u8]) -> Option<i64> {
     let digits = text.strip_prefix(b"-").unwrap_or(text);
     let well_formed = match digits {

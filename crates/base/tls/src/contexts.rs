@@ -160,7 +160,7 @@ impl Contexts {
         &self.certificates
     }
 
-    /// Warnings about settings that cannot be honoured.
+    /// Warnings about settings that cannot be honored.
     pub fn warnings(&self) -> &[String] {
         &self.warnings
     }

@@ -57,7 +57,7 @@ pub struct ClusterConfig {
     pub announce_human_nodename: String,
     /// `availability-zone`; empty: unknown.
     pub availability_zone: String,
-    /// `cluster-host-id`, without blanks; empty: the IP address tells the host.
+    /// `cluster-host-id`, without spaces; empty: the IP address tells the host.
     pub host_id: String,
     /// `cluster-voters`.
     pub voters: WantedVoters,

@@ -13,7 +13,7 @@ const UNVERIFIED_SAVES: u32 = 10;
 /// A step that a handler can ask for, to be taken before the current call returns.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Step {
-    /// `cluster_state` is judged anew.
+    /// `cluster_state` is judged again.
     State,
     /// The election is looked at.
     Election,
@@ -50,7 +50,7 @@ pub(crate) struct Context {
     /// One for each [`Step`].
     wanted: [bool; 11],
     /// A change of nodes.conf that may be written at leisure waits for the next tick: the file
-    /// names all nodes, and must not be made anew for each packet.
+    /// names all nodes, and must not be made again for each packet.
     unsaved: bool,
     /// The beginning of a second, and the number of saves for unverified nodes in it.
     unverified_saves: (Millis, u32),

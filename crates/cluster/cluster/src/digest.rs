@@ -43,7 +43,7 @@ impl Default for Digest {
 }
 
 impl Digest {
-    /// Computes it anew, unless that was done within [`Nodes::pace`].
+    /// Computes it again, unless that was done within [`Nodes::pace`].
     pub(crate) fn refresh(&mut self, nodes: &Nodes, now: Millis) {
         if now < self.valid_until {
             return;

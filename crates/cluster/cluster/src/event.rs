@@ -57,11 +57,11 @@ pub enum PrimaryLink {
         /// When something last came from the primary, by the monotonic clock.
         heard: Millis,
     },
-    /// The data is not whole: a full synchronisation has dropped the old and not yet, or not
+    /// The data is not whole: a full synchronization has dropped the old and not yet, or not
     /// successfully, loaded the new. A replica in this state never stands for election, whatever
     /// the configuration or an operator says.
     Incomplete,
-    /// The link is down, or a synchronisation is under way that has not touched the data yet.
+    /// The link is down, or a synchronization is under way that has not touched the data yet.
     Down {
         /// When data was last received from the primary, by the monotonic clock; `None` if never.
         since: Option<Millis>,

@@ -2,7 +2,7 @@
 //!
 //! It may have lost its files, or the last second of them, or have been given old ones. Perhaps no
 //! node has noticed that it was away. Then no replica would replace it, and its replicas would drop
-//! their data to follow it. So it neither serves nor lets a replica synchronise until its data is
+//! their data to follow it. So it neither serves nor lets a replica synchronize until its data is
 //! loaded and it knows that no replica has more. If one has, it tells all nodes that it has failed
 //! itself (FAIL about its own name, which nodes of every kind believe), and the election goes its
 //! usual way. The replication offset tells which node has more, as in elections.
@@ -124,7 +124,7 @@ impl LostData {
         }
     }
 
-    /// Whether this node must not let others synchronise with it: a replica may still have the data
+    /// Whether this node must not let others synchronize with it: a replica may still have the data
     /// that it has lost.
     pub(crate) fn withholds_data(self, nodes: &Nodes) -> bool {
         self != LostData::No && nodes.me().serves_slots()

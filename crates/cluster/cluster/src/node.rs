@@ -341,7 +341,7 @@ pub(crate) struct Heartbeat {
     pub(crate) ping_sent: Option<Millis>,
     pub(crate) pong_received: Option<Millis>,
     pub(crate) data_received: Option<Millis>,
-    /// The same, but it stands still while the member is failed.
+    /// The same, but it stalls while the member is failed.
     pub(crate) heard_before_failure: Option<Millis>,
     pub(crate) distance: Distance,
 }

@@ -75,7 +75,7 @@ impl Loaded {
     }
 }
 
-/// The content of nodes.conf for the present state. Handshakes are left out. `own_vars` are
+/// The content of nodes.conf for the current state. Handshakes are left out. `own_vars` are
 /// Tessera's variables, each after a blank.
 pub(crate) fn write(register: Register<'_>, epochs: &Epochs, own_vars: &str) -> String {
     let mut text = String::new();

@@ -42,7 +42,7 @@ impl Progress {
         self.lost_at
     }
 
-    /// Whether a full synchronisation has not ended well: the data is a part of the primary's.
+    /// Whether a full synchronization has not ended well: the data is a part of the primary's.
     pub(crate) fn is_incomplete(self) -> bool {
         self.link == PrimaryLink::Incomplete
     }

@@ -53,7 +53,7 @@ impl StateTracker {
         self.in_minority = None;
     }
 
-    /// Judges the state anew. `withholds_data`: this node has lost its data, and perhaps another
+    /// Judges the state again. `withholds_data`: this node has lost its data, and perhaps another
     /// has it.
     pub(crate) fn update(
         &mut self,

@@ -277,13 +277,13 @@ impl RoutingView {
         is_refused.then_some("CLUSTERDOWN The cluster is down")
     }
 
-    /// `MOVED slot endpoint:port` towards the owner; `None` if the slot has none.
+    /// `MOVED slot endpoint:port` toward the owner; `None` if the slot has none.
     pub fn moved(&self, slot: Slot, way: ClientWay) -> Option<String> {
         let owner = self.owner(slot)?;
         Some(format!("MOVED {slot} {}", owner.endpoint_for(way)))
     }
 
-    /// `ASK slot endpoint:port` towards the node that the slot migrates to; `None` if it is
+    /// `ASK slot endpoint:port` toward the node that the slot migrates to; `None` if it is
     /// unknown.
     pub fn ask(&self, slot: Slot, to: NodeId, way: ClientWay) -> Option<String> {
         let target = self.node(to)?;

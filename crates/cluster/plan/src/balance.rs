@@ -2,14 +2,14 @@
 //!
 //! Slots have weights: 1 each, or their keys, their bytes, or what the commands on them take.
 //! Whoever has more than its share gives to those that have less, and nobody does both. The bulk
-//! moves in runs of neighbouring slots, since everybody's table of slots has an entry for each run.
+//! moves in runs of neighboring slots, since everybody's table of slots has an entry for each run.
 //! The remainder is less than a slot, and single slots even it out as far as that helps.
 
 use std::collections::BTreeMap;
 
 use tessera_slot::{SLOT_COUNT, Slot, SlotSet};
 
-/// How many times the average a slot weighs that moves before its neighbours: one such move saves
+/// How many times the average a slot weighs that moves before its neighbors: one such move saves
 /// many.
 const HEAVY: f64 = 4.0;
 

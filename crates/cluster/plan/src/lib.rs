@@ -1,6 +1,6 @@
-//! Plans changes of a cluster, as pure functions of its present state.
+//! Plans changes of a cluster, as pure functions of its current state.
 //!
-//! [`plan`] gives all steps towards a goal that names nodes, for the tools and the dashboard.
+//! [`plan`] gives all steps toward a goal that names nodes, for the tools and the dashboard.
 //! [`shape::next_steps`] chooses the nodes itself, for autopilot. Both place copies by `layout.rs`
 //! and slots by `balance.rs`. `shares.rs` weighs the slots' bytes and load for that, and
 //! `division/` divides them in a resize. [`survival`] tells which shards a lost host would stop.

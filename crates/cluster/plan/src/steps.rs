@@ -273,7 +273,7 @@ fn sides(members: &[Member], parts: &[(usize, f64)]) -> Vec<Side> {
     parts.iter().map(side).collect()
 }
 
-/// How many per cent the node that is furthest from its share is away from it.
+/// How many percent the node that is furthest from its share is away from it.
 pub fn imbalance(members: &[Member], parts: &[(usize, f64)], weights: &[f64]) -> f64 {
     let sides = sides(members, parts);
     let all: f64 = sides.iter().map(|side| super::balance::weigh(&side.slots, weights)).sum();

@@ -101,7 +101,7 @@ impl Context {
         }
     }
 
-    /// Moves the current epoch towards one that was heard. True if it has changed.
+    /// Moves the current epoch toward one that was heard. True if it has changed.
     pub(crate) fn raise_epoch(&mut self, heard: Epoch) -> bool {
         let highest = self.epoch.0.saturating_add(EPOCH_STEP_MAX).min(i64::MAX as u64);
         let epoch = heard.min(Epoch(highest));

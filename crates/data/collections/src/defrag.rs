@@ -113,7 +113,7 @@ impl Defrag {
     ///
     /// # Safety
     /// The layout is empty, or the caller owns the block, which the global allocator allocated with
-    /// this layout. Only the returned pointer may be used afterwards.
+    /// this layout. Only the returned pointer may be used afterward.
     #[inline]
     #[must_use = "the old block may have been freed"]
     pub unsafe fn block(&mut self, block: NonNull<u8>, layout: Layout) -> NonNull<u8> {

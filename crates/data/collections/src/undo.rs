@@ -1,6 +1,6 @@
 //! The inverses of a collection's changes, for writes that may be rolled back.
 //!
-//! The owner of a value calls [`begin`] before it changes the value, and [`end`] afterwards. In
+//! The owner of a value calls [`begin`] before it changes the value, and [`end`] afterward. In
 //! between, every primitive change of a large form records how to take it back. Compact forms
 //! record nothing, so the owner copies those.
 //!

@@ -11,9 +11,9 @@ const STEPS: u32 = 26;
 /// The map ends where the Mercator projection is a square (EPSG:900913).
 const LONGITUDE: (f64, f64) = (-180.0, 180.0);
 const LATITUDE: (f64, f64) = (-85.05112878, 85.05112878);
-/// The earth's quadratic mean radius (WGS-84), in metres.
+/// The earth's quadratic mean radius (WGS-84), in meters.
 const EARTH_RADIUS: f64 = 6_372_797.560856;
-/// Half the way around the equator, in metres, in the Mercator projection.
+/// Half the way around the equator, in meters, in the Mercator projection.
 const MERCATOR_MAX: f64 = 20_037_726.37;
 const RADIAN: f64 = std::f64::consts::PI / 180.0;
 
@@ -122,7 +122,7 @@ impl Position {
         })
     }
 
-    /// The distance to another place, in metres: the haversine formula.
+    /// The distance to another place, in meters: the haversine formula.
     pub fn distance(self, other: Position) -> f64 {
         let (from, to) = (self.longitude * RADIAN, other.longitude * RADIAN);
         let v = ((to - from) / 2.0).sin();
@@ -135,7 +135,7 @@ impl Position {
         2.0 * EARTH_RADIUS * a.sqrt().asin()
     }
 
-    /// The distance between the latitudes, in metres.
+    /// The distance between the latitudes, in meters.
     fn distance_along_meridian(self, other: Position) -> f64 {
         EARTH_RADIUS * (other.latitude * RADIAN - self.latitude * RADIAN).abs()
     }
@@ -153,7 +153,7 @@ impl Cell {
         }
     }
 
-    /// The neighbour so many cells to the east and to the north; around the end of the map it goes
+    /// The neighbor so many cells to the east and to the north; around the end of the map it goes
     /// on at the other end.
     fn neighbour(self, east: i32, north: i32) -> Cell {
         let mask = u64::MAX >> (64 - 2 * self.step);
@@ -168,7 +168,7 @@ impl Cell {
         Cell { bits: moved(ODD, east) | moved(EVEN, north), step: self.step }
     }
 
-    /// Whether the cell and its neighbours cover a rectangle of the map.
+    /// Whether the cell and its neighbors cover a rectangle of the map.
     fn is_near(self, bounds: &Area) -> bool {
         let covers = |(start, end): (f64, f64), wanted: (f64, f64)| {
             let size = end - start;
@@ -242,7 +242,7 @@ pub struct Region {
 }
 
 impl Region {
-    /// The distance of a place from the centre, in metres, if the place lies in the region.
+    /// The distance of a place from the center, in meters, if the place lies in the region.
     pub fn distance(&self, place: Position) -> Option<f64> {
         let centre = self.centre;
         match &self.shape {
@@ -287,7 +287,7 @@ impl Region {
         }
     }
 
-    /// The distance from the centre to the farthest place, in metres.
+    /// The distance from the center to the farthest place, in meters.
     fn reach(&self) -> f64 {
         let reach = match &self.shape {
             &Shape::Circle(radius) => radius,
@@ -306,7 +306,7 @@ impl Region {
         reach * self.unit
     }
 
-    /// The step whose cells are so large that the centre's cell and its neighbours should cover the
+    /// The step whose cells are so large that the center's cell and its neighbors should cover the
     /// region.
     fn step(&self) -> u32 {
         let (mut reach, mut step) = (self.reach(), 1i32);
@@ -364,7 +364,7 @@ impl Region {
                 || east < 0 && no_west
                 || east > 0 && no_east;
             let cell = centre.neighbour(east, north);
-            // If the map has few cells, neighbours on both sides are the same.
+            // If the map has few cells, neighbors on both sides are the same.
             if !needless && !cells.contains(&cell) {
                 cells.push(cell);
             }

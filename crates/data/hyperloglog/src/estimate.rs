@@ -22,7 +22,7 @@ impl Default for Histogram {
 impl Histogram {
     /// The histogram of registers with a byte each, which are below 64.
     pub(super) fn of(registers: &[u8; REGISTERS]) -> Histogram {
-        // Neighbours often have the same rank: several counters for each spare the processor
+        // Neighbors often have the same rank: several counters for each spare the processor
         // waiting for its own last store.
         let mut counters = [[0_u32; 64]; 4];
         for eight in registers.as_chunks::<8>().0 {

@@ -101,7 +101,7 @@ impl<'a> Hll<'a> {
         (self.bytes[HEADER - 1] & OUT_OF_DATE == 0).then(|| u64::from_le_bytes(bytes))
     }
 
-    /// The estimate, counted anew.
+    /// The estimate, counted again.
     ///
     /// # Errors
     /// [`HllError::Corrupt`].

@@ -325,7 +325,7 @@ fn replace(bytes: &mut Vec<u8>, at: usize, old: usize, new: &[u8]) {
     bytes[at..at + new.len()].copy_from_slice(new);
 }
 
-/// Joins neighbours of the same rank, from the run at `at` on.
+/// Joins neighbors of the same rank, from the run at `at` on.
 fn join(bytes: &mut Vec<u8>, mut at: usize) {
     for _ in 0..JOIN_STEPS {
         let (Some(run), next) = (Run::decode(bytes, at), bytes.get(at + 1)) else { return };

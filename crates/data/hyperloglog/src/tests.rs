@@ -132,7 +132,7 @@ fn the_estimate_is_kept_in_the_header() {
     assert_eq!(hll.as_ref().cached(), None);
 }
 
-/// Registers of which few, or many, have seen something; neighbours often have the same rank.
+/// Registers of which few, or many, have seen something; neighbors often have the same rank.
 fn some_registers() -> impl Strategy<Value = Registers> {
     let step = (1..600_usize, 1..7_usize, prop_oneof![9 => 1..5_u8, 1 => 1..=52_u8]);
     proptest::collection::vec(step, 0..400).prop_map(|steps| {

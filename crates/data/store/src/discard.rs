@@ -169,7 +169,7 @@ impl Discards {
         self.freed.load(Relaxed)
     }
 
-    /// Counts anew (CONFIG RESETSTAT).
+    /// Counts again (CONFIG RESETSTAT).
     pub fn reset_freed(&self) {
         self.freed.store(0, Relaxed);
     }

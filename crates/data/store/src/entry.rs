@@ -321,13 +321,13 @@ impl Entry {
 
     #[inline]
     fn header(&self) -> &Header {
-        // SAFETY: the entry owns an initialised header.
+        // SAFETY: the entry owns an initialized header.
         unsafe { self.0.as_ref() }
     }
 
     #[inline]
     fn header_mut(&mut self) -> &mut Header {
-        // SAFETY: the entry owns an initialised header, and is borrowed mutably.
+        // SAFETY: the entry owns an initialized header, and is borrowed mutably.
         unsafe { self.0.as_mut() }
     }
 
@@ -340,7 +340,7 @@ impl Entry {
     fn shape(&self) -> Shape {
         let header = self.header();
         let key_len = if self.is_wide() {
-            // SAFETY: with this flag an initialised length stands there.
+            // SAFETY: with this flag an initialized length stands there.
             unsafe { self.at(Shape::WIDE_LEN_AT).cast::<u32>().read_unaligned() as usize }
         } else {
             usize::from(header.key_len)
@@ -363,7 +363,7 @@ impl Entry {
     #[inline]
     pub fn key(&self) -> &[u8] {
         let shape = self.shape();
-        // SAFETY: the key's bytes are initialised and live as long as the entry.
+        // SAFETY: the key's bytes are initialized and live as long as the entry.
         unsafe { std::slice::from_raw_parts(self.at(shape.key_offset()), shape.key_len) }
     }
 
@@ -445,7 +445,7 @@ impl Entry {
     pub fn string(&self) -> Option<StringRef<'_>> {
         let shape = self.shape();
         Some(match shape.form {
-            // SAFETY: an embedded value's bytes are initialised and live as long as the entry.
+            // SAFETY: an embedded value's bytes are initialized and live as long as the entry.
             Form::EMBEDDED => StringRef::Bytes(unsafe {
                 std::slice::from_raw_parts(self.at(shape.value_offset()), shape.value_len)
             }),
@@ -588,7 +588,7 @@ impl Entry {
             return None;
         }
         let at = self.at(self.shape().expiry_offset());
-        // SAFETY: with this flag an initialised word stands there.
+        // SAFETY: with this flag an initialized word stands there.
         Some(Millis(unsafe { at.cast::<u64>().read_unaligned() }))
     }
 

@@ -254,7 +254,7 @@ impl Keyspace {
         let mut slowest = 0;
         let mut wait = LONG_GLOBAL_WAIT;
         loop {
-            // Nothing else is held while this one is waited for: only its own thread stands still.
+            // Nothing else is held while this one is waited for: only its own thread stalls.
             let first = self.global[slowest].lock.write();
             let turnstile = self.turnstile.lock();
             match self.gather(slowest, Some(first), wait) {

@@ -1,4 +1,4 @@
-//! A keyspace that is filled beside the present one and then takes its place: so a replica can load
+//! A keyspace that is filled beside the current one and then takes its place: so a replica can load
 //! all of its primary's data while it still serves what it has.
 //!
 //! Not here: loading, and what clients see meanwhile.

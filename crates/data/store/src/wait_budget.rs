@@ -21,7 +21,7 @@ use tessera_slot::{Slot, SlotState};
 
 /// How long one lock is waited for.
 pub(crate) const WAIT: Duration = Duration::from_micros(200);
-/// How long a shard of the global lock is waited for while others are held. All threads stand still
+/// How long a shard of the global lock is waited for while others are held. All threads stall
 /// meanwhile.
 pub(crate) const GLOBAL_WAIT: Duration = Duration::from_micros(500);
 /// The wait of a thread that has waited for the slowest shard first. That is rare.

@@ -45,7 +45,7 @@ impl Simulation {
         (pause * factor).min(pause + self.slow_until.saturating_sub(self.now))
     }
 
-    /// Runs with faults, then ends them: every cut is mended, every process runs.
+    /// Runs with faults, then ends them: every cut is fixed, every process runs.
     pub fn suffer(&mut self, faults: Faults) {
         self.suffer_while(faults, |_| {});
     }

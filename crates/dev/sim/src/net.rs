@@ -83,7 +83,7 @@ pub(crate) struct End {
 pub(crate) struct Connection {
     /// The two ends: the host that opened it, the host that accepted it.
     pub(crate) ends: [End; 2],
-    /// When the last packet towards each end arrives: later ones arrive later.
+    /// When the last packet toward each end arrives: later ones arrive later.
     pub(crate) last_arrival: [u64; 2],
     /// Packets that wait for a partition to end, by the end they go to.
     pub(crate) stalled: [VecDeque<Arc<[u8]>>; 2],

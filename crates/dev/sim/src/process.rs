@@ -155,7 +155,7 @@ pub(crate) struct Process {
     pub(crate) primary_link: PrimaryLink,
     /// The link when the core decided on the batch that is being carried out.
     pub(crate) link_at_decision: PrimaryLink,
-    /// How many ticks more a full synchronisation takes once the primary can be read.
+    /// How many ticks more a full synchronization takes once the primary can be read.
     pub(crate) sync_ticks: u64,
     pub(crate) writes_paused: bool,
     /// The batch that is carried out when the file is on disk, or the rest of a stalled one.

@@ -55,10 +55,10 @@ impl Simulation {
         }
     }
 
-    /// How a node's link to its primary is one tick on. A full synchronisation drops the data when
+    /// How a node's link to its primary is one tick on. A full synchronization drops the data when
     /// it begins, and makes it whole only after some ticks in which the primary can be read.
     fn next_link(&mut self, host: HostId, source: Source) -> PrimaryLink {
-        /// The longest full synchronisation, in ticks.
+        /// The longest full synchronization, in ticks.
         const LONGEST_SYNC: u64 = 20;
         let heard = self.clock(host).mono;
         let Some(process) = &mut self.hosts[host].process else { unreachable!("it ticks") };
@@ -90,7 +90,7 @@ impl Simulation {
     }
 
     /// A replica's data is gone but for a part, as when its primary dies in the middle of a full
-    /// synchronisation.
+    /// synchronization.
     pub fn lose_data(&mut self, host: HostId) {
         self.trouble(host);
         if let Some(process) = &mut self.hosts[host].process {

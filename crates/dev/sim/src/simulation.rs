@@ -70,10 +70,10 @@ pub struct Simulation {
     pub(crate) config: ClusterConfig,
     /// Whether clients write: primaries' offsets grow.
     pub writes: bool,
-    /// Whether a replica that finds its primary again may need a full synchronisation:
+    /// Whether a replica that finds its primary again may need a full synchronization:
     /// [`Simulation::suffer`] says so.
     pub(crate) full_syncs: bool,
-    /// How many full synchronisations have begun.
+    /// How many full synchronizations have begun.
     pub full_syncs_begun: u64,
     /// How many connection attempts of coordinators were lost in a partition.
     pub proxy_connects_lost: u64,

@@ -6,7 +6,7 @@
 //! value of what a file holds, and [`load`] fills a keyspace from a whole file or stream.
 //! [`translate`] makes commands of it.
 //!
-//! Whoever saves, synchronises a replica, reloads, or answers DUMP and RESTORE uses these. Nothing
+//! Whoever saves, synchronizes a replica, reloads, or answers DUMP and RESTORE uses these. Nothing
 //! here knows which of them it is.
 //!
 //! Deliberately not here: the format itself (`rdb`), when a snapshot is taken and where its bytes

@@ -109,7 +109,7 @@ impl Chunk {
             Bytes::Space(space) => {
                 self.accesses.note_read(offsets);
                 let cells = &space[at];
-                // SAFETY: the cells are initialised, and nobody writes to them again before
+                // SAFETY: the cells are initialized, and nobody writes to them again before
                 // `reuse`, which needs the chunk for itself.
                 unsafe { std::slice::from_raw_parts(cells.as_ptr().cast(), cells.len()) }
             }
@@ -130,7 +130,7 @@ impl Chunk {
         for distance in AHEAD {
             prefetch(first.wrapping_add(len + distance));
         }
-        // SAFETY: these cells exist and are initialised, and the caller has them for itself.
+        // SAFETY: these cells exist and are initialized, and the caller has them for itself.
         unsafe { std::slice::from_raw_parts_mut(first, len) }
     }
 }

@@ -254,7 +254,7 @@ fn files_of_other_servers_are_gone_on_with() {
     disk.put("appendonlydir/appendonly.aof.9.incr.aof", &theirs);
     let tail = tail_of_last(&disk);
     assert_eq!((tail.len, tail.position, tail.db), (theirs.len() as u64, None, 2));
-    // The replication log begins anew, in another database.
+    // The replication log begins again, in another database.
     let mut writer = AofWriter::resume(open(&disk), &tail, mark(5, 0)).unwrap();
     writer.write(&command("SET b 1")).unwrap();
     let behind = text(&disk, "appendonly.aof.9.incr.aof").split_off(theirs.len());

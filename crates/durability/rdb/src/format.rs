@@ -36,7 +36,7 @@ pub(crate) mod opcode {
     /// In Redis' files, the key that follows is protected from eviction (8.12).
     pub(crate) const NO_EVICT: u8 = 241;
     /// In Redis' files a template of hashes (8.10), in Valkey's a command in the middle of a full
-    /// synchronisation (9.2).
+    /// synchronization (9.2).
     pub(crate) const HASH_TEMPLATE_OR_UPDATE: u8 = 242;
     /// In Redis' files what modules know about the key that follows (8.6), in Valkey's slots that
     /// are being imported (9.0).

@@ -105,7 +105,7 @@ pub struct Engine {
     /// The names of commands here; `None`: as in the table.
     pub(crate) renamed: Option<Renamed>,
     config: ArcSwap<Config>,
-    /// Counts changes of the configuration, so that threads see when to load it anew.
+    /// Counts changes of the configuration, so that threads see when to load it again.
     config_version: AtomicU64,
     /// The bytes of `maxmemory auto`. It is held while the configuration is replaced.
     automatic_limit: parking_lot::Mutex<u64>,
@@ -251,7 +251,7 @@ impl Engine {
         self.config_version.load(Relaxed)
     }
 
-    /// Has threads look anew at which calls stand out ([`crate::Observed::limits`]).
+    /// Has threads look again at which calls stand out ([`crate::Observed::limits`]).
     pub fn renew_limits(&self) {
         self.config_version.fetch_add(1, Relaxed);
     }

@@ -35,7 +35,7 @@ bitflags::bitflags! {
         const HOLDS_KEYS = 1 << 13;
         /// Some user is or was restricted.
         const RESTRICTED = 1 << 14;
-        /// The data of a full synchronisation is being loaded beside the old data, which is served
+        /// The data of a full synchronization is being loaded beside the old data, which is served
         /// still (`repl-diskless-load swapdb`).
         const ASYNC_LOADING = 1 << 15;
 
@@ -104,7 +104,7 @@ impl Mode {
         .union(Mode::STOPPING);
 
     /// Whether commands wait for a failover. They do not once the cluster core of a durable shard
-    /// has stood still, as on a disk that hangs: it may never end the pause.
+    /// has stalled, as on a disk that hangs: it may never end the pause.
     pub fn awaits_failover(self) -> bool {
         self.intersects(Mode::WRITES_PAUSED) && !self.contains(Mode::IN_SYNC.union(Mode::SETTLING))
     }

@@ -202,7 +202,7 @@ impl Worker<'_> {
         current.covering(key).try_for_each(|instance| self.refresh(instance, key))
     }
 
-    /// Indexes the present value of a key. Its part of the feed is locked.
+    /// Indexes the current value of a key. Its part of the feed is locked.
     fn refresh(&self, instance: &Instance, key: &[u8]) -> Result<(), Unreadable> {
         let key_type = instance.index.definition().key_type;
         let wanted = Wanted { key_type, fields: Some(&instance.fields) };

@@ -15,7 +15,7 @@ use tessera_engine::{deadline_in_ms, deadline_in_seconds};
 use tessera_peer::wire::{Call, Detour, Name, Response, Verb, Want};
 use tessera_slot::{Millis, NodeId};
 
-/// A waiting client is queued anew after so many milliseconds. So it follows a missing key to the
+/// A waiting client is queued again after so many milliseconds. So it follows a missing key to the
 /// target of a migration.
 pub(crate) const RENEW: u64 = 2000;
 /// Nodes announce migrations, so other renewals only test the link. Their interval is so many

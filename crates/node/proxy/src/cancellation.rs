@@ -3,7 +3,7 @@
 //! A client that times out closes its connection, and sends the command again on another. The first
 //! copy must not run later: it would undo newer writes, or pop an element for nobody. But a client
 //! may also close right after its last command, as `nc -N` does, and expect all to run. TCP shows
-//! both in the same way, so commands are cancelled only if they have had to wait.
+//! both in the same way, so commands are canceled only if they have had to wait.
 
 use tessera_slot::Millis;
 

@@ -247,7 +247,7 @@ impl Proxy {
         });
     }
 
-    /// A client is gone. Its commands that have not started are cancelled.
+    /// A client is gone. Its commands that have not started are canceled.
     pub fn disconnect(&mut self, client: u64) {
         self.shared.hub().disconnect(client);
     }

@@ -128,7 +128,7 @@ impl Locator {
         self.counts >= MOST_COUNTS
     }
 
-    /// The command has got on, so its time begins anew.
+    /// The command has got on, so its time begins again.
     #[inline]
     pub(crate) fn note_progress(&mut self) {
         (self.hops, self.pause, self.deadline) = (0, 0, None);

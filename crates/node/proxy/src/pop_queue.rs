@@ -12,7 +12,7 @@ use tessera_slot::Millis;
 
 /// The most keys of a pop for which [`busy_prefix`] looks, since that takes quadratic time.
 const MOST_KEYS: usize = 64;
-/// A queue that stands still for so many milliseconds may wait for a shard that a new pop does not
+/// A queue that stalls for so many milliseconds may wait for a shard that a new pop does not
 /// need.
 const STALLED: u64 = 250;
 

@@ -63,7 +63,7 @@ impl FunctionInterpreter {
         FunctionInterpreter { state, metatable, running, loading }
     }
 
-    /// Begins its random numbers anew, with this seed.
+    /// Begins its random numbers again, with this seed.
     pub fn seed(&mut self, seed: u64) {
         self.state.frame().with_generator(|generator| *generator = Generator::new(seed as i32));
     }

@@ -48,7 +48,7 @@ impl Interpreter {
         Interpreter { state: sandbox::new_state(MEMORY, seed as i32) }
     }
 
-    /// Begins its random numbers anew, with this seed.
+    /// Begins its random numbers again, with this seed.
     pub fn seed(&mut self, seed: u64) {
         self.state.frame().with_generator(|generator| *generator = Generator::new(seed as i32));
     }

@@ -76,7 +76,7 @@ pub(crate) struct Server {
     asked_at: AtomicU64,
     /// A replica is about to take over from this node: nothing more may be appended to the log, not
     /// even a PING, so that the replica can have all of it, and this node follow it without a full
-    /// synchronisation. The only exception is the end of an import of slots, with its deletions.
+    /// synchronization. The only exception is the end of an import of slots, with its deletions.
     pub(crate) log_closed: AtomicBool,
     pub(crate) deferred: crate::background::deferred::DeferredQueue,
     /// The queue of the thread that sends keys to other servers.
@@ -300,7 +300,7 @@ impl Server {
         }
     }
 
-    /// The next wait asks the replicas anew: the replication log ends, or a replica is new.
+    /// The next wait asks the replicas again: the replication log ends, or a replica is new.
     pub(crate) fn forget_asking(&self) {
         self.asked_at.store(0, Ordering::Release);
         self.asked_until.store(0, Ordering::Release);

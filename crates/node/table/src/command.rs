@@ -266,7 +266,7 @@ pub struct Command {
     pub categories: Categories,
     /// Whether the argument at this position is nobody else's business, such as a password.
     pub secrets: Option<fn(Args<'_>, usize) -> bool>,
-    /// The role by which the engine recognises the command.
+    /// The role by which the engine recognizes the command.
     pub role: Role,
     /// Hints for clients and proxies.
     pub tips: &'static [&'static str],

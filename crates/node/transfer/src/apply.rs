@@ -74,7 +74,7 @@ pub struct Applied {
     pub notice: Option<Notice>,
     /// A CLUSTER command has run. It counts as stored only when its effects are carried out.
     pub concerns_cluster: bool,
-    /// The bytes were no commands. The driver must reconnect, and resynchronise from here.
+    /// The bytes were no commands. The driver must reconnect, and resynchronize from here.
     pub is_broken: bool,
     /// It has stopped for [`ApplyHooks::must_report`]. The driver must call it again at once.
     pub has_more: bool,

@@ -187,7 +187,7 @@ impl Wire {
         })
     }
 
-    /// Reads the payload of a full synchronisation, which a reply of this kind has no end for.
+    /// Reads the payload of a full synchronization, which a reply of this kind has no end for.
     /// Empty lines before it are signs of life.
     pub(crate) fn payload(&mut self) -> std::io::Result<Reply> {
         loop {

@@ -1,7 +1,7 @@
 //! The client at a terminal: `script` has one for it, and the test types.
 //!
 //! The output, as a terminal of 24 lines shows it, is compared with the screens in `screens/`.
-//! `RENEW_SCREENS=1 cargo test --workspace --test console terminal` writes them anew; look at the
+//! `RENEW_SCREENS=1 cargo test --workspace --test console terminal` writes them again; look at the
 //! difference then.
 
 use std::io::{Read as _, Write as _};
@@ -16,7 +16,7 @@ use crate::common::{eventually, installed, own_client};
 const LINES: u16 = 24;
 const COLUMNS: u16 = 80;
 
-/// How long nothing changes before a screen is taken for finished when it is written anew.
+/// How long nothing changes before a screen is taken for finished when it is written again.
 const QUIET: Duration = Duration::from_millis(1500);
 
 /// A terminal with a program in it.
@@ -69,7 +69,7 @@ impl Terminal {
         self.keys.flush().expect("it reads");
     }
 
-    /// The lines of the screen, without their colours. Each ends with a space.
+    /// The lines of the screen, without their colors. Each ends with a space.
     pub(crate) fn lines(&self) -> Vec<String> {
         let shown = self.shown.lock().expect("no panic");
         let (_, columns) = shown.screen().size();
@@ -142,7 +142,7 @@ impl Terminal {
     }
 }
 
-/// The colour and the weight of a cell; empty: as usual.
+/// The color and the weight of a cell; empty: as usual.
 fn style_of(cell: &vt100::Cell) -> String {
     let colour = match cell.fgcolor() {
         vt100::Color::Default => String::new(),
@@ -233,7 +233,7 @@ fn a_session_outlives_what_ctrl_c_ends() {
     terminal.press("unsubscribe news\r");
     terminal.expect("unsubscribed");
 
-    // The server restarts: the next command connects anew.
+    // The server restarts: the next command connects again.
     server.say("CLIENT KILL TYPE normal SKIPME yes");
     eventually("the connection has ended", || {
         let info = server.say("INFO clients").text();

@@ -14,7 +14,7 @@ fn steps(page: &str) -> Vec<(&str, &str)> {
     steps.map(|step| step.split_once('\n').unwrap_or((step, ""))).collect()
 }
 
-/// Whether a text is the one shown, where `…` stands for anything. The width of blanks does not
+/// Whether a text is the one shown, where `…` stands for anything. The width of spaces does not
 /// count, since the ports of a test are longer.
 fn is_as_shown(shown: &str, text: &str) -> bool {
     let [shown, text] = [shown, text]

@@ -6,7 +6,7 @@ use crate::draw::Request;
 use crate::harness::reply::Value;
 
 /// A reply as all servers write it: Redis 7.0 writes 17 digits of a score where later ones write as
-/// few as tell it from its neighbours, and has other words for what a script did wrong. Valkey 9.1
+/// few as tell it from its neighbors, and has other words for what a script did wrong. Valkey 9.1
 /// does not say which script it was.
 pub(crate) fn written_alike(kind: Kind, request: &Request, reply: Value) -> Value {
     let name = name(request);

@@ -423,7 +423,7 @@ fn cut_links_are_resumed(primary: &Server, replica: &Server) {
     assert_same(primary, replica, 3);
 }
 
-/// How many full synchronisations the server has begun, and how many partial ones it has granted.
+/// How many full synchronizations the server has begun, and how many partial ones it has granted.
 fn syncs(server: &Server) -> (u64, u64) {
     let text = server.say("INFO stats").text();
     let count = |field| field_of(&text, field).parse().expect("a number");

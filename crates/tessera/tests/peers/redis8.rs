@@ -87,7 +87,7 @@ fn a_replica_halts_before_a_write_that_it_cannot_apply() {
     assert_eq!(replica.say("GET a").text(), "2");
     assert_eq!(primary.wire().info("stats", "sync_full"), "2", "the file keeps the offsets");
 
-    // When it has halted and the primary has no such keys any more, then a full sync mends it.
+    // When it has halted and the primary has no such keys any more, then a full sync fixes it.
     primary.run_all(&["FUTURE list y", "DEL list", "SET a 3"]);
     replica.await_info("slave_priority", "0");
     replica.run_all(&["CLIENT KILL TYPE master"]);

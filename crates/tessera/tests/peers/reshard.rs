@@ -278,7 +278,7 @@ fn replicate(replica: &Server, primary: &Server) {
     });
 }
 
-/// Has the client mend a cluster, until it finds nothing wrong any more.
+/// Has the client fix a cluster, until it finds nothing wrong any more.
 #[track_caller]
 fn mend(cli: &Cli, address: &str) {
     eventually("the client has mended it", || {
@@ -301,7 +301,7 @@ fn mend(cli: &Cli, address: &str) {
     });
 }
 
-/// A node dies in the middle of a move of many slots. Its replica takes over, the client mends what
+/// A node dies in the middle of a move of many slots. Its replica takes over, the client fixes what
 /// is left open, and every key is there, once.
 fn survives_a_kill(cli: &Cli, kills_target: bool) {
     const MOVED: u16 = 120;
@@ -349,7 +349,7 @@ fn survives_a_kill(cli: &Cli, kills_target: bool) {
     let ended = reshard.wait().expect("it ends");
     assert!(!ended.success(), "it was too fast for this test");
 
-    // Then its replica takes over, and what was left open can be mended.
+    // Then its replica takes over, and what was left open can be fixed.
     let heir = if kills_target { &second_replica } else { &first_replica };
     eventually("the replica takes over", || {
         let role = heir.wire().info("replication", "role");
@@ -392,7 +392,7 @@ fn slots_that_were_left_open_between_makes_are_mended() {
 #[test]
 fn our_fix_loses_no_key_of_slots_that_are_mostly_on_their_target() {
     const SLOTS: u16 = 60;
-    // Given: three of five keys of each slot have moved. Every other slot was closed afterwards.
+    // Given: three of five keys of each slot have moved. Every other slot was closed afterward.
     let temp = tempfile::tempdir().expect("a directory");
     let [source, target] = [(); 2].map(|()| node_of(None, temp.path(), &CLUSTER));
     join(&[&source, &target]);
@@ -411,7 +411,7 @@ fn our_fix_loses_no_key_of_slots_that_are_mostly_on_their_target() {
         }
     }
 
-    // When the slots are mended, then the target has every key.
+    // When the slots are fixed, then the target has every key.
     let fixed = Command::new(own_client("redis-cli"))
         .args(["--cluster", "fix", &format!("127.0.0.1:{}", source.port), "--cluster-yes"])
         .arg("--cluster-search-multiple-owners")

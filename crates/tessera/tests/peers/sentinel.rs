@@ -52,7 +52,7 @@ fn fail_over_twice(programs: [&PathBuf; 3]) {
     await_replicas(&servers, second);
     await_watch(&sentinels);
 
-    // So is one that is halted. It has learnt nothing meanwhile.
+    // So is one that is halted. It has learned nothing meanwhile.
     write(&servers[second], "second");
     servers[second].signal(Signal::STOP);
     await_halted(servers[second].pid());

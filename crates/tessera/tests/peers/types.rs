@@ -1,5 +1,5 @@
 //! Values of every type in every encoding, replicated between Tessera and Debian's Redis 7.0 and
-//! Valkey 9.1: those that are there when the replica comes, and those that are written afterwards.
+//! Valkey 9.1: those that are there when the replica comes, and those that are written afterward.
 
 use crate::await_same_offset;
 use crate::common::server::Server;
@@ -29,7 +29,7 @@ fn assert_same(primary: &Server, replica: &Server, counts: bool) {
     }
 }
 
-/// The consumer that was made and has never got anything: a full synchronisation has told of it.
+/// The consumer that was made and has never got anything: a full synchronization has told of it.
 #[track_caller]
 fn assert_knows_who_was_never_active(replica: &Server) {
     let consumers = replica.say("XINFO CONSUMERS early:stream readers");

@@ -134,7 +134,7 @@ fn a_killed_primary_is_replaced_and_no_acknowledged_write_is_lost() {
     writers[0].await_write_elsewhere(old, killed_at);
     let left: Vec<u16> = ports.iter().copied().filter(|&port| port != old).collect();
     cluster.await_agreement(&left);
-    // A cluster client goes on, too. (That of the `redis` crate asks for the slots anew only when
+    // A cluster client goes on, too. (That of the `redis` crate asks for the slots again only when
     // it is redirected, never when its node is gone: like every user of it, we make another.)
     let mut client = cluster_client(&ports);
     let key = format!("{{{}}}:client", tags[0]);

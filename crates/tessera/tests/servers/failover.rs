@@ -108,7 +108,7 @@ fn a_primary_whose_address_a_new_node_has_taken_is_replaced_with_its_keys() {
     std::fs::remove_file(cluster.dir_of(shard.primary).join("nodes.conf")).expect("it is there");
     cluster.nodes.restart(shard.primary).expect("it starts");
 
-    // Then the replica takes over, and has not synchronised with the empty node.
+    // Then the replica takes over, and has not synchronized with the empty node.
     let (serving, _) = await_writable(&shard.replicas, &tag);
     assert_eq!(missing(serving, &tag, "kept"), 0);
 }

@@ -1,5 +1,5 @@
-//! Full synchronisations: when they begin, what a replica serves meanwhile, and what is on its disk
-//! and known of its replication log afterwards.
+//! Full synchronizations: when they begin, what a replica serves meanwhile, and what is on its disk
+//! and known of its replication log afterward.
 
 use crate::common::eventually;
 use crate::common::primaries::{await_well, id, join};
@@ -99,7 +99,7 @@ fn a_replica_loads_beside_its_old_data_if_it_is_to() {
     copy.ask(&["FUNCTION", "LOAD", code]);
     ok(&mut copy, "SET own 1");
 
-    // When it has to synchronise with the same primary again, and that takes its time.
+    // When it has to synchronize with the same primary again, and that takes its time.
     let mut wire = primary.wire();
     ok(&mut wire, "CONFIG SET repl-backlog-size 16384 rdb-key-save-delay 10000");
     let value = "v".repeat(2000);
@@ -167,7 +167,7 @@ fn a_replica_drops_half_a_payload_when_the_cluster_misses_its_primary() {
     assert!(replica.log_text().contains("silent here and on the cluster bus"));
     assert_eq!(replica.say("DBSIZE").integer(), 1);
 
-    // It synchronises again when the primary is back.
+    // It synchronizes again when the primary is back.
     primary.signal(Signal::CONT);
     ok(&mut wire, "CONFIG SET rdb-key-save-delay 0");
     await_link(&replica);
@@ -350,7 +350,7 @@ fn half_a_payload_replaces_no_file() {
         await_info(&node, "persistence", "current_save_keys_total", "1");
         assert!(!wire.say("BGSAVE").is_error("") && !wire.say("BGREWRITEAOF").is_error(""));
 
-        // When their turn comes during a full synchronisation, which fails.
+        // When their turn comes during a full synchronization, which fails.
         ok(&mut wire, "CONFIG SET key-load-delay 100000000");
         follow(&node, &primary);
         await_info(&node, "persistence", "loading", "1");

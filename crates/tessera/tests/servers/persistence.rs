@@ -248,7 +248,7 @@ fn the_append_only_file_brings_everything_back() {
     server.restart();
     assert_eq!(digest(&server), before);
 
-    // Turned off and on again, it is built anew.
+    // Turned off and on again, it is built again.
     let mut wire = server.wire();
     ok(&mut wire, "CONFIG SET appendonly no");
     // With appendonly off, a rewrite saves the current data but no later writes.

@@ -310,7 +310,7 @@ fn a_replica_gets_large_values_as_they_stood_while_they_are_changed() {
         let mut wire = primary.wire();
         make_large(&mut wire, ELEMENTS);
 
-        // When the replica's synchronisation and many changes go on at the same time.
+        // When the replica's synchronization and many changes go on at the same time.
         assert_eq!(replica.say(&format!("REPLICAOF 127.0.0.1 {}", primary.port)).text(), "OK");
         let mut copy = replica.wire();
         let is_linked = |copy: &mut Wire| copy.info("replication", "master_link_status") == "up";

@@ -95,7 +95,7 @@ fn a_large_value_comes_and_goes_whole() {
     assert_eq!(wire.say("STRLEN large").integer(), i64::from(100u32 << 20));
     let Reply::Bulk(found) = wire.say("GET large") else { panic!("no value") };
     assert!(found == value, "the value is another");
-    // A bystander is answered meanwhile; afterwards the memory is given back.
+    // A bystander is answered meanwhile; afterward the memory is given back.
     assert_eq!(wire.say("DEL large").integer(), 1);
     eventually("the memory is given back", || {
         let used: u64 = wire.info("memory", "used_memory").parse().expect("a number");

@@ -1,5 +1,5 @@
 //! A source, a target or a replica is killed or halted while a slot moves, as a whole or key by
-//! key. Afterwards one shard owns the slot, and only its nodes have the keys.
+//! key. Afterward one shard owns the slot, and only its nodes have the keys.
 //!
 //! `TESSERA_CRASH_ROUNDS=50` is the night form.
 

@@ -440,7 +440,7 @@ fn a_target_waits_for_a_replica_as_long_as_it_catches_up() {
         if info.contains("state=online") { Ok(()) } else { Err(info) }
     });
 
-    // When it takes twice as long as a replica may stand still, the slot stays.
+    // When it takes twice as long as a replica may stall, the slot stays.
     source.say(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3 3 NODE {}", id(target)));
     await_keys(target.port, 3, 1);
     for offset in 1..=40 {
@@ -449,7 +449,7 @@ fn a_target_waits_for_a_replica_as_long_as_it_catches_up() {
     }
     assert_eq!(field(target.port, "state"), "receiving-snapshot");
 
-    // And it moves when the replica stands still.
+    // And it moves when the replica stalls.
     await_state(source.port, "success");
 }
 

@@ -96,7 +96,7 @@ fn slots_are_charged_for_what_clients_do() {
 
     assert_exported(http, used(&mut wire)[0].1);
 
-    // A slot that has left and come back begins anew.
+    // A slot that has left and come back begins again.
     assert_eq!(wire.say(&format!("CLUSTER DELSLOTS {SLOT}")).text(), "OK");
     assert_eq!(wire.say(&format!("CLUSTER ADDSLOTS {SLOT}")).text(), "OK");
     assert_eq!(used(&mut wire), []);

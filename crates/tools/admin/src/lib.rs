@@ -9,7 +9,7 @@
 //! [`verify`] checks the history of a cluster's clients. [`voting`] knows whose majority counts,
 //! [`survival`] which losses it outlives, and [`recovery`] what is left without it.
 //!
-//! Deliberately not here: terminals, colours, argument parsing and printing.
+//! Deliberately not here: terminals, colors, argument parsing and printing.
 
 pub mod accounts;
 pub mod autopilot;

@@ -45,7 +45,7 @@ export function slotCount(shard) {
 let numbers = new Map();
 
 /**
- * Numbers the shards from 1. A shard keeps its number, and so its colour, through failovers and
+ * Numbers the shards from 1. A shard keeps its number, and so its color, through failovers and
  * moves of slots. During a failover it can look like two, and the lower number then outlasts that.
  * @param {Shard[]} shards
  */

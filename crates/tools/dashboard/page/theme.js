@@ -1,4 +1,4 @@
-// Light or dark, and the colours of canvases, which style sheets do not reach.
+// Light or dark, and the colors of canvases, which style sheets do not reach.
 import { changed } from "./state.js";
 
 const system = matchMedia("(prefers-color-scheme: dark)");

@@ -1,7 +1,7 @@
 //! A load follows its cluster: slots move, primaries are replaced, and the load goes on.
 //!
 //! Commands that were sent elsewhere ([`super::again`]) take a detour. Their connection is made
-//! anew to the other node, and then back to where it belongs. They count once, and from when they
+//! again to the other node, and then back to where it belongs. They count once, and from when they
 //! were sent first. Meanwhile the map of the slots is renewed ([`Map`]), so that later commands go
 //! to the right node at once.
 

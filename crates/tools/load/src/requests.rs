@@ -2,7 +2,7 @@
 //!
 //! A batch is one buffer of whole commands. Between sends only the twelve digits of each number
 //! change, so that making a batch costs a few nanoseconds for each command. Batches whose commands,
-//! values or hash tags differ from time to time are written anew, into the same buffer.
+//! values or hash tags differ from time to time are written again, into the same buffer.
 
 use std::cell::OnceCell;
 use std::sync::Arc;
@@ -289,7 +289,7 @@ impl Batch {
         batch
     }
 
-    /// Writes all commands anew.
+    /// Writes all commands again.
     fn write(&mut self) {
         let recipe = Arc::clone(&self.recipe);
         self.bytes.clear();

@@ -91,13 +91,13 @@ pub enum Effect {
     MemoryLimit,
     /// It accepts or refuses writes of clients while it is a replica.
     ReadOnly,
-    /// It counts anew whether there are enough good replicas for writes.
+    /// It counts again whether there are enough good replicas for writes.
     GoodReplicas,
-    /// It decides anew which replicas a write waits for.
+    /// It decides again which replicas a write waits for.
     DurableWrites,
-    /// The cluster's core is given its directives anew.
+    /// The cluster's core is given its directives again.
     Cluster,
-    /// It decides anew whether writes are refused, since the disk takes no snapshots.
+    /// It decides again whether writes are refused, since the disk takes no snapshots.
     Disk,
     /// It turns the append-only file on or off.
     AppendOnly,

@@ -112,7 +112,7 @@ impl Authority {
         files.insert(&format!("{name}.key"), key.serialize_pem());
     }
 
-    /// Writes `ca.crt` anew as a certificate of version 1 that names this issuer.
+    /// Writes `ca.crt` again as a certificate of version 1 that names this issuer.
     pub(crate) fn make_version_1(&self, issuer: &str, files: &mut InMemory) {
         let (own, issuer) = (self.certificate(), Name::from_str(issuer).expect("a name"));
         let tbs = own.tbs_certificate();

@@ -25,7 +25,7 @@ pub struct DataRequest {
     pub counts_keys: bool,
     /// [`DataStatus::usage`] is wanted, with bytes that are at most so many milliseconds old.
     pub usage_age: Option<u64>,
-    /// The migration that should run. An earlier one is to be cancelled.
+    /// The migration that should run. An earlier one is to be canceled.
     pub export: Option<Export>,
 }
 

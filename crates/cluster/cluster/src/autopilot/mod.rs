@@ -32,15 +32,15 @@ use tessera_slot::{Millis, NodeId};
 
 /// A report, an order or a summary counts for this many milliseconds.
 pub(crate) const VALID_FOR: u64 = 3000;
-/// Autopilot stands still for this many milliseconds after an operator's change.
+/// Autopilot pauses for this many milliseconds after an operator's change.
 pub const OPERATOR_PAUSE: u64 = 10_000;
 
 /// Autopilot's directives.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct AutopilotConfig {
-    /// `cluster-shards`; `None` keeps the present number.
+    /// `cluster-shards`; `None` keeps the current number.
     pub shards: Option<u16>,
-    /// `cluster-replicas`; `None` keeps the present number.
+    /// `cluster-replicas`; `None` keeps the current number.
     pub replicas: Option<u8>,
     /// `cluster-replace-after`, in milliseconds.
     pub replace_after: u64,

@@ -57,7 +57,7 @@ pub enum Extension {
     ClientPort(u16),
     /// Type 7 of Valkey 9.1: the same for TLS.
     ClientTlsPort(u16),
-    /// Type 8 of Valkey 9.1: the sender's zone of the data centre.
+    /// Type 8 of Valkey 9.1: the sender's zone of the data center.
     AvailabilityZone(String),
     /// Type 0x5400: a shard's register of durable writes, as text. Only nodes that have announced
     /// [`MessageFlags::DURABLE_WRITES`](super::MessageFlags::DURABLE_WRITES) get it.
@@ -214,7 +214,7 @@ fn address<T: std::str::FromStr>(data: &[u8]) -> Option<String> {
     text.parse::<T>().is_ok().then(|| text.to_owned())
 }
 
-/// A text that ends with a zero byte. It goes into nodes.conf, where blanks, commas and quotes have
+/// A text that ends with a zero byte. It goes into nodes.conf, where spaces, commas and quotes have
 /// a meaning: they are replaced, and so is what is no UTF-8, since an odd name is no reason to lose
 /// a node.
 fn text(data: &[u8]) -> Result<String, DecodeError> {

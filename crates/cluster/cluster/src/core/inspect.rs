@@ -184,7 +184,7 @@ impl Cluster {
         self.published.view().cloned()
     }
 
-    /// Whether this node must not let others synchronise with it: a replica may still have the data
+    /// Whether this node must not let others synchronize with it: a replica may still have the data
     /// that it has lost.
     pub fn withholds_data(&self) -> bool {
         self.lost_data.withholds_data(&self.nodes)

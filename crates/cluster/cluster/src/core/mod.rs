@@ -203,7 +203,7 @@ impl Cluster {
         self.nodes.my_id()
     }
 
-    /// Takes an event. Drain [`Cluster::poll_batch`] afterwards.
+    /// Takes an event. Drain [`Cluster::poll_batch`] afterward.
     pub fn handle(&mut self, now: Now, event: Event) {
         self.context.set_now(now);
         match event {
@@ -294,7 +294,7 @@ impl Cluster {
 
     /// The next batch of effects; `None` when there is no more.
     ///
-    /// Its nodes.conf has the present state, so a durable one serves the waiting batches too. A
+    /// Its nodes.conf has the current state, so a durable one serves the waiting batches too. A
     /// voter of 1,000 nodes takes milliseconds for that text, and should get events in bursts.
     pub fn poll_batch(&mut self) -> Option<Batch> {
         let mut batch = self.context.next_batch()?;

@@ -18,7 +18,7 @@ use tessera_slot::{Inheritance, LogName, Millis, NodeId, Offset, RunToken};
 const MOST_PAUSES: u32 = 2;
 /// ...in this many milliseconds. A primary that nobody replaces may still serve some commands.
 const PAUSES_WITHIN: u64 = 60_000;
-/// After this process has stood still, its pause lasts at least this long, in milliseconds. The
+/// After this process has stalled, its pause lasts at least this long, in milliseconds. The
 /// news of the successor may be waiting.
 const PAUSE_AFTER_SLEEP: u64 = 200;
 /// An offer waits at most this long for its pause, which a long command delays, in milliseconds.
@@ -181,7 +181,7 @@ impl Cluster {
         }
     }
 
-    /// Takes the step towards an offered role that is due.
+    /// Takes the step toward an offered role that is due.
     pub(super) fn catch_up(&mut self) {
         let (me, has_election) = (self.nodes.me(), self.manual.is_under_way());
         let state = &mut self.succession.catch_up;

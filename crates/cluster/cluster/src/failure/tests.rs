@@ -135,7 +135,7 @@ fn silence_counts_from_the_ping_that_waits() {
     links.open(&mut nodes, &mut context, id(1));
     links.connected(LinkId::Outgoing(0), "127.0.0.1:1".parse().expect("an address"));
     let attention = Attention::new(Millis(START));
-    // How long ago the ping was sent, and how long ago the node was heard; the judgement.
+    // How long ago the ping was sent, and how long ago the node was heard; the judgment.
     let cases = [
         (None, None, Silence::No),
         (Some(TIMEOUT / 2), None, Silence::No),

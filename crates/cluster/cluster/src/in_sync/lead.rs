@@ -17,7 +17,7 @@ const ASK_EVERY: u64 = 200;
 /// How long a primary leaves the shard to a node with a higher ballot, in milliseconds. That node
 /// wins the usual election meanwhile, unless it has failed or given up.
 const GRACE: u64 = 1500;
-/// A shard is salvaged only after its register has stood still this long, in milliseconds. Two
+/// A shard is salvaged only after its register has stalled this long, in milliseconds. Two
 /// nodes that both seem to have the best copy would otherwise outbid each other without end.
 const SALVAGE_AFTER: u64 = 300;
 /// An override skips so many terms. It must beat ballots that this node has not heard of.
@@ -380,7 +380,7 @@ impl Lead<'_> {
         true
     }
 
-    /// Writes the next record, if the present one is not what is wanted. True if it has.
+    /// Writes the next record, if the current one is not what is wanted. True if it has.
     fn write_change(&mut self, is_challenged: bool, next: &Next) -> bool {
         let Stance::Leading { is_committed, request: written } = self.in_sync.stance else {
             return false;

@@ -8,7 +8,7 @@ use crate::nodes::Nodes;
 use crate::register::MOST_WITNESSES;
 use tessera_slot::NodeId;
 
-/// The witnesses that this primary wants. A present one stays as long as it is a voter.
+/// The witnesses that this primary wants. A current one stays as long as it is a voter.
 pub(super) fn wanted(nodes: &Nodes, context: &Context, present: &[NodeId]) -> Vec<NodeId> {
     if let Some(voters) = nodes.electorate().named() {
         let can_commit = nodes.reaches_most_of(voters, context);

@@ -14,7 +14,7 @@ const HIGHEST: u64 = 1 << 62;
 /// An override skips so many versions. It must beat moves that this node has not heard of.
 const OVERRIDE_STEP: u64 = 1000;
 
-/// How the keys of a released slot have travelled.
+/// How the keys of a released slot have traveled.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Transfer {
     /// By the migration of this name. The source still has them.

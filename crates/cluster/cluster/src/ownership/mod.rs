@@ -102,7 +102,7 @@ impl Ownership<'_> {
     }
 
     /// Notes a change by `note`, unless it can wait. In a large cluster each node would otherwise
-    /// build its view and its file anew for each other node that joins, fails over or gets slots.
+    /// build its view and its file again for each other node that joins, fails over or gets slots.
     ///
     /// A newcomer's epochs, slots and role can wait, since they replace nothing and its pings
     /// repeat them. So can the news of a shard to which this node has promised nothing.

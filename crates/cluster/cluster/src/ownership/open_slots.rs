@@ -144,7 +144,7 @@ impl OpenSlots {
         self.hearsay.remove(&id);
     }
 
-    /// The open slots as a replica learns them with the data of a full synchronisation: a slot, `<`
+    /// The open slots as a replica learns them with the data of a full synchronization: a slot, `<`
     /// or `>`, the other node, and a comma, for each.
     pub(crate) fn to_field(&self) -> String {
         let mut field = String::new();

@@ -10,7 +10,7 @@
 //! Keys that came by MIGRATE are not orphaned, since they may be the only copy. They stay for
 //! `--cluster fix`, also when their import was closed. Their slots are *retained* until they are
 //! empty or belong to this shard. nodes.conf keeps these slots in a variable, which Redis and
-//! Valkey pass over. A full synchronisation brings them in a field of the payload.
+//! Valkey pass over. A full synchronization brings them in a field of the payload.
 
 use crate::node::Support;
 use crate::nodes::Nodes;

@@ -225,7 +225,7 @@ impl Ownership<'_> {
     }
 
     /// Another primary with slots in the shard of `former`. A primary that fails during a migration
-    /// loses most slots to this successor, and may hear of the migrated ones only afterwards.
+    /// loses most slots to this successor, and may hear of the migrated ones only afterward.
     fn successor_of(&self, former: NodeId) -> Option<NodeId> {
         let mut voters = self.nodes.others().filter(|node| node.serves_slots()).map(|node| node.id);
         voters.find(|&id| id != former && self.nodes.same_shard(id, former))

@@ -201,7 +201,7 @@ impl<C: Content> ClusterRegister<C> {
         self.note_change();
     }
 
-    /// Takes the next step towards the first record. True if all founders have promised.
+    /// Takes the next step toward the first record. True if all founders have promised.
     pub(crate) fn prepare_founding(&mut self, me: NodeId, founders: &[NodeId]) -> bool {
         if self.stance == Stance::None {
             self.stand(me, 1);
@@ -218,7 +218,7 @@ impl<C: Content> ClusterRegister<C> {
         self.write(Record { ballot, version: 0, content, witnesses, joining: Vec::new() });
     }
 
-    /// Takes the next step towards a committed record under this node's ballot, and returns that
+    /// Takes the next step toward a committed record under this node's ballot, and returns that
     /// record once there is one. Of nodes that stand at once, the highest `priority` wins.
     pub(crate) fn lead(&mut self, me: NodeId, priority: u64) -> Option<Record<C>> {
         let record = self.record()?.clone();

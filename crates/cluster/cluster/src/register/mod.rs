@@ -35,7 +35,7 @@ pub(crate) struct Ballot {
 
 /// The value that a register decides.
 pub(crate) trait Content: Clone {
-    /// A text without blanks, commas and slashes.
+    /// A text without spaces, commas and slashes.
     fn to_text(&self) -> String;
 
     /// Reads [`Content::to_text`]; `None` if it is malformed.
@@ -75,7 +75,7 @@ impl<C> Record<C> {
             && (self.joining.is_empty() || is_majority(&self.joining, nodes))
     }
 
-    /// Takes one of the two steps towards other witnesses. Each must follow a commit, so that
+    /// Takes one of the two steps toward other witnesses. Each must follow a commit, so that
     /// successive quorums overlap.
     pub(crate) fn approach(&mut self, wanted: Vec<NodeId>) {
         if !self.joining.is_empty() {

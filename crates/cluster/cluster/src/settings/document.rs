@@ -22,7 +22,7 @@ pub struct Revision {
 }
 
 impl Revision {
-    /// Whether the change with the other revision is decided by now, in its favour or not.
+    /// Whether the change with the other revision is decided by now, in its favor or not.
     pub(super) fn has_reached(self, other: Revision) -> bool {
         (self.recoveries, self.number) >= (other.recoveries, other.number)
     }

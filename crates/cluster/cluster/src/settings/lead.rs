@@ -75,7 +75,7 @@ impl Settings {
         }
     }
 
-    /// Takes the next step towards the first record. Competing founders with one `name` write the
+    /// Takes the next step toward the first record. Competing founders with one `name` write the
     /// same revision, so their ballots decide between them.
     pub(crate) fn found_with(
         &mut self,

@@ -70,7 +70,7 @@ impl Voters {
         }
     }
 
-    /// Takes the next step towards the first record of a cluster without slots, which needs no
+    /// Takes the next step toward the first record of a cluster without slots, which needs no
     /// switch from Redis' rule. Returns the nodes to ping.
     pub(crate) fn found_named(
         &mut self,

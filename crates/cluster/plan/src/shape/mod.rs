@@ -1,4 +1,4 @@
-//! The next steps towards a wanted shape.
+//! The next steps toward a wanted shape.
 //!
 //! The priorities are: missing copies, nodes that leave, dead nodes, copies that share a host, the
 //! number of shards, the balance of memory and load, and the spread of primaries. A copy is added
@@ -27,7 +27,7 @@ use tessera_slot::{NodeId, SLOT_COUNT};
 /// The shape that a cluster should have, and the work that has been begun.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Wanted {
-    /// The number of shards; `None` keeps the present one.
+    /// The number of shards; `None` keeps the current one.
     pub shards: Option<usize>,
     /// The replicas of each shard.
     pub replicas: usize,

@@ -32,7 +32,7 @@ fn outline(steps: &[Step]) -> (Vec<&Step>, usize) {
     (others, steps.iter().map(moved).sum())
 }
 
-/// Makes the plan, and does it step by step. After each step the plan anew is the rest.
+/// Makes the plan, and does it step by step. After each step the plan again is the rest.
 fn carry_out(members: &[Member], goal: &Goal) -> Vec<Member> {
     let steps = plan(members, goal, &EVEN).expect("it can be done");
     for done in 1..=steps.len() {

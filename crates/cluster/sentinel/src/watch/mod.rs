@@ -250,7 +250,7 @@ impl Watch {
         let message = format!("{} {} {}", self.name, cx.shown(old), cx.shown(new));
         self.announce(cx, Level::Warning, "+switch-master", message);
         std::mem::swap(&mut self.primary, &mut self.replicas[promoted]);
-        // It is announced anew, as a replica that is down.
+        // It is announced again, as a replica that is down.
         self.replicas[promoted].health.down_since = None;
         self.primary.claim = None;
         (self.failover, self.agreed_down_since, self.holds_until) = (None, None, Millis(0));

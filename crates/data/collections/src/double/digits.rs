@@ -137,11 +137,11 @@ impl Wide {
         }
     }
 
-    /// The points half way to the neighbours, with one exponent: below and above.
+    /// The points half way to the neighbors, with one exponent: below and above.
     fn bounds(self) -> (Wide, Wide) {
         let above =
             Wide { mantissa: (self.mantissa << 1) + 1, exponent: self.exponent - 1 }.normal();
-        // The neighbour below a power of two is only half as far.
+        // The neighbor below a power of two is only half as far.
         let shift = if self.mantissa == HIDDEN_BIT { 2 } else { 1 };
         let (mantissa, exponent) = ((self.mantissa << shift) - 1, self.exponent - shift);
         let below =

@@ -180,14 +180,14 @@ impl Field {
 
     #[inline]
     fn flags(&self) -> u8 {
-        // SAFETY: the first byte is initialised.
+        // SAFETY: the first byte is initialized.
         unsafe { self.at(0).read() }
     }
 
     #[inline]
     fn shape(&self) -> Shape {
         let flags = self.flags();
-        // SAFETY: the header has this width by its flag, and is initialised.
+        // SAFETY: the header has this width by its flag, and is initialized.
         let (name_len, value_len) = unsafe {
             if flags & WIDE == 0 {
                 (usize::from(self.at(1).read()), usize::from(self.at(2).read()))
@@ -203,7 +203,7 @@ impl Field {
     #[inline]
     pub(super) fn name(&self) -> &[u8] {
         let shape = self.shape();
-        // SAFETY: the name's bytes are initialised and live as long as the field.
+        // SAFETY: the name's bytes are initialized and live as long as the field.
         unsafe { std::slice::from_raw_parts(self.at(shape.name_offset()), shape.name_len) }
     }
 
@@ -212,7 +212,7 @@ impl Field {
     pub(super) fn value(&self) -> &[u8] {
         let shape = self.shape();
         let place = self.at(shape.value_offset());
-        // SAFETY: the value's bytes are initialised and live as long as the field, here or where
+        // SAFETY: the value's bytes are initialized and live as long as the field, here or where
         // the pointer says.
         unsafe {
             let start = if shape.has(APART) { self.apart(shape) } else { place };
@@ -223,7 +223,7 @@ impl Field {
     /// The address of a value that has an allocation of its own.
     fn apart(&self, shape: Shape) -> *mut u8 {
         debug_assert!(shape.has(APART));
-        // SAFETY: with this flag an initialised pointer stands there.
+        // SAFETY: with this flag an initialized pointer stands there.
         unsafe { self.at(shape.value_offset()).cast::<*mut u8>().read_unaligned() }
     }
 
@@ -233,7 +233,7 @@ impl Field {
         if self.flags() & EXPIRES == 0 {
             return None;
         }
-        // SAFETY: with this flag an initialised number stands there.
+        // SAFETY: with this flag an initialized number stands there.
         Some(unsafe { self.at(self.shape().expiry_offset()).cast::<u64>().read_unaligned() })
     }
 

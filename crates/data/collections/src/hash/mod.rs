@@ -53,7 +53,7 @@ pub enum Expiry {
 }
 
 impl Expiry {
-    /// The expiry, where the present one is `kept`.
+    /// The expiry, where the current one is `kept`.
     fn or_kept(self, kept: Option<u64>) -> Option<u64> {
         match self {
             Expiry::Never => None,

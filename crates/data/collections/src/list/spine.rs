@@ -290,7 +290,7 @@ impl<T: Counted> Spine<T> {
         self.join(seam);
     }
 
-    /// Joins neighbouring blocks that have become small: those beside the node at this place, which
+    /// Joins neighboring blocks that have become small: those beside the node at this place, which
     /// moves.
     pub(super) fn join(&mut self, near: Place) {
         let mut block = near.block.saturating_sub(1);

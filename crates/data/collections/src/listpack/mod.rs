@@ -124,7 +124,7 @@ impl Listpack {
     #[inline]
     pub fn as_bytes(&self) -> &[u8] {
         // SAFETY: the first four bytes of the allocation are its length, and all of it is
-        // initialised.
+        // initialized.
         unsafe { std::slice::from_raw_parts(self.0.as_ptr(), self.byte_len()) }
     }
 
@@ -461,7 +461,7 @@ impl Listpack {
             self.resize(before, after);
         }
         // SAFETY: the header lies within the allocation; the caller writes the bytes that were not
-        // initialised.
+        // initialized.
         unsafe { self.0.cast::<u32>().write((after as u32).to_le()) };
     }
 

@@ -167,7 +167,7 @@ impl IntSet {
     /// The whole intset, as RDB files have it.
     #[inline]
     pub fn as_bytes(&self) -> &[u8] {
-        // SAFETY: the allocation has this length, by its header, and all of it is initialised.
+        // SAFETY: the allocation has this length, by its header, and all of it is initialized.
         unsafe { std::slice::from_raw_parts(self.0.as_ptr(), self.byte_len()) }
     }
 

@@ -9,7 +9,7 @@ use std::collections::HashSet;
 /// If more than one member in so many is wanted, all are walked through. Otherwise members are
 /// drawn one after another, until enough different ones were.
 const SPARSE: usize = 3;
-/// If for each member that stays at least so many go, the set is made anew of those that stay.
+/// If for each member that stays at least so many go, the set is made again of those that stay.
 const REMAKE: usize = 5;
 
 /// A number below `end`.

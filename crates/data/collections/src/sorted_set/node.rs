@@ -1,4 +1,4 @@
-//! The nodes of the tree, and moving between neighbours.
+//! The nodes of the tree, and moving between neighbors.
 
 use super::link::Link;
 use crate::defrag::Defrag;
@@ -168,7 +168,7 @@ impl Inner {
         self.len -= 1;
     }
 
-    /// Both of two neighbours.
+    /// Both of two neighbors.
     fn pair(&mut self, left: usize) -> (&mut Node, &mut Node) {
         let [left, right] = &mut self.children[left..=left + 1] else {
             unreachable!("two of them")
@@ -195,7 +195,7 @@ impl Inner {
     /// goes behind everything. Gives whether a node was added.
     pub(super) fn make_room(&mut self, at: usize, at_end: bool) -> bool {
         let capacity = self.child(at).capacity();
-        // To a neighbour only if it has room for some time to come.
+        // To a neighbor only if it has room for some time to come.
         let spare = |inner: &Inner, other: usize| {
             (other < inner.len())
                 .then(|| capacity - inner.child(other).len())
@@ -216,7 +216,7 @@ impl Inner {
         true
     }
 
-    /// Joins a child that has become small with a neighbour, or takes some from there. Gives
+    /// Joins a child that has become small with a neighbor, or takes some from there. Gives
     /// whether a node is gone.
     pub(super) fn fill(&mut self, at: usize) -> bool {
         if self.len < 2 {

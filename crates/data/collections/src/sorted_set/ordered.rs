@@ -146,7 +146,7 @@ impl Ordered {
             hashes.iter().for_each(|&hash| self.table.prefetch_bucket(hash));
             for (link, hash) in run.drain(..).zip(hashes.drain(..)) {
                 let member = link.text();
-                // The text is read until the member is found, and the member freed afterwards.
+                // The text is read until the member is found, and the member freed afterward.
                 let taken = self.table.take(member, hash, hasher());
                 self.on_removed(taken.expect("table and tree have the same members"), hash);
             }
@@ -287,7 +287,7 @@ impl<'a> Iterator for Iter<'a> {
 
     #[inline]
     fn next(&mut self) -> Option<(&'a [u8], f64)> {
-        /// Members further on are on their way while the present one is looked at.
+        /// Members further on are on their way while the current one is looked at.
         const AHEAD: usize = 4;
         if self.ranks.is_empty() {
             return None;

@@ -1,8 +1,8 @@
 //! A B+ tree of links with counts, so that ranks and ranges cost O(log n).
 //!
-//! On the way down a node that is full (for an insertion) or small (for a removal) is mended before
+//! On the way down a node that is full (for an insertion) or small (for a removal) is fixed before
 //! it is entered, so one walk from the root is enough and nothing has to be passed back up. A full
-//! node gives to a neighbour before it splits, and at the end of the set it is left full, which
+//! node gives to a neighbor before it splits, and at the end of the set it is left full, which
 //! keeps leaves some 85 % full whatever the order of insertion is.
 
 use super::link::Link;

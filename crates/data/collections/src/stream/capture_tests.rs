@@ -293,7 +293,7 @@ proptest! {
             prop_assert_eq!(shown.len(), expected.len());
             prop_assert_eq!(parts_of(&loaded(&shown)), expected);
         }
-        // Nothing of it is left: the next one begins anew.
+        // Nothing of it is left: the next one begins again.
         stream.begin_capture(OldParts::default());
         prop_assert_eq!(rest(&mut stream), parts_of(&stream.clone()));
         drop(stream.end_capture());

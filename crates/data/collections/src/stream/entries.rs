@@ -232,7 +232,7 @@ impl Entries {
         self.len -= count;
     }
 
-    /// Finds the first entry anew.
+    /// Finds the first entry again.
     pub(super) fn find_first(&mut self) {
         let first = self.range(StreamId::MIN, StreamId::MAX).next().map(|entry| entry.id);
         self.first_id = first.unwrap_or_default();

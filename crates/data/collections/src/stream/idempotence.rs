@@ -115,7 +115,7 @@ pub struct Idempotence {
     retention: Retention,
     /// How many records were ever made.
     pub added: u64,
-    /// How many messages were recognised as duplicates.
+    /// How many messages were recognized as duplicates.
     pub duplicates: u64,
     producers: Map<Arc<[u8]>, Producer>,
     /// The producer that [`Idempotence::sweep`] has looked at last.

@@ -47,7 +47,7 @@ impl<K: Ord + Clone, T: OldPart> Walk<K, T> {
         self.end.is_none()
     }
 
-    /// The key of the part that was passed last: the present ones from which a step goes on are
+    /// The key of the part that was passed last: the current ones from which a step goes on are
     /// behind it.
     pub(super) fn passed(&self) -> Option<&K> {
         self.passed.as_ref()
@@ -90,7 +90,7 @@ impl<K: Ord + Clone, T: OldPart> Walk<K, T> {
         self.aside.values().map(Option::as_ref)
     }
 
-    /// The key of the next part, if the present ones go on with this key.
+    /// The key of the next part, if the current ones go on with this key.
     pub(super) fn next<'k>(&'k self, present: Option<&'k K>) -> Option<&'k K> {
         self.end.as_ref()?;
         let changed = self.aside.first_key_value().map(|(key, _)| key);

@@ -123,7 +123,7 @@ impl<T> Buckets<T> {
 
     #[inline]
     pub(super) fn at(&self, index: usize) -> &Bucket<T> {
-        // SAFETY: buckets below `len` are initialised and live as long as `self`.
+        // SAFETY: buckets below `len` are initialized and live as long as `self`.
         unsafe { &*self.pointer(index) }
     }
 

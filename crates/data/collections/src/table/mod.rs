@@ -509,7 +509,7 @@ impl<T: Item> Table<T> {
             go_on();
             return 0;
         }
-        // Behind the end they begin anew, which does no harm.
+        // Behind the end they begin again, which does no harm.
         let mut items = cursor;
         for _ in 0..ITEMS_AHEAD {
             self.prefetch_items(Self::bucket_of(count, items));
@@ -739,7 +739,7 @@ fn bit_of_index<T: Item>(word: &Word<T>, bit: u32, hasher: &KeyHasher) -> bool {
     hasher.hash(word.item().key()).index_bits() >> bit & 1 == 1
 }
 
-/// Every entry that was merged has the same low bits as its new neighbours.
+/// Every entry that was merged has the same low bits as its new neighbors.
 fn hasher_agrees<T: Item>(bucket: &Bucket<T>, level: u32, hasher: &KeyHasher) -> bool {
     let low = |word: &Word<T>| {
         (0..level).fold(0u64, |bits, bit| bits | u64::from(bit_of_index(word, bit, hasher)) << bit)

@@ -1,7 +1,7 @@
 //! The index of a large object: a hash table from names to chunks, with linear probing.
 //!
 //! A slot has 8 bits of the hash, 18 of the page's number and 6 of the chunk's. The names stay in
-//! the chunks. The slot of a removed member stays too, until the object is built anew.
+//! the chunks. The slot of a removed member stays too, until the object is built again.
 
 use super::Spot;
 use foldhash::fast::FixedState;

@@ -85,7 +85,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Takes a token, if it is the next one behind blanks.
+    /// Takes a token, if it is the next one behind spaces.
     #[inline]
     pub(super) fn eat(&mut self, token: &str) -> bool {
         self.skip_blanks();

@@ -183,7 +183,7 @@ proptest! {
     }
 }
 
-/// Pages are split and emptied, and the index is built anew, only after thousands of changes.
+/// Pages are split and emptied, and the index is built again, only after thousands of changes.
 #[test]
 fn long_arrays_and_objects_grow_and_shrink() {
     let mut model = wide(0);

@@ -1,6 +1,6 @@
 //! From the clauses of FT.AGGREGATE and FT.HYBRID to a pipeline.
 //!
-//! Clauses are read first and resolved afterwards, because the properties that they may use depend
+//! Clauses are read first and resolved afterward, because the properties that they may use depend
 //! on the query, and the query depends on options that may follow them.
 
 use super::group::Group;

@@ -250,7 +250,7 @@ impl Bin {
     }
 
     fn remove_empty(&mut self, span: Span) {
-        // Defragmentation empties many spans under a slot's lock, and releases them afterwards.
+        // Defragmentation empties many spans under a slot's lock, and releases them afterward.
         let is_kept = span.is_draining() || KEPT.load(Relaxed) < MOST_KEPT;
         self.stop_draining(span);
         span.mark_unused();

@@ -2,7 +2,7 @@
 //!
 //! A block as large as this is nearly always a buffer or a string that grows. Linux moves it by its
 //! page tables, where mimalloc would copy it. So such a block may grow by small steps, and needs
-//! little room to spare. It is recognised by its size alone.
+//! little room to spare. It is recognized by its size alone.
 
 use std::alloc::Layout;
 use tessera_platform::memory::{map_block, resize_block, unmap_block};

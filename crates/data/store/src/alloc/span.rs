@@ -181,7 +181,7 @@ impl Span {
         POOL.lock().free[self.header().owner.get()].push(self);
     }
 
-    /// Returns whole pages to the system. They read as zeros afterwards.
+    /// Returns whole pages to the system. They read as zeros afterward.
     ///
     /// # Safety
     /// The bytes lie within the span, and nobody uses them.

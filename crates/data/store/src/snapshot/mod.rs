@@ -132,7 +132,7 @@ impl Present {
         self.homes.get(db).copied().unwrap_or(db)
     }
 
-    /// The present number of the database that was `home` at the start.
+    /// The current number of the database that was `home` at the start.
     fn now_of(&self, home: usize) -> usize {
         self.homes.iter().position(|&at| at == home).unwrap_or(home)
     }
@@ -491,7 +491,7 @@ impl Snapshot {
         true
     }
 
-    /// The present number of the database that was this one at the start. It stays so while the
+    /// The current number of the database that was this one at the start. It stays so while the
     /// global lock is held.
     fn now_of(&self, home: usize) -> usize {
         let present = self.keyspace.snapshots().present.read();

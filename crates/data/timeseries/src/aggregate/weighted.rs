@@ -44,7 +44,7 @@ impl Weighted {
         self.count = self.count.saturating_add(1);
     }
 
-    /// Extends the area towards the neighbor behind the bucket.
+    /// Extends the area toward the neighbor behind the bucket.
     pub(super) fn close(&mut self, neighbor: Sample) {
         self.area += trapezoid(interpolate(self.previous, neighbor, self.edges[1]), self.previous);
         self.covered[1] = self.edges[1];

@@ -1,7 +1,7 @@
 //! A run of samples in one buffer, compressed or not.
 //!
 //! A chunk has a size in bytes, which decides when it is full, and which files hold in full. Its
-//! buffer grows towards that size, so a series with few samples is small.
+//! buffer grows toward that size, so a series with few samples is small.
 
 use super::gorilla::{self, State};
 use crate::Sample;

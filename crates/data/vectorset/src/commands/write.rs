@@ -150,7 +150,7 @@ pub(super) fn vsetattr(call: &mut Call<'_>, args: &[&[u8]]) -> Done {
 }
 
 /// Changes the element that follows the key, and replies whether it exists. If so, returns the size
-/// of the set afterwards.
+/// of the set afterward.
 fn change_element(
     call: &mut Call<'_>,
     args: &[&[u8]],

@@ -1,7 +1,7 @@
 //! The digest of a node's data, as one number.
 //!
 //! The number is kept up to date key by key: after a write the written key is looked at again. It
-//! is made anew from the whole keyspace after a load, and when nodes are compared at the end.
+//! is made again from the whole keyspace after a load, and when nodes are compared at the end.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -99,7 +99,7 @@ impl Digest {
         }
     }
 
-    /// Looks at everything anew.
+    /// Looks at everything again.
     pub(crate) fn compute(&mut self, engine: &Engine) {
         self.compute_of(engine, Slot::all());
     }

@@ -278,7 +278,7 @@ impl Node {
         }
     }
 
-    /// Takes a full synchronisation as far as it can go.
+    /// Takes a full synchronization as far as it can go.
     fn go_on_loading(&mut self, ctx: &mut Ctx<'_>) {
         let waits = |it: &Receiver| it.follower.grant().is_some() || it.follower.is_releasing();
         if self.receiver.as_ref().is_some_and(waits) {

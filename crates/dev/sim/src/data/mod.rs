@@ -26,7 +26,7 @@
 //! | `transactors.rs` | the clients of transactions that span shards |
 //! | `oracle/` | what clients were promised, compared with what they saw |
 //!
-//! A full synchronisation takes as long as chance says, and its primary may die in the middle of
+//! A full synchronization takes as long as chance says, and its primary may die in the middle of
 //! it. A replica lags when its network is slow. A backlog is too small when `DataOptions` says so.
 //!
 //! Deliberately not here: threads, so a command never meets a locked slot; the connection of
@@ -101,12 +101,12 @@ pub enum Bug {
     ForgetsWrites,
     /// A primary continues the replication log of whoever asks, if the name is not its own.
     ResumesAnyLog,
-    /// A full synchronisation drops the data of a replica that has been elected already, while its
+    /// A full synchronization drops the data of a replica that has been elected already, while its
     /// nodes.conf is on the way to the disk.
     DropsDataWhenElected,
     /// A process that was stopped, and goes on, replies before its core has run.
     IgnoresThatItWasStopped,
-    /// A replica that has resynchronised does not apply the stream.
+    /// A replica that has resynchronized does not apply the stream.
     TakesNoStream,
     /// With durable writes, a primary replies without a lease.
     NeedsNoLease,
@@ -197,7 +197,7 @@ pub(crate) struct Ctx<'a> {
     pub(crate) rng: &'a mut Rng,
     pub(crate) oracle: &'a mut Oracle,
     pub(crate) out: Vec<Output>,
-    /// The core lets nobody synchronise now.
+    /// The core lets nobody synchronize now.
     pub(crate) withholds: bool,
     /// The core takes this node for a replica: it has won no election that is not carried out yet.
     pub(crate) may_lose_data: bool,

@@ -1,4 +1,4 @@
-//! The effect of each step, and the invariants that must hold afterwards.
+//! The effect of each step, and the invariants that must hold afterward.
 
 use crate::protocol::Step;
 use crate::rules::{Model, Rule};

@@ -157,7 +157,7 @@ fn a_manual_failover_swaps_the_roles() {
 #[test]
 fn a_replica_with_half_its_data_does_not_take_over() {
     for seed in 0..20 {
-        // Given: one shard whose first replica was in the middle of a full synchronisation when its
+        // Given: one shard whose first replica was in the middle of a full synchronization when its
         // primary died.
         let mut sim = Setup { shards: 3, replicas: 2 }.resumed(seed, ClusterConfig::default());
         sim.run_for(6000);

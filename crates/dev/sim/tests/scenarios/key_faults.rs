@@ -56,7 +56,7 @@ struct Attempt {
     asked: Option<HostId>,
 }
 
-/// Moves slots one after another. After an error it begins the move anew, as `--cluster fix` does.
+/// Moves slots one after another. After an error it begins the move again, as `--cluster fix` does.
 struct Operator {
     setup: Setup,
     /// A client's key for each slot that is still to move.

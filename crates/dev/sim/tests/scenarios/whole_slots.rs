@@ -29,7 +29,7 @@ fn host_of(sim: &Simulation, id: NodeId) -> Option<HostId> {
     (0..sim.host_count()).find(|&host| sim.id(host) == Some(id))
 }
 
-/// Moves a slot that clients use, and perhaps its neighbours, to another primary, as a node of the
+/// Moves a slot that clients use, and perhaps its neighbors, to another primary, as a node of the
 /// cluster sees them. Returns the slots if the move begins.
 pub(crate) fn move_some(sim: &mut Simulation) -> Option<SlotSet> {
     let asked = sim.rng.below(sim.host_count() as u64) as HostId;

@@ -34,7 +34,7 @@ impl Pairs {
         }
     }
 
-    /// Appends the commands to `out`, and begins anew.
+    /// Appends the commands to `out`, and begins again.
     pub(super) fn move_to(&mut self, out: &mut Vec<u8>) {
         if self.slot.take().is_some() {
             put_header(out, b'*', 1 + 2 * std::mem::take(&mut self.count));

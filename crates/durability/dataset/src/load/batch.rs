@@ -98,7 +98,7 @@ impl<R: Read> BatchReader<R> {
         self.reader.into_parts()
     }
 
-    /// Fills a batch anew. False: it is the last one, the data is complete and its checksum right.
+    /// Fills a batch again. False: it is the last one, the data is complete and its checksum right.
     /// After an error the batch may have entries, which are as good as those before.
     ///
     /// # Errors
@@ -196,7 +196,7 @@ impl Batch {
     }
 
     /// Puts all entries into the keyspace; gives how many there were. The batch is empty then, and
-    /// its memory can be filled anew.
+    /// its memory can be filled again.
     ///
     /// # Errors
     /// [`LoadError::Value`] and [`LoadError::Exists`]. Some entries may have been put in, the

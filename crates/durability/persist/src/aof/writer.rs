@@ -132,7 +132,7 @@ impl<D: Disk + Clone> AofWriter<D> {
         }
     }
 
-    /// The data was replaced, as by a full synchronisation: as [`AofWriter::start_fresh`], from the
+    /// The data was replaced, as by a full synchronization: as [`AofWriter::start_fresh`], from the
     /// present state.
     ///
     /// # Panics
@@ -288,7 +288,7 @@ impl<D: Disk + Clone> AofWriter<D> {
         self.durable
     }
 
-    /// Whether files that the manifest names are gone. Only a rewrite mends that.
+    /// Whether files that the manifest names are gone. Only a rewrite fixes that.
     pub fn has_lost_files(&self) -> bool {
         matches!(self.files.dir.has_all_files(), Ok(false))
     }

@@ -30,7 +30,7 @@ pub(crate) struct Driver {
     disk: SimulatedDisk,
     faults: Faults,
     writer: Option<AofWriter<SimulatedDisk>>,
-    /// The replication logs that may be found: the present one last.
+    /// The replication logs that may be found: the current one last.
     logs: Vec<Log>,
     promise: Option<Promise>,
     /// The snapshot that is under way: its replication log and offset.

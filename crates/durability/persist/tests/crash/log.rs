@@ -5,7 +5,7 @@ use tessera_log::{Identity, ReplId, SecondId, encode_command};
 use tessera_persist::LogMark;
 use tessera_slot::Offset;
 
-/// One replication log. Each full synchronisation begins another one.
+/// One replication log. Each full synchronization begins another one.
 #[derive(Clone)]
 pub(crate) struct Log {
     /// Which of them it is.

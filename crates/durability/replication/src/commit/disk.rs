@@ -10,7 +10,7 @@ const LEAST_ERROR: u64 = 1500;
 const SLOW_FOR: u64 = 15_000;
 /// ...and for this long, unless it has stored a later one in time.
 const UNPROVEN_FOR: u64 = 120_000;
-/// A longer gap between two looks means that this process has stood still, in milliseconds.
+/// A longer gap between two looks means that this process has stalled, in milliseconds.
 const LONGEST_GAP: u64 = 1000;
 /// A sound disk stores at least this many bytes in a millisecond. Large writes get that much time.
 pub(super) const LEAST_RATE: u64 = 32_000;

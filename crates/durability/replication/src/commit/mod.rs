@@ -78,7 +78,7 @@ pub struct CommitConfig {
 }
 
 impl CommitConfig {
-    /// A held reply fails when the commit has stood still for this many milliseconds.
+    /// A held reply fails when the commit has stalled for this many milliseconds.
     fn longest_hold(&self) -> u64 {
         self.timeout + HOLD_MARGIN
     }

@@ -25,7 +25,7 @@ const UNLINKED_TIMEOUT: u64 = 500;
 const JOIN_TIMEOUT: u64 = 500;
 /// A notice is sent this often, in milliseconds.
 const NOTICE_EVERY: u64 = 100;
-/// A longer gap between two looks means that this process has stood still, in milliseconds.
+/// A longer gap between two looks means that this process has stalled, in milliseconds.
 const LONGEST_GAP: u64 = 400;
 /// New writes wait when a removal has waited for the witnesses this long, in milliseconds.
 const WITNESS_TIMEOUT: u64 = 1000;

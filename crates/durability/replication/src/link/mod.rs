@@ -30,7 +30,7 @@ const ACK_PERIOD: u64 = 1000;
 /// After a GETACK a replica acknowledges each batch for so long (milliseconds).
 pub const PROMPT_FOR: u64 = 1000;
 /// A primary with durable writes sends ten notices a second. After so long without any the
-/// connection is made anew, since it may be half open (milliseconds).
+/// connection is made again, since it may be half open (milliseconds).
 const NOTICE_TIMEOUT: u64 = 3000;
 /// While the payload is loaded the primary gets a newline this often (milliseconds).
 const NEWLINE_PERIOD: u64 = 1000;
@@ -153,7 +153,7 @@ pub enum LinkEffect {
 /// Why a link was ended from this side.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum LinkFault {
-    /// Nothing was heard for `repl-timeout` before a synchronisation.
+    /// Nothing was heard for `repl-timeout` before a synchronization.
     #[error("Timeout connecting to the PRIMARY: it has said nothing for repl-timeout")]
     Timeout,
     /// The payload did not move for `repl-timeout`.

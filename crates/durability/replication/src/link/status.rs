@@ -11,7 +11,7 @@ pub enum LinkPhase {
     Connect,
     /// The connection is being made.
     Connecting,
-    /// Connected; talking about how to synchronise.
+    /// Connected; talking about how to synchronize.
     Handshake,
     /// A full resync.
     Sync,

@@ -124,7 +124,7 @@ impl<'a> Options<'a> {
 }
 
 /// One of `prefixes` that begins with `prefix`, or that `prefix` begins with. They do not overlap
-/// each other, so only its two neighbours can.
+/// each other, so only its two neighbors can.
 fn overlapping<'p>(prefixes: &'p BTreeSet<Box<[u8]>>, prefix: &[u8]) -> Option<&'p [u8]> {
     let below = prefixes.range::<[u8], _>((Unbounded, Included(prefix))).next_back();
     let above = prefixes.range::<[u8], _>((Included(prefix), Unbounded)).next();

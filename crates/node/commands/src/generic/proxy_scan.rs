@@ -3,7 +3,7 @@
 //! The cursor names a slot, so the walk goes on wherever that slot is. A step goes through the
 //! slots that this node serves in a row. It shows a small slot whole. Within a large one the cursor
 //! has a position too, and a mark of the order of that slot's keys. A node with another order
-//! begins the slot anew.
+//! begins the slot again.
 //!
 //! ```text
 //! cursor: 0 (1) | position (24) | mark (14) | slot (14)       so that a double holds it

@@ -67,7 +67,7 @@ pub(super) const CONFIG: CommandEntry = CommandEntry::new("config", -2, containe
 type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
 
 /// Whether an argument of CONFIG SET may be a secret. Only what is known to be none is shown, since
-/// a name may be misspelt, and a password without quotes may be many arguments.
+/// a name may be misspelled, and a password without quotes may be many arguments.
 fn is_secret(args: Args<'_>, at: usize) -> bool {
     let directive = |at| tessera_config::find(args.at(at));
     match at {

@@ -39,7 +39,7 @@ fn an_import_source_sees_what_has_expired() {
     let lines = logged(&mut replica);
     assert!(!lines.iter().any(|line| line.contains("DEL") || line.contains("UNLINK")), "{lines:?}");
 
-    // Another client's write begins anew, and replicas hear of both.
+    // Another client's write begins again, and replicas hear of both.
     other.expect(&[("incr old", ":1")]);
     let lines = logged(&mut replica);
     assert!(lines.iter().any(|line| line.contains("old") && !line.contains("incr")), "{lines:?}");

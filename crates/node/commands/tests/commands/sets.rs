@@ -95,7 +95,7 @@ fn encodings_follow_the_configured_limits() {
         ("object encoding e", "$8|listpack"),
         ("sadd e d", ":1"),
         ("object encoding e", "$9|hashtable"),
-        // Results are made anew.
+        // Results are made again.
         ("sadd f 1 x y z", ":4"),
         ("sadd g 1 2 x", ":3"),
         ("sinterstore r f g", ":2"),

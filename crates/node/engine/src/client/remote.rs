@@ -41,7 +41,7 @@ pub enum Work {
     /// Commands, in their order. Only commands of [`Route::Keys`](crate::Route::Keys) come in
     /// numbers.
     Calls(Vec<Call>),
-    /// A transaction. `None` stands for a command that this node runs afterwards. The last call is
+    /// A transaction. `None` stands for a command that this node runs afterward. The last call is
     /// EXEC itself if that has conditions.
     Exec(Vec<Option<Call>>),
     /// All shards are to know of these changes before the client gets this reply.

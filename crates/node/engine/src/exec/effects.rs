@@ -75,7 +75,7 @@ fn moved(
     vec![write(index, [pop, source]), write(index, [push, destination, &element])]
 }
 
-/// The writes that give a key its present value. Servers of every make read them.
+/// The writes that give a key its current value. Servers of every make read them.
 fn by_value(db: &mut Db<'_, '_>, index: usize, key: &[u8]) -> Vec<Write> {
     let hash = db.keyspace.locate(key);
     let Some(entry) = db.locks.guard(hash.slot()).entry(index, key, hash) else {

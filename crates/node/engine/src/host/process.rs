@@ -30,7 +30,7 @@ pub enum DebugRequest {
     /// LOG: writes a line to the log.
     Log(String),
     /// CHANGE-REPL-ID: goes on with the replication log under a new name, so that nobody can
-    /// resynchronise partially.
+    /// resynchronize partially.
     ChangeReplicationId,
     /// DROP-CLUSTER-PACKET-FILTER: packets of this type of the cluster bus are dropped when they
     /// come; -1: none, -2: all.

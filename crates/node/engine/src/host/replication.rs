@@ -65,7 +65,7 @@ pub struct PrimaryStatus {
 }
 
 impl PrimaryStatus {
-    /// Whether a full synchronisation is under way.
+    /// Whether a full synchronization is under way.
     pub fn is_synchronising(&self) -> bool {
         self.link.is_some_and(|link| link.phase == LinkPhase::Sync)
     }

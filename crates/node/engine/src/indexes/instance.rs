@@ -41,7 +41,7 @@ pub struct Instance {
 struct Gaps {
     /// The graphs that were loaded. Until the scan ends, a snapshot saves these again.
     graphs: Option<Graphs>,
-    /// The slots that wait for a sweep, and those of the present one.
+    /// The slots that wait for a sweep, and those of the current one.
     emptied: SlotSet,
     sweeping: SlotSet,
 }
@@ -92,7 +92,7 @@ impl Instance {
         self.index.definition().covers(key)
     }
 
-    /// Takes the present value of a key.
+    /// Takes the current value of a key.
     pub fn update(&self, key: &[u8], slot: Slot, record: Option<Record>) {
         let is_admitted = |it: &Record| self.filter.as_ref().is_none_or(|by| by.admits(key, it));
         let record = record.filter(is_admitted);

@@ -77,7 +77,7 @@ pub fn expire_cycle(
         seen < LEAST_KEYS * effort + removed * 100 / (STALE_PERCENT + 1 - effort)
     };
     loop {
-        // Entered anew for each slot, since whoever wants the exclusive global lock must not
+        // Entered again for each slot, since whoever wants the exclusive global lock must not
         // wait for a whole round.
         let mut global = engine.keyspace.enter(thread);
         let mode = engine.mode();

@@ -9,7 +9,7 @@
 //!
 //! Whoever runs commands times them: the I/O threads, the follower, EXEC and scripts. [`Limits`]
 //! tells them which calls to time one by one. Most brief ones are timed together with their
-//! neighbours, since reading even the processor's counter for each would be felt.
+//! neighbors, since reading even the processor's counter for each would be felt.
 //!
 //! Not here: the commands (`commands/server/`), counters (`stats.rs`).
 

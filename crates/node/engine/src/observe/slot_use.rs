@@ -159,7 +159,7 @@ impl SlotUse {
         }
     }
 
-    /// Begins anew for a slot. A command of the same moment may keep the latest counts.
+    /// Begins again for a slot. A command of the same moment may keep the latest counts.
     pub(crate) fn reset(&self, slot: Slot) {
         let Some(all) = self.counters.get() else { return };
         let mut earlier = all.earlier.lock();
@@ -218,7 +218,7 @@ pub fn slot_usage(engine: &Engine, slot: Slot) -> [u64; 3] {
     sum(engine.stats.of_slot(slot), [0, received, sent])
 }
 
-/// Has a slot's usage begin anew.
+/// Has a slot's usage begin again.
 pub fn reset_slot_usage(engine: &Engine, slot: Slot) {
     let _carrying = engine.stats.carrying.lock();
     engine.stats.reset_slot(slot);

@@ -128,7 +128,7 @@ thread_stats! {
         batched,
         /// Its transactions that spanned shards.
         transactions,
-        /// The transactions among them that waited for keys, or began anew.
+        /// The transactions among them that waited for keys, or began again.
         conflicts,
         /// The runs of scripts whose commands went to several shards.
         spanning_scripts,
@@ -152,11 +152,11 @@ thread_stats! {
         denied_databases,
         /// Clients whose certificate has no user's name.
         denied_certificates,
-        /// Full synchronisations of replicas begun.
+        /// Full synchronizations of replicas begun.
         full_syncs,
-        /// Partial synchronisations granted.
+        /// Partial synchronizations granted.
         partial_syncs,
-        /// Partial synchronisations refused.
+        /// Partial synchronizations refused.
         refused_partial_syncs,
     }
     kept {

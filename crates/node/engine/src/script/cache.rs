@@ -79,7 +79,7 @@ pub struct Scripts {
     uses: AtomicU64,
     /// Scripts that were forgotten for others.
     pub evicted: AtomicU64,
-    /// Changes with SCRIPT FLUSH: interpreters begin anew.
+    /// Changes with SCRIPT FLUSH: interpreters begin again.
     pub(super) generation: AtomicU64,
     pub(crate) reaching: super::reach::Reaching,
     /// The scripts that have run for long.

@@ -111,7 +111,7 @@ impl<'a> Frame<'a> {
     /// Removes all values above this place.
     pub(crate) fn truncate(&mut self, top: i32) {
         assert!((0..=self.top()).contains(&top), "values are only removed");
-        // SAFETY: `top` is not above the present one.
+        // SAFETY: `top` is not above the current one.
         unsafe { ffi::lua_settop(self.lua, top) }
     }
 

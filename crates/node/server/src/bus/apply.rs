@@ -36,7 +36,7 @@ const FEW_KEYS: usize = 10_000;
 
 /// For so many milliseconds, a failover looks each millisecond for the commit of the last writes.
 const PROMPT_COMMIT: u64 = 20;
-/// A longer gap between two ticks means that the control thread has stood still, in milliseconds.
+/// A longer gap between two ticks means that the control thread has stalled, in milliseconds.
 const LONGEST_TICK: u64 = 500;
 
 /// One thing to do.
@@ -109,12 +109,12 @@ struct Pause {
     /// The log's end, while the core has not been told it.
     unreported: Option<Offset>,
     /// The imports that have failed meanwhile. Their deletion waits, since the successor would miss
-    /// it, and this node would then need a full synchronisation.
+    /// it, and this node would then need a full synchronization.
     failed: Vec<Arc<SlotMigration>>,
 }
 
 impl Pause {
-    /// Time in which the control thread has stood still does not count. The news of the successor
+    /// Time in which the control thread has stalled does not count. The news of the successor
     /// may be waiting, and any write would then need a full resync.
     fn is_over(&mut self, now: Millis) -> bool {
         let gap = now.since(std::mem::replace(&mut self.seen_at, now));

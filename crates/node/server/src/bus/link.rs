@@ -23,7 +23,7 @@ use tokio_rustls::rustls::{ClientConfig, ServerConfig};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 /// Bytes that may wait in a link which its peer does not read. Bus packets are small: beyond this
-/// the peer is stuck, and the link is opened anew.
+/// the peer is stuck, and the link is opened again.
 const QUEUE_BYTES: usize = 64 << 20;
 /// How long a long packet waits for its node to become known.
 const INTRODUCTION: Duration = Duration::from_secs(1);

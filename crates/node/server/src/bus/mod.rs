@@ -253,7 +253,7 @@ impl ClusterHandle {
         claims.is_primary && !claims.slots.is_empty() || !self.is_idle(&self.work.lock())
     }
 
-    /// Whether nobody may synchronise with this node: a replica may have the data that it has lost.
+    /// Whether nobody may synchronize with this node: a replica may have the data that it has lost.
     pub(crate) fn withholds_data(&self) -> bool {
         self.core.lock().withholds_data()
     }

@@ -28,7 +28,7 @@ impl ReplicationHost for ServerHost {
         let primary = primary.map(|(host, port)| Primary { host: host.to_owned(), port, id: None });
         if primary.is_some() {
             // The client's next write is refused already: what it wrote would be lost in the
-            // synchronisation.
+            // synchronization.
             let read_only = server.engine.config().replication.replica_read_only;
             server.engine.set_mode(Mode::REPLICA, true);
             server.engine.set_mode(Mode::READ_ONLY, read_only);

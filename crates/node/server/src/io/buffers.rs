@@ -244,7 +244,7 @@ impl IoThread {
     }
 
     /// After output was sent: lets the client's commands wait while it has too many unread replies,
-    /// and go on afterwards.
+    /// and go on afterward.
     #[cold]
     pub(super) fn pace_reader(&mut self, index: ConnId) {
         self.holders.conns.insert(index);

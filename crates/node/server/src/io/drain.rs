@@ -128,7 +128,7 @@ impl IoThread {
         is_finished && self.lingering.has_delivered()
     }
 
-    /// Takes a connection towards its end. Returns whether nothing is left to do for it.
+    /// Takes a connection toward its end. Returns whether nothing is left to do for it.
     fn close_after_replies(&mut self, index: ConnId) -> bool {
         let Some(conn) = self.conns.get_mut(index) else { return true };
         if conn.outlasts_clients() {

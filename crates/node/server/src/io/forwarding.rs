@@ -201,7 +201,7 @@ impl IoThread {
         if own.is_some_and(|own| bytes <= 2 * own.bytes) {
             return false;
         }
-        // A request that has doubled, as a transaction does, is admitted anew.
+        // A request that has doubled, as a transaction does, is admitted again.
         self.throttle.end_job(index);
         let engine = &self.server.engine;
         let slot = engine.slot_of_unfinished(&conn.session, conn.unfinished());

@@ -18,7 +18,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use tessera_engine::Mode;
 use tessera_replication::Gate;
 
-/// Held replies are looked at this often though the gate stands still, in milliseconds.
+/// Held replies are looked at this often though the gate stalls, in milliseconds.
 const LOOK_EVERY: u64 = 50;
 
 /// A thread's view of the gate, and its connections that wait there.

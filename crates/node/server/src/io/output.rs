@@ -381,7 +381,7 @@ impl Output {
         let limits = &config.network.client_output_buffer_limit;
         let limit = match kind {
             // A replica that resumes may be a whole backlog behind. A lower limit would cut it off
-            // after each partial resynchronisation, and would free no memory.
+            // after each partial resynchronization, and would free no memory.
             ClientKind::Replica if limits.replica.hard_bytes > 0 => {
                 let backlog = config.replication.repl_backlog_size.0;
                 OutputLimit { hard_bytes: limits.replica.hard_bytes.max(backlog), ..limits.replica }
@@ -527,7 +527,7 @@ mod tests {
         let mut peer = a_peer();
         peer.far.set_nonblocking(false).expect("a socket can");
         peer.output.reply.buf.resize(WINDOW, 0);
-        // When as much as is read is answered anew, many times the window.
+        // When as much as is read is answered again, many times the window.
         let (mut written, mut read, mut piece) = (WINDOW, 0usize, vec![0; PIECE]);
         for round in 0..40 * WINDOW / PIECE {
             assert_eq!(peer.send(), Sending::Full, "{round}");

@@ -155,7 +155,7 @@ impl IoThread {
         }
     }
 
-    /// Moves replicas' synchronisations on, and sends them their streams.
+    /// Moves replicas' synchronizations on, and sends them their streams.
     pub(super) fn pump_senders(&mut self) {
         for index in self.lists.senders.clone() {
             let Some(conn) = self.conns.get_mut(index) else { continue };

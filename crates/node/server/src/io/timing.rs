@@ -50,7 +50,7 @@ impl IoThread {
         engine.log_call(&session.info, &self.settings.config, self.clock.now, &call);
     }
 
-    /// Begins another row if the present one ends before the next request. Renews the clock.
+    /// Begins another row if the current one ends before the next request. Renews the clock.
     #[inline]
     pub(super) fn advance_row(&mut self, stopwatch: &Stopwatch, last: usize, next: usize) {
         let prepared = &self.batch.requests[next].prepared;

@@ -260,7 +260,7 @@ impl IoThread {
     }
 
     /// Replies to a client whose wait for replicas was cut. If it was answered since then and waits
-    /// anew, it goes on waiting. A command that waits behind an intent runs again.
+    /// again, it goes on waiting. A command that waits behind an intent runs again.
     pub(super) fn end_cut_wait(&mut self, index: ConnId) {
         let Some(conn) = self.conns.get_mut(index) else { return };
         let (client, end) = (conn.info().id, conn.info().wait.ack_wait());

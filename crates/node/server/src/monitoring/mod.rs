@@ -39,7 +39,7 @@ const CONNECTIONS_MAX: usize = 32;
 const REQUEST_TIME: Duration = Duration::from_secs(5);
 /// How long its reply may take to go.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
-/// For so long the metrics are not collected anew, milliseconds.
+/// For so long the metrics are not collected again, milliseconds.
 const FRESH: u64 = 500;
 
 /// The content type of the metrics.

@@ -389,7 +389,7 @@ fn load_snapshot(server: &Arc<Server>, disk: &OsDisk, name: &str, thread: usize)
         let end = LogMark { identity: Identity::new(id), offset, db: loaded.stream_db as u32 };
         resume_log(server, end, &[], is_exact);
         if loaded.expired > 0 && !is_replica(server) {
-            // Before replicas go on: so they see all of it deleted, or synchronise in full.
+            // Before replicas go on: so they see all of it deleted, or synchronize in full.
             // A node of a cluster deletes nothing yet: a replica may have more data.
             let now = crate::system::time::unix();
             tessera_engine::expire_cycle(

@@ -17,7 +17,7 @@ const BRIEF: u64 = 200;
 pub(crate) struct Loading {
     /// The server is loading the files that it starts with.
     is_under_way: AtomicBool,
-    /// INFO shows the progress of a load: of the files, or of a full synchronisation.
+    /// INFO shows the progress of a load: of the files, or of a full synchronization.
     is_shown: AtomicBool,
     /// Held only to wait for the end; a leaf.
     waiting: Mutex<()>,
@@ -28,7 +28,7 @@ pub(crate) struct Loading {
     brief_until: AtomicU64,
     total: AtomicU64,
     done: AtomicU64,
-    /// Bytes of the files before the present one.
+    /// Bytes of the files before the current one.
     before: AtomicU64,
     /// When progress was last logged, by the monotonic clock.
     logged_at: AtomicU64,

@@ -60,7 +60,7 @@ struct State {
     saved_at: u64,
     /// Changes of the data up to what was saved last.
     saved_dirty: u64,
-    /// A full synchronisation or autopilot has brought data that no snapshot holds yet.
+    /// A full synchronization or autopilot has brought data that no snapshot holds yet.
     is_outdated: bool,
     /// When a snapshot was begun last, by the monotonic clock.
     tried_at: Option<Millis>,
@@ -183,7 +183,7 @@ impl Saves {
     /// by themselves, one without it is to be there soon. Called with locks held.
     ///
     /// True: the `waiting` client gets its reply when that snapshot has ended. It does not wait
-    /// behind a rewrite or a full synchronisation, which can take minutes.
+    /// behind a rewrite or a full synchronization, which can take minutes.
     pub(crate) fn note_flushed(
         &self,
         server: &Arc<Server>,
@@ -206,7 +206,7 @@ impl Saves {
         waiting.is_some()
     }
 
-    /// A full synchronisation has replaced all data. Save points count no changes for that, so a
+    /// A full synchronization has replaced all data. Save points count no changes for that, so a
     /// snapshot begins now if there are any.
     pub(crate) fn note_replaced(&self, server: &Arc<Server>) {
         if server.engine.config().persistence.save.0.is_empty() {
@@ -381,7 +381,7 @@ impl Saves {
             self.begin(server, None);
         }
         server.persistence.note_disk(server);
-        // Their data is deleted, even if the snapshot has failed or was cancelled.
+        // Their data is deleted, even if the snapshot has failed or was canceled.
         flushers.iter().for_each(|client| server.complete(client, Value::ok()));
         if let Some(client) = running.client {
             let reply = match outcome {

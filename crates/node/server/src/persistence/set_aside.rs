@@ -171,7 +171,7 @@ pub(crate) fn make_room(config: &Config) -> bool {
     remove_precautions(config, |count| count.saturating_sub(1)) > 0
 }
 
-/// Removes precautions down to a number, which is derived from the present one. The largest goes
+/// Removes precautions down to a number, which is derived from the current one. The largest goes
 /// last, since a primary that restarts empty again and again leaves only small ones after it.
 /// Returns how many are gone.
 fn remove_precautions(config: &Config, most: impl FnOnce(usize) -> usize) -> usize {

@@ -453,7 +453,7 @@ fn fail_over_to_replica(server: &Server, cluster: &ClusterHandle) -> bool {
 }
 
 /// Goes on replying for a moment after a failover, if clients have been told of it. Their commands
-/// may be on their way here. node-redis also connects here anew for the map, after it has closed
+/// may be on their way here. node-redis also connects here again for the map, after it has closed
 /// its connection. So the end of the listeners' connections does not end the wait.
 fn linger(server: &Server, has_listeners: bool) {
     wait_until(server, CLIENTS_LEAVE, || !has_listeners);
@@ -524,7 +524,7 @@ fn bring_to_disk(server: &Arc<Server>, ending: Ending) -> Option<Files> {
     tracing::info!("Saving the final RDB snapshot before exiting.");
     match saves.save_and_wait(server) {
         Saved::Yes => appended.or(Some(Files::Whole)),
-        // A full synchronisation has begun meanwhile.
+        // A full synchronization has begun meanwhile.
         Saved::No if server.receiver.is_incomplete() => Some(Files::Partial),
         Saved::No if request.force => {
             tracing::warn!("Error trying to save the DB. Exit anyway.");

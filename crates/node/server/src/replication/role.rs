@@ -44,7 +44,7 @@ pub(crate) fn set_primary(server: &Server, primary: Option<Primary>) {
         } else if engine.log.is_active() {
             engine.log.shift_replication_id(random_id());
             if was_incomplete {
-                // A full synchronisation has failed: the file is still that of the data before it.
+                // A full synchronization has failed: the file is still that of the data before it.
                 aof.note_replaced(server, &mut global, None);
             } else {
                 aof.note_renamed(server, &mut global);

@@ -1,6 +1,6 @@
 //! The primary's side of a replica's connection: the driver of [`Sender`].
 //!
-//! It lives on the connection's own I/O thread. A full synchronisation's payload comes from the
+//! It lives on the connection's own I/O thread. A full synchronization's payload comes from the
 //! snapshot thread through a [`Pipe`]; the stream comes from the log, whose reader stands at the
 //! snapshot's moment from the start. Once it has begun, other threads send it too (`stream.rs`).
 
@@ -190,7 +190,7 @@ pub(crate) enum Next {
     Close,
 }
 
-/// Moves a synchronisation on: called every iteration. The connection may be in any state, since a
+/// Moves a synchronization on: called every iteration. The connection may be in any state, since a
 /// replica sends commands too; whoever closes it has to know in which.
 pub(crate) fn pump(
     server: &Arc<Server>,
@@ -331,7 +331,7 @@ fn request_snapshot(
     sender.inner.await_payload(pipe);
 }
 
-/// Warns if the full synchronisation of a replica at `offset` drops writes that this node lacks.
+/// Warns if the full synchronization of a replica at `offset` drops writes that this node lacks.
 fn warn_of_loss(engine: &Engine, reason: CannotServe, offset: Offset, addr: &str) {
     let mine = match reason {
         CannotServe::BeyondSecondId { until } => until,

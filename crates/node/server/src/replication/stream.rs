@@ -6,7 +6,7 @@
 //! descriptor of its own for the same socket, so that the connection may be closed meanwhile.
 //!
 //! The owner keeps the stream locked while it sends the data before the stream (answers, the end of
-//! a synchronisation), and lets others send only if all of that is out. Bytes that the socket does
+//! a synchronization), and lets others send only if all of that is out. Bytes that the socket does
 //! not take are left to the owner, which the poller wakes when it takes more.
 //!
 //! A replica that has connected by TLS is sent its stream by the owner alone, which others wake:

@@ -62,7 +62,7 @@ pub(crate) fn segfault() {
 /// Reports a fatal signal, and lets it end the process. SA_RESETHAND has restored its default.
 extern "C" fn on_signal(number: c_int, info: *mut siginfo_t, _: *mut c_void) {
     let Some(at) = FATAL.iter().position(|&signal| signal as c_int == number) else { return };
-    // SAFETY: the kernel gives a handler with SA_SIGINFO a valid, fully initialised `siginfo_t`.
+    // SAFETY: the kernel gives a handler with SA_SIGINFO a valid, fully initialized `siginfo_t`.
     let (code, address, sender) = unsafe { ((*info).si_code, (*info).si_addr(), (*info).si_pid()) };
     // Only the kernel uses positive codes.
     let cause = if code > 0 { Cause::Fault(address.addr()) } else { Cause::SentBy(sender) };

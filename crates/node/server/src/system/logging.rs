@@ -248,7 +248,7 @@ impl std::fmt::Display for LeftOut {
 struct Lines;
 
 impl<S: Subscriber> Layer<S> for Lines {
-    /// Has each line ask anew: without this the level at its first time would hold for ever.
+    /// Has each line ask again: without this the level at its first time would hold for ever.
     fn register_callsite(&self, metadata: &'static Metadata<'static>) -> Interest {
         match metadata.target().starts_with("tessera") {
             true => Interest::sometimes(),

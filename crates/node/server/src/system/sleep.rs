@@ -1,4 +1,4 @@
-//! DEBUG SLEEP: the whole server stands still for a while, as one with a single thread does. So
+//! DEBUG SLEEP: the whole server stalls for a while, as one with a single thread does. So
 //! clients and other nodes can be tested against a server that does not reply.
 //!
 //! The threads of clients, of the primary's stream and of the cluster bus take part, each before it
@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-/// Until when the server stands still.
+/// Until when the server stalls.
 #[derive(Default)]
 pub(crate) struct Halt {
     is_on: AtomicBool,
@@ -16,7 +16,7 @@ pub(crate) struct Halt {
 }
 
 impl Halt {
-    /// Has all threads stand still for so long, this one included.
+    /// Has all threads stall for so long, this one included.
     pub(crate) fn halt(&self, time: Duration) {
         let Some(end) = Instant::now().checked_add(time) else { return };
         let mut until = self.until.lock();
@@ -26,7 +26,7 @@ impl Halt {
         std::thread::sleep(time);
     }
 
-    /// Waits for the end, if the server is to stand still.
+    /// Waits for the end, if the server is to stall.
     #[inline]
     pub(crate) fn wait(&self) {
         if self.is_on.load(Relaxed) {

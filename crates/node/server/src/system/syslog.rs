@@ -72,7 +72,7 @@ impl Syslog {
     fn connect(&self) -> io::Result<UnixDatagram> {
         let socket = UnixDatagram::unbound()?;
         socket.connect(&self.path)?;
-        // A daemon that stands still must not keep the server from anything.
+        // A daemon that stalls must not keep the server from anything.
         socket.set_nonblocking(true)?;
         Ok(socket)
     }

@@ -128,7 +128,7 @@ pub(super) enum SourceEvent {
     Drained,
     /// The reply to [`SourceOrder::Release`].
     Release(Release),
-    /// After [`SourceOrder::Reclaim`]: this node has claimed its slots anew.
+    /// After [`SourceOrder::Reclaim`]: this node has claimed its slots again.
     Reclaimed,
 }
 

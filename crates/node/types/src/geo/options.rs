@@ -204,7 +204,7 @@ impl Reader {
         let from_position = self.centre.is_some() && !self.from_member;
         let is_circle = matches!(self.shape, Some((Shape::Circle(_), _)));
         let is_box = matches!(self.shape, Some((Shape::Box(..), _)));
-        // It has a centre of its own.
+        // It has a center of its own.
         let is_polygon = matches!(self.shape, Some((Shape::Polygon(_), _)));
         match () {
             () if args.is(at, "bypolygon")

@@ -118,7 +118,7 @@ struct Point<'a> {
     member: Element<'a>,
     score: f64,
     place: Position,
-    /// Metres from the centre.
+    /// Metres from the center.
     distance: f64,
 }
 

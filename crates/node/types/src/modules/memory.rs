@@ -2,7 +2,7 @@
 //!
 //! *Growth* stays in values, and is judged by the data account alone. Keys cannot be evicted while
 //! a command holds its slot, and a cache is always full. A command may therefore exceed `maxmemory`
-//! by a margin, which eviction takes back afterwards.
+//! by a margin, which eviction takes back afterward.
 //!
 //! *Scratch* memory is freed when the command ends, and is reserved in the budget.
 

@@ -41,7 +41,7 @@ pub(crate) struct Condition {
     pub(crate) greater: bool,
     /// LT: a score changes only to a lower one.
     pub(crate) less: bool,
-    /// INCR: the score is added to the present one.
+    /// INCR: the score is added to the current one.
     pub(crate) increment: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Forms of scripts. A script has no blanks here: Lua needs few, and takes tabs.
+//! Forms of scripts. A script has no spaces here: Lua needs few, and takes tabs.
 
 pub(super) const FORMS: &[&str] = &[
     "EVAL return(redis.call('GET',KEYS[1])) 1 %K",

@@ -25,7 +25,7 @@ pub struct Options {
     pub timeout: i64,
     /// How many keys move at once.
     pub pipeline: i64,
-    /// How many per cent of slots too many or too few are not worth a move.
+    /// How many percent of slots too many or too few are not worth a move.
     pub threshold: f64,
     /// The quantity that `plan` and `apply` share out evenly.
     pub share: Share,

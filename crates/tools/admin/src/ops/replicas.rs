@@ -73,7 +73,7 @@ pub(super) fn await_data(
     }
 }
 
-/// Warns of the replicas that do not begin to synchronise soon.
+/// Warns of the replicas that do not begin to synchronize soon.
 pub(super) fn warn_of_unlinked(
     cx: &Context<'_>,
     cluster: &mut LiveCluster,

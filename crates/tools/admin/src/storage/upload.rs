@@ -91,7 +91,7 @@ impl<'a> Upload<'a> {
         Ok(())
     }
 
-    /// The last request is not cancelled, or else the object might appear after the caller has
+    /// The last request is not canceled, or else the object might appear after the caller has
     /// removed it.
     pub(super) fn finish(mut self) -> io::Result<()> {
         if self.multipart.is_some() && !self.filling.is_empty() {
@@ -146,7 +146,7 @@ impl<'a> Upload<'a> {
         // The first part is awaited, since it shows whether the server accepts checksums.
         bucket.upload(|store| {
             self.abort();
-            // This is not cancelled, because only its reply tells which upload to abort.
+            // This is not canceled, because only its reply tells which upload to abort.
             self.multipart = Some(bucket.call(store.put_multipart(key))?);
             self.spawn_part(part.clone(), None);
             self.await_part()
@@ -182,7 +182,7 @@ impl<'a> Upload<'a> {
     }
 }
 
-/// Waits for a future, unless the upload is cancelled.
+/// Waits for a future, unless the upload is canceled.
 fn wait<F: Future>(object: &Object, is_cancelled: &AtomicBool, future: F) -> io::Result<F::Output> {
     object.bucket.runtime.block_on(async {
         let mut future = std::pin::pin!(future);

@@ -48,7 +48,7 @@ pub enum Event<K = u16> {
     Back {
         /// The node's port, or its other name.
         port: K,
-        /// Its present state.
+        /// Its current state.
         state: NodeState<K>,
     },
     /// A replica has become the primary of its shard.
@@ -200,7 +200,7 @@ struct Watched<K> {
 }
 
 impl<K: Clone + Ord> Watcher<K> {
-    /// Takes in the present states of all nodes; gives the changes. The first state of a node is
+    /// Takes in the current states of all nodes; gives the changes. The first state of a node is
     /// not a change.
     pub fn see(&mut self, now: Instant, seen: &[(K, NodeState<K>)]) -> Vec<Event<K>> {
         let mut events = Vec::new();

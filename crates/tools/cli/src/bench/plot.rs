@@ -10,7 +10,7 @@ const HEIGHT: f64 = 480.0;
 /// Around the axes: left, right, above, below.
 const MARGIN: [f64; 4] = [70.0, 20.0, 20.0, 50.0];
 
-/// One for each curve, again and again. Told apart by people who see fewer colours, too
+/// One for each curve, again and again. Told apart by people who see fewer colors, too
 /// (Okabe and Ito 2008).
 const COLOURS: [&str; 7] =
     ["#0072b2", "#d55e00", "#009e73", "#cc79a7", "#e69f00", "#56b4e9", "#000000"];

@@ -185,7 +185,7 @@ pub(crate) fn table(all: &[Measured], decimals: usize) -> String {
 /// A line of a distribution.
 #[derive(Clone, Copy, Debug)]
 struct Line {
-    /// In per cent.
+    /// In percent.
     share: f64,
     /// In nanoseconds.
     latency: u64,
@@ -193,7 +193,7 @@ struct Line {
     count: u64,
 }
 
-/// Latencies at 0, 50, 75, 87.5 … per cent.
+/// Latencies at 0, 50, 75, 87.5 … percent.
 fn by_percentile(latencies: &Histogram<u64>) -> Vec<Line> {
     let (mut lines, mut above) = (Vec::new(), 100.0);
     loop {

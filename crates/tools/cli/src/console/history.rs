@@ -52,7 +52,7 @@ impl History {
         History(file(names, "HISTFILE", "_history"))
     }
 
-    /// The last lines in it. The file is written anew if it has grown long, holds secrets that an
+    /// The last lines in it. The file is written again if it has grown long, holds secrets that an
     /// older client has saved, or is in a form to which no line can be added.
     pub(crate) fn lines(&mut self) -> Vec<String> {
         let Some((path, (bytes, text))) = self.0.take().and_then(|path| {

@@ -130,7 +130,7 @@ pub(crate) struct Options {
     pub(crate) top: usize,
     /// How many seconds `--pipe` waits for the last replies; 0: without end.
     pub(crate) pipe_timeout: i64,
-    /// The spectrum has shades of grey only.
+    /// The spectrum has shades of gray only.
     pub(crate) monochrome: bool,
     /// The operation on a whole cluster, if any.
     pub(crate) cluster: Option<Call>,

@@ -1,7 +1,7 @@
 //! One user's connection: logged in, in a database, maybe in a transaction or subscribed.
 //!
 //! A [`Session`] sends commands and shows what comes back. It follows redirections if it is asked
-//! to, connects anew when that is needed, and keeps track of what the prompt shows.
+//! to, connects again when that is needed, and keeps track of what the prompt shows.
 
 use std::io::{self, IsTerminal as _};
 use std::path::Path;
@@ -171,7 +171,7 @@ impl Session {
         self.connection = None;
     }
 
-    /// Connects anew: logs in, chooses the protocol and the database.
+    /// Connects again: logs in, chooses the protocol and the database.
     ///
     /// # Errors
     /// If there is no connection. If there is one, but the server refuses the user or the database,

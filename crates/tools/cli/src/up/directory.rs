@@ -156,7 +156,7 @@ impl Directory {
         files_of(&self.root, port)
     }
 
-    /// The plan, if it was written anew since it was last taken.
+    /// The plan, if it was written again since it was last taken.
     pub(crate) fn new_plan(&mut self) -> Option<Plan> {
         let now = version(&self.root);
         if now == self.marker {
@@ -619,7 +619,7 @@ mod tests {
         let who = format!("another `up` (process {}) runs in ", std::process::id());
         assert!(error.starts_with(&who), "{error}");
 
-        // No node has run, so the next run begins anew.
+        // No node has run, so the next run begins again.
         drop(directory);
         let (directory, found) = open(&options).expect("ours");
         assert_eq!(found, Found::Nothing(plan.clone()));

@@ -499,7 +499,7 @@ impl RunningCluster {
         form::Formation::new(&mut self.nodes, WAIT_TIMEOUT, &|| false).await_ok(&plan)
     }
 
-    /// Whether `up scale` has written the plan anew, which is taken then.
+    /// Whether `up scale` has written the plan again, which is taken then.
     pub(crate) fn has_new_plan(&mut self) -> bool {
         let plan = self.directory.new_plan();
         let is_new = plan.is_some();

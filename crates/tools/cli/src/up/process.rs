@@ -51,7 +51,7 @@ pub struct Node {
     encryption: Option<Arc<ClientConfig>>,
     /// Its id in the cluster, once it has reported it.
     id: Option<String>,
-    /// It belongs to no cluster, so it is recognised by the path of its configuration file.
+    /// It belongs to no cluster, so it is recognized by the path of its configuration file.
     is_standalone: bool,
 }
 
@@ -331,7 +331,7 @@ impl Node {
         true
     }
 
-    /// Sends a command and waits for the reply. A connection that fails is made anew by the next
+    /// Sends a command and waits for the reply. A connection that fails is made again by the next
     /// question.
     pub fn ask<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Result<Reply, ClientError> {
         self.ask_while(args, &|| false)

@@ -14,7 +14,7 @@ use std::sync::OnceLock;
 /// Whether the environment was copied, so that its first place is free.
 static HAS_COPIED_ENVIRONMENT: OnceLock<bool> = OnceLock::new();
 
-/// Replaces the arguments of the process with a title. They cannot be read afterwards.
+/// Replaces the arguments of the process with a title. They cannot be read afterward.
 pub fn set_title(title: &str) -> io::Result<()> {
     let stat = Stat::read("self")?;
     let (start, end) = arguments(&stat).ok_or(io::ErrorKind::InvalidData)?;

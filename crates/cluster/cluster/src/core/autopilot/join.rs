@@ -54,7 +54,7 @@ impl Cluster {
             return false;
         }
         if !is_known && kind == PingKind::Ping {
-            // The sender may be a replaced node, which would count a reply towards its majority.
+            // The sender may be a replaced node, which would count a reply toward its majority.
             if self.autopilot.record_error.is_some() {
                 return false;
             }

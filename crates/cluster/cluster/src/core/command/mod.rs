@@ -35,7 +35,7 @@ const fn subcommand(name: &'static str, least: usize, most: usize, run: Handler)
 }
 
 const ANY: usize = usize::MAX;
-/// Autopilot stands still after these subcommands, since more of them are likely to follow.
+/// Autopilot pauses after these subcommands, since more of them are likely to follow.
 const REARRANGING: [&str; 7] = [
     "addslots",
     "addslotsrange",

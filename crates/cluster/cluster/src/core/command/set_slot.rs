@@ -48,7 +48,7 @@ impl Cluster {
 
     /// Hands the slot of a SETSLOT NODE over, if that is called for (`argv[0]` is its name). The
     /// caller asks again while this is pending, and then runs the command. Drain
-    /// [`Cluster::poll_batch`] afterwards.
+    /// [`Cluster::poll_batch`] afterward.
     pub fn hand_slot_over(
         &mut self,
         now: Now,

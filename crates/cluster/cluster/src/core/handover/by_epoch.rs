@@ -4,7 +4,7 @@
 //! The former owner holds writes back when this node may claim its slots. Before it lets them go on
 //! it must be sure that this node has not: it asks with [`Cluster::ask`], and what the reply's
 //! header does not claim was not taken. It may be that no reply comes, or that one is overtaken by
-//! a late claim. So it claims its slots anew then ([`Cluster::reclaim_slots`]).
+//! a late claim. So it claims its slots again then ([`Cluster::reclaim_slots`]).
 //!
 //! Not here: how the data comes (`server`), and slots that move key by key (`open_slots.rs`).
 
@@ -63,7 +63,7 @@ impl Cluster {
         self.reserve_epoch(from).filter(|epoch| is_passed(&self.nodes, *epoch))
     }
 
-    /// Claims slots that `from` hands over. Drain [`Cluster::poll_batch`] afterwards: the claim is
+    /// Claims slots that `from` hands over. Drain [`Cluster::poll_batch`] afterward: the claim is
     /// made when its effects are carried out.
     ///
     /// # Errors
@@ -176,7 +176,7 @@ impl Cluster {
     }
 
     /// Allows `to` to claim slots of this node. If they have come from there, they are not
-    /// defended against it any more. Drain [`Cluster::poll_batch`] afterwards.
+    /// defended against it any more. Drain [`Cluster::poll_batch`] afterward.
     pub fn grant_slots(&mut self, now: Now, slots: &SlotSet, to: NodeId) {
         self.context.set_now(now);
         self.move_by_epoch(slots);
@@ -189,7 +189,7 @@ impl Cluster {
 
     /// Claims this node's slots by an epoch that beats the claim of a node which was allowed to
     /// take the `granted` ones, and of which it is not known whether it has. Drain
-    /// [`Cluster::poll_batch`] afterwards.
+    /// [`Cluster::poll_batch`] afterward.
     ///
     /// # Errors
     /// Why it does not.

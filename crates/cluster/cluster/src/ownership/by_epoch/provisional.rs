@@ -75,7 +75,7 @@ impl ProvisionalClaim {
         !self.sources.is_empty()
     }
 
-    /// Adds slots that `from` hands over. The voters must answer anew.
+    /// Adds slots that `from` hands over. The voters must answer again.
     pub(super) fn add(&mut self, nodes: &Nodes, links: &Links, from: NodeId, slots: &SlotSet) {
         if !self.is_open() {
             self.is_withdrawn = false;

@@ -7,7 +7,7 @@
 //! So each node of the source's shard is a *stale claimant* until it has spoken without the slot. A
 //! stale claimant's claim does not take the slot from this node, which takes a higher epoch
 //! instead. Replicas note stale claimants too, for the case that they take over. nodes.conf keeps
-//! them in a variable, which Redis and Valkey pass over. A full synchronisation brings them in a
+//! them in a variable, which Redis and Valkey pass over. A full synchronization brings them in a
 //! field of the payload.
 //!
 //! Slots that come as a whole have stale claimants once their claim is confirmed

@@ -1,5 +1,5 @@
 //! Adding and replacing elements between others: nodes that are full are split, and their halves
-//! merged with neighbours that have room.
+//! merged with neighbors that have room.
 
 use super::{ELEMENT_OVERHEAD, LISTPACK_OVERHEAD, Quicklist, add, new_node};
 use crate::list::node::Node;
@@ -152,7 +152,7 @@ impl Quicklist {
         self.spine.join(new);
     }
 
-    /// Compresses a node that was changed and its neighbours, if their places ask for it.
+    /// Compresses a node that was changed and its neighbors, if their places ask for it.
     fn pack_neighbours(&mut self, at: Place, limits: ListLimits) {
         for at in [self.spine.prev(at), Some(at), self.spine.next(at)].into_iter().flatten() {
             self.pack_again(at, limits);

@@ -175,7 +175,7 @@ impl<'a> Addition<'a> {
         Ok(())
     }
 
-    /// Creates the filter. The first item always fits, so the command cannot fail afterwards.
+    /// Creates the filter. The first item always fits, so the command cannot fail afterward.
     fn create(&mut self, call: &mut Call<'_>, key: &[u8]) -> Done {
         if self.must_exist {
             return Err(NOT_FOUND);

@@ -136,7 +136,7 @@ impl Oracle {
         }
     }
 
-    /// A process has claimed its slots anew, since it does not know whether another has claimed
+    /// A process has claimed its slots again, since it does not know whether another has claimed
     /// some.
     pub(crate) fn reclaimed(&mut self, process: ProcessId) {
         self.counts.reclaimed += 1;

@@ -23,7 +23,7 @@
 //! The rule of WAIT: a write is *promised* when WAIT is answered with at least as many replicas as
 //! there are processes that follow the primary, and with one at least. Those processes and the
 //! primary are its holders. A holder has the write until its process ends or its data is replaced
-//! by a full synchronisation. Whenever a replica is promoted in the shard:
+//! by a full synchronization. Whenever a replica is promoted in the shard:
 //!
 //! - if it is a holder, its replication log includes the write;
 //! - if its replication log does not include the write, then there was no other replica of the same
@@ -138,9 +138,9 @@ pub struct Counts {
     pub survived: u64,
     /// Promises whose shard was taken over without the write, as the rules allow.
     pub void: u64,
-    /// Partial resynchronisations that were granted.
+    /// Partial resynchronizations that were granted.
     pub partial_syncs: u64,
-    /// Full resynchronisations that were begun.
+    /// Full resynchronizations that were begun.
     pub full_syncs: u64,
     /// Bytes in transit that were written to disk.
     pub spilled_bytes: u64,
@@ -148,7 +148,7 @@ pub struct Counts {
     pub blocks_read_back: u64,
     /// Transfers that were given up because their data could not spill.
     pub aborted_transfers: u64,
-    /// Full resynchronisations that have ended well.
+    /// Full resynchronizations that have ended well.
     pub loads: u64,
     /// Copies of a node's data that were set aside.
     pub set_aside: u64,
@@ -160,7 +160,7 @@ pub struct Counts {
     pub claimed: u64,
     /// The same, where the source has come to know it.
     pub moved: u64,
-    /// Sources that have claimed their slots anew after they had let the target have them.
+    /// Sources that have claimed their slots again after they had let the target have them.
     pub reclaimed: u64,
 }
 

@@ -71,7 +71,7 @@ fn check_count(asked: &[u64], read: &Operation, value: &[u8]) -> Option<String> 
 }
 
 impl Oracle {
-    /// The acknowledged tokens and increments that are not in the present values.
+    /// The acknowledged tokens and increments that are not in the current values.
     pub(crate) fn lost_writes(&self, value_of: impl Fn(&[u8]) -> Option<Vec<u8>>) -> Vec<String> {
         let mut by_key: BTreeMap<&[u8], Vec<&Operation>> = BTreeMap::new();
         for operation in self.operations.iter().filter(|operation| operation.is_acknowledged()) {

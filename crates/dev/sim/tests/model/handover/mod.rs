@@ -11,7 +11,7 @@
 //!   time or never.
 //! - There are no timers. Either side may give up a move at any time, and the target may decline.
 //! - An asynchronous shard differs only in serving before its first record is committed. The writes
-//!   that its failovers lose anyway are not modelled, nor is its deposed primary.
+//!   that its failovers lose anyway are not modeled, nor is its deposed primary.
 //!
 //! Some rules of the product are not among the [`Rule`]s, because others back them up:
 //!

@@ -297,7 +297,7 @@ fn autopilot_loses_no_write_and_reaches_its_shape() {
     run_seeds(&seeds(12), |seed| suffer(seed, true, false));
 }
 
-/// In this run, writes reach a replaced primary between the effects with which it starts anew.
+/// In this run, writes reach a replaced primary between the effects with which it starts again.
 #[test]
 fn a_replaced_primary_acknowledges_no_write_while_it_drops_its_data() {
     assert!(suffer(1_300_142, true, false).1, "the run has ended before its checks");

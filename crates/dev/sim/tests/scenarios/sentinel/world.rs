@@ -1,4 +1,4 @@
-//! Real Sentinel cores, with modelled servers and connections, on virtual time.
+//! Real Sentinel cores, with modeled servers and connections, on virtual time.
 //!
 //! Hosts are numbered: first the servers, then the Sentinels. Host `n` has the address `10.0.0.n`.
 

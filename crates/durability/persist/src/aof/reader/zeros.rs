@@ -7,7 +7,7 @@ use tessera_resp::{RequestParser, Step};
 
 impl<R: Read> CommandReader<R> {
     /// Whether what the buffer begins with is the beginning of a command or annotation, and
-    /// everything behind that is zeros, to the end of the file. Reading cannot go on afterwards.
+    /// everything behind that is zeros, to the end of the file. Reading cannot go on afterward.
     pub(super) fn ends_in_zeros(&mut self) -> Result<bool> {
         let bytes = &self.buffer[self.taken..self.filled];
         let zeros = bytes.iter().rev().take_while(|&&byte| byte == 0).count();

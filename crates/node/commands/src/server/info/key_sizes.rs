@@ -92,7 +92,7 @@ pub(crate) fn append_in_background(
             break;
         }
     }
-    // A step releases the global lock and begins anew if a slot is held: its holder may want to be
+    // A step releases the global lock and begins again if a slot is held: its holder may want to be
     // alone.
     append(text, &databases, |index, cursor, histograms| {
         loop {

@@ -220,7 +220,7 @@ fn replication(_: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
         );
     }
     let identity = source.engine.log.identity();
-    // A full synchronisation takes one connection.
+    // A full synchronization takes one connection.
     lines.add("replicas_waiting_psync", 0);
     lines.add("master_failover_state", replication.failover.word());
     lines.add("master_replid", identity.id.as_str());

@@ -321,7 +321,7 @@ impl Clients {
     /// waits for. Its thread still has to close the connection. False: somebody else has ended it
     /// before.
     ///
-    /// The link to this node's primary stays in the list, since it connects anew.
+    /// The link to this node's primary stays in the list, since it connects again.
     pub fn kill(&self, client: &ClientInfo) -> bool {
         self.kill_listed(&mut self.by_id.lock(), client)
     }

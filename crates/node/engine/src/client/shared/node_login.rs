@@ -1,7 +1,7 @@
 //! A change of users must not lock the nodes out of each other.
 //!
 //! Replicas, the proxy port's links and slot migrations log in with `primaryuser` and
-//! `primaryauth`. A change of that user shares both, with a password that works afterwards.
+//! `primaryauth`. A change of that user shares both, with a password that works afterward.
 
 use super::change::Draft;
 use super::entry::Key;

@@ -159,7 +159,7 @@ impl Eviction {
         (self.exceeded.load(Relaxed) + present, present)
     }
 
-    /// Counts anew (CONFIG RESETSTAT).
+    /// Counts again (CONFIG RESETSTAT).
     pub fn reset(&self) {
         self.exceeded.store(0, Relaxed);
         self.exceeded_since.store(0, Relaxed);

@@ -2,13 +2,13 @@
 //!
 //! The source's shard deletes its keys after the cutover. A replica that lacks the snapshot would
 //! lose them all if it took over. So the target waits as long as its replicas catch up, also by a
-//! full synchronisation: the import itself may have overrun their output limit. It does not wait
-//! for a replica that stands still or stays away, since that would stop every migration.
+//! full synchronization: the import itself may have overrun their output limit. It does not wait
+//! for a replica that stalls or stays away, since that would stop every migration.
 
 use crate::Replication;
 use tessera_slot::{Millis, Offset};
 
-/// How long replicas may stand still, in milliseconds. They acknowledge once a second.
+/// How long replicas may stall, in milliseconds. They acknowledge once a second.
 const STALL_TIMEOUT: u64 = 2000;
 
 /// How far the target's replicas are with a snapshot.
@@ -18,7 +18,7 @@ pub struct CatchUp {
     end: Offset,
     /// How many replicas the target had when the import began.
     expected: usize,
-    /// Until then a full synchronisation counts as progress, Unix ms.
+    /// Until then a full synchronization counts as progress, Unix ms.
     syncs_until: Millis,
     /// The bytes that the online replicas lacked together at the last look.
     missing: u64,
@@ -33,7 +33,7 @@ impl CatchUp {
         CatchUp { end, expected, syncs_until, missing: u64::MAX, advanced: now }
     }
 
-    /// Whether the replicas have the snapshot, or have stood still for too long.
+    /// Whether the replicas have the snapshot, or have stalled for too long.
     pub fn is_over(&mut self, replication: &Replication, now: Millis) -> bool {
         let online = replication.replicas.iter().filter(|replica| replica.is_online);
         let missing = online.map(|replica| self.end.0.saturating_sub(replica.offset.0)).sum();
@@ -52,7 +52,7 @@ mod tests {
     use super::*;
     use crate::ReplicaStatus;
 
-    /// Replicas at these offsets. `None` is in a full synchronisation.
+    /// Replicas at these offsets. `None` is in a full synchronization.
     fn at(offsets: &[Option<u64>]) -> Replication {
         let replica = |offset: &Option<u64>| ReplicaStatus {
             ip: String::new(),

@@ -45,7 +45,7 @@ impl SlotMigrations {
         slots.iter().filter(|slot| !is_coming(slot)).collect()
     }
 
-    /// Whether the keys of a failed or cancelled import of any of these slots are being deleted.
+    /// Whether the keys of a failed or canceled import of any of these slots are being deleted.
     pub fn is_cleaning_up(&self, slots: &SlotSet) -> bool {
         self.active(Operation::Import).iter().any(|job| {
             job.phase() == Phase::CleaningUp && job.slots.iter().any(|slot| slots.contains(slot))

@@ -97,7 +97,7 @@ impl Phase {
         matches!(self, Phase::Success | Phase::Failed | Phase::Cancelled)
     }
 
-    /// Whether it can still fail or be cancelled. After the claim only the cluster decides.
+    /// Whether it can still fail or be canceled. After the claim only the cluster decides.
     pub(super) fn is_active(self) -> bool {
         !self.is_over() && self != Phase::Claimed
     }
@@ -124,7 +124,7 @@ pub struct Status {
     pub paused: u64,
     /// A view of the cluster has shown the claim. Older views may arrive after it was made.
     was_provisional: bool,
-    /// Somebody has cancelled an export, for this reason. The slots may move all the same.
+    /// Somebody has canceled an export, for this reason. The slots may move all the same.
     cancelled: Option<&'static str>,
 }
 
@@ -210,7 +210,7 @@ impl SlotMigration {
         }
     }
 
-    /// The present state.
+    /// The current state.
     pub fn status(&self) -> Status {
         self.status.lock().clone()
     }
@@ -266,7 +266,7 @@ impl SlotMigration {
         }
     }
 
-    /// Whether somebody has cancelled this export.
+    /// Whether somebody has canceled this export.
     pub fn is_cancelled(&self) -> bool {
         self.status.lock().cancelled.is_some()
     }
@@ -349,7 +349,7 @@ impl SlotMigration {
         tessera_log::encode_command(out, &words);
     }
 
-    /// The migration for a replica, with the data of a full synchronisation.
+    /// The migration for a replica, with the data of a full synchronization.
     pub(super) fn write_to(&self, field: &mut String) {
         write!(field, "{} {} {} {};", self.name, self.source, self.target, self.ranges())
             .expect("writing to a string does not fail");

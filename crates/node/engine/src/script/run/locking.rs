@@ -46,7 +46,7 @@ pub(super) fn admit_early<'c>(
 }
 
 impl Run<'_, '_, '_, '_> {
-    /// Whether the run can be dropped and begun anew without anybody noticing.
+    /// Whether the run can be dropped and begun again without anybody noticing.
     pub(super) fn may_run_again(&self) -> bool {
         self.db.undo.is_some() || !self.has_changed && !self.has_published && self.cx.may_block
     }
@@ -174,7 +174,7 @@ impl Run<'_, '_, '_, '_> {
         Ok(())
     }
 
-    /// Tries to get a lock until it succeeds, unless the run can begin anew. The thread's other
+    /// Tries to get a lock until it succeeds, unless the run can begin again. The thread's other
     /// clients run meanwhile. Without the write token, or with `may_deadlock`, the wait has a
     /// limit.
     fn wait_for(

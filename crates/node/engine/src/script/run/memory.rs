@@ -31,7 +31,7 @@ pub(super) fn admit(cx: &mut Cx<'_>, name: &[u8]) -> Result<ScriptMemory, Fail> 
 }
 
 /// Keeps the reply to a script's command within the machine's memory while it is built. The script
-/// reserves it afterwards.
+/// reserves it afterward.
 #[inline]
 pub(super) fn limit_reply(engine: &Engine, reply: &mut Reply) {
     if reply.room.reservation().is_none() {

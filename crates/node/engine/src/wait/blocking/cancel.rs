@@ -64,7 +64,7 @@ impl Engine {
         let mut reply = Reply::new(waiter.protocol);
         let close = matches!(ending, Ending::Closed(_));
         match &ending {
-            // Its coordinator looks for the keys anew.
+            // Its coordinator looks for the keys again.
             _ if let Some(signal) = &waiter.signal => self.send_note(signal.address, Note::Wake),
             Ending::TimedOut => {
                 operation.timed_out(&mut reply);

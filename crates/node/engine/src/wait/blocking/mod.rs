@@ -153,7 +153,7 @@ pub(crate) struct Request {
     pub(crate) operation: Box<dyn Blocked>,
     /// The client may cache the reply (CLIENT TRACKING).
     pub(crate) is_tracked: bool,
-    /// The client is signalled, and not served.
+    /// The client is signaled, and not served.
     pub(crate) signal: Option<signal::Signal>,
 }
 

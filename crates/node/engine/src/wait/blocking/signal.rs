@@ -35,7 +35,7 @@ pub(crate) enum Yields {
     Always,
 }
 
-/// The part of a waiter that is signalled. Its mutex is a leaf.
+/// The part of a waiter that is signaled. Its mutex is a leaf.
 pub(crate) struct Signal {
     pub(super) address: Address,
     wants: Vec<(ReadyKey, Want)>,
@@ -154,7 +154,7 @@ impl Engine {
             && self.is_promised(|other| other == key, own, db.now)
     }
 
-    /// Wakes the signalled waiters whose missing keys may appear at another node. `thread` is the
+    /// Wakes the signaled waiters whose missing keys may appear at another node. `thread` is the
     /// number of the calling thread, which is not under the global lock.
     pub fn wake_displaced(&self, thread: usize) {
         let blocking = &self.waits.blocking;

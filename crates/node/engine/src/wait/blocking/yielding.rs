@@ -1,6 +1,6 @@
 //! Commands that wait until the blocked clients of a proxy port have been served.
 //!
-//! One server serves a blocked client before the next command. A signalled one takes its element a
+//! One server serves a blocked client before the next command. A signaled one takes its element a
 //! round trip later (`signal.rs`), so a command that could take or destroy that element yields to
 //! it, on any port. It yields only to the clients that were blocked at its first try, or it could
 //! starve at a busy key.

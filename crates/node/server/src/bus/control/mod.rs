@@ -322,7 +322,7 @@ impl Control {
             && (is_due || is_news(self.reported.1, link))
         {
             self.reported.1 = Some(link);
-            // Looked at anew under the core's lock: a full synchronisation that drops this node's
+            // Looked at again under the core's lock: a full synchronization that drops this node's
             // data has told the core so, and this must not say otherwise.
             cluster.event_of(|| match self.server.receiver.is_unfit() {
                 true => Event::PrimaryLink(PrimaryLink::Incomplete),

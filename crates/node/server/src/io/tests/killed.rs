@@ -10,7 +10,7 @@ use tessera_config::Config;
 use tessera_config::value::{Bytes, BytesOrPercent};
 use tessera_engine::ClientInfo;
 
-/// The waiting command, one that would serve it, a question afterwards, and its reply if nothing
+/// The waiting command, one that would serve it, a question afterward, and its reply if nothing
 /// was lost.
 const WAITS: &[(&str, &str, &str, &str)] = &[
     ("BLPOP q 0", "RPUSH q x", "LLEN q", ":1\r\n"),

@@ -47,7 +47,7 @@ const MOST_KEPT: u64 = 512 << 20;
 
 /// An order for the thread. Orders run in sequence, each once the log is written up to its offset.
 enum Order {
-    /// The append-only file begins, or begins anew with another replication log.
+    /// The append-only file begins, or begins again with another replication log.
     Begin(Box<Beginning>),
     /// A snapshot was taken at this moment: what follows goes into another increment.
     Snapshot(LogMark),

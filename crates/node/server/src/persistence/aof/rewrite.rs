@@ -52,7 +52,7 @@ struct Running {
     /// It began behind a snapshot that was under way, and has not come to its turn.
     is_scheduled: bool,
     cancelled: Arc<AtomicBool>,
-    /// Why it was cancelled, if a fault is the reason.
+    /// Why it was canceled, if a fault is the reason.
     fault: Option<SaveError>,
 }
 
@@ -306,7 +306,7 @@ impl Base {
         Ok(size)
     }
 
-    /// Writes the base anew: as commands, or as RDB with commands behind it.
+    /// Writes the base again: as commands, or as RDB with commands behind it.
     fn translate(&mut self) -> std::result::Result<(), SaveError> {
         let Some(server) = self.server.upgrade() else { return Ok(()) };
         let parts = [temporary_name("base.rdb"), temporary_name("hashes.rdb")];
@@ -398,7 +398,7 @@ impl FileOwner for BaseFile {
         let Some(server) = base.server.upgrade() else { return };
         let aof = &server.persistence.aof;
         aof.rewrites.note_begun();
-        // A full synchronisation may have begun while this rewrite waited for its turn.
+        // A full synchronization may have begun while this rewrite waited for its turn.
         if server.receiver.is_incomplete() {
             base.cancelled.store(true, Relaxed);
         }

@@ -30,7 +30,7 @@ pub(crate) enum SaveError {
     /// The append-only file could not take it as its base.
     #[error(transparent)]
     Install(#[from] Fault),
-    /// It could not be written anew as commands.
+    /// It could not be written again as commands.
     #[error(transparent)]
     Translation(anyhow::Error),
     #[error("the file has been restarted since")]

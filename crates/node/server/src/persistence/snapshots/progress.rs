@@ -70,7 +70,7 @@ impl Progress {
         (per_key * total.saturating_sub(keys) as f64).ceil() as u64
     }
 
-    /// Whether a walk is under way that began for a full synchronisation.
+    /// Whether a walk is under way that began for a full synchronization.
     pub(crate) fn is_for_replicas(&self) -> bool {
         self.is_running.load(Relaxed) && self.is_for_replicas.load(Relaxed)
     }

@@ -1,7 +1,7 @@
 //! Where the bytes of a snapshot go.
 //!
 //! A snapshot has any number of sinks, which share its walk. One that is slow holds the others back
-//! for a bounded time; one that is gone leaves them alone. Here are those of full synchronisations:
+//! for a bounded time; one that is gone leaves them alone. Here are those of full synchronizations:
 //! a pipe to each replica that reads as the walk goes on, and one file for all replicas that must
 //! know the length first. Files that stay are in `file.rs`.
 
@@ -49,7 +49,7 @@ pub(super) trait Sink {
         false
     }
 
-    /// Whether the payload is that of a full synchronisation.
+    /// Whether the payload is that of a full synchronization.
     fn is_for_replicas(&self) -> bool {
         false
     }

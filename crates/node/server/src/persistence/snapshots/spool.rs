@@ -1,4 +1,4 @@
-//! The payload of a full synchronisation in a file: on a primary for replicas that must know its
+//! The payload of a full synchronization in a file: on a primary for replicas that must know its
 //! length before its first byte, on a replica that keeps its old data until it has all of the new.
 //!
 //! It is written to the server's directory, and read back when it is complete. So it takes no

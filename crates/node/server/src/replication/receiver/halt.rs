@@ -2,7 +2,7 @@
 //!
 //! By default it halts before that command: it closes the link, so it acknowledges nothing more.
 //! Its log and its files end before the command too. It stands for no election until a full
-//! synchronisation has replaced its data. An operator must ask for that, since the primary's data
+//! synchronization has replaced its data. An operator must ask for that, since the primary's data
 //! may be as unreadable here as its command, and the attempt would cost the replica its own.
 
 use super::Receiver;

@@ -70,7 +70,7 @@ pub(crate) struct Receiver {
     connection: Option<Connection>,
     pub(super) heartbeat: Arc<Heartbeat>,
     buffer: Vec<u8>,
-    /// The payload of a full synchronisation, as far as it has come and was not loaded.
+    /// The payload of a full synchronization, as far as it has come and was not loaded.
     pub(super) payload: VecDeque<u8>,
     pub(super) payload_ended: bool,
     /// A command of the primary has failed: no connection is made (`halt.rs`).

@@ -1,4 +1,4 @@
-//! Loading the payload of a full synchronisation, as `repl-diskless-load` wants it.
+//! Loading the payload of a full synchronization, as `repl-diskless-load` wants it.
 //!
 //! | | with data | without |
 //! | --- | --- | --- |
@@ -7,7 +7,7 @@
 //! | `flush-before-load` | the old data is dropped, loaded as it comes | loaded as it comes |
 //!
 //! So a primary that fails meanwhile leaves a replica with its data, unless it was to be dropped
-//! first, or the disk has no room for the file. The append-only file begins anew with the payload
+//! first, or the disk has no room for the file. The append-only file begins again with the payload
 //! as its base, if it could be kept.
 
 use super::Receiver;
@@ -266,7 +266,7 @@ impl Receiver {
         silence >= self.server.engine.config().cluster.node_timeout && cluster.suspects_primary()
     }
 
-    /// Takes the payload into a file, which the append-only file may have afterwards.
+    /// Takes the payload into a file, which the append-only file may have afterward.
     fn receive(&mut self) -> io::Result<(Spooled, Option<KeptFile>)> {
         let dir = Path::new(".");
         let mut spool = match self.server.persistence.aof.is_on() {
@@ -460,7 +460,7 @@ fn is_own_log(log: &Log, grant: Position) -> bool {
     log.is_active() && identity.id == grant.id
 }
 
-/// Empties this node. Replicas of it begin anew: they must not continue from a replication log
+/// Empties this node. Replicas of it begin again: they must not continue from a replication log
 /// whose data is gone.
 fn drop_data(server: &Server) {
     let engine = &server.engine;
@@ -559,7 +559,7 @@ mod tests {
         let version = server.receiver.state.lock().version;
         let mut receiving = Receiver::new(Arc::clone(&server), 0, primary, version);
 
-        // When a full synchronisation is granted.
+        // When a full synchronization is granted.
         grant(&mut receiving);
         receiving.synchronise();
 
@@ -572,7 +572,7 @@ mod tests {
 
     #[test]
     fn a_payload_that_is_no_longer_wanted_drops_nothing() {
-        // Given: a full synchronisation was granted, but then nobody was to be followed any more.
+        // Given: a full synchronization was granted, but then nobody was to be followed any more.
         let server = Server::without_threads(tessera_config::Config::default(), None);
         let slot = server.put(b"key");
         let primary = Primary { host: "127.0.0.1".to_owned(), port: 1, id: None };

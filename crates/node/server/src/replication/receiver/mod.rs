@@ -49,7 +49,7 @@ pub(crate) struct Order {
 #[derive(Clone, Debug)]
 pub(crate) struct ReceiverStatus {
     pub(crate) link: LinkStatus,
-    /// A full synchronisation is being loaded: the data is incomplete.
+    /// A full synchronization is being loaded: the data is incomplete.
     pub(crate) loading: bool,
     /// When something last came from the primary, by the monotonic clock.
     pub(crate) last_io: Option<Millis>,
@@ -87,7 +87,7 @@ struct State {
     status: Option<ReceiverStatus>,
     socket: Option<Arc<TcpStream>>,
     data: ReplicaData,
-    /// Why the payload of the last full synchronisation could not be loaded.
+    /// Why the payload of the last full synchronization could not be loaded.
     load_error: Option<String>,
     ack_requested: bool,
     quit: bool,
@@ -223,7 +223,7 @@ impl ReceiverHandle {
         }
     }
 
-    /// Ends the connection to the primary at once (CLIENT KILL). The thread connects anew.
+    /// Ends the connection to the primary at once (CLIENT KILL). The thread connects again.
     pub(crate) fn hang_up(&self) {
         self.state.lock().hang_up();
     }
@@ -241,7 +241,7 @@ impl ReceiverHandle {
         self.state.lock().status.clone()
     }
 
-    /// Whether the data is not whole: a full synchronisation has begun to replace it and has not
+    /// Whether the data is not whole: a full synchronization has begun to replace it and has not
     /// ended well.
     pub(crate) fn is_incomplete(&self) -> bool {
         self.state.lock().data.is_incomplete

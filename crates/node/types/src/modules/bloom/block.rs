@@ -77,7 +77,7 @@ impl Block {
         if bits.is_empty() { Block::empty() } else { Block::Sparse(bits.into()) }
     }
 
-    /// A copy for a snapshot. Changing a bit afterwards does not copy a dense block.
+    /// A copy for a snapshot. Changing a bit afterward does not copy a dense block.
     pub(super) fn capture(&mut self) -> Block {
         let Block::Dense(bytes, watcher) = self else { return self.clone() };
         let old = Arc::new(OldBlock::of(bytes));

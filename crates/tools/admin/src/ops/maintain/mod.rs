@@ -118,14 +118,14 @@ pub enum Error {
 pub struct Maintenance<'a> {
     roster: Roster,
     operator: &'a dyn Operator,
-    /// How long a wait may last while no node loads, synchronises or moves data.
+    /// How long a wait may last while no node loads, synchronizes or moves data.
     timeout: Duration,
     /// False while an interrupted operation is reverted.
     is_interruptible: bool,
 }
 
 impl<'a> Maintenance<'a> {
-    /// Learns the members from one node, which may go away afterwards.
+    /// Learns the members from one node, which may go away afterward.
     pub fn open(context: &Context<'a>, (host, port): &Place) -> Result<Maintenance<'a>, Error> {
         Ok(Maintenance {
             roster: Roster::open(&context.connector, host, *port)?,

@@ -36,7 +36,7 @@ pub(super) struct Picture {
     pub(super) details: BTreeMap<String, Details>,
     /// By id, why a member that has an address is missing.
     pub(super) absent: BTreeMap<String, Reason>,
-    /// Whether a node loads, synchronises or moves data.
+    /// Whether a node loads, synchronizes or moves data.
     pub(super) is_busy: bool,
     /// The bytes that each such task has done, by a name that stays the same if it is retried.
     pub(super) progress: Vec<(String, u64)>,

@@ -56,7 +56,7 @@ pub enum Reason {
         directive: &'static str,
         /// Its value.
         needed: usize,
-        /// The replicas that would count towards it.
+        /// The replicas that would count toward it.
         left: usize,
     },
     /// A node lacks data of its shard.

@@ -54,7 +54,7 @@ impl Links {
         Ok(links)
     }
 
-    /// Connects anew, and waits until every slot has a primary that serves it.
+    /// Connects again, and waits until every slot has a primary that serves it.
     pub(super) fn discover(&mut self) -> Result<(), Error> {
         let begun = Instant::now();
         let mut guide = 0;

@@ -246,7 +246,7 @@ impl<'a> Loader<'a> {
         Ok(())
     }
 
-    /// The expiry comes last, else the parts after it could make the key anew.
+    /// The expiry comes last, else the parts after it could make the key again.
     fn finish_large(&mut self, key: Key<'_>) -> Result<(), Error> {
         if let Some(at) = key.head.expires_at {
             self.commands.expire(key.name, at);

@@ -41,7 +41,7 @@ type KeyId = usize;
 /// One action of a transaction, with its result as far as that is known.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Step {
-    /// The result is the number of values in the string afterwards.
+    /// The result is the number of values in the string afterward.
     Append(KeyId, Value, Option<usize>),
     /// It reads a whole string or queue.
     Read(KeyId, Vec<Value>),

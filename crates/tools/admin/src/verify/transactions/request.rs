@@ -124,7 +124,7 @@ impl Request {
         })
     }
 
-    /// Where it is to be sent again, if it was redirected as a whole. It then begins anew.
+    /// Where it is to be sent again, if it was redirected as a whole. It then begins again.
     pub fn redirect(&mut self) -> Option<Redirection> {
         let to = self.errors().find_map(Redirection::read)?;
         self.results().iter().all(|(it, _)| matches!(it, Outcome::Refused(_))).then(|| {

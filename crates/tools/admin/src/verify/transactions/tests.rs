@@ -1,4 +1,4 @@
-//! Small histories, each with one anomaly, beside their lawful neighbours.
+//! Small histories, each with one anomaly, beside their lawful neighbors.
 
 use super::*;
 use crate::verify::AnomalyKind::*;

@@ -408,7 +408,7 @@ pub(crate) fn help_on(names: Names, name: &str) -> String {
     text
 }
 
-/// The kind of a message, which decides its colour.
+/// The kind of a message, which decides its color.
 #[derive(Clone, Copy)]
 enum Tone {
     Step,

@@ -12,7 +12,7 @@ use super::keys::{KeySizes, begin};
 use super::percent;
 use crate::table::{columns, human};
 
-/// The shares of all keys whose size is shown, in per cent.
+/// The shares of all keys whose size is shown, in percent.
 const SHARES: [f64; 6] = [50.0, 75.0, 90.0, 99.0, 99.9, 100.0];
 
 /// The largest size that the histogram distinguishes, in bytes.

@@ -104,7 +104,7 @@ impl KeySizes {
         (&self.types[at].name, self.types[at].unit)
     }
 
-    /// Notes the sizes of some keys; `done`: how much of the walk is over, in per cent.
+    /// Notes the sizes of some keys; `done`: how much of the walk is over, in percent.
     fn look_at(
         &mut self,
         session: &mut Session,
@@ -201,7 +201,7 @@ impl KeySizes {
         Ok(replies.into_iter().map(size).collect())
     }
 
-    /// The summary of the scan. `stopped_at`: how much of the walk was over, in per cent.
+    /// The summary of the scan. `stopped_at`: how much of the walk was over, in percent.
     fn summary(&self, stopped_at: Option<f64>) -> String {
         let mut text = "\n-------- summary -------\n\n".to_owned();
         if let Some(done) = stopped_at {

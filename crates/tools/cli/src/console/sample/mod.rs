@@ -21,7 +21,7 @@ use super::session::{Failure, Session};
 /// Time between two PINGs.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// Asks until there is a reply: if the connection breaks, it is made anew, once a second.
+/// Asks until there is a reply: if the connection breaks, it is made again, once a second.
 fn ask_with_retries(session: &mut Session, words: &[&str]) -> Result<Reply, Failure> {
     let shows = session.options.output.format == Format::Terminal;
     let mut tries = 0;
@@ -53,7 +53,7 @@ fn time_of_ping(session: &mut Session) -> Result<Duration, Failure> {
     Ok(start.elapsed())
 }
 
-/// A part of a whole in per cent; 0 of nothing.
+/// A part of a whole in percent; 0 of nothing.
 fn percent(part: u64, whole: u64) -> f64 {
     if whole == 0 { 0.0 } else { part as f64 / whole as f64 * 100.0 }
 }

@@ -43,11 +43,11 @@ const CLASSES: [(u128, char); 31] = [
     (u128::MAX, '?'),
 ];
 
-/// From few to many, as numbers of the 256 colours of terminals.
+/// From few to many, as numbers of the 256 colors of terminals.
 const COLOURS: &[u8] =
     &[0, 233, 234, 235, 237, 239, 241, 243, 245, 247, 144, 143, 142, 184, 226, 214, 208, 202, 196];
 
-/// The same in grey.
+/// The same in gray.
 const GREYS: &[u8] = &[0, 233, 234, 235, 237, 239, 241, 243, 245, 247, 249, 251, 253];
 
 /// After so many lines the legend is shown again.
