@@ -18,23 +18,23 @@ use Seen::{By, Running, Started, Unseen};
 
 const IN_SYSLOG: &str = "crates/node/server/src/system/syslog.rs";
 const SYSLOG: &str = "lines_reach_the_daemon_also_after_its_restart";
-const IN_SERVER: &str = "crates/tessera/tests/servers/server.rs";
-const IN_START: &str = "crates/tessera/tests/servers/start.rs";
-const IN_PERSISTENCE: &str = "crates/tessera/tests/servers/persistence.rs";
-const IN_REPLICATION: &str = "crates/tessera/tests/servers/replication.rs";
+const IN_SERVER: &str = "crates/tessera/tests/servers/process/server.rs";
+const IN_START: &str = "crates/tessera/tests/servers/process/start.rs";
+const IN_PERSISTENCE: &str = "crates/tessera/tests/servers/persistence/restarts.rs";
+const IN_REPLICATION: &str = "crates/tessera/tests/servers/replication/stream.rs";
 const IN_SPILL: &str = "crates/tessera/tests/servers/spill/mod.rs";
-const IN_DURABLE: &str = "crates/tessera/tests/servers/durable.rs";
+const IN_DURABLE: &str = "crates/tessera/tests/servers/durable/rules.rs";
 const SILENT_REPLICA: &str = "a_silent_replica_leaves_the_set_and_rejoins_by_itself";
 const IN_PROXY: &str = "crates/tessera/tests/servers/proxy/transactions.rs";
 const IN_PROXY_LIMITS: &str = "crates/tessera/tests/servers/proxy/limits.rs";
 const IN_PROXY_SECURITY: &str = "crates/tessera/tests/servers/proxy/security.rs";
 const BEYOND_A_LIMIT: &str = "a_transaction_beyond_a_limit_changes_nothing";
-const IN_FULL_SYNC: &str = "crates/tessera/tests/servers/full_sync.rs";
-const IN_MIGRATIONS: &str = "crates/tessera/tests/servers/slot_migrations.rs";
-const IN_SLOT_STATS: &str = "crates/tessera/tests/servers/slot_stats.rs";
-const IN_ADDRESSES: &str = "crates/tessera/tests/servers/addresses.rs";
-const IN_OBSERVING: &str = "crates/tessera/tests/servers/observing.rs";
-const IN_MODULES: &str = "crates/tessera/tests/servers/modules.rs";
+const IN_FULL_SYNC: &str = "crates/tessera/tests/servers/replication/full_sync.rs";
+const IN_MIGRATIONS: &str = "crates/tessera/tests/servers/slots/migrations.rs";
+const IN_SLOT_STATS: &str = "crates/tessera/tests/servers/slots/stats.rs";
+const IN_ADDRESSES: &str = "crates/tessera/tests/servers/cluster/addresses.rs";
+const IN_OBSERVING: &str = "crates/tessera/tests/servers/observability/observing.rs";
+const IN_MODULES: &str = "crates/tessera/tests/servers/types/modules.rs";
 const DEFAULTS: &str = "a_replica_with_other_defaults_has_the_same_values";
 const IN_CUCKOO: &str = "crates/data/sketch/tests/sketch/cuckoo.rs";
 const CUCKOO_DEFAULTS: &str = "directives_do_not_make_a_replica_differ";
@@ -48,11 +48,11 @@ const DUPLICATES: &str = "a_message_is_a_duplicate_until_it_is_forgotten";
 const SLOW: &str = "single_slow_commands_are_logged_among_quick_ones";
 const LARGE: &str = "large_requests_and_answers_are_logged";
 const IN_EVICTION: &str = "crates/node/commands/tests/eviction.rs";
-const IN_CACHE: &str = "crates/tessera/tests/servers/full_cache.rs";
+const IN_CACHE: &str = "crates/tessera/tests/servers/memory/full_cache.rs";
 const IN_DEFRAG: &str = "crates/node/server/src/background/defrag.rs";
 const IN_CORE: &str = "crates/cluster/cluster/tests/core/commands.rs";
-const IN_TLS: &str = "crates/tessera/tests/servers/tls.rs";
-const IN_TLS_NODES: &str = "crates/tessera/tests/servers/tls_nodes.rs";
+const IN_TLS: &str = "crates/tessera/tests/servers/security/tls.rs";
+const IN_TLS_NODES: &str = "crates/tessera/tests/servers/security/tls_nodes.rs";
 const IN_CONNECTIONS: &str = "crates/base/tls/tests/connections/main.rs";
 const IN_BUS_SECRET: &str = "crates/tessera/tests/peers/bus_secret.rs";
 const IN_AUTOPILOT: &str = "crates/dev/sim/tests/scenarios/autopilot/shape.rs";
@@ -70,7 +70,7 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     (
         "busy-reply-threshold",
         By(
-            "crates/tessera/tests/servers/scripts.rs",
+            "crates/tessera/tests/servers/scripting/scripts.rs",
             "a_slow_script_holds_its_own_keys_and_nobody_else",
         ),
     ),
@@ -100,7 +100,7 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     ("shutdown-on-sigint", By(IN_PERSISTENCE, "save_points_write_a_snapshot_by_themselves")),
     ("shutdown-on-sigterm", By(IN_PERSISTENCE, "save_points_write_a_snapshot_by_themselves")),
     ("requirepass", By(IN_SERVER, "a_password_is_asked_for")),
-    ("aclfile", By("crates/tessera/tests/servers/users.rs", "users_are_kept_in_a_file")),
+    ("aclfile", By("crates/tessera/tests/servers/security/users.rs", "users_are_kept_in_a_file")),
     (
         "acllog-max-len",
         By(
@@ -183,7 +183,7 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     ("maxmemory-eviction-tenacity", Unseen("how long an eviction may take, in microseconds")),
     (
         "maxmemory-clients",
-        By("crates/tessera/tests/servers/client_memory.rs", "a_lower_limit_counts_at_once"),
+        By("crates/tessera/tests/servers/memory/client_memory.rs", "a_lower_limit_counts_at_once"),
     ),
     (
         "active-expire-effort",
@@ -437,21 +437,21 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     (
         "admin-port",
         By(
-            "crates/tessera/tests/servers/admin.rs",
+            "crates/tessera/tests/servers/process/admin.rs",
             "the_admin_port_takes_commands_of_administration_only",
         ),
     ),
     (
         "admin-socket",
         By(
-            "crates/tessera/tests/servers/admin.rs",
+            "crates/tessera/tests/servers/process/admin.rs",
             "the_admin_port_takes_commands_of_administration_only",
         ),
     ),
     (
         "metrics-port",
         By(
-            "crates/tessera/tests/servers/monitoring.rs",
+            "crates/tessera/tests/servers/observability/monitoring.rs",
             "metrics_are_served_where_the_directive_says",
         ),
     ),
@@ -473,7 +473,7 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     // publish/subscribe
     (
         "notify-keyspace-events",
-        By("crates/tessera/tests/servers/pubsub.rs", "events_of_keys_reach_subscribers"),
+        By("crates/tessera/tests/servers/clients/pubsub.rs", "events_of_keys_reach_subscribers"),
     ),
     (
         "tracking-table-max-keys",

@@ -7,7 +7,7 @@
 
 #[path = "../common/mod.rs"]
 mod common;
-#[path = "../servers/network.rs"]
+#[path = "../servers/network/mod.rs"]
 #[allow(dead_code, reason = "the verifier uses only a part")]
 mod network;
 #[path = "../servers/verify/verifier.rs"]

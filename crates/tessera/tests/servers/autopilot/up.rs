@@ -2,7 +2,7 @@
 
 use crate::common::free_ports;
 use crate::dashboard::browser::Browser;
-use crate::up::{Up, act, assert_durable};
+use crate::up::running::{Up, act, assert_durable};
 
 #[test]
 fn it_forms_scales_and_resumes() {

@@ -169,7 +169,7 @@ fn a_durable_primary_with_a_full_disk_hands_its_shard_over() {
     let mut shards =
         Shards::none("--target-sync-replicas -1 --appendonly yes --cluster-node-timeout 600000");
     let dir = shards.temp.path().join("small");
-    let _disk = crate::faults::SmallDisk::mount(&dir, "2m");
+    let _disk = crate::process::faults::SmallDisk::mount(&dir, "2m");
     (0..3).for_each(|_| shards.spawn());
     shards.nodes[0].kill();
     shards.nodes[0].restart_with(&["--dir", dir.to_str().unwrap()]);

@@ -2,10 +2,10 @@
 
 use super::{Shards, counter, send};
 use crate::common::await_halted;
-use crate::search_memory::{
+use crate::slots::pieces::peak;
+use crate::types::search_memory::{
     BODY_BYTES, CREATE, DOCUMENTS, fill, headroom, make_full, open_cursor, run_large_queries,
 };
-use crate::slot_pieces::peak;
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 

@@ -7,8 +7,8 @@ mod wide_writes;
 use crate::common::eventually;
 use crate::common::server::{Server, start};
 use crate::common::wire::{Wire, command};
-use crate::faults::SmallDisk;
-use crate::slot_pieces::peak;
+use crate::process::faults::SmallDisk;
+use crate::slots::pieces::peak;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 

@@ -1,0 +1,6 @@
+//! What a node reports about itself: counters, gauges, logs of commands and HTTP probes.
+
+mod counters;
+mod gauges;
+mod monitoring;
+mod observing;

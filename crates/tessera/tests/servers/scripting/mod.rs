@@ -1,0 +1,5 @@
+//! Scripts and functions: slow ones, their undo log and their memory.
+
+mod memory;
+mod scripts;
+mod undo;
