@@ -10,10 +10,8 @@ use std::path::{Path, PathBuf};
 
 use common::certificates::Certificates;
 use common::cluster::tag_in;
-use common::primaries::{await_well, id, join};
-use common::server::Server;
-use common::wire::Wire;
 use common::{TESSERA, eventually, free_ports, modules, values};
+use tessera_testkit::{Server, Wire, join, meet, replicate};
 
 const DIRECTIVES: [[&str; 2]; 7] = [
     ["--cluster-enabled", "yes"],
@@ -152,10 +150,8 @@ fn nodes_replicate_and_fail_over_to_each_other() {
     join(&[&native, &second, &third]);
     let tag = tag_in(&[(0, 5000)]);
     fill(&native, &format!("{{{tag}}}synced"));
-    native.run_all(&[&format!("CLUSTER MEET 127.0.0.1 {}", foreign.port)]);
-    await_well(&[&native, &second, &third, &foreign]);
-    foreign.run_all(&[&format!("CLUSTER REPLICATE {}", id(&native))]);
-    foreign.await_info("master_link_status", "up");
+    meet(&[&native, &second, &third], &[&foreign]);
+    replicate(&foreign, &native);
 
     // Then each is the other's primary in turn.
     stream_and_fail_over(&mut native, &foreign, &format!("{{{tag}}}native"), "201");

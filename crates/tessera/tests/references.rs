@@ -8,9 +8,9 @@ mod common;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use common::server::start;
 use common::{eventually, free_ports, http};
 use tessera_table::index;
+use tessera_testkit::start;
 
 const UPDATE: &str = "UPDATE_DOCS=1 cargo test --workspace --test references";
 

@@ -4,6 +4,14 @@ use std::path::PathBuf;
 
 const ADVICE: &str = "CONTRIBUTING.md lists what the full test tier needs";
 
+/// The program under test. Cargo and nextest name it when they run a test of its package.
+#[track_caller]
+pub(crate) fn tessera() -> PathBuf {
+    let variables = ["CARGO_BIN_EXE_tessera", "NEXTEST_BIN_EXE_tessera"];
+    let path = variables.into_iter().find_map(std::env::var_os);
+    path.expect("CARGO_BIN_EXE_tessera names the program, as under `cargo test`").into()
+}
+
 /// The path of a program on the PATH.
 #[track_caller]
 pub fn installed(program: &str) -> PathBuf {

@@ -1,7 +1,6 @@
 //! Autopilot's status, as a node reports it.
 
-use super::server::Server;
-use super::wire::Reply;
+use tessera_testkit::{Reply, Server};
 
 /// A field of CLUSTER AUTOPILOT STATUS, as a sorted list.
 #[track_caller]

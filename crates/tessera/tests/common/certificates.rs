@@ -10,7 +10,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, ConfigBuilder, RootCertStore};
 
-use super::wire::Wire;
+use tessera_testkit::Wire;
 
 /// The start of a client configuration that trusts this authority. A certificate may be added.
 pub(crate) fn trusting(

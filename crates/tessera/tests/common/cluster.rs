@@ -1,4 +1,6 @@
 //! A cluster of six as `tessera up` makes it, whose nodes a test kills, halts and starts again.
+//!
+//! Its nodes run with the files and defaults of `up`. `tessera_testkit::Cluster` has other shapes.
 
 use std::path::{Path, PathBuf};
 
@@ -7,27 +9,27 @@ use tessera_admin::view::{SeenNode, Shard, parse_nodes};
 use tessera_cli::up::{self, Options, RunningCluster};
 use tessera_slot::Slot;
 
-use super::wire::{Wire, field_of};
 use super::{TESSERA, eventually, free_ports, print_tail};
+use tessera_testkit::{Wire, field_of};
 
 /// Six nodes, three primaries with a replica each. Killed when the test ends, however it ends.
-pub(crate) struct Cluster {
+pub(crate) struct UpCluster {
     /// The processes.
     pub(crate) nodes: RunningCluster,
     dir: TempDir,
 }
 
-impl Cluster {
+impl UpCluster {
     /// Starts a cluster with more lines for each node's redis.conf.
     #[track_caller]
-    pub(crate) fn start(config: &[&str]) -> Cluster {
-        Cluster::start_as(TESSERA.as_ref(), 1, config)
+    pub(crate) fn start(config: &[&str]) -> UpCluster {
+        UpCluster::start_as(TESSERA.as_ref(), 1, config)
     }
 
     /// The same with another program, which gets the server's arguments, and so many replicas for
     /// each primary.
     #[track_caller]
-    pub(crate) fn start_as(program: &Path, replicas: u16, config: &[&str]) -> Cluster {
+    pub(crate) fn start_as(program: &Path, replicas: u16, config: &[&str]) -> UpCluster {
         let dir = tempfile::tempdir().expect("a directory");
         let count = 3 * (1 + replicas);
         let is_peer = program.ends_with("redis-server") || program.ends_with("valkey-server");
@@ -50,7 +52,7 @@ impl Cluster {
             config: config.iter().chain(mode).map(|line| (*line).to_owned()).collect(),
         };
         match up::start(&options) {
-            Ok(nodes) => Cluster { nodes, dir },
+            Ok(nodes) => UpCluster { nodes, dir },
             Err(error) => {
                 let first = options.port.expect("set above");
                 (first..first + count)
@@ -137,7 +139,7 @@ fn log(dir: &std::path::Path) -> PathBuf {
     dir.join("server.log")
 }
 
-impl Drop for Cluster {
+impl Drop for UpCluster {
     fn drop(&mut self) {
         if std::thread::panicking() {
             for port in self.ports() {

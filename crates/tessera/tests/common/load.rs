@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use super::wire::{Reply, Wire};
 use super::{TEST_TIMEOUT, eventually};
+use tessera_testkit::{Reply, Wire};
 
 /// How long a writer waits for a reply before it turns to another node.
 const REPLY_TIMEOUT: Duration = Duration::from_millis(400);

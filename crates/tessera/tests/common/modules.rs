@@ -1,7 +1,7 @@
 //! The table of the types beyond the six core ones. Each has a small value, and one that is large
 //! enough to be copied by snapshots and to move in parts.
 
-use super::wire::{Reply, Wire};
+use tessera_testkit::{Reply, Wire};
 
 /// The values of one type.
 pub(crate) struct Sample {

@@ -1,4 +1,4 @@
-//! Clusters of single primaries that a test starts itself, and clients that count in them.
+//! Checks on the primaries of a cluster, and clients that count in them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,62 +8,8 @@ use redis::cluster::ClusterClient;
 
 use super::cluster::seen_by;
 use super::eventually;
-use super::server::Server;
 use super::values::read;
-use super::wire::{Reply, field_of};
-
-const SLOTS: u16 = 16_384;
-
-/// The name of a node.
-#[track_caller]
-pub(crate) fn id(server: &Server) -> String {
-    server.say("CLUSTER MYID").text()
-}
-
-/// Makes a cluster of these primaries, which get equal shares of the slots, in their order.
-#[track_caller]
-pub(crate) fn join(primaries: &[&Server]) {
-    let share = SLOTS / primaries.len() as u16;
-    for (at, server) in primaries.iter().enumerate() {
-        let first = at as u16 * share;
-        let last = if at + 1 == primaries.len() { SLOTS - 1 } else { first + share - 1 };
-        server.say(&format!("CLUSTER SET-CONFIG-EPOCH {}", at + 1));
-        assert_eq!(server.say(&format!("CLUSTER ADDSLOTSRANGE {first} {last}")).text(), "OK");
-        if at > 0 {
-            let meet = format!("CLUSTER MEET 127.0.0.1 {}", server.port);
-            assert_eq!(primaries[0].say(&meet).text(), "OK");
-        }
-    }
-    await_well(primaries);
-}
-
-/// Makes a cluster of one primary and its replica.
-#[track_caller]
-pub(crate) fn shard(primary: &Server, replica: &Server) {
-    join(&[primary]);
-    primary.say(&format!("CLUSTER MEET 127.0.0.1 {}", replica.port));
-    await_well(&[primary, replica]);
-    eventually("the primary knows its replica", || {
-        replica.say(&format!("CLUSTER REPLICATE {}", id(primary)));
-        let nodes = primary.say("CLUSTER NODES").text();
-        if nodes.contains("slave") { Ok(()) } else { Err(nodes) }
-    });
-    replica.await_info("master_link_status", "up");
-}
-
-/// Waits until all of these nodes know each other, and an owner of each slot.
-#[track_caller]
-pub(crate) fn await_well(nodes: &[&Server]) {
-    for node in nodes {
-        eventually("all know who serves what", || {
-            let info = node.say("CLUSTER INFO").text();
-            let is_so = field_of(&info, "cluster_state") == "ok"
-                && field_of(&info, "cluster_known_nodes") == nodes.len().to_string()
-                && !node.say("CLUSTER NODES").text().contains("handshake");
-            if is_so { Ok(()) } else { Err(format!("{}: {info}", node.port)) }
-        });
-    }
-}
+use tessera_testkit::{Reply, Server, field_of};
 
 /// Waits until the packets that a node gets are compact: a full one has more than 2,000 bytes.
 #[track_caller]

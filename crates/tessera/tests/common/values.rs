@@ -1,7 +1,6 @@
 //! Values of every type in every encoding, and everything that reading commands tell of them.
 
-use super::server::Server;
-use super::wire::{Reply, Wire};
+use tessera_testkit::{Reply, Server, Wire};
 
 fn numbers(count: usize, step: i64) -> Vec<String> {
     (0..count as i64).map(|n| (n * step - 1000).to_string()).collect()

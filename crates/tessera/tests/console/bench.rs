@@ -5,11 +5,10 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use crate::common::certificates::Certificates;
-use crate::common::cluster::Cluster;
-use crate::common::server::{Server, start};
-use crate::common::wire::{Reply, Wire};
+use crate::common::cluster::UpCluster;
 use crate::common::{TESSERA, eventually, free_ports, installed, own_client};
 use crate::running::Running;
+use tessera_testkit::{Reply, Server, Wire, start};
 
 /// Options of redis-benchmark.
 const LINES: &[&str] = &[
@@ -155,7 +154,7 @@ fn servers_are_reached_by_tls_by_sockets_and_with_passwords() {
 
 #[test]
 fn each_node_of_a_cluster_gets_its_keys() {
-    let mut cluster = Cluster::start(&[]);
+    let mut cluster = UpCluster::start(&[]);
     let shards = cluster.shards();
     let wires = shards.iter().map(|shard| Wire::connect(shard.primary).expect("it is there"));
     let mut wires: Vec<Wire> = wires.collect();
@@ -207,7 +206,7 @@ fn count_while(port: u16, seconds: f64, happens: impl FnOnce()) -> serde_json::V
 
 #[test]
 fn a_load_follows_its_cluster() {
-    let mut cluster = Cluster::start(&[]);
+    let mut cluster = UpCluster::start(&[]);
     let shards = cluster.shards();
     let primaries: Vec<u16> = shards.iter().map(|shard| shard.primary).collect();
 

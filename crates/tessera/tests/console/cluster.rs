@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use crate::common::cluster::Cluster;
+use crate::common::cluster::UpCluster;
 use crate::common::{TESSERA, eventually, installed, own_client, valkey_server};
 
 /// Commands that change nothing; `@` is a node's address.
@@ -48,7 +48,7 @@ fn run(client: &Path, line: &str, address: &str) -> String {
 fn texts_about_clusters_are_those_of_other_clients() {
     let valkey = (valkey_server().with_file_name("valkey-cli"), "valkey-cli");
     let redis = (installed("redis-cli"), "redis-cli");
-    let mut cluster = Cluster::start(&[]);
+    let mut cluster = UpCluster::start(&[]);
     let ports = cluster.ports();
     let address = format!("127.0.0.1:{}", ports[0]);
     eventually("all nodes know all replicas", || {
@@ -68,7 +68,7 @@ fn texts_about_clusters_are_those_of_other_clients() {
 
 #[test]
 fn a_halted_node_is_named_by_the_doctor() {
-    let mut cluster = Cluster::start(&["maxmemory 100mb"]);
+    let mut cluster = UpCluster::start(&["maxmemory 100mb"]);
     let ports = cluster.ports();
     let place = format!("127.0.0.1:{}", ports[0]);
     let doctor = |words: &[&str]| {

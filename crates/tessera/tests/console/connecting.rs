@@ -3,8 +3,8 @@
 use std::process::Command;
 
 use crate::common::certificates::Certificates;
-use crate::common::server::Server;
 use crate::common::{free_ports, own_client};
+use tessera_testkit::Server;
 
 /// The client's output for these arguments, including its errors.
 fn run(args: &[&str]) -> String {

@@ -4,10 +4,10 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::common::cluster::Cluster;
-use crate::common::wire::Wire;
+use crate::common::cluster::UpCluster;
 use crate::common::{TESSERA, eventually};
 use crate::running::Running;
+use tessera_testkit::Wire;
 
 /// The output of a subcommand of `tessera cluster`, which asks the node at this port.
 fn run(port: u16, words: &[&str]) -> String {
@@ -26,7 +26,7 @@ fn await_text(port: u16, subcommand: &str, wanted: &str) {
 
 #[test]
 fn the_tools_follow_a_shard_that_loses_its_replica_and_then_its_primary() {
-    let mut cluster = Cluster::start(&[]);
+    let mut cluster = UpCluster::start(&[]);
     let ports = cluster.ports();
     let (primary, other, replica) = (ports[0], ports[1], ports[3]);
     let [at_primary, at_replica] = [primary, replica].map(|port| format!("127.0.0.1:{port}"));

@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::process::{Command, Stdio};
 
 use crate::common::TESSERA;
-use crate::common::server::{Server, start};
+use tessera_testkit::{Server, start};
 
 /// Runs the client with this input. Gives its output, then its errors.
 fn run(server: &Server, words: &[&str], input: &[u8]) -> String {

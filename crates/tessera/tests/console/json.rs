@@ -5,9 +5,8 @@ use std::process::{Command, Stdio};
 use serde_json::{Value, json};
 
 use crate::common::TESSERA;
-use crate::common::primaries::{await_well, id, join};
-use crate::common::server::{Server, start};
 use crate::running::Running;
+use tessera_testkit::{Cluster, Server, await_well, start};
 
 #[track_caller]
 fn run(line: &str) -> Value {
@@ -25,7 +24,7 @@ fn every_subcommand_reports_to_programs() {
     let (temp, single) = start(&[]);
     let nodes = [(); 4].map(|()| Server::tessera(temp.path(), &["--cluster-enabled", "yes"]));
     let [a, b, c, d] = nodes.each_ref().map(|node| format!("127.0.0.1:{}", node.port));
-    let [first, second, _, fourth] = nodes.each_ref().map(id);
+    let [first, second, _, fourth] = nodes.each_ref().map(Server::id);
     assert_eq!(run(&format!("create {a} {b} {c}"))["nodes"][0]["slots"], json!(["0-5460"]));
     await_well(&nodes.each_ref()[..3]);
 
@@ -64,10 +63,8 @@ fn every_subcommand_reports_to_programs() {
 
 #[test]
 fn the_live_view_is_a_line_for_each_look() {
-    let temp = tempfile::tempdir().expect("a directory");
-    let mut nodes = [(); 2].map(|()| Server::tessera(temp.path(), &["--cluster-enabled", "yes"]));
-    join(&nodes.each_ref());
-    let lost = id(&nodes[1]);
+    let (_temp, mut nodes) = Cluster::shards(2).start().into_parts::<2>();
+    let lost = nodes[1].id();
     let watch = Running::start(&format!("cluster watch 127.0.0.1:{} --json", nodes[0].port));
     let read = |line: &str| serde_json::from_str::<Value>(line).expect(line);
     watch.await_line(|line| read(line)["nodes"][1].is_object() && read(line)["down"] == json!({}));

@@ -23,9 +23,9 @@ mod watch;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use common::server::{Server, start};
 use common::{installed, own_client, valkey_server};
 use tempfile::TempDir;
+use tessera_testkit::{Server, start};
 
 /// Resets the server to the data that each line starts with.
 fn fill(server: &Server) {

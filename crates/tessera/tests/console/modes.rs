@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use crate::common::TESSERA;
-use crate::common::server::{Server, start};
 use crate::running::Running;
+use tessera_testkit::{Server, start};
 
 /// Runs a line of the shell, whose output must have all of these parts. Gives that output.
 #[track_caller]

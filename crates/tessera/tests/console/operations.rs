@@ -4,17 +4,12 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use crate::common::cluster::tag_in;
-use crate::common::primaries::{await_well, id, join, slots_of};
-use crate::common::server::Server;
-use crate::common::wire::Wire;
+use crate::common::primaries::slots_of;
 use crate::common::{TESSERA, eventually};
+use tessera_testkit::{Cluster, Server, Wire, await_well, join};
 
 pub(crate) fn nodes<const N: usize>(root: &Path) -> [Server; N] {
     [(); N].map(|()| Server::tessera(root, &["--cluster-enabled", "yes"]))
-}
-
-pub(crate) fn place(server: &Server) -> String {
-    format!("127.0.0.1:{}", server.port)
 }
 
 /// Runs `tessera cluster` with the words of a line. Gives whether it has ended well, and its text.
@@ -48,18 +43,17 @@ fn slots_move_key_by_key_if_the_source_may_not_write_to_the_target() {
         ),
     ];
     for (setup, login) in setups {
-        let temp = tempfile::tempdir().expect("a directory");
-        let [source, target] = &nodes(temp.path());
-        join(&[source, target]);
+        let cluster = Cluster::shards(2).start();
+        let [source, target] = cluster.each();
         // The slots that move are at one of the ends of the source's range.
         let keys = [0, 8191].map(|slot| tag_in(&[(slot, slot)]));
         keys.iter().for_each(|key| drop(source.say(&format!("SET {key} v"))));
-        let weight = format!("--cluster-weight {}=1.002 --cluster-threshold 0.01", id(target));
+        let weight = format!("--cluster-weight {}=1.002 --cluster-threshold 0.01", target.id());
         let mut wires = [source, target].map(Server::wire);
         for wire in &mut wires {
             setup.iter().for_each(|line| assert_eq!(wire.say(line).text(), "OK"));
         }
-        let at = place(source);
+        let at = source.address();
         let text = run_well(&format!("apply rebalance {at} {weight} {login} --cluster-yes"));
         assert!(text.contains("The slots move key by key"), "{text}");
         assert_eq!(wires.map(|mut wire| wire.say("DBSIZE").integer()), [1, 1], "{text}");
@@ -82,7 +76,8 @@ fn empty_slots_move_together_without_primaryauth() {
     let mut wires = [old, new].map(Server::wire);
     wires.iter_mut().for_each(|wire| drop(wire.say("CONFIG SET requirepass pw")));
 
-    let text = run_well(&format!("apply grow {} {} -a pw --cluster-yes", place(old), place(new)));
+    let text =
+        run_well(&format!("apply grow {} {} -a pw --cluster-yes", old.address(), new.address()));
 
     let [stayed, moved] = wires.each_mut().map(|wire| wire.say("DBSIZE").integer());
     assert!(moved > 0 && stayed + moved == 20, "{text}");
@@ -91,10 +86,9 @@ fn empty_slots_move_together_without_primaryauth() {
 
 #[test]
 fn the_doctor_counts_keys_only_in_slots_that_have_some() {
-    let temp = tempfile::tempdir().expect("a directory");
-    let [one, other] = &nodes(temp.path());
-    join(&[one, other]);
-    run(&format!("doctor {}", place(one)));
+    let cluster = Cluster::shards(2).start();
+    let [one, other] = cluster.each();
+    run(&format!("doctor {}", one.address()));
     assert_eq!(calls(&mut other.wire(), "countkeysinslot"), 1);
 }
 
@@ -109,14 +103,14 @@ fn a_cluster_grows_with_min_replicas_to_write_and_the_doctor_names_who_refuses()
     for node in [old, new] {
         node.say("CONFIG SET min-replicas-to-write 1");
     }
-    let text = run_well(&format!("apply grow {} {} --cluster-yes", place(old), place(new)));
-    let refuses = format!("{} will refuse writes to its slots: min-replicas", place(new));
+    let text = run_well(&format!("apply grow {} {} --cluster-yes", old.address(), new.address()));
+    let refuses = format!("{} will refuse writes to its slots: min-replicas", new.address());
     assert!(text.contains(&refuses), "{text}");
     let [stayed, moved] = [old, new].map(|node| node.say("DBSIZE").integer());
     assert!(moved > 0 && stayed + moved == 100, "{stayed} and {moved}");
     assert_eq!(new.say("FUNCTION LIST").array().len(), 1);
-    let (is_well, text) = run(&format!("doctor {}", place(old)));
-    let refuses = format!("[ERR] {} refuses writes: min-replicas-to-write is 1", place(new));
+    let (is_well, text) = run(&format!("doctor {}", old.address()));
+    let refuses = format!("[ERR] {} refuses writes: min-replicas-to-write is 1", new.address());
     assert!(!is_well && text.contains(&refuses), "{text}");
 }
 
@@ -130,7 +124,7 @@ fn a_target_without_room_is_named_before_and_after() {
     let used: u64 = new.wire().info("memory", "mem_counted_for_evict").parse().expect("a number");
     new.say(&format!("CONFIG SET maxmemory {} maxmemory-policy allkeys-lru", used + 5_000_000));
     // A first part arrives, whose keys the second part evicts.
-    let (old_place, new_place) = (place(old), place(new));
+    let (old_place, new_place) = (old.address(), new.address());
     let text = run_well(&format!("plan grow {old_place} {new_place}"));
     assert!(text.contains(&format!("[WARNING] {new_place} will need about ")), "{text}");
     run_well(&format!("add-node {new_place} {old_place}"));
@@ -138,10 +132,10 @@ fn a_target_without_room_is_named_before_and_after() {
     let whole = "--cluster-from all --cluster-yes --cluster-use-atomic-slot-migration";
     let text = run_well(&format!(
         "reshard {old_place} --cluster-to {} --cluster-slots 3000 {whole}",
-        id(new)
+        new.id()
     ));
     assert!(text.contains("] 3000 of 3000 slots, ") && !text.contains("evicted"), "{text}");
-    let weight = format!("--cluster-weight {}=0.4", id(new));
+    let weight = format!("--cluster-weight {}=0.4", new.id());
     let (is_well, text) = run(&format!("apply rebalance {old_place} {weight} --cluster-yes"));
     assert!(!is_well && text.contains(&format!("{new_place} has evicted ")), "{text}");
 }
@@ -158,7 +152,7 @@ fn nodes_are_emptied_removed_and_saved() {
         node.say(&format!("CLUSTER MEET 127.0.0.1 {}", big.port));
     }
     await_well(&[&big, &first, &second]);
-    let (at, [to, one, other]) = (place(&big), [&big, &first, &second].map(id));
+    let (at, [to, one, other]) = (big.address(), [&big, &first, &second].map(Server::id));
     let slot = format!("--cluster-from {one} --cluster-to {to} --cluster-slots 1");
     let text = run_well(&format!("reshard {at} {slot} --cluster-yes"));
     assert!(text.contains("] 1 of 1 slots, ") && text.contains(" s left\n"), "{text}");

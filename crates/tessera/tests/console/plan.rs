@@ -10,11 +10,10 @@ use tessera_admin::ops::{Context, Error, Event, Operator, Options, Progress, Que
 use tessera_client::cluster::Connector;
 
 use crate::common::cluster::{seen_by, tag_in};
-use crate::common::primaries::{await_well, id, join, slots_of};
-use crate::common::server::Server;
-use crate::common::wire::{Reply, Wire};
+use crate::common::primaries::slots_of;
 use crate::common::{TESSERA, eventually, installed};
 use crate::running::Running;
+use tessera_testkit::{Cluster, Reply, Server, Wire, await_well, join};
 
 const NODE: [&str; 4] = ["--cluster-enabled", "yes", "--enable-debug-command", "yes"];
 
@@ -114,7 +113,7 @@ fn a_cluster_through_its_life() {
     assert_all_there(&members);
 
     // A shard leaves, with a node that has failed; programs hear of it.
-    let failed = id(replica);
+    let failed = replica.id();
     replica.signal(Signal::KILL);
     eventually("it has ended", || match Wire::connect(replica.port) {
         Ok(_) => Err("it takes connections".to_owned()),
@@ -139,7 +138,7 @@ fn slots_move_key_by_key_where_a_node_knows_no_other_way() {
     await_well(&[&ours, &theirs]);
     fill(&[&ours, &theirs]);
     // It is to have a little less than the other.
-    let weight = format!("{}=0.95", id(&theirs));
+    let weight = format!("{}=0.95", theirs.id());
     apply(&["rebalance", &place(&ours), "--cluster-weight", &weight]);
     assert_eq!([&ours, &theirs].map(slots_of), [8402, 7982]);
     assert_all_there(&[&ours, &theirs]);
@@ -213,10 +212,9 @@ fn an_interrupted_change_goes_on() {
 }
 
 /// Two primaries with equal numbers of slots and keys, and the keys of the first one.
-fn even_pair(root: &std::path::Path) -> ([Server; 2], [String; 8]) {
-    let options = ["--cluster-enabled", "yes", "--cluster-slot-stats-enabled", "yes"];
-    let nodes = [(); 2].map(|()| Server::tessera(root, &options));
-    join(&nodes.each_ref());
+fn even_pair() -> (tempfile::TempDir, [Server; 2], [String; 8]) {
+    let options = ["--cluster-slot-stats-enabled", "yes"];
+    let (temp, nodes) = Cluster::shards(2).args(&options).start().into_parts::<2>();
     let keys = [0, 8192].map(|first| {
         [0, 1, 2, 3, 4, 5, 6, 7].map(|at| tag_in(&[(first + at * 1000, first + at * 1000 + 99)]))
     });
@@ -224,13 +222,12 @@ fn even_pair(root: &std::path::Path) -> ([Server; 2], [String; 8]) {
         keys.iter().for_each(|key| assert_eq!(node.say(&format!("SET {key} v")).text(), "OK"));
     }
     let [keys, _] = keys;
-    (nodes, keys)
+    (temp, nodes, keys)
 }
 
 #[test]
 fn large_values_are_shared_out_by_their_bytes() {
-    let temp = tempfile::tempdir().expect("a directory");
-    let (nodes, keys) = even_pair(temp.path());
+    let (_temp, nodes, keys) = even_pair();
     keys.iter().for_each(|key| drop(nodes[0].say(&format!("SETRANGE {key} 100000 x"))));
     apply(&["rebalance", &place(&nodes[0]), "--cluster-by", "bytes"]);
     assert_eq!(nodes.each_ref().map(|node| node.say("DBSIZE").integer()), [4, 12]);
@@ -238,8 +235,7 @@ fn large_values_are_shared_out_by_their_bytes() {
 
 #[test]
 fn busy_slots_are_shared_out_by_their_load() {
-    let temp = tempfile::tempdir().expect("a directory");
-    let (nodes, keys) = even_pair(temp.path());
+    let (_temp, nodes, keys) = even_pair();
     let port = nodes[0].port;
     let _load =
         keys.map(|key| Running::start(&format!("cli -p {port} -r -1 -i 0.01 append {key} x")));

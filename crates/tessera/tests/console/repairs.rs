@@ -1,33 +1,37 @@
 //! `tessera cluster` hides no keys, keeps them durable, and reports what it could not do.
 
-use std::path::Path;
 use std::process::Command;
 
-use crate::common::primaries::{await_well, id, join, slots_of};
-use crate::common::server::{Server, start};
+use crate::common::primaries::slots_of;
 use crate::common::{TESSERA, eventually};
-use crate::operations::{nodes, place, run, run_well};
+use crate::operations::{nodes, run, run_well};
+use tempfile::TempDir;
+use tessera_testkit::{Cluster, Server, await_well, start};
 
-fn durable_node(root: &Path) -> Server {
-    let options = "--cluster-enabled yes --cluster-databases 4 --target-sync-replicas -1 \
-                   --enable-debug-command yes";
-    Server::tessera(root, &options.split(' ').collect::<Vec<_>>())
-}
+const DURABLE: [&str; 8] = [
+    "--cluster-enabled",
+    "yes",
+    "--cluster-databases",
+    "4",
+    "--target-sync-replicas",
+    "-1",
+    "--enable-debug-command",
+    "yes",
+];
 
 /// The first of them has slot 3300 (`{b}`).
-fn durable_pair(root: &Path) -> [Server; 2] {
-    let nodes = [(); 2].map(|()| durable_node(root));
-    join(&nodes.each_ref());
-    nodes.iter().for_each(|node| node.await_info("durable_writes", "yes"));
-    nodes
+fn durable_pair() -> (TempDir, [Server; 2]) {
+    let cluster = Cluster::shards(2).args(&DURABLE).start();
+    cluster.nodes.iter().for_each(|node| node.await_info("durable_writes", "yes"));
+    cluster.into_parts()
 }
 
 /// Puts three keys into database 2 of slot 3300. It moves the first, and copies the second.
 fn interrupt_move(source: &Server, target: &Server) {
     source.run_all(&["SELECT 2", "MSET {b}1 old {b}2 old {b}3 old"]);
-    target.run_all(&[&format!("CLUSTER SETSLOT 3300 IMPORTING {}", id(source))]);
+    target.run_all(&[&format!("CLUSTER SETSLOT 3300 IMPORTING {}", source.id())]);
     source.run_all(&[
-        &format!("CLUSTER SETSLOT 3300 MIGRATING {}", id(target)),
+        &format!("CLUSTER SETSLOT 3300 MIGRATING {}", target.id()),
         "SELECT 2",
         &format!("MIGRATE 127.0.0.1 {} {{b}}1 2 5000", target.port),
         &format!("MIGRATE 127.0.0.1 {} {{b}}2 2 5000 COPY", target.port),
@@ -48,28 +52,28 @@ fn assert_fails(line: &str, why: &str) {
 
 #[test]
 fn an_interrupted_durable_move_is_finished_forwards() {
-    let temp = tempfile::tempdir().expect("a directory");
-    let [one, other] = &durable_pair(temp.path());
+    let (_temp, pair) = durable_pair();
+    let [one, other] = &pair;
     for (tool, source, target) in [("fix", one, other), ("apply rebalance", other, one)] {
         interrupt_move(source, target);
         target.run_all(&["SELECT 2", "ASKING", "SET {b}2 stale"]);
-        run_well(&format!("{tool} {} --cluster-yes", place(source)));
+        run_well(&format!("{tool} {} --cluster-yes", source.address()));
         assert_eq!(values(target), ["old"; 3], "{tool}");
     }
 }
 
 #[test]
 fn unreachable_keys_are_reported_and_brought_back_without_undoing_a_write() {
-    let temp = tempfile::tempdir().expect("a directory");
-    let [owner, other] = &durable_pair(temp.path());
+    let (_temp, pair) = durable_pair();
+    let [owner, other] = &pair;
     interrupt_move(owner, other);
     other.run_all(&["SELECT 2", "ASKING", "SET {b}3 old", "CLUSTER SETSLOT 3300 STABLE"]);
     owner.run_all(&["CLUSTER SETSLOT 3300 STABLE", "SELECT 2", "SET {b}2 new"]);
-    let at = place(owner);
+    let at = owner.address();
     assert_fails(&format!("doctor {at}"), "has 3 key(s) that no client can reach");
-    assert_fails(&format!("apply shrink {at} {} --cluster-yes", place(other)), "would be lost");
-    assert_fails(&format!("rebalance {at} --cluster-weight {}=0", id(other)), "would be lost");
-    let all = format!("--cluster-from all --cluster-to {} --cluster-slots 8192", id(owner));
+    assert_fails(&format!("apply shrink {at} {} --cluster-yes", other.address()), "would be lost");
+    assert_fails(&format!("rebalance {at} --cluster-weight {}=0", other.id()), "would be lost");
+    let all = format!("--cluster-from all --cluster-to {} --cluster-slots 8192", owner.id());
     assert_fails(&format!("reshard {at} {all} --cluster-yes"), "would be lost");
     assert_fails(&format!("fix {at}"), "Found 1 key(s) in both");
     assert_eq!(values(owner), ["old", "new", "old"]);
@@ -80,10 +84,10 @@ fn unreachable_keys_are_reported_and_brought_back_without_undoing_a_write() {
 
 #[test]
 fn durable_keys_go_to_a_weaker_node_only_by_request() {
-    let temp = tempfile::tempdir().expect("a directory");
-    let [one, other] = &durable_pair(temp.path());
+    let (temp, pair) = durable_pair();
+    let [one, other] = &pair;
     let [weak] = &nodes(temp.path());
-    let [at, new] = [one, weak].map(place);
+    let [at, new] = [one, weak].map(Server::address);
     let refused =
         |line: &str| assert_fails(&format!("{line} --cluster-yes"), "no longer be durable");
     let text = run_well(&format!("apply grow {at} {new} --cluster-simulate --cluster-yes"));
@@ -94,7 +98,7 @@ fn durable_keys_go_to_a_weaker_node_only_by_request() {
     await_well(&[one, other, weak]);
     refused(&format!("rebalance {at} --cluster-use-empty-masters"));
     let reshard =
-        format!("reshard {at} --cluster-from all --cluster-slots 1 --cluster-to {}", id(weak));
+        format!("reshard {at} --cluster-from all --cluster-slots 1 --cluster-to {}", weak.id());
     refused(&reshard);
     run_well(&format!("{reshard} --cluster-yes --cluster-allow-durability-loss"));
     assert_eq!(slots_of(weak), 1);
@@ -102,15 +106,15 @@ fn durable_keys_go_to_a_weaker_node_only_by_request() {
 
 #[test]
 fn limits_are_obeyed_and_a_dead_node_fails_a_call() {
-    let (temp, single) = start(&[]);
-    let [one, mut other] = durable_pair(temp.path());
-    let at = place(&one);
+    let (_own, single) = start(&[]);
+    let (_temp, [one, mut other]) = durable_pair();
+    let at = one.address();
     single.run_all(&["MSET b 1 c 1"]);
-    run_well(&format!("import {at} --cluster-from {} --pattern b*", place(&single)));
+    run_well(&format!("import {at} --cluster-from {} --pattern b*", single.address()));
     run_well(&format!("call {at} flushdb -n 2"));
     assert_eq!([&single, &one].map(|node| node.say("DBSIZE").integer()), [1, 1]);
     other.kill();
-    assert_fails(&format!("call {at} echo -1"), &format!("not sent to {}", place(&other)));
+    assert_fails(&format!("call {at} echo -1"), &format!("not sent to {}", other.address()));
     assert_fails(&format!("set-timeout {at} 9000 --json"), "\"ok\": false");
 }
 
@@ -121,7 +125,7 @@ fn a_cluster_is_not_done_until_its_replicas_can_log_in() {
     for node in &all {
         node.run_all(&["CONFIG SET requirepass pw repl-diskless-sync-delay 0"]);
     }
-    let [one, other] = all.each_ref().map(place);
+    let [one, other] = all.each_ref().map(Server::address);
     let line = format!("apply create {one} {other} --cluster-replicas 1 --cluster-yes -a pw");
     assert_fails(&line, "set primaryauth");
     run_well(&format!("call {one} config set primaryauth pw -a pw"));
@@ -141,21 +145,20 @@ fn await_reply(node: &Server, line: &str, wanted: &str) {
 fn release(source: &Server, target: &Server, range: &str) {
     source.run_all(&["SET b old", "CONFIG SET cluster-manual-failover-timeout 600000"]);
     target.run_all(&["DEBUG SLOTMIGRATION PREVENT-FAILOVER 1"]);
-    source.run_all(&[&format!("CLUSTER MIGRATESLOTS SLOTSRANGE {range} NODE {}", id(target))]);
+    source.run_all(&[&format!("CLUSTER MIGRATESLOTS SLOTSRANGE {range} NODE {}", target.id())]);
     await_reply(source, "CLUSTER INFO", "cluster_slots_released:");
     await_reply(target, "CLUSTER INFO", "cluster_slots_incoming:");
 }
 
 #[test]
 fn slots_released_to_a_lost_shard_wait_for_the_command_that_doctor_names() {
-    let temp = tempfile::tempdir().expect("a directory");
-    let [source, mut target] = durable_pair(temp.path());
+    let (_temp, [source, mut target]) = durable_pair();
     release(&source, &target, "3300 3300");
     let command = "CLUSTER ADDSLOTSRANGE 3300 3300";
     assert!(source.say(command).text().contains("already busy"));
 
-    let doctor = format!("doctor {}", place(&source));
-    let remove = format!("del-node {} {}", place(&source), id(&target));
+    let doctor = format!("doctor {}", source.address());
+    let remove = format!("del-node {} {}", source.address(), target.id());
     target.kill();
     assert_fails(&doctor, command);
     assert_fails(&remove, command);
@@ -164,7 +167,7 @@ fn slots_released_to_a_lost_shard_wait_for_the_command_that_doctor_names() {
     target.restart_with(&["--cluster-config-file", "other.conf"]);
     await_reply(&source, "CLUSTER NODES", "noaddr");
     let (_, text) = run(&doctor);
-    assert!(text.contains(command) && !text.contains(&place(&target)), "{text}");
+    assert!(text.contains(command) && !text.contains(&target.address()), "{text}");
     await_reply(&source, command, "OK");
     assert_eq!(source.say("CLUSTER COUNTKEYSINSLOT 3300").integer(), 1);
     source.run_all(&["CONFIG SET cluster-allow-reads-when-down yes"]);
@@ -173,11 +176,10 @@ fn slots_released_to_a_lost_shard_wait_for_the_command_that_doctor_names() {
 
 #[test]
 fn a_dead_source_of_released_slots_is_removed_only_after_a_takeover() {
-    let temp = tempfile::tempdir().expect("a directory");
-    let [mut source, mut target] = durable_pair(temp.path());
-    let replica = durable_node(temp.path());
-    let [at, dead] = [&replica, &source].map(place);
-    let dead_id = id(&source);
+    let (temp, [mut source, mut target]) = durable_pair();
+    let replica = Server::tessera(temp.path(), &DURABLE);
+    let [at, dead] = [&replica, &source].map(Server::address);
+    let dead_id = source.id();
     run_well(&format!("add-node {at} {dead} --cluster-slave --cluster-master-id {dead_id}"));
     replica.await_info("sync_state", "in-sync");
     release(&source, &target, "0 8191");
@@ -202,11 +204,10 @@ fn a_dead_source_of_released_slots_is_removed_only_after_a_takeover() {
 
 #[test]
 fn released_slots_that_only_the_target_reports_are_found() {
-    let temp = tempfile::tempdir().expect("a directory");
-    let [mut source, target] = durable_pair(temp.path());
+    let (_temp, [mut source, target]) = durable_pair();
     release(&source, &target, "3300 3300");
-    let at = place(&target);
-    let remove = format!("del-node {at} {}", id(&source));
+    let at = target.address();
+    let remove = format!("del-node {at} {}", source.id());
     source.kill();
     assert_fails(&remove, "only copy of the released slots [3300]");
     for tool in ["doctor", "check"] {
@@ -216,12 +217,10 @@ fn released_slots_that_only_the_target_reports_are_found() {
 
 #[test]
 fn the_slots_of_a_dead_shard_are_covered_in_ranges() {
-    let temp = tempfile::tempdir().expect("a directory");
-    let [one, other, mut dead] = nodes(temp.path());
-    join(&[&one, &other, &dead]);
+    let (_temp, [one, other, mut dead]) = Cluster::shards(3).start().into_parts();
     dead.kill();
     one.run_all(&["CLUSTER DELSLOTS 11000"]);
-    let at = place(&one);
+    let at = one.address();
     let script = format!("echo yes | $0 cluster fix {at} --cluster-fix-with-unreachable-masters");
     let output = Command::new("sh").args(["-c", &script, TESSERA]).output().expect("a shell");
     assert!(output.status.success(), "{output:?}");
@@ -232,25 +231,26 @@ fn the_slots_of_a_dead_shard_are_covered_in_ranges() {
 
 #[test]
 fn a_removed_node_joins_again_when_its_ban_ends() {
-    let temp = tempfile::tempdir().expect("a directory");
-    let all: [Server; 3] = nodes(temp.path());
-    join(&all.each_ref());
+    let (_temp, all) = Cluster::shards(3).start().into_parts::<3>();
     for node in &all {
         node.run_all(&["CONFIG SET cluster-blacklist-ttl 7"]);
     }
     for change in ["shrink", "grow"] {
-        run_well(&format!("apply {change} {} {} --cluster-yes", place(&all[0]), place(&all[2])));
+        run_well(&format!(
+            "apply {change} {} {} --cluster-yes",
+            all[0].address(),
+            all[2].address()
+        ));
     }
     assert!(slots_of(&all[2]) > 5000);
 }
 
 #[test]
 fn a_durable_source_releases_only_an_empty_slot_and_only_if_it_replies() {
-    let temp = tempfile::tempdir().expect("a directory");
-    let [mut source, target] = durable_pair(temp.path());
+    let (_temp, [mut source, target]) = durable_pair();
     interrupt_move(&source, &target);
     let take =
-        |slot: u16| target.say(&format!("CLUSTER SETSLOT {slot} NODE {}", id(&target))).text();
+        |slot: u16| target.say(&format!("CLUSTER SETSLOT {slot} NODE {}", target.id())).text();
     assert!(take(3300).contains("still has keys"));
     assert_eq!(take(1), "OK");
     source.kill();

@@ -7,12 +7,10 @@ use std::process::{Command, Stdio};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::common::primaries::{await_well, id, join};
-use crate::common::server::{Server, start};
 use crate::common::values::{fill, read};
-use crate::common::wire::Reply;
 use crate::common::{TESSERA, installed, redis8_server, valkey_server};
 use crate::running::Running;
+use tessera_testkit::{Reply, Server, await_well, join, start};
 
 /// Made by the `cluster backup` that wrote no manifest, while slot 3300 (`{b}`) was moving.
 const OLD_BACKUP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/console/old-backup");
@@ -186,7 +184,7 @@ fn a_backup_that_cannot_be_restored_writes_nothing() {
     };
 
     let files = std::fs::read_dir(&backup).expect("a directory").flatten().map(|file| file.path());
-    let mut files = files.filter(|path| path.to_string_lossy().contains(&id(&nodes[1])));
+    let mut files = files.filter(|path| path.to_string_lossy().contains(&nodes[1].id()));
     let last = files.next().expect("the second shard's file");
     let mut bytes = std::fs::read(&last).expect("readable");
     let at = bytes.windows(8).position(|text| text == b"precious").expect("the value");
@@ -289,11 +287,11 @@ fn keys_follow_a_slot_that_is_moving() {
     let (temp, single) = start(&[]);
     let nodes = cluster::<2>(&temp);
     single.run_all(&["SET {b}small 1", "SETRANGE {b}large 700000 x"]);
-    nodes[1].run_all(&[&format!("CLUSTER SETSLOT 3300 IMPORTING {}", id(&nodes[0]))]);
-    nodes[0].run_all(&[&format!("CLUSTER SETSLOT 3300 MIGRATING {}", id(&nodes[1]))]);
+    nodes[1].run_all(&[&format!("CLUSTER SETSLOT 3300 IMPORTING {}", nodes[0].id())]);
+    nodes[0].run_all(&[&format!("CLUSTER SETSLOT 3300 MIGRATING {}", nodes[1].id())]);
     restore(&nodes[0], &dump(&single), &[]);
     for node in nodes.iter().rev() {
-        node.run_all(&[&format!("CLUSTER SETSLOT 3300 NODE {}", id(&nodes[1]))]);
+        node.run_all(&[&format!("CLUSTER SETSLOT 3300 NODE {}", nodes[1].id())]);
     }
     assert_same(&nodes[1..], &[single]);
 }

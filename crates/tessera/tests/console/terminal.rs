@@ -10,8 +10,8 @@ use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use crate::common::server::{Server, start};
 use crate::common::{eventually, installed, own_client};
+use tessera_testkit::{Server, start};
 
 const LINES: u16 = 24;
 const COLUMNS: u16 = 80;

@@ -4,8 +4,7 @@
 use std::process::{Command, Stdio};
 
 use crate::common::own_client;
-use crate::common::primaries::await_well;
-use crate::common::server::Server;
+use tessera_testkit::{Server, await_well};
 
 /// The commands of all `console` blocks, each with its output.
 fn steps(page: &str) -> Vec<(&str, &str)> {

@@ -2,10 +2,10 @@
 
 use std::process::{Command, Stdio};
 
-use crate::common::cluster::Cluster;
-use crate::common::wire::Wire;
+use crate::common::cluster::UpCluster;
 use crate::common::{TESSERA, eventually, free_ports, installed};
 use crate::terminal::Terminal;
+use tessera_testkit::Wire;
 
 /// Waits until a line of the screen has all these words.
 #[track_caller]
@@ -21,7 +21,7 @@ fn await_line(terminal: &Terminal, words: &[&str]) {
 fn a_failover_is_seen_as_it_happens() {
     let script = installed("script");
     let home = tempfile::tempdir().expect("a directory");
-    let mut cluster = Cluster::start(&[]);
+    let mut cluster = UpCluster::start(&[]);
     let shards = cluster.shards();
     let place = |port: u16| format!("127.0.0.1:{port}");
     let (primary, replica) = (place(shards[0].primary), place(shards[0].replicas[0]));

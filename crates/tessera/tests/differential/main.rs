@@ -175,7 +175,7 @@ fn replies_of_the_proxy_port_are_those_of_one_valkey() {
     let peer = Peer::start_program(&valkey_server(), &WITH_DEBUG);
     let (cluster, port) = proxy::start();
     compare_with(peer, Kind::Valkey91, Some(port));
-    let mut wire = common::wire::Wire::connect(cluster.ports()[0]).expect("it runs");
+    let mut wire = tessera_testkit::Wire::connect(cluster.ports()[0]).expect("it runs");
     assert_ne!(wire.info("stats", "proxy_transactions"), "0", "commands have spanned shards");
 }
 

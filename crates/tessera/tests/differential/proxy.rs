@@ -1,16 +1,16 @@
 //! The cluster behind the proxy port, and the commands in which it differs from one server.
 
 use crate::agree::{name, word};
-use crate::common::cluster::Cluster;
-use crate::common::wire::Wire;
+use crate::common::cluster::UpCluster;
 use crate::common::{TESSERA, free_ports};
 use crate::draw::Request;
 use crate::harness::reply::Value;
+use tessera_testkit::Wire;
 
 /// Three primaries, and the proxy port of the first.
-pub(crate) fn start() -> (Cluster, u16) {
+pub(crate) fn start() -> (UpCluster, u16) {
     let config = ["cluster-databases 16", "enable-debug-command yes"];
-    let (cluster, port) = (Cluster::start_as(TESSERA.as_ref(), 0, &config), free_ports(1));
+    let (cluster, port) = (UpCluster::start_as(TESSERA.as_ref(), 0, &config), free_ports(1));
     let mut wire = Wire::connect(cluster.ports()[0]).expect("it runs");
     assert_eq!(wire.say(&format!("CONFIG SET proxy-port {port}")).text(), "OK");
     (cluster, port)

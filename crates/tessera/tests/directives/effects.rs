@@ -1,7 +1,7 @@
 //! The directives that have an effect, and which test sees it.
 
-use super::common::wire::Wire;
 use super::seen::*;
+use tessera_testkit::Wire;
 
 /// Where the effect of a directive is seen.
 pub(crate) enum Seen {

@@ -14,14 +14,13 @@ use std::net::TcpStream;
 use std::path::Path;
 
 use Seen::{By, Running, Started, Unseen};
-use common::server::{Server, start};
-use common::wire::{Reply, Wire};
 use common::{eventually, free_ports};
 use effects::{EFFECTS, Seen};
 use rustix::process::Signal;
 use seen::ok;
 use tessera_config::value::Kind;
 use tessera_config::{Config, Directive, SetContext, directives, find};
+use tessera_testkit::{Reply, Server, Wire, start};
 
 #[test]
 fn the_table_and_this_list_agree() {

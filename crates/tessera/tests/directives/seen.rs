@@ -6,10 +6,9 @@ use std::os::unix::net::UnixDatagram;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use super::common::server::{Server, start};
-use super::common::wire::{Reply, Wire};
 use super::common::{TEST_TIMEOUT, await_halted, eventually, free_ports};
 use rustix::process::Signal;
+use tessera_testkit::{Reply, Server, Wire, start};
 
 pub(crate) fn ok(wire: &mut Wire, line: &str) {
     assert_eq!(wire.say(line).text(), "OK", "{line}");

@@ -6,11 +6,10 @@ use std::process::{Child, Command, Output, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::common::primaries::{await_well, id, join, slots_of};
-use crate::common::server::{Server, start};
-use crate::common::wire::{Reply, Wire, field_of};
+use crate::common::primaries::slots_of;
 use crate::common::{TESSERA, eventually};
 use crate::fixture::{Fixture, NODES, copies};
+use tessera_testkit::{Cluster, Reply, Server, Wire, await_well, field_of};
 
 /// A key of each of the three shards, in their order.
 const KEYS: [&str; 3] = ["b", "c", "a"];
@@ -68,7 +67,7 @@ fn a_journal_has_the_changes_that_nodes_conf_lacks() {
         let before = fixture.text("nodes.conf");
         assert!(!before.contains(" 0-299\n"), "{before}");
         let node = fixture.start("server --cluster-enabled yes");
-        assert!(before.starts_with(&id(&node)));
+        assert!(before.starts_with(&node.id()));
         assert_eq!(slots_of(&node), 300);
         eventually("nodes.conf catches up", || {
             let text = fixture.text("nodes.conf");
@@ -158,8 +157,7 @@ fn a_backup_restores_every_value() {
     for fixture in copies("backup", 2) {
         let check = Command::new(TESSERA).arg("check-backup").arg(fixture.dir()).output().unwrap();
         assert!(check.status.success(), "{check:?}");
-        let (_temp, node) = start(&["--cluster-enabled", "yes"]);
-        join(&[&node]);
+        let (_temp, [node]) = Cluster::shards(1).start().into_parts();
         let output = restore(&fixture, &node);
         assert!(output.status.success(), "{output:?}");
         for key in KEYS {
@@ -172,8 +170,7 @@ fn a_backup_restores_every_value() {
 #[test]
 fn the_manifest_of_a_backup_reveals_a_changed_file() {
     for fixture in copies("backup", 3) {
-        let (_temp, node) = start(&["--cluster-enabled", "yes"]);
-        join(&[&node]);
+        let (_temp, [node]) = Cluster::shards(1).start().into_parts();
         let changed = fixture.text("nodes.json").replacen(' ', "\t", 1);
         fs::write(fixture.dir().join("nodes.json"), changed).unwrap();
         let output = restore(&fixture, &node);

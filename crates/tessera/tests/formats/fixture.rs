@@ -6,9 +6,8 @@ use std::path::{Path, PathBuf};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::common::server::Server;
-use crate::common::wire::{Reply, Wire};
 use crate::common::{TESSERA, free_ports};
+use tessera_testkit::{Reply, Server, Wire};
 
 /// The released commits. The first one wrote format 1.
 const RELEASES: [&str; 5] = ["0aae6f0", "08bc06a0", "a296b8aa", "4e7bf0c1", "cff4d892"];

@@ -6,12 +6,11 @@ use std::process::{Command, Stdio};
 
 use crate::cluster::variable;
 use crate::common::autopilot::status;
-use crate::common::primaries::{id, join, slots_of};
-use crate::common::server::{Server, start};
-use crate::common::wire::{Reply, field_of};
+use crate::common::primaries::slots_of;
 use crate::common::{TESSERA, eventually};
 use crate::fixture::{Fixture, NODES, copies};
 use crate::moves::get;
+use tessera_testkit::{Reply, Server, field_of, join, start};
 
 /// The keys are `key:0` and so on, and each has its number as its value.
 const KEYS: i64 = 60;
@@ -88,13 +87,13 @@ fn autopilot_finishes_an_interrupted_drain_with_all_keys() {
             let drained = status(&nodes[0], "drained");
             if drained.len() == 2 { Ok(drained) } else { Err(status(&nodes[0], "text").concat()) }
         });
-        assert!(drained.contains(&id(&nodes[0])));
+        assert!(drained.contains(&nodes[0].id()));
         assert_keys(&nodes[0]);
         eventually("the other nodes have two copies of each key", || {
             let sum: i64 = nodes.iter().map(|node| node.say("DBSIZE").integer()).sum();
             if sum == 2 * KEYS { Ok(()) } else { Err(sum.to_string()) }
         });
-        for node in nodes.iter().filter(|node| drained.contains(&id(node))) {
+        for node in nodes.iter().filter(|node| drained.contains(&node.id())) {
             assert_eq!((slots_of(node), node.say("DBSIZE").integer()), (0, 0));
         }
         nodes.iter().for_each(assert_shared_settings);

@@ -2,11 +2,10 @@
 
 use std::process::{Command, Stdio};
 
-use crate::common::primaries::{await_orphan_check, await_well};
-use crate::common::server::Server;
-use crate::common::wire::{Reply, Wire};
+use crate::common::primaries::await_orphan_check;
 use crate::common::{TESSERA, eventually};
 use crate::fixture::Fixture;
+use tessera_testkit::{Reply, Server, Wire, await_well};
 
 /// The commit that wrote the files.
 const WRITER: &str = "5547d138";

@@ -1,10 +1,9 @@
 //! A cluster with a password, and no `cluster-bus-secret`, keeps strangers off its bus.
 
-use crate::common::server::Server;
-use crate::common::wire::{Wire, field_of};
 use crate::common::{TESSERA, eventually, installed, valkey_server};
 use std::path::Path;
 use std::process::Command;
+use tessera_testkit::{Server, Wire, field_of};
 
 const CLUSTER: [&str; 2] = ["--cluster-enabled", "yes"];
 const GUARDED: [&str; 4] = ["--cluster-enabled", "yes", "--requirepass", "secret"];

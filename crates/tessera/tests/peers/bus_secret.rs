@@ -1,10 +1,8 @@
 //! Nodes that share a secret (`cluster-bus-secret`) form a cluster, and others stay out of it
 //! unless they are trusted.
 
-use crate::common::primaries::{await_well, join};
-use crate::common::server::Server;
-use crate::common::wire::field_of;
 use crate::common::{eventually, installed};
+use tessera_testkit::{Server, await_well, field_of, join};
 
 const CLUSTER: [&str; 4] = ["--cluster-enabled", "yes", "--cluster-node-timeout", "3000"];
 const SECRET: &str = "c2f2e0a1d7604d7c9a55";

@@ -1,8 +1,7 @@
 //! The filters of CLIENT LIST and CLIENT KILL choose the same clients as in Valkey 9.1.
 
-use crate::common::server::{Server, start};
 use crate::common::valkey_server;
-use crate::common::wire::Wire;
+use tessera_testkit::{Server, Wire, start};
 
 /// The commands that make each client what it is. The first client asks.
 const CLIENTS: [&[&str]; 5] = [

@@ -1,8 +1,7 @@
 //! Rules of users beside the peers: those about databases, and the names that rules may have.
 
-use crate::common::server::{Server, start};
-use crate::common::wire::Reply;
 use crate::common::{redis8_server, valkey_server};
+use tessera_testkit::{Reply, Server, start};
 
 /// A line is the administrator's, or the user's if it begins with `>`.
 const STORY: &str = "

@@ -3,8 +3,6 @@
 use crate::await_same_offset;
 use crate::common::cluster::tag_in;
 use crate::common::load::{Write, Writer, assert_holds};
-use crate::common::server::Server;
-use crate::common::wire::field_of;
 use crate::common::{TESSERA, await_halted, eventually, installed, redis8_server, valkey_server};
 use crate::mixed::{CLUSTER, THIRDS, await_link, await_seen, await_state_ok};
 use crate::mixed::{deal_slots, meet, replicate};
@@ -12,6 +10,7 @@ use rustix::process::Signal;
 use std::path::Path;
 use std::process::Command;
 use std::time::Instant;
+use tessera_testkit::{Server, field_of};
 
 /// Replicas stay in their shards, and get their data at once.
 const SETTLED: [&str; 4] =

@@ -6,28 +6,17 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use crate::common::cluster::{seen_by, tag_in};
-use crate::common::primaries::{await_well, id};
-use crate::common::server::Server;
-use crate::common::wire::{Reply, field_of};
 use crate::common::{eventually, installed, own_client, valkey_server};
+use crate::mixed::THIRDS;
 use tempfile::TempDir;
-
-/// Slots of three shards, as `redis-cli --cluster create` deals them.
-const THIRDS: [(u16, u16); 3] = [(0, 5460), (5461, 10_922), (10_923, 16_383)];
+use tessera_testkit::{Cluster, Reply, Server, await_well, field_of};
 
 /// Three primaries that serve all slots.
 fn three_primaries() -> (TempDir, [Server; 3]) {
-    let temp = tempfile::tempdir().expect("a directory");
-    let config = ["--cluster-enabled", "yes", "--cluster-node-timeout", "2000"];
-    let config = [&config[..], &["--enable-debug-command", "yes"]].concat();
-    let servers = [(); 3].map(|()| Server::tessera(temp.path(), &config));
-    for (at, (server, (first, last))) in servers.iter().zip(THIRDS).enumerate() {
-        server.say(&format!("CLUSTER SET-CONFIG-EPOCH {}", at + 1));
-        server.say(&format!("CLUSTER ADDSLOTSRANGE {first} {last}"));
-        servers[0].say(&format!("CLUSTER MEET 127.0.0.1 {}", server.port));
-    }
-    await_assigned(&servers.each_ref(), 16_384);
-    (temp, servers)
+    let config = ["--cluster-node-timeout", "2000", "--enable-debug-command", "yes"];
+    let cluster = Cluster::shards(3).slot_ranges(&THIRDS).args(&config).start();
+    await_assigned(&cluster.all(), 16_384);
+    cluster.into_parts()
 }
 
 /// Waits until all of these nodes know of so many slots' owners, and each other.
@@ -138,8 +127,8 @@ fn move_one_key(slot: u16, source: &Server, target: &Server) -> [String; 7] {
         assert_eq!(source.say(&format!("SET {key} v")).text(), "OK");
     }
     for (node, line) in [
-        (target, format!("CLUSTER SETSLOT {slot} IMPORTING {}", id(source))),
-        (source, format!("CLUSTER SETSLOT {slot} MIGRATING {}", id(target))),
+        (target, format!("CLUSTER SETSLOT {slot} IMPORTING {}", source.id())),
+        (source, format!("CLUSTER SETSLOT {slot} MIGRATING {}", target.id())),
         (source, format!("MIGRATE 127.0.0.1 {} {} 0 5000", target.port, keys[0])),
     ] {
         assert_eq!(node.say(&line).text(), "OK", "{line}");

@@ -1,11 +1,10 @@
 //! Every command of the data types, with each of its options, sends `keymiss` for the keys that
 //! Valkey 9.1 sends it for. Commands that Valkey lacks are compared with Redis 8.8.
 
-use crate::common::server::Server;
-use crate::common::wire::{Reply, Wire};
 use crate::common::{redis8_server, valkey_server};
 use std::collections::BTreeSet;
 use std::path::Path;
+use tessera_testkit::{Reply, Server, Wire};
 
 /// The groups of commands, each with a command that makes one of its keys. Keys are `k0`, `k1` ...
 const GROUPS: &[(&str, &str)] = &[

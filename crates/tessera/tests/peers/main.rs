@@ -27,7 +27,7 @@ mod takeover;
 mod types;
 
 use common::eventually;
-use common::server::Server;
+use tessera_testkit::Server;
 
 /// Waits until both are at the same offset.
 #[track_caller]

@@ -9,9 +9,8 @@ use tessera_admin::view::{SeenNode, Shard, shards};
 
 use crate::await_same_offset;
 use crate::common::cluster::{assert_one_owner_each, seen_by, tag_in};
-use crate::common::server::Server;
-use crate::common::wire::{Reply, Wire, field_of};
 use crate::common::{eventually, installed, valkey_server};
+use tessera_testkit::{Reply, Server, Wire, field_of};
 
 /// Slots of three shards, as `redis-cli --cluster create` deals them.
 pub(crate) const THIRDS: [(u16, u16); 3] = [(0, 5460), (5461, 10_922), (10_923, 16_383)];

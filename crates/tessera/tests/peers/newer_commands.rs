@@ -2,10 +2,9 @@
 //! in both directions.
 
 use crate::await_same_offset;
-use crate::common::server::Server;
-use crate::common::wire::Reply;
 use crate::common::{eventually, installed, redis8_server, valkey_server};
 use crate::types::follow;
+use tessera_testkit::{Reply, Server};
 
 /// Writes that Redis 7.0 does not have. `%` is a prefix of keys.
 const WRITES: &str = "

@@ -1,10 +1,9 @@
 //! MONITOR, SLOWLOG, COMMANDLOG and LATENCY show what Redis 7.0 and Valkey 8.1 show.
 
 use crate::common::modules::SAMPLES;
-use crate::common::server::Server;
-use crate::common::wire::{Reply, Wire, command};
 use crate::common::{installed, valkey_server};
 use std::path::PathBuf;
+use tessera_testkit::{Reply, Server, Wire, command};
 
 /// Commands whose lines in MONITOR are compared.
 const SHOWN: &[&str] = &[

@@ -4,8 +4,8 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use crate::common::server::Server;
 use crate::common::{eventually, own_client};
+use tessera_testkit::Server;
 
 /// Runs a line of the shell with the password in the environment. Gives its output if it succeeds.
 fn shell(line: &str) -> Result<String, String> {

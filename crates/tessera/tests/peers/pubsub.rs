@@ -4,11 +4,10 @@
 //!
 //! `TESSERA_DIFFERENTIAL_SECONDS` runs it for that long, with new seeds.
 
-use crate::common::server::Server;
-use crate::common::wire::{Reply, Wire};
 use crate::common::{eventually, valkey_server};
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use tessera_testkit::{Reply, Server, Wire};
 
 const CLIENTS: usize = 4;
 const STEPS: usize = 150;

@@ -1,11 +1,9 @@
 //! Moving in from Redis 8, and the way back to Redis and Valkey.
 
 use crate::await_same_offset;
-use crate::common::primaries::{id, join, shard};
-use crate::common::server::Server;
-use crate::common::wire::Reply;
 use crate::common::{eventually, free_ports, http, installed, redis8_server, valkey_server};
 use rustix::process::Signal;
+use tessera_testkit::{Cluster, Reply, Server, join, meet, replicate};
 
 const CLUSTER: [&str; 4] = ["--cluster-enabled", "yes", "--cluster-node-timeout", "1000"];
 const AT_ONCE: [&str; 2] = ["--repl-diskless-sync-delay", "0"];
@@ -205,7 +203,7 @@ fn a_replica_that_has_halted_stands_for_no_election() {
     let temp = tempfile::tempdir().expect("a directory");
     let primary = Server::peer(&redis, temp.path(), &[&CLUSTER[..], &AT_ONCE, &FUTURE].concat());
     let replica = Server::tessera(temp.path(), &CLUSTER);
-    shard(&primary, &replica);
+    Cluster::shards(1).replicas_of(&[0]).form(&[&primary, &replica]);
     primary.run_all(&["FUTURE list x"]);
     replica.await_info("slave_priority", "0");
     eventually("it refuses", || {
@@ -308,23 +306,18 @@ fn the_files_of_nodes_whose_slot_has_moved_away_and_back_mean_the_same_to_others
     let config = [&CLUSTER[..], &APPEND].concat();
     let [mut home, other, mut replica] = [(); 3].map(|()| Server::tessera(temp.path(), &config));
     join(&[&home, &other]);
-    home.run_all(&[&format!("CLUSTER MEET 127.0.0.1 {}", replica.port), "SET b 1"]);
-    eventually("the replica follows", || {
-        match replica.say(&format!("CLUSTER REPLICATE {}", id(&home))) {
-            Reply::Error(why) => Err(why),
-            _ => Ok(()),
-        }
-    });
-    replica.await_info("master_link_status", "up");
+    home.run_all(&["SET b 1"]);
+    meet(&[&home, &other], &[&replica]);
+    replicate(&replica, &home);
 
     // When slot 3300 moves away key by key, and back as a whole.
     for (node, line) in [
-        (&other, format!("CLUSTER SETSLOT 3300 IMPORTING {}", id(&home))),
-        (&home, format!("CLUSTER SETSLOT 3300 MIGRATING {}", id(&other))),
+        (&other, format!("CLUSTER SETSLOT 3300 IMPORTING {}", home.id())),
+        (&home, format!("CLUSTER SETSLOT 3300 MIGRATING {}", other.id())),
         (&home, format!("MIGRATE 127.0.0.1 {} b 0 20000", other.port)),
-        (&other, format!("CLUSTER SETSLOT 3300 NODE {}", id(&other))),
-        (&home, format!("CLUSTER SETSLOT 3300 NODE {}", id(&other))),
-        (&other, format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3300 3300 NODE {}", id(&home))),
+        (&other, format!("CLUSTER SETSLOT 3300 NODE {}", other.id())),
+        (&home, format!("CLUSTER SETSLOT 3300 NODE {}", other.id())),
+        (&other, format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3300 3300 NODE {}", home.id())),
     ] {
         node.run_all(&[&line]);
     }

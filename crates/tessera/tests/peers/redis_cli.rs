@@ -6,12 +6,11 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use crate::common::server::{Server, start};
-use crate::common::wire::{Reply, Wire};
 use crate::common::{
     TESSERA, TEST_TIMEOUT, eventually, free_ports, installed, own_client, print_tail,
 };
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
+use tessera_testkit::{Reply, Server, Wire, start};
 
 const PASSWORD: &str = "a secret";
 

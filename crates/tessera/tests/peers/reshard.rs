@@ -6,14 +6,11 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use crate::common::cluster::tag_in;
-use crate::common::primaries::{
-    Counters, await_orphan_check, await_well, contents, id, join, slots_of,
-};
-use crate::common::server::Server;
+use crate::common::primaries::{Counters, await_orphan_check, contents, slots_of};
 use crate::common::values::fill;
-use crate::common::wire::{Reply, field_of};
 use crate::common::{eventually, installed, own_client, valkey_server};
 use redis::cluster::ClusterClient;
+use tessera_testkit::{Cluster, Reply, Server, await_well, field_of, join, meet};
 
 const CLUSTER: [&str; 4] = ["--cluster-enabled", "yes", "--cluster-node-timeout", "3000"];
 
@@ -55,7 +52,7 @@ impl Cli {
     /// Moves so many slots, the lowest that the source has.
     #[track_caller]
     fn reshard(&self, from: &Server, to: &Server, slots: u16) {
-        let (from_id, to_id) = (id(from), id(to));
+        let (from_id, to_id) = (from.id(), to.id());
         let slots = slots.to_string();
         self.run(
             "reshard",
@@ -85,11 +82,9 @@ fn node_of(peer: Option<&Path>, dir: &Path, options: &[&str]) -> Server {
 #[track_caller]
 fn moves_both_ways(cli: &Cli, peer: Option<&Path>) {
     const MOVED: u16 = 4;
-    let temp = tempfile::tempdir().expect("a directory");
     // Given: two primaries. The first has values of every type in one of its first slots.
-    let ours = Server::tessera(temp.path(), &CLUSTER);
-    let theirs = node_of(peer, temp.path(), &CLUSTER);
-    join(&[&ours, &theirs]);
+    let (_temp, [ours, theirs]) =
+        Cluster::shards(2).peer(1, peer).args(&CLUSTER).start().into_parts();
     let tag = tag_in(&[(1, MOVED - 1)]);
     fill(&ours, &format!("{{{tag}}}"));
     let before = contents(&ours);
@@ -166,7 +161,7 @@ fn grows_and_shrinks(cli: &Cli, peer: Option<&Path>) {
     cli.run("add-node", &third, &[&address(&first)]);
     await_well(&[&first, &second, &third]);
     await_agreement(cli, &first);
-    let weight = format!("{}=0.005", id(&third));
+    let weight = format!("{}=0.005", third.id());
     let threshold = ["--cluster-threshold", "1", "--cluster-use-empty-masters"];
     cli.run("rebalance", &first, &[&["--cluster-weight", &weight][..], &threshold].concat());
     let slots = slots_of(&third);
@@ -175,7 +170,7 @@ fn grows_and_shrinks(cli: &Cli, peer: Option<&Path>) {
     await_agreement(cli, &first);
 
     // And a replica of it too.
-    let primary = id(&third);
+    let primary = third.id();
     cli.run(
         "add-node",
         &replica,
@@ -199,7 +194,7 @@ fn grows_and_shrinks(cli: &Cli, peer: Option<&Path>) {
     assert!(text.contains("keys in 3 "), "{text}");
 
     // When it gives its slots back, then it can go, and its replica.
-    cli.run("del-node", &first, &[&id(&replica)]);
+    cli.run("del-node", &first, &[&replica.id()]);
     cli.reshard(&third, &first, slots as u16);
     counters.stop();
     await_agreement(cli, &first);
@@ -227,9 +222,7 @@ fn a_node_of_redis_or_valkey_joins_and_leaves_under_load() {
 
 /// The data of a server without a cluster comes into one.
 fn imports(cli: &Cli, source: Option<&Path>) {
-    let temp = tempfile::tempdir().expect("a directory");
-    let [first, second] = [(); 2].map(|()| Server::tessera(temp.path(), &CLUSTER));
-    join(&[&first, &second]);
+    let (temp, [first, second]) = Cluster::shards(2).args(&CLUSTER).start().into_parts();
     let source = node_of(source, temp.path(), &[]);
     fill(&source, "all");
     let before = contents(&source);
@@ -264,7 +257,7 @@ fn data_is_imported_into_a_cluster() {
 /// Makes a replica of a primary, and waits until it has the data.
 #[track_caller]
 fn replicate(replica: &Server, primary: &Server) {
-    let id = id(primary);
+    let id = primary.id();
     eventually("CLUSTER REPLICATE is taken", || {
         match replica.say(&format!("CLUSTER REPLICATE {id}")) {
             Reply::Status(_) => Ok(()),
@@ -305,17 +298,8 @@ fn mend(cli: &Cli, address: &str) {
 /// is left open, and every key is there, once.
 fn survives_a_kill(cli: &Cli, kills_target: bool) {
     const MOVED: u16 = 120;
-    let temp = tempfile::tempdir().expect("a directory");
-    let [mut source, mut target, third, first_replica, second_replica] =
-        [(); 5].map(|()| Server::tessera(temp.path(), &CLUSTER));
-    let all = [&source, &target, &third, &first_replica, &second_replica];
-    join(&all[..3]);
-    for replica in &all[3..] {
-        source.say(&format!("CLUSTER MEET 127.0.0.1 {}", replica.port));
-    }
-    await_well(&all);
-    replicate(&first_replica, &source);
-    replicate(&second_replica, &target);
+    let (_temp, [mut source, mut target, third, first_replica, second_replica]) =
+        Cluster::shards(3).replicas_of(&[0, 1]).args(&CLUSTER).start().into_parts();
 
     // Given: keys in all slots that are to move.
     let tags: Vec<String> = (0..MOVED).map(|slot| tag_in(&[(slot, slot)])).collect();
@@ -329,7 +313,7 @@ fn survives_a_kill(cli: &Cli, kills_target: bool) {
     drop(wire);
 
     // When one of the two dies while they move.
-    let (address, from, to) = (format!("127.0.0.1:{}", third.port), id(&source), id(&target));
+    let (address, from, to) = (format!("127.0.0.1:{}", third.port), source.id(), target.id());
     let before = slots_of(&target);
     let mut reshard = Command::new(&cli.0)
         .args(["--cluster", "reshard", &address, "--cluster-from", &from, "--cluster-to", &to])
@@ -375,14 +359,13 @@ fn survives_a_kill(cli: &Cli, kills_target: bool) {
 #[test]
 fn slots_that_were_left_open_between_makes_are_mended() {
     for (cli, peer) in Cli::with_their_servers() {
-        let temp = tempfile::tempdir().expect("a directory");
-        let nodes = [None, Some(&*peer)].map(|make| node_of(make, temp.path(), &CLUSTER));
-        join(&[&nodes[0], &nodes[1]]);
+        let (_temp, nodes) =
+            Cluster::shards(2).peer(1, &*peer).args(&CLUSTER).start().into_parts::<2>();
         fill(&nodes[0], &format!("{{{}}}", tag_in(&[(2, 2)])));
         let before = contents(&nodes[0]);
         for (from, to) in [(&nodes[0], &nodes[1]), (&nodes[1], &nodes[0])] {
-            assert_eq!(to.say(&format!("CLUSTER SETSLOT 2 IMPORTING {}", id(from))).text(), "OK");
-            assert_eq!(from.say(&format!("CLUSTER SETSLOT 2 MIGRATING {}", id(to))).text(), "OK");
+            assert_eq!(to.say(&format!("CLUSTER SETSLOT 2 IMPORTING {}", from.id())).text(), "OK");
+            assert_eq!(from.say(&format!("CLUSTER SETSLOT 2 MIGRATING {}", to.id())).text(), "OK");
             mend(&cli, &format!("127.0.0.1:{}", from.port));
             assert_eq!(contents(to), before);
         }
@@ -393,15 +376,13 @@ fn slots_that_were_left_open_between_makes_are_mended() {
 fn our_fix_loses_no_key_of_slots_that_are_mostly_on_their_target() {
     const SLOTS: u16 = 60;
     // Given: three of five keys of each slot have moved. Every other slot was closed afterward.
-    let temp = tempfile::tempdir().expect("a directory");
-    let [source, target] = [(); 2].map(|()| node_of(None, temp.path(), &CLUSTER));
-    join(&[&source, &target]);
+    let (_temp, [source, target]) = Cluster::shards(2).args(&CLUSTER).start().into_parts();
     for slot in 0..SLOTS {
         let tag = tag_in(&[(slot, slot)]);
         let keys = [0, 1, 2, 3, 4].map(|number| format!("{{{tag}}}{number}"));
         keys.iter().for_each(|key| drop(source.say(&format!("SET {key} v"))));
-        target.say(&format!("CLUSTER SETSLOT {slot} IMPORTING {}", id(&source)));
-        source.say(&format!("CLUSTER SETSLOT {slot} MIGRATING {}", id(&target)));
+        target.say(&format!("CLUSTER SETSLOT {slot} IMPORTING {}", source.id()));
+        source.say(&format!("CLUSTER SETSLOT {slot} MIGRATING {}", target.id()));
         for key in &keys[..3] {
             let line = format!("MIGRATE 127.0.0.1 {} {key} 0 5000", target.port);
             assert_eq!(source.say(&line).text(), "OK");
@@ -426,18 +407,13 @@ fn our_fix_loses_no_key_of_slots_that_are_mostly_on_their_target() {
 /// or else the import was closed.
 fn keeps_moved_keys_over_a_failover(redis: Option<&Path>) {
     // Given: a key has moved to the target and to its replica.
-    let temp = tempfile::tempdir().expect("a directory");
-    let [source, target, replica] =
-        [None, redis, None].map(|of| node_of(of, temp.path(), &CLUSTER));
-    join(&[&source, &target]);
-    source.say(&format!("CLUSTER MEET 127.0.0.1 {}", replica.port));
-    await_well(&[&source, &target, &replica]);
-    replicate(&replica, &target);
+    let cluster = Cluster::shards(2).replicas_of(&[1]).peer(1, redis).args(&CLUSTER);
+    let (_temp, [source, target, replica]) = cluster.start().into_parts();
     let key = format!("{{{}}}", tag_in(&[(2, 2)]));
     for (node, line) in [
         (&source, format!("SET {key} v")),
-        (&target, format!("CLUSTER SETSLOT 2 IMPORTING {}", id(&source))),
-        (&source, format!("CLUSTER SETSLOT 2 MIGRATING {}", id(&target))),
+        (&target, format!("CLUSTER SETSLOT 2 IMPORTING {}", source.id())),
+        (&source, format!("CLUSTER SETSLOT 2 MIGRATING {}", target.id())),
         (&source, format!("MIGRATE 127.0.0.1 {} {key} 0 5000", target.port)),
     ] {
         assert_eq!(node.say(&line).text(), "OK", "{line}");
@@ -472,23 +448,16 @@ fn the_keys_of_a_closed_import_survive_a_failover() {
 fn a_failover_from_redis_stays_within_its_shard() {
     // Given: a Redis 7.0 source, which names no shard. It has two replicas that may not leave it.
     let redis = installed("redis-server");
-    let temp = tempfile::tempdir().expect("a directory");
     let options = [&CLUSTER[..], &["--cluster-allow-replica-migration", "no"]].concat();
-    let [mut source, mut target, heir, sibling] =
-        [Some(&*redis), None, None, None].map(|make| node_of(make, temp.path(), &options));
-    join(&[&source, &target]);
-    for replica in [&heir, &sibling] {
-        source.say(&format!("CLUSTER MEET 127.0.0.1 {}", replica.port));
-    }
-    await_well(&[&source, &target, &heir, &sibling]);
-    [&heir, &sibling].into_iter().for_each(|replica| replicate(replica, &source));
+    let cluster = Cluster::shards(2).replicas_of(&[0, 0]).peer(0, &*redis).args(&options);
+    let (_temp, [mut source, mut target, heir, sibling]) = cluster.start().into_parts();
     for node in [&target, &sibling] {
         eventually("both replicas are known", || {
-            let replicas = node.say(&format!("CLUSTER REPLICAS {}", id(&source)));
+            let replicas = node.say(&format!("CLUSTER REPLICAS {}", source.id()));
             if replicas.array().len() == 2 { Ok(()) } else { Err(format!("{replicas:?}")) }
         });
     }
-    assert_eq!(target.say(&format!("CLUSTER SETSLOT 2 IMPORTING {}", id(&source))).text(), "OK");
+    assert_eq!(target.say(&format!("CLUSTER SETSLOT 2 IMPORTING {}", source.id())).text(), "OK");
 
     // When one replica takes over, then the import and the other replica follow it.
     source.kill();
@@ -497,11 +466,11 @@ fn a_failover_from_redis_stays_within_its_shard() {
     target.restart();
     eventually("the target hears the replica", || {
         let nodes = target.say("CLUSTER NODES").text();
-        let line = nodes.lines().find(|line| line.starts_with(&id(&heir)));
+        let line = nodes.lines().find(|line| line.starts_with(&heir.id()));
         if line.is_some_and(|line| line.ends_with(" connected")) { Ok(()) } else { Err(nodes) }
     });
     assert_eq!(heir.say("CLUSTER FAILOVER TAKEOVER").text(), "OK");
-    let heir = id(&heir);
+    let heir = heir.id();
     for (node, expected) in [(&target, "[2-<-"), (&sibling, "myself,slave ")] {
         eventually("it follows the new primary", || {
             let nodes = node.say("CLUSTER NODES").text();
@@ -559,12 +528,10 @@ fn the_client_of_valkey_moves_slots_as_a_whole() {
 }
 
 fn moves_whole_slots(cli: &Cli) {
-    let temp = tempfile::tempdir().expect("a directory");
-    let [first, second] = [(); 2].map(|()| Server::tessera(temp.path(), &CLUSTER));
-    join(&[&first, &second]);
+    let (_temp, [first, second]) = Cluster::shards(2).args(&CLUSTER).start().into_parts();
     fill(&first, &format!("{{{}}}", tag_in(&[(2, 2)])));
     let (before, slots) = (contents(&first), slots_of(&second));
-    let (from, to) = (id(&first), id(&second));
+    let (from, to) = (first.id(), second.id());
     let mut options = vec!["--cluster-use-atomic-slot-migration", "--cluster-yes"];
     options.extend(["--cluster-from", &from, "--cluster-to", &to, "--cluster-slots", "100"]);
     let text = cli.run("reshard", &first, &options);
@@ -584,9 +551,8 @@ fn a_replica_leaves_its_shard_and_valkey_sees_its_zone() {
     let theirs = Server::peer(&valkey, temp.path(), &in_zone("north"));
     let ours = Server::tessera(temp.path(), &in_zone("south"));
     join(&[&theirs]);
-    theirs.say(&format!("CLUSTER MEET 127.0.0.1 {}", ours.port));
+    meet(&[&theirs], &[&ours]);
     theirs.say("CONFIG SET repl-diskless-sync-delay 0");
-    await_well(&[&theirs, &ours]);
     assert_eq!(theirs.say("SET key value").text(), "OK");
     replicate(&ours, &theirs);
     assert_eq!(ours.say("DBSIZE").integer(), 1);

@@ -1,13 +1,12 @@
 //! Sentinels of Redis and Valkey watch Tessera servers. They find the replicas and each other,
 //! replace a primary that is dead or halted, and make a replica of it when it comes back.
 
-use crate::common::server::Server;
-use crate::common::wire::{Reply, Wire, field_of};
 use crate::common::{await_halted, eventually, installed, valkey_server};
 use rustix::process::Signal;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use tessera_testkit::{Reply, Server, Wire, field_of};
 
 /// The address that the servers tell others, as behind a NAT.
 const ANNOUNCED: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);

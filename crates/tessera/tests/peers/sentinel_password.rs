@@ -1,10 +1,9 @@
 //! Sentinels that have the servers' password give it to each other, and to no forger of hellos.
 
-use crate::common::server::Server;
-use crate::common::wire::Wire;
 use crate::common::{eventually, installed, valkey_server};
 use crate::sentinel::value;
 use crate::sentinel_role::own_program;
+use tessera_testkit::{Server, Wire};
 
 fn login(server: &Server) -> Wire {
     let mut wire = server.wire();

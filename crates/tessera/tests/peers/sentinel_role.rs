@@ -1,12 +1,11 @@
 //! Tessera as a Sentinel: its file, its scripts, its commands, and a coordinated failover.
 
-use crate::common::server::{Server, run_to_end};
-use crate::common::wire::Reply;
 use crate::common::{eventually, free_ports, http, installed, redis8_server, valkey_server};
 use crate::sentinel::value;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use tessera_testkit::{Reply, Server, run_to_end};
 
 const TESSERA: &str = env!("CARGO_BIN_EXE_tessera");
 

@@ -6,11 +6,10 @@ use std::time::Instant;
 
 use crate::common::cluster::tag_in;
 use crate::common::load::{Writer, assert_holds};
-use crate::common::primaries::{await_well, contents, id, join};
-use crate::common::server::Server;
+use crate::common::primaries::contents;
 use crate::common::values::fill;
-use crate::common::wire::field_of;
 use crate::common::{eventually, installed, valkey_server};
+use tessera_testkit::{Server, await_well, field_of, join, meet};
 
 const CLUSTER: [&str; 4] = ["--cluster-enabled", "yes", "--cluster-node-timeout", "3000"];
 
@@ -18,12 +17,9 @@ const CLUSTER: [&str; 4] = ["--cluster-enabled", "yes", "--cluster-node-timeout"
 /// Then the old nodes leave.
 #[track_caller]
 fn replace(old: Vec<Server>, new: Vec<Server>) -> Vec<Server> {
-    for node in &new {
-        assert_eq!(old[0].say(&format!("CLUSTER MEET 127.0.0.1 {}", node.port)).text(), "OK");
-    }
-    await_well(&old.iter().chain(&new).collect::<Vec<_>>());
+    meet(&Vec::from_iter(&old), &Vec::from_iter(&new));
     for (primary, replica) in old.iter().zip(&new) {
-        let name = id(primary);
+        let name = primary.id();
         eventually("the node can follow", || {
             let reply = replica.say(&format!("CLUSTER REPLICATE {name}"));
             if reply.text() == "OK" { Ok(()) } else { Err(format!("{reply:?}")) }
@@ -31,7 +27,7 @@ fn replace(old: Vec<Server>, new: Vec<Server>) -> Vec<Server> {
         await_info(replica, "master_link_status", "up");
     }
     // Whoever does not know yet that they are replicas would not vote for them.
-    let names: Vec<String> = new.iter().map(id).collect();
+    let names: Vec<String> = new.iter().map(Server::id).collect();
     for node in old.iter().chain(&new) {
         eventually("all know who is a replica", || {
             let text = node.say("CLUSTER NODES").text();
@@ -49,7 +45,7 @@ fn replace(old: Vec<Server>, new: Vec<Server>) -> Vec<Server> {
     for node in &old {
         await_info(node, "master_link_status", "up");
     }
-    let names: Vec<String> = old.iter().map(id).collect();
+    let names: Vec<String> = old.iter().map(Server::id).collect();
     drop(old);
     for node in &new {
         names.iter().for_each(|name| {

@@ -2,10 +2,9 @@
 //! Valkey 9.1: those that are there when the replica comes, and those that are written afterward.
 
 use crate::await_same_offset;
-use crate::common::server::Server;
 use crate::common::values::{fill, read};
-use crate::common::wire::Reply;
 use crate::common::{eventually, installed, valkey_server};
+use tessera_testkit::{Reply, Server};
 
 #[track_caller]
 pub(crate) fn follow(replica: &Server, primary: &Server) {

@@ -3,9 +3,7 @@
 use std::ops::Range;
 
 use crate::common::eventually;
-use crate::common::primaries::{id, join};
-use crate::common::server::{Server, start};
-use crate::common::wire::{Reply, field_of};
+use tessera_testkit::{Reply, Server, field_of, join, start};
 
 const MIB: usize = 1 << 20;
 const STRINGS: usize = 1000;
@@ -91,7 +89,7 @@ fn nearly_empty_filters_stay_small_in_a_slot_move() {
     let (_second, target) = start_cache("--cluster-enabled yes");
     join(&[&source, &target]);
     fill(&source, 12);
-    source.run_all(&[&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 0 NODE {}", id(&target))]);
+    source.run_all(&[&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 0 NODE {}", target.id())]);
     eventually("the target serves the slot", || match target.say("GET {06S}0") {
         Reply::Error(text) => Err(text),
         _ => Ok(()),

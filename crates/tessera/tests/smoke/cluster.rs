@@ -4,10 +4,10 @@ use std::time::Instant;
 
 use crate::common::cluster::tag_in;
 use crate::common::load::{Writer, acknowledged, assert_holds};
-use crate::common::wire::{Reply, Wire};
 use crate::common::{eventually, free_ports, http};
 use crate::tessera;
 use crate::up::Up;
+use tessera_testkit::{Reply, Wire};
 
 const KEYS: usize = 200;
 const NO_REPLICAS: [&str; 2] = ["--replicas", "0"];

@@ -1,8 +1,7 @@
 //! A replica that lacks one module type, as an older release does, is restricted only in that type.
 
-use crate::common::server::{Server, start};
-use crate::common::wire::{Reply, Wire};
 use crate::common::{TEST_TIMEOUT, eventually};
+use tessera_testkit::{Reply, Server, Wire, start};
 
 const FLAGS: [&str; 2] = ["--repl-diskless-sync-delay", "0"];
 

@@ -2,9 +2,9 @@
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::common::wire::Wire;
 use crate::common::{eventually, free_ports};
 use crate::up::Up;
+use tessera_testkit::Wire;
 
 #[test]
 fn sentinels_replace_a_killed_primary() {

@@ -1,10 +1,9 @@
 //! A single server: data types, replication, files, threads, clients and security.
 
 use crate::common::certificates::Certificates;
-use crate::common::server::{Server, start};
-use crate::common::wire::command;
 use crate::common::{free_ports, modules, values};
 use crate::tessera;
+use tessera_testkit::{Server, command, start};
 
 const WITH_DEBUG: [&str; 2] = ["--enable-debug-command", "yes"];
 

@@ -6,8 +6,8 @@ use std::process::{Child, Command, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::common::wire::Wire;
 use crate::common::{TESSERA, eventually, print_tail};
+use tessera_testkit::Wire;
 
 /// Shuts down cleanly when it is dropped.
 pub(crate) struct Up {

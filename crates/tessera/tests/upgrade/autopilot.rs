@@ -4,18 +4,18 @@
 use std::path::Path;
 
 use crate::common::autopilot::status;
-use crate::common::primaries::{id, slots_of};
-use crate::common::wire::field_of;
+use crate::common::primaries::slots_of;
 use crate::common::{TESSERA, eventually};
 use crate::nodes::{Mode, Node, Nodes};
 use crate::{await_load, data, release, search, start_verifiers};
+use tessera_testkit::field_of;
 
 fn find<'a>(nodes: &'a Nodes, name: &str) -> &'a Node {
-    nodes.all.iter().find(|node| id(&node.server) == name).expect("it keeps its id")
+    nodes.all.iter().find(|node| node.server.id() == name).expect("it keeps its id")
 }
 
 fn restart(nodes: &mut Nodes, name: &str, program: &Path) {
-    let node = nodes.all.iter_mut().find(|node| id(&node.server) == name);
+    let node = nodes.all.iter_mut().find(|node| node.server.id() == name);
     node.expect("it keeps its id").restart(program);
 }
 
@@ -55,7 +55,7 @@ fn resize(nodes: &mut Nodes, shards: usize) {
 /// Drains a node by shrinking the cluster, and returns its id. It is no voter, so the leader stays.
 fn drain(nodes: &mut Nodes, leader: &str) -> String {
     let voters = field_of(&nodes.all[0].server.say("CLUSTER INFO").text(), "cluster_voters");
-    let mut names = nodes.all.iter().map(|node| id(&node.server));
+    let mut names = nodes.all.iter().map(|node| node.server.id());
     let name = names.find(|name| !voters.contains(name)).expect("the number of voters is odd");
     request(find(nodes, leader), &format!("DRAIN {name}"), &[&name]);
     resize(nodes, 2);
@@ -81,7 +81,7 @@ fn upgrade_with_autopilot(is_leader_first: bool) {
 
     // When either the leader or all other nodes are upgraded,
     let leader = status(&nodes.all[0].server, "leader").concat();
-    let names = nodes.all.iter().map(|node| id(&node.server));
+    let names = nodes.all.iter().map(|node| node.server.id());
     let (first, last): (Vec<_>, _) = names.partition(|name| (*name == leader) == is_leader_first);
     for name in &first {
         restart(&mut nodes, name, current);

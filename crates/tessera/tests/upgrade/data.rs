@@ -1,7 +1,7 @@
 //! Strings and values of the module types that the previous release writes.
 
-use crate::common::wire::{Reply, Wire};
 use crate::nodes::Nodes;
+use tessera_testkit::{Reply, Wire};
 
 /// The number of strings, which are not touched during the upgrade.
 const STRINGS: usize = 500;

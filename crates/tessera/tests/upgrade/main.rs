@@ -25,7 +25,6 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use common::eventually;
-use common::primaries::id;
 use nodes::{Mode, Node, Nodes};
 use verifier::Verifier;
 
@@ -84,7 +83,7 @@ fn upgrade_under_load(mode: Mode) {
     let program = release::program();
     let temp = tempfile::tempdir().unwrap();
     let mut nodes = Nodes::start(&program, temp.path(), mode);
-    let ids = BTreeMap::from(nodes.all.each_ref().map(|node| (node.address(), id(&node.server))));
+    let ids = BTreeMap::from(nodes.all.each_ref().map(|node| (node.address(), node.server.id())));
     data::write(&mut nodes.all[0].proxy());
     search::write(&mut nodes.all[0].proxy());
     let verifiers = start_verifiers(temp.path(), &nodes.all[0], &[]);
@@ -128,7 +127,7 @@ fn upgrade_under_load(mode: Mode) {
     for node in &nodes.all {
         assert!(node.is_upgraded());
         node.server.await_info("aof_enabled", "1");
-        assert_eq!(id(&node.server), ids[&node.address()]);
+        assert_eq!(node.server.id(), ids[&node.address()]);
     }
 }
 

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use tessera_slot::Slot;
 
 use crate::common::eventually;
-use crate::common::primaries::{id, slots_of};
-use crate::common::server::Server;
+use crate::common::primaries::slots_of;
 use crate::nodes::Nodes;
+use tessera_testkit::Server;
 
 /// Moves busy slots between two shards in both directions, atomically and key by key.
 pub(crate) fn exchange_slots(nodes: &Nodes, first: usize, second: usize) {
@@ -49,18 +49,18 @@ fn step(node: &Server, line: &str) {
 }
 
 fn move_atomically(slot: Slot, source: &Server, target: &Server) {
-    step(source, &format!("CLUSTER MIGRATESLOTS SLOTSRANGE {slot} {slot} NODE {}", id(target)));
+    step(source, &format!("CLUSTER MIGRATESLOTS SLOTSRANGE {slot} {slot} NODE {}", target.id()));
     source.await_info("slot_migration_exports", "0");
     target.await_info("slot_migration_imports", "0");
 }
 
 fn move_by_key(slot: Slot, source: &Server, target: &Server) {
-    step(target, &format!("CLUSTER SETSLOT {slot} IMPORTING {}", id(source)));
-    step(source, &format!("CLUSTER SETSLOT {slot} MIGRATING {}", id(target)));
+    step(target, &format!("CLUSTER SETSLOT {slot} IMPORTING {}", source.id()));
+    step(source, &format!("CLUSTER SETSLOT {slot} MIGRATING {}", target.id()));
     while let [key] = source.say(&format!("CLUSTER GETKEYSINSLOT {slot} 1")).array() {
         step(source, &format!("MIGRATE 127.0.0.1 {} {} 0 30000", target.port, key.text()));
     }
     for node in [target, source] {
-        step(node, &format!("CLUSTER SETSLOT {slot} NODE {}", id(target)));
+        step(node, &format!("CLUSTER SETSLOT {slot} NODE {}", target.id()));
     }
 }

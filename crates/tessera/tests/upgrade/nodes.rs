@@ -9,10 +9,8 @@ use tessera_admin::voting::Voting;
 
 use crate::common::autopilot::status;
 use crate::common::cluster::seen_by;
-use crate::common::primaries::{await_well, id, join};
-use crate::common::server::Server;
-use crate::common::wire::{Wire, field_of};
 use crate::common::{TESSERA, eventually, free_ports, http};
+use tessera_testkit::{Cluster, Server, Wire, field_of};
 
 /// How the cluster replicates.
 #[derive(Clone, Copy, PartialEq)]
@@ -110,16 +108,7 @@ impl Nodes {
             nodes.await_shape(3);
             return nodes;
         }
-        let servers = all.each_ref().map(|node| &node.server);
-        let (primaries, replicas) = servers.split_at(3);
-        join(primaries);
-        for replica in replicas {
-            primaries[0].run_all(&[&format!("CLUSTER MEET 127.0.0.1 {}", replica.port)]);
-        }
-        await_well(&servers);
-        for (primary, replica) in primaries.iter().zip(replicas) {
-            replica.run_all(&[&format!("CLUSTER REPLICATE {}", id(primary))]);
-        }
+        Cluster::shards(3).replicas_of(&[0, 1, 2]).form(&all.each_ref().map(|node| &node.server));
         let nodes = Nodes { all, mode };
         nodes.await_ready();
         nodes

@@ -4,8 +4,8 @@ use std::sync::mpsc::{Sender, TryRecvError, channel};
 use std::thread::{JoinHandle, sleep, spawn};
 use std::time::Duration;
 
-use crate::common::wire::{Reply, Wire};
 use crate::nodes::{Node, Nodes};
+use tessera_testkit::{Reply, Wire};
 
 /// The number of documents. Every shard has some.
 const ITEMS: i64 = 60;

@@ -3,11 +3,9 @@
 use tessera_slot::Slot;
 
 use super::Fleet;
-use crate::common::primaries::join;
-use crate::common::server::Server;
-use crate::common::wire::Wire;
 use crate::common::{eventually, free_ports};
-use crate::voters::{await_text, cluster_info, place, run_well, start};
+use crate::voters::{await_text, cluster_info, run_well, start};
+use tessera_testkit::{Server, Wire, join};
 
 const MB: u64 = 1 << 20;
 
@@ -117,7 +115,7 @@ fn a_plan_weighs_a_large_list_among_small_keys_and_load_from_the_proxy_port() {
         (0..200).for_each(|number| drop(wire.say(&format!("SET {{{tag}}}:{number} v"))));
         (0..20).for_each(|_| drop(wire.ask(&["RPUSH", tag, &"x".repeat(100_000)])));
     }
-    let plan = |share| run_well(&format!("plan rebalance {} --cluster-by {share}", place(full)));
+    let plan = |share| run_well(&format!("plan rebalance {} --cluster-by {share}", full.address()));
     let text = plan("bytes");
     assert!(text.contains("402 keys"), "{text}");
 

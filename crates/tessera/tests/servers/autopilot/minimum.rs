@@ -2,8 +2,8 @@
 
 use super::Fleet;
 use crate::common::eventually;
-use crate::common::server::Server;
 use crate::voters::run_well;
+use tessera_testkit::Server;
 
 fn minimum(node: &Server) -> String {
     node.say("CONFIG GET min-sync-replicas").array()[1].text()

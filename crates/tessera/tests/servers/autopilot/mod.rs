@@ -16,9 +16,9 @@ use tempfile::TempDir;
 
 use crate::common::http::{get, metric};
 use crate::common::load::{Writer, assert_holds};
-use crate::common::server::Server;
 use crate::common::{TESSERA, eventually, free_ports};
-use crate::voters::{await_text, cluster_info, is_primary, place, run, run_well};
+use crate::voters::{await_text, cluster_info, is_primary, run, run_well};
+use tessera_testkit::Server;
 
 const NODES_MAX: u16 = 7;
 
@@ -60,7 +60,7 @@ impl Fleet {
 
     /// The words of a subcommand for the first node.
     fn line(&self, subcommand: &str, more: &str) -> String {
-        format!("{subcommand} {} {more}", place(&self.nodes[0])).trim_end().to_owned()
+        format!("{subcommand} {} {more}", self.nodes[0].address()).trim_end().to_owned()
     }
 
     /// Waits until all nodes are ready, and autopilot is idle with so many shards.
@@ -126,7 +126,7 @@ fn a_drain_waits_for_a_spare_and_can_be_cancelled_and_repeated() {
     let primary = fleet.owner("k");
     fleet.nodes[primary].run_all(&["SET k v"]);
     let id = fleet.nodes[primary].say("CLUSTER MYID").text();
-    let drain = fleet.line("drain", &place(&fleet.nodes[primary]));
+    let drain = fleet.line("drain", &fleet.nodes[primary].address());
     assert!(run(&fleet.line("drain", "xyz")).1.contains("No member"));
     assert!(run(&fleet.line("drain", "127.0.0.1")).1.contains("All members are on"));
 
@@ -172,7 +172,7 @@ fn a_roll_waits_for_nodes_that_return_with_empty_disks() {
     fleet.await_idle(1);
     fleet.nodes[fleet.owner("k")].run_all(&["SET k v"]);
     let (is_well, text) =
-        restart::roll(fleet.temp.path(), &place(&fleet.nodes[0]), |address, _| {
+        restart::roll(fleet.temp.path(), &fleet.nodes[0].address(), |address, _| {
             let node = restart::stop(&mut fleet.nodes, address);
             std::fs::remove_dir_all(&node.dir).unwrap();
             std::fs::create_dir(&node.dir).unwrap();
@@ -197,13 +197,13 @@ fn a_node_with_foreign_keys_stays_out() {
     stranger.restart_with(&["--cluster-enabled", "yes", "--cluster-autopilot", "yes"]);
 
     let meet = format!("CLUSTER MEET 127.0.0.1 {}", stranger.port);
-    await_text(&format!("status {}", place(stranger)), "Not joining");
+    await_text(&format!("status {}", stranger.address()), "Not joining");
     fleet.nodes[0].run_all(&[&meet]);
     // A node that starts later has joined by now.
     fleet.add("");
     let stranger = fleet.nodes.remove(2);
     fleet.await_idle(1);
-    let text = await_text(&format!("status {}", place(&stranger)), "Not joining");
+    let text = await_text(&format!("status {}", stranger.address()), "Not joining");
     assert!(!text.contains("cluster fix"), "{text}");
     assert_eq!(cluster_info(&stranger, "cluster_known_nodes"), "1");
     assert_eq!(stranger.say("DBSIZE").integer(), 1);

@@ -9,9 +9,9 @@ use std::process::{Command, Stdio};
 use rustix::process::Signal;
 
 use crate::common::load::{Writer, assert_holds};
-use crate::common::server::Server;
 use crate::common::{TESSERA, free_ports};
-use crate::voters::{create, is_primary, place, run, start};
+use crate::voters::{create, is_primary, run, start};
+use tessera_testkit::Server;
 
 /// The operator's program. It leaves the work to the test, which replies with the exit code.
 const PROGRAM: &str = "#!/bin/sh\necho \"node $1:$2 $TESSERA_NODE_ROLE\"\nread code\nexit $code\n";
@@ -62,7 +62,7 @@ fn all_nodes_restart_without_a_lost_write_and_keep_their_roles() {
     writer.await_acknowledged(10);
 
     let mut roles = Vec::new();
-    let (is_well, text) = roll(temp.path(), &place(&nodes[0]), |address, role| {
+    let (is_well, text) = roll(temp.path(), &nodes[0].address(), |address, role| {
         stop(&mut nodes, address).respawn_with(&[]);
         roles.push(role.to_owned());
         true
@@ -80,7 +80,7 @@ fn it_refuses_what_cannot_be_spared_and_stops_at_the_first_failure() {
     let more = "--cluster-node-timeout 15000 --target-sync-replicas -1 --appendonly yes";
     let mut nodes = ["a", "b", "c"].map(|host| start(&temp, host, more));
     create("create", &nodes, 2);
-    let first = place(&nodes[0]);
+    let first = nodes[0].address();
     let hasty = format!("{first} --cluster-timeout 1000");
     let assert_fails = |(is_well, text): (bool, String), parts: &[&str]| {
         assert!(!is_well && parts.iter().all(|part| text.contains(part)), "{parts:?}:\n{text}");
@@ -137,7 +137,7 @@ fn restart_pairs(unit: &str, places: [(&str, String); 6]) {
 
     // No node returns before the other one of its pair is down.
     let mut stopped = Vec::new();
-    let arguments = format!("{} --at-once {unit}", place(&nodes[0]));
+    let arguments = format!("{} --at-once {unit}", nodes[0].address());
     let (is_well, text) = roll(temp.path(), &arguments, |address, _| {
         stop(&mut nodes, address);
         stopped.push(nodes.iter().position(|node| node.port == address.port()).unwrap());

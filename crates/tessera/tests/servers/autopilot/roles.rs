@@ -2,8 +2,8 @@
 
 use super::Fleet;
 use crate::common::eventually;
-use crate::common::wire::command;
 use crate::voters::{await_text, is_primary, run};
+use tessera_testkit::command;
 
 const DURABLE: &str = "--target-sync-replicas -1 --cluster-node-timeout 3000";
 

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::mock::Mock;
 use super::tool::{Tool, backup, cluster, restore};
 use crate::common::eventually;
-use crate::common::server::Server;
+use tessera_testkit::Server;
 
 /// Writes keys to the slot of a hash tag.
 fn fill(node: &Server, tag: &str, keys: usize) {

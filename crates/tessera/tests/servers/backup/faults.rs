@@ -6,7 +6,7 @@ use tempfile::TempDir;
 
 use super::mock::{Fault, Mock};
 use super::tool::{Tool, backup, cluster, restore};
-use crate::common::server::Server;
+use tessera_testkit::Server;
 
 /// A value that takes two parts.
 const LARGE: usize = 5 << 20;

@@ -15,10 +15,8 @@ use std::process::{Child, Command};
 
 use rustix::process::Signal;
 
-use crate::common::primaries::{await_well, id, join};
-use crate::common::server::Server;
-use crate::common::wire::{Reply, command};
 use crate::common::{TESSERA, await_halted, eventually};
+use tessera_testkit::{Cluster, Reply, Server, command};
 
 /// A stopped node is neither replaced nor removed from its in-sync set.
 const FLAGS: &str = "--cluster-enabled yes --target-sync-replicas -1 --appendonly yes \
@@ -45,21 +43,15 @@ impl Drop for Backup {
 }
 
 /// Starts three primaries, and an in-sync replica of the first.
-fn start_cluster(root: &Path) -> [Server; 4] {
+fn start_cluster() -> (tempfile::TempDir, [Server; 4]) {
     let flags: Vec<&str> = FLAGS.split(' ').collect();
-    let nodes = [(); 4].map(|()| Server::tessera(root, &flags));
-    let [primary, second, third, replica] = &nodes;
-    join(&[primary, second, third]);
-    for node in [primary, second, third] {
-        replica.run_all(&[&format!("CLUSTER MEET 127.0.0.1 {}", node.port)]);
-    }
-    await_well(&nodes.each_ref());
-    replica.run_all(&[&format!("CLUSTER REPLICATE {}", id(primary))]);
+    let cluster = Cluster::shards(3).replicas_of(&[0]).args(&flags).start();
+    let [primary, _, _, replica] = cluster.each();
     for node in [primary, replica] {
         node.await_info("sync_replicas", "1");
         node.await_info("durable_writes", "yes");
     }
-    nodes
+    cluster.into_parts()
 }
 
 fn halt(node: &Server) {
@@ -85,8 +77,7 @@ fn keys_in(directory: &Path) -> Vec<String> {
 
 #[test]
 fn a_write_that_is_applied_but_never_committed_is_left_out() {
-    let temp = tempfile::tempdir().unwrap();
-    let [primary, second, third, mut replica] = start_cluster(temp.path());
+    let (temp, [primary, second, third, mut replica]) = start_cluster();
     for (node, key) in [(&primary, "b"), (&second, "c"), (&third, "a")] {
         node.run_all(&[&format!("SET {key} committed")]);
     }

@@ -7,13 +7,12 @@ use object_store::aws::{AmazonS3, AmazonS3Builder};
 use object_store::{ClientOptions, HeaderMap, ObjectStore as _, ObjectStoreExt as _};
 use rustix::process::Signal;
 use tempfile::TempDir;
-use tessera_testkit::installed;
 use tokio::runtime::Runtime;
 
 use super::relay::{self, Fault, Relay};
 use super::tool::{KEY, SECRET, Tool, backup, cluster, restore};
 use crate::common::eventually;
-use crate::common::server::Server;
+use tessera_testkit::{Server, installed};
 
 /// It is set for a test that runs inside its namespace.
 const ISOLATED: &str = "TESSERA_TEST_ISOLATED";

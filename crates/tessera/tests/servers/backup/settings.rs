@@ -4,8 +4,7 @@ use std::path::Path;
 
 use super::tool::{Tool, backup, cluster, restore};
 use crate::common::eventually;
-use crate::common::server::Server;
-use crate::common::wire::Wire;
+use tessera_testkit::{Server, Wire};
 
 /// A cluster with a shared password, and a connection that has logged in.
 fn sharing(root: &Path, password: &str) -> (Server, Wire) {

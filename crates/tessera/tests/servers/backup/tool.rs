@@ -6,8 +6,7 @@ use std::process::{Child, Command, Stdio};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::common::TESSERA;
-use crate::common::primaries::join;
-use crate::common::server::Server;
+use tessera_testkit::{Server, join};
 
 pub(super) const KEY: &str = "dummy-key";
 pub(super) const SECRET: &str = "dummy-secret";

@@ -1,12 +1,10 @@
 //! CLIENT MAINT_NOTIFICATIONS: the pushes of real servers. `programs/` has real client libraries.
 
-use crate::common::primaries::{id, join, shard};
-use crate::common::server::{Server, start};
-use crate::common::wire::{Reply, Wire, command};
 use crate::common::{await_halted, eventually, free_ports};
 use crate::slots::migrations::{CLUSTER, begun, migrate};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
+use tessera_testkit::{Cluster, Reply, Server, Wire, command, start};
 
 const ASK: &str = "CLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type internal-ip";
 
@@ -51,10 +49,7 @@ fn moved(from: &Server, to: &Server, slots: &str) -> String {
 }
 
 fn primaries<const N: usize>(more: &[&str]) -> (tempfile::TempDir, [Server; N]) {
-    let temp = tempfile::tempdir().expect("a directory");
-    let nodes = [(); N].map(|()| Server::tessera(temp.path(), &[&CLUSTER, more].concat()));
-    join(&nodes.each_ref());
-    (temp, nodes)
+    Cluster::shards(N).args(&CLUSTER).args(more).start().into_parts()
 }
 
 fn open_and_close(source: &Server, target: &str, slot: u16) {
@@ -78,7 +73,7 @@ fn a_move_has_one_number_on_all_nodes_and_a_new_one_after_a_restart() {
         if from == 1 {
             nodes[0].kill();
             nodes[0].restart();
-            crate::common::primaries::await_well(&nodes.each_ref());
+            tessera_testkit::await_well(&nodes.each_ref());
         }
     }
     numbers.sort_unstable();
@@ -90,7 +85,7 @@ fn a_move_has_one_number_on_all_nodes_and_a_new_one_after_a_restart() {
 fn a_slot_that_moves_key_by_key_is_told_of_and_so_is_one_that_stays() {
     let (_temp, [source, target]) = primaries(&[]);
     let [mut here, mut there] = [&source, &target].map(|node| Listener::of(node.port));
-    let (from, to) = (id(&source), id(&target));
+    let (from, to) = (source.id(), target.id());
     open_and_close(&source, &to, 7);
     here.expect("SMIGRATING 7");
     here.expect(&moved(&source, &source, "7"));
@@ -124,9 +119,8 @@ fn a_migration_that_is_cancelled_or_fails_gets_its_end() {
 
 #[test]
 fn a_failover_and_a_shutdown_with_one_are_moves_of_all_slots() {
-    let temp = tempfile::tempdir().expect("a directory");
-    let [one, mut other] = [(); 2].map(|()| Server::tessera(temp.path(), &CLUSTER));
-    shard(&one, &other);
+    let (_temp, [one, mut other]) =
+        Cluster::shards(1).replicas_of(&[0]).args(&CLUSTER).start().into_parts();
     let [mut first, mut second] = [&one, &other].map(|node| Listener::of(node.port));
     other.run_all(&["CLUSTER FAILOVER"]);
     first.expect("SMIGRATING 0-16383");
@@ -153,9 +147,8 @@ fn a_failover_and_a_shutdown_with_one_are_moves_of_all_slots() {
 
 #[test]
 fn after_a_failover_a_listener_has_time_to_connect_before_it_is_redirected() {
-    let temp = tempfile::tempdir().expect("a directory");
-    let [one, other] = [(); 2].map(|()| Server::tessera(temp.path(), &CLUSTER));
-    shard(&one, &other);
+    let (_temp, [one, other]) =
+        Cluster::shards(1).replicas_of(&[0]).args(&CLUSTER).start().into_parts();
     let Listener(mut wire) = Listener::of(one.port);
     let mut last_served = Instant::now();
     other.run_all(&["CLUSTER FAILOVER"]);
@@ -201,11 +194,10 @@ fn outside_a_cluster_a_failover_is_told_of_whether_it_succeeds_or_not() {
 
 #[test]
 fn only_clients_that_have_asked_are_told_and_none_of_the_proxy_port() {
-    let (temp, proxy) = (tempfile::tempdir().expect("a directory"), free_ports(1));
-    let port = proxy.to_string();
-    let source = Server::tessera(temp.path(), &[&CLUSTER[..], &["--proxy-port", &port]].concat());
-    let target = Server::tessera(temp.path(), &CLUSTER);
-    join(&[&source, &target]);
+    let proxy = free_ports(1);
+    let cluster =
+        Cluster::shards(2).args(&CLUSTER).node_args(0, &["--proxy-port", &proxy.to_string()]);
+    let (_temp, [source, target]) = cluster.start().into_parts();
     let mut silent = vec![Listener::of(proxy)];
     for line in ["CLIENT MAINT_NOTIFICATIONS OFF", "RESET", "HELLO 2"] {
         let mut listener = Listener::of(source.port);
@@ -215,7 +207,7 @@ fn only_clients_that_have_asked_are_told_and_none_of_the_proxy_port() {
     let mut twice = Listener::of(source.port);
     assert_eq!(twice.0.say(ASK).text(), "OK");
 
-    open_and_close(&source, &id(&target), 7);
+    open_and_close(&source, &target.id(), 7);
 
     twice.expect("SMIGRATING 7");
     twice.expect(&moved(&source, &source, "7"));
@@ -273,7 +265,7 @@ fn a_listener_that_does_not_read_is_closed_for_its_pushes_and_not_for_its_replie
         if clients.contains("cmd=get") { Ok(()) } else { Err(clients) }
     });
 
-    let to = id(&target);
+    let to = target.id();
     for round in 0..30 {
         open_and_close(&source, &to, 7);
         reading.expect("SMIGRATING 7");

@@ -1,12 +1,11 @@
 //! The costs of clients for each other.
 
-use crate::common::cluster::{Cluster, tag_in};
+use crate::common::cluster::{UpCluster, tag_in};
 use crate::common::eventually;
-use crate::common::server::start;
-use crate::common::wire::{Reply, Wire, command, field_of};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
+use tessera_testkit::{Reply, Wire, command, field_of, start};
 
 #[test]
 fn two_hundred_clients_at_once_do_not_exceed_maxclients() {
@@ -146,7 +145,7 @@ fn a_slot_that_is_held_for_seconds_stops_neither_other_clients_nor_the_bus() {
     const CLIENTS: usize = 8;
     const ROUNDS: usize = 100;
     let options = ["cluster-node-timeout 15000", "busy-reply-threshold 0", "io-threads 2"];
-    let mut cluster = Cluster::start(&options);
+    let mut cluster = UpCluster::start(&options);
     cluster.await_ok();
     let shard = &cluster.shards()[0];
     let connect = || Wire::connect(shard.primary).expect("it listens");

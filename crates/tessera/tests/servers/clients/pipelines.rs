@@ -1,7 +1,6 @@
 //! Pipelines of GET and SET run together, with the results of commands that run one by one.
 
-use crate::common::server::{Server, start};
-use crate::common::wire::{Wire, command};
+use tessera_testkit::{Server, Wire, command, start};
 
 const FLAGS: [&str; 6] = ["--enable-debug-command", "yes", "--save", "", "--io-threads", "2"];
 

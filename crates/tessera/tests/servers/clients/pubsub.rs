@@ -1,9 +1,7 @@
 //! Publish/subscribe and client-side caching on real sockets.
 
 use crate::common::eventually;
-use crate::common::primaries::{id, join};
-use crate::common::server::{Server, start};
-use crate::common::wire::{Reply, Wire, field_of};
+use tessera_testkit::{Cluster, Reply, Server, Wire, field_of, start};
 
 /// A message as its texts, joined by spaces.
 #[track_caller]
@@ -135,10 +133,8 @@ fn caches_hear_of_changes_by_others() {
 
 #[test]
 fn a_link_that_a_test_ends_takes_its_messages_with_it() {
-    let temp = tempfile::tempdir().expect("a directory");
     let directives = ["--cluster-enabled", "yes", "--enable-debug-command", "yes"];
-    let [near, far] = [(); 2].map(|()| Server::tessera(temp.path(), &directives));
-    join(&[&near, &far]);
+    let (_temp, [near, far]) = Cluster::shards(2).args(&directives).start().into_parts();
     let links = || near.say("CLUSTER LINKS").array().len();
     eventually(
         "there are two links",
@@ -153,7 +149,7 @@ fn a_link_that_a_test_ends_takes_its_messages_with_it() {
 
         // When the link is ended before a message is sent, in one transaction.
         let mut wire = near.wire();
-        let kill = format!("DEBUG CLUSTERLINK KILL TO {}", id(&far));
+        let kill = format!("DEBUG CLUSTERLINK KILL TO {}", far.id());
         for (line, reply) in
             [("MULTI", "OK"), (kill.as_str(), "QUEUED"), ("PUBLISH c lost", "QUEUED")]
         {
@@ -180,10 +176,8 @@ fn a_link_that_a_test_ends_takes_its_messages_with_it() {
 #[test]
 fn other_nodes_get_the_messages_of_a_transaction_when_it_has_ended() {
     // Given: a subscriber that hears another node.
-    let temp = tempfile::tempdir().expect("a directory");
     let directives = ["--cluster-enabled", "yes", "--enable-debug-command", "yes"];
-    let [near, far] = [(); 2].map(|()| Server::tessera(temp.path(), &directives));
-    join(&[&near, &far]);
+    let (_temp, [near, far]) = Cluster::shards(2).args(&directives).start().into_parts();
     let mut listener = subscribed(&far, "SUBSCRIBE c");
 
     // When a transaction takes its time between two messages.

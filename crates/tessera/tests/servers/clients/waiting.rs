@@ -2,9 +2,8 @@
 //! nodes.
 
 use crate::common::eventually;
-use crate::common::server::start;
-use crate::common::wire::{Reply, Wire, field_of};
 use std::time::{Duration, Instant};
+use tessera_testkit::{Reply, Wire, field_of, start};
 
 fn id_of(wire: &mut Wire) -> i64 {
     wire.say("CLIENT ID").integer()

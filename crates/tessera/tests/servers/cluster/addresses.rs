@@ -1,10 +1,8 @@
 //! Clusters whose nodes all restart with new addresses at once, as in Kubernetes.
 
-use crate::common::primaries::{await_well, id, join};
-use crate::common::server::Server;
-use crate::common::wire::field_of;
 use crate::common::{eventually, free_ports, installed};
 use std::time::Duration;
+use tessera_testkit::{Cluster, Server, await_well, field_of};
 
 /// The directives of a node that lives at this address. Tests reach it at 127.0.0.1 too.
 fn home<'a>(ip: &'a str, more: &[&'a str]) -> Vec<&'a str> {
@@ -26,11 +24,8 @@ fn home<'a>(ip: &'a str, more: &[&'a str]) -> Vec<&'a str> {
 /// Two primaries and a replica of the second, one at each of these addresses.
 fn cluster(root: &std::path::Path, ips: [&str; 3], more: &[&str]) -> [Server; 3] {
     let nodes = ips.map(|ip| Server::tessera(root, &home(ip, more)));
-    let [first, second, replica] = &nodes;
-    join(&[first, second]);
-    first.say(&format!("CLUSTER MEET 127.0.0.1 {}", replica.port));
-    await_well(&nodes.iter().collect::<Vec<_>>());
-    assert_eq!(replica.say(&format!("CLUSTER REPLICATE {}", id(second))).text(), "OK");
+    Cluster::shards(2).replicas_of(&[1]).form(&nodes.each_ref());
+    let [first, _, replica] = &nodes;
     await_replica(replica);
     for (node, ip) in nodes.iter().zip(ips) {
         let seen = first.say("CLUSTER NODES").text();
@@ -250,7 +245,7 @@ fn a_host_name_in_place_of_an_address_leads_to_the_node() {
 #[test]
 fn a_transaction_sees_the_host_name_that_it_has_set() {
     let options = ["--cluster-enabled", "yes", "--cluster-announce-hostname", "old.example"];
-    let (_temp, server) = crate::common::server::start(&options);
+    let (_temp, server) = tessera_testkit::start(&options);
     let mut wire = server.wire();
     let mut exec = |lines: &[&str]| {
         wire.say("MULTI");
@@ -274,7 +269,7 @@ fn a_transaction_sees_the_host_name_that_it_has_set() {
 fn a_name_is_listened_on_with_all_its_addresses() {
     use std::net::{TcpListener, TcpStream, ToSocketAddrs};
     for bind in ["localhost", "localhost 127.0.0.1", "localhost *"] {
-        let (_temp, server) = crate::common::server::start(&["--bind", bind]);
+        let (_temp, server) = tessera_testkit::start(&["--bind", bind]);
         let all = ("localhost", server.port).to_socket_addrs().expect("a known name");
         for address in all.filter(|address| TcpListener::bind((address.ip(), 0)).is_ok()) {
             assert!(TcpStream::connect(address).is_ok(), "{bind}: {address}");
@@ -284,7 +279,7 @@ fn a_name_is_listened_on_with_all_its_addresses() {
 
 #[test]
 fn a_primary_that_cannot_be_reached_is_named_in_the_log() {
-    let (_temp, server) = crate::common::server::start(&[]);
+    let (_temp, server) = tessera_testkit::start(&[]);
     let port = crate::common::free_ports(1);
     assert_eq!(server.say(&format!("REPLICAOF 127.0.0.1 {port}")).text(), "OK");
     let line = format!("# Error condition on socket for SYNC with 127.0.0.1:{port}: Connection");

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use tessera_admin::view::{SeenNode, Shard};
 
-use crate::common::cluster::{Cluster, seen_by, tag_in};
-use crate::common::wire::{Reply, Wire};
+use crate::common::cluster::{UpCluster, seen_by, tag_in};
 use crate::common::{TESSERA, eventually};
+use tessera_testkit::{Reply, Wire};
 
 /// Gone for less than the time in which the others are certain of it.
 const QUICK: Duration = Duration::from_millis(200);
@@ -63,7 +63,7 @@ fn members(shard: &Shard) -> Vec<u16> {
 
 #[test]
 fn a_primary_that_restarts_at_once_does_not_empty_its_replica() {
-    let mut cluster = Cluster::start(&[]);
+    let mut cluster = UpCluster::start(&[]);
     let mut gone = Vec::new();
     for attempt in 0..ATTEMPTS {
         // Given: keys on a primary and its replica.
@@ -98,7 +98,7 @@ fn a_primary_that_restarts_at_once_does_not_empty_its_replica() {
 #[test]
 fn a_primary_whose_address_a_new_node_has_taken_is_replaced_with_its_keys() {
     // Given: keys on a primary and its replica. Nobody is suspected before the node timeout.
-    let mut cluster = Cluster::start(&["cluster-fast-failover no", "cluster-node-timeout 2000"]);
+    let mut cluster = UpCluster::start(&["cluster-fast-failover no", "cluster-node-timeout 2000"]);
     let shard = cluster.shards().swap_remove(0);
     let tag = tag_in(&shard.ranges);
     write_keys(shard.primary, &tag, "kept");
@@ -115,7 +115,7 @@ fn a_primary_whose_address_a_new_node_has_taken_is_replaced_with_its_keys() {
 
 #[test]
 fn a_cluster_whose_nodes_all_restart_serves_without_its_data() {
-    let mut cluster = Cluster::start(&[]);
+    let mut cluster = UpCluster::start(&[]);
     let ports = cluster.ports();
     let shards = cluster.shards();
     for shard in &shards {
@@ -167,7 +167,7 @@ fn restarts_of_others_do_not_stop_a_primary() {
     /// The consequences of a restart have come by then.
     const AFTERMATH: Duration = Duration::from_secs(3);
     // Given: a primary that serves whatever slots are not served elsewhere.
-    let mut cluster = Cluster::start(&["cluster-require-full-coverage no"]);
+    let mut cluster = UpCluster::start(&["cluster-require-full-coverage no"]);
     let shards = cluster.shards();
     let (primary, tag) = (shards[0].primary, tag_in(&shards[0].ranges));
     let others: Vec<u16> = shards[1..].iter().flat_map(members).collect();
@@ -228,7 +228,7 @@ fn a_slow_disk_does_not_lose_what_wait_has_acknowledged() {
     for delay in [150, 400] {
         // Given: a shard one of whose replicas has all keys, and a slow disk; the other has
         // neither.
-        let mut cluster = Cluster::start_as(&program, 2, &[]);
+        let mut cluster = UpCluster::start_as(&program, 2, &[]);
         let shard = cluster.shards().swap_remove(0);
         let tag = tag_in(&shard.ranges);
         let (behind, ahead) = (shard.replicas[0], shard.replicas[1]);
@@ -256,8 +256,8 @@ fn a_slow_disk_does_not_lose_what_wait_has_acknowledged() {
 
 #[test]
 fn a_replica_whose_link_breaks_at_the_beginning_of_a_log_resumes_partially() {
-    let (_temp, primary) = crate::common::server::start(&[]);
-    let (_other, replica) = crate::common::server::start(&[]);
+    let (_temp, primary) = tessera_testkit::start(&[]);
+    let (_other, replica) = tessera_testkit::start(&[]);
     let await_up = || {
         eventually("the link is up", || {
             let status = replica.wire().info("replication", "master_link_status");
@@ -295,7 +295,7 @@ fn a_replica_whose_link_breaks_at_the_beginning_of_a_log_resumes_partially() {
 fn a_replica_from_another_shard_has_nothing_to_offer() {
     // Given: a replica of a shard with much data is asked to follow another primary, which does not
     // come to send it anything.
-    let mut cluster = Cluster::start(&["cluster-replica-validity-factor 0"]);
+    let mut cluster = UpCluster::start(&["cluster-replica-validity-factor 0"]);
     let shards = cluster.shards();
     let [poor, rich] = [&shards[0], &shards[1]];
     let (tag, newcomer) = (tag_in(&poor.ranges), rich.replicas[0]);

@@ -4,11 +4,11 @@ use std::time::{Duration, Instant};
 
 use tessera_admin::view::Shard;
 
-use crate::common::cluster::{Cluster, assert_one_owner_each, seen_by, tag_in};
+use crate::common::cluster::{UpCluster, assert_one_owner_each, seen_by, tag_in};
 use crate::common::load::{Writer, acknowledged, assert_holds};
-use crate::common::wire::{Reply, Wire, command};
 use crate::common::{TEST_TIMEOUT, await_halted, eventually};
 use redis::cluster::{ClusterClient, ClusterConnection};
+use tessera_testkit::{Reply, Wire, command};
 
 /// The longest time to the first write after `kill -9` of a primary, with default settings.
 const KILLED_LIMIT: Duration = Duration::from_millis(1500);
@@ -35,7 +35,7 @@ fn replica_of(shard: &Shard) -> u16 {
     shard.replicas[0]
 }
 
-fn pid_of(cluster: &mut Cluster, port: u16) -> u32 {
+fn pid_of(cluster: &mut UpCluster, port: u16) -> u32 {
     cluster.nodes.pid(port).expect("it is ours").expect("it lives")
 }
 
@@ -56,9 +56,9 @@ fn first_write(port: u16, tag: &str) -> Instant {
 #[track_caller]
 fn assert_replaced_within(
     limit: Duration,
-    cluster: &mut Cluster,
+    cluster: &mut UpCluster,
     (old, new, tag): (u16, u16, &str),
-    cause: impl FnOnce(&mut Cluster),
+    cause: impl FnOnce(&mut UpCluster),
 ) {
     let writer = Writer::start(tag, &[old, new]);
     writer.await_acknowledged(50);
@@ -71,14 +71,14 @@ fn assert_replaced_within(
 }
 
 /// The primary of the first shard, its replica, and a hash tag of its slots.
-fn first_shard(cluster: &mut Cluster) -> (u16, u16, String) {
+fn first_shard(cluster: &mut UpCluster) -> (u16, u16, String) {
     let shard = cluster.shards().swap_remove(0);
     (shard.primary, replica_of(&shard), tag_in(&shard.ranges))
 }
 
 #[test]
 fn a_killed_primary_is_replaced_soon() {
-    let mut cluster = Cluster::start(&[]);
+    let mut cluster = UpCluster::start(&[]);
     let (first, second, tag) = first_shard(&mut cluster);
     for (old, new) in [(first, second), (second, first)] {
         assert_replaced_within(KILLED_LIMIT, &mut cluster, (old, new, &tag), |cluster| {
@@ -93,7 +93,7 @@ fn a_killed_primary_is_replaced_soon() {
 
 #[test]
 fn a_halted_primary_is_replaced_soon() {
-    let mut cluster = Cluster::start(&["cluster-node-timeout 2000"]);
+    let mut cluster = UpCluster::start(&["cluster-node-timeout 2000"]);
     let (old, new, tag) = first_shard(&mut cluster);
     assert_replaced_within(PAUSED_LIMIT, &mut cluster, (old, new, &tag), |cluster| {
         cluster.nodes.pause(old).expect("it runs");
@@ -103,7 +103,7 @@ fn a_halted_primary_is_replaced_soon() {
 
 #[test]
 fn a_failover_on_command_is_quick() {
-    let mut cluster = Cluster::start(&[]);
+    let mut cluster = UpCluster::start(&[]);
     let (old, new, tag) = first_shard(&mut cluster);
     assert_replaced_within(FAILOVER_LIMIT, &mut cluster, (old, new, &tag), |_| {
         assert_eq!(Wire::connect(new).expect("it runs").say("CLUSTER FAILOVER").text(), "OK");
@@ -114,7 +114,7 @@ fn a_failover_on_command_is_quick() {
 fn a_killed_primary_is_replaced_and_no_acknowledged_write_is_lost() {
     // Given: a cluster with default settings, loaded by a cluster client, and writers on every
     // shard.
-    let mut cluster = Cluster::start(&[]);
+    let mut cluster = UpCluster::start(&[]);
     let ports = cluster.ports();
     let mut client = cluster_client(&ports);
     for number in 0..1000 {
@@ -169,7 +169,7 @@ fn a_killed_primary_is_replaced_and_no_acknowledged_write_is_lost() {
 #[test]
 fn a_halted_primary_is_replaced_and_steps_back_when_it_wakes() {
     // Given: a cluster that suspects after two seconds.
-    let mut cluster = Cluster::start(&["cluster-node-timeout 2000"]);
+    let mut cluster = UpCluster::start(&["cluster-node-timeout 2000"]);
     let ports = cluster.ports();
     let shard = cluster.shards().swap_remove(1);
     let (old, new) = (shard.primary, replica_of(&shard));
@@ -206,7 +206,7 @@ fn a_halted_primary_that_nobody_replaces_serves_again() {
     // Given: replicas that may not take over.
     const TIMEOUT: Duration = Duration::from_secs(1);
     let timeout = format!("cluster-node-timeout {}", TIMEOUT.as_millis());
-    let mut cluster = Cluster::start(&[&timeout, "cluster-replica-no-failover yes"]);
+    let mut cluster = UpCluster::start(&[&timeout, "cluster-replica-no-failover yes"]);
     let shards = cluster.shards();
     let (primary, tag) = (shards[0].primary, tag_in(&shards[0].ranges));
     let mut wire = Wire::connect(primary).expect("it runs");
@@ -236,7 +236,7 @@ fn a_halted_primary_that_nobody_replaces_serves_again() {
 #[test]
 fn a_restarted_primary_is_not_replaced_by_a_replica_that_could_not_log_in() {
     // Given a write that the replica has missed.
-    let mut cluster = Cluster::start(&["appendonly yes", "appendfsync always"]);
+    let mut cluster = UpCluster::start(&["appendonly yes", "appendfsync always"]);
     let shards = cluster.shards();
     let primary = shards[0].primary;
     let tag = tag_in(&shards[0].ranges);
@@ -266,7 +266,7 @@ fn a_restarted_primary_is_not_replaced_by_a_replica_that_could_not_log_in() {
 #[test]
 fn a_failover_on_command_loses_nothing() {
     // Given: writes under way.
-    let mut cluster = Cluster::start(&[]);
+    let mut cluster = UpCluster::start(&[]);
     let ports = cluster.ports();
     let shard = cluster.shards().swap_remove(0);
     let (old, new) = (shard.primary, replica_of(&shard));
@@ -293,7 +293,7 @@ fn a_failover_on_command_loses_nothing() {
 #[test]
 fn a_node_leaves_by_reset_is_forgotten_and_comes_back() {
     // Given
-    let mut cluster = Cluster::start(&["cluster-node-timeout 2000"]);
+    let mut cluster = UpCluster::start(&["cluster-node-timeout 2000"]);
     let ports = cluster.ports();
     let shard = cluster.shards().swap_remove(0);
     let (primary, leaver) = (shard.primary, replica_of(&shard));
@@ -345,7 +345,7 @@ fn a_node_leaves_by_reset_is_forgotten_and_comes_back() {
 #[test]
 fn a_cluster_client_reads_and_writes_through_everything() {
     // Given: a client that knows one node only.
-    let mut cluster = Cluster::start(&[]);
+    let mut cluster = UpCluster::start(&[]);
     let ports = cluster.ports();
     let mut client = cluster_client(&ports[..1]);
 
@@ -401,7 +401,7 @@ fn a_cluster_client_reads_and_writes_through_everything() {
 #[test]
 fn a_readonly_client_goes_on_waiting_for_a_stream_when_its_primary_becomes_a_replica() {
     // Given: two READONLY clients that wait at a primary, one to read and one to write.
-    let mut cluster = Cluster::start(&[]);
+    let mut cluster = UpCluster::start(&[]);
     let shard = cluster.shards().swap_remove(0);
     let (old, new, key) = (shard.primary, shard.replicas[0], tag_in(&shard.ranges));
     let lines = [format!("XREAD BLOCK 0 STREAMS {key} 0"), format!("BLPOP {key} 0")];
@@ -430,7 +430,7 @@ fn a_readonly_client_goes_on_waiting_for_a_stream_when_its_primary_becomes_a_rep
 
 #[test]
 fn resetstat_sets_the_counters_of_the_bus_to_zero() {
-    let cluster = Cluster::start(&[]);
+    let cluster = UpCluster::start(&[]);
     let mut wire = Wire::connect(cluster.ports()[0]).expect("it runs");
     let published = |wire: &mut Wire| wire.say("CLUSTER INFO").text().contains("publish_sent");
     wire.say("PUBLISH channel message");

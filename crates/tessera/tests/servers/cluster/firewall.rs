@@ -8,8 +8,8 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use crate::common::eventually;
-use crate::common::wire::{Reply, Wire, field_of};
 use crate::network::{Block, Direction, Network, tessera};
+use tessera_testkit::{Reply, Wire, field_of};
 
 /// `cluster-node-timeout`.
 const TIMEOUT: Duration = Duration::from_millis(2000);

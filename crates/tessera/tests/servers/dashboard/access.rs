@@ -11,9 +11,9 @@ use serde_json::json;
 use super::browser::{Dashboard, Response};
 use super::{hex, list, primaries, set};
 use crate::common::certificates::{Certificates, trusting};
-use crate::common::cluster::Cluster;
-use crate::common::server::{Server, start};
+use crate::common::cluster::UpCluster;
 use crate::common::{TESSERA, eventually};
+use tessera_testkit::{Server, start};
 
 #[test]
 fn only_its_own_page_is_answered() {
@@ -60,7 +60,7 @@ fn only_its_own_page_is_answered() {
 #[test]
 fn each_request_has_the_rights_of_its_user() {
     let users = ["requirepass root", "user ann on >pw ~own:* +@all -@dangerous"];
-    let mut cluster = Cluster::start_as(TESSERA.as_ref(), 0, &users);
+    let mut cluster = UpCluster::start_as(TESSERA.as_ref(), 0, &users);
     let mut wires = primaries(&mut cluster);
     wires.iter_mut().for_each(|wire| assert!(!wire.say("AUTH root").is_error("")));
     ["own:1", "other"].iter().for_each(|key| set(&mut wires, key.as_bytes()));
@@ -115,7 +115,7 @@ fn each_request_has_the_rights_of_its_user() {
 #[test]
 fn one_bad_node_keeps_nobody_out() {
     let users = ["requirepass root", "user ann on >pw ~* +@all", "user bob on >pw ~* +@all"];
-    let mut cluster = Cluster::start_as(TESSERA.as_ref(), 0, &users);
+    let mut cluster = UpCluster::start_as(TESSERA.as_ref(), 0, &users);
     let (seed, mut wires) = (cluster.ports()[0], primaries(&mut cluster));
     let (_dashboard, mut ann) = Dashboard::start(seed, &[]);
     let mut other = ann.clone();
@@ -145,7 +145,7 @@ fn one_bad_node_keeps_nobody_out() {
 #[test]
 fn a_new_address_gets_the_password_only_after_the_confirmation() {
     let cluster =
-        Cluster::start_as(TESSERA.as_ref(), 0, &["requirepass sesame", "masterauth sesame"]);
+        UpCluster::start_as(TESSERA.as_ref(), 0, &["requirepass sesame", "masterauth sesame"]);
     let (_dashboard, mut browser) = Dashboard::start(cluster.ports()[0], &["--allow-actions"]);
     assert_eq!(browser.log_in("default", "sesame").status, 200);
     browser.await_health("ok");

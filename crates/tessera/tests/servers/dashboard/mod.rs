@@ -7,11 +7,10 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use crate::common::cluster::Cluster;
-use crate::common::server::{Server, start};
-use crate::common::wire::Wire;
+use crate::common::cluster::UpCluster;
 use crate::common::{TESSERA, installed, valkey_server};
 use browser::{Browser, Dashboard};
+use tessera_testkit::{Server, Wire, join, start};
 
 fn list(value: &Value) -> &[Value] {
     value.as_array().unwrap_or_else(|| panic!("{value} is no list"))
@@ -37,7 +36,7 @@ fn set(wires: &mut [Wire], key: &[u8]) {
     assert!(wires.iter_mut().any(|wire| !wire.ask(&[b"SET", key, b"v"]).is_error("")));
 }
 
-fn primaries(cluster: &mut Cluster) -> Vec<Wire> {
+fn primaries(cluster: &mut UpCluster) -> Vec<Wire> {
     cluster.shards().iter().map(|shard| Wire::connect(shard.primary).expect("it runs")).collect()
 }
 
@@ -46,12 +45,12 @@ fn the_views_work_with_tessera_redis_and_valkey() {
     let programs = [TESSERA.into(), installed("redis-server"), valkey_server()];
     std::thread::scope(|scope| {
         for program in &programs {
-            scope.spawn(move || look_around(&mut Cluster::start_as(program, 0, &[])));
+            scope.spawn(move || look_around(&mut UpCluster::start_as(program, 0, &[])));
         }
     });
 }
 
-fn look_around(cluster: &mut Cluster) {
+fn look_around(cluster: &mut UpCluster) {
     let (ports, mut wires) = (cluster.ports(), primaries(cluster));
     let mut keys: BTreeSet<Vec<u8>> = (0..350).map(|at| format!("key:{at}").into()).collect();
     keys.insert(b"<script>\xff\n".to_vec());
@@ -134,7 +133,7 @@ fn every_type_is_shown_in_pages() {
 
 #[test]
 fn it_follows_a_failover_and_says_when_the_cluster_is_lost() {
-    let mut cluster = Cluster::start(&[]);
+    let mut cluster = UpCluster::start(&[]);
     let shards = cluster.shards();
     let (seed, heir) = (shards[0].primary, shards[0].replicas[0]);
     cluster.await_replica_of(heir, seed);
@@ -169,7 +168,7 @@ fn it_follows_a_failover_and_says_when_the_cluster_is_lost() {
 
 #[test]
 fn nodes_are_added_and_removed() {
-    let cluster = Cluster::start_as(TESSERA.as_ref(), 0, &[]);
+    let cluster = UpCluster::start_as(TESSERA.as_ref(), 0, &[]);
     let temp = tempfile::tempdir().expect("a directory");
     let new = [(); 2].map(|()| Server::tessera(temp.path(), &["--cluster-enabled", "yes"]));
     let [primary, replica] = [0, 1].map(|at| format!("127.0.0.1:{}", new[at].port));
@@ -200,7 +199,7 @@ fn nodes_are_added_and_removed() {
 fn an_action_runs_in_the_process_and_can_be_stopped() {
     let temp = tempfile::tempdir().expect("a directory");
     let [seed, new] = [(); 2].map(|()| Server::tessera(temp.path(), &["--cluster-enabled", "yes"]));
-    crate::common::primaries::join(&[&seed]);
+    join(&[&seed]);
     // With another secret the node never joins.
     new.run_all(&["CONFIG SET cluster-bus-secret another"]);
     let (dashboard, browser) = Dashboard::start(seed.port, &["--allow-actions"]);
@@ -224,7 +223,7 @@ fn it_returns_to_its_seed_when_no_member_replies() {
     let mut seed = Server::tessera(temp.path(), &flags);
     let mut other = Server::tessera(temp.path(), &flags);
     seed.run_all(&["CONFIG SET cluster-announce-ip 127.0.0.2"]);
-    crate::common::primaries::join(&[&seed, &other]);
+    join(&[&seed, &other]);
     let (mut dashboard, mut browser) = Dashboard::start(seed.port, &[]);
     browser.await_reply("overview", |now| list(&now["shards"]).len() == 2);
     seed.kill();

@@ -11,8 +11,8 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 
 use crate::common::certificates::{Certificates, trusting};
-use crate::common::server::{Server, run_to_end};
 use crate::common::{TESSERA, await_halted, eventually, free_ports};
+use tessera_testkit::{Server, run_to_end};
 
 struct Running(Child);
 

@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::common::http::get;
-use crate::common::server::{Server, run_to_end};
 use crate::common::{TESSERA, eventually, free_ports, installed};
 use serde::Deserialize as _;
 use serde_json::Value;
 use serde_yaml_ng::Deserializer;
+use tessera_testkit::{Server, run_to_end};
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")

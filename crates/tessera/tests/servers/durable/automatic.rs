@@ -1,23 +1,23 @@
 //! `target-sync-replicas auto` in INFO and the tools. `verify/defaults.rs` has its faults.
 
-use crate::common::server::Server;
 use crate::common::{eventually, valkey_server};
-use crate::voters::{await_text, create, place, run, run_well, start};
+use crate::voters::{await_text, create, run, run_well, start};
+use tessera_testkit::Server;
 
 const AUTO: &str = "--target-sync-replicas auto --cluster-node-timeout 15000";
 
 fn reshard(from: &Server, to: &Server) -> String {
     let [source, target] = [from, to].map(|node| node.say("CLUSTER MYID").text());
     let slots = format!("--cluster-from {source} --cluster-to {target} --cluster-slots 1");
-    format!("reshard {} {slots} --cluster-yes", place(from))
+    format!("reshard {} {slots} --cluster-yes", from.address())
 }
 
 #[test]
 fn it_is_the_default_and_has_no_effect_outside_a_cluster() {
-    let (_temp, server) = crate::common::server::start(&[]);
+    let (_temp, server) = tessera_testkit::start(&[]);
     assert_eq!(server.say("CONFIG GET target-sync-replicas").array()[1].text(), "auto");
     server.run_all(&["CONFIG SET target-sync-replicas 0", "CONFIG SET target-sync-replicas AUTO"]);
-    let (_temp, server) = crate::common::server::start(&["--target-sync-replicas", "auto"]);
+    let (_temp, server) = tessera_testkit::start(&["--target-sync-replicas", "auto"]);
     assert_eq!(server.say("SET key value").text(), "OK");
 }
 
@@ -32,7 +32,7 @@ fn info_names_the_rule_and_only_durable_keys_stay_put_in_a_mixed_cluster() {
 
     let id = first.say("CLUSTER MYID").text();
     let as_replica = format!("--cluster-slave --cluster-master-id {id}");
-    run_well(&format!("add-node {} {} {as_replica}", place(replica), place(first)));
+    run_well(&format!("add-node {} {} {as_replica}", replica.address(), first.address()));
     first.await_info("sync_replicas", "1");
     first.await_info("durable_writes", "yes");
     first.await_info("sync_auto_rule", "all-replicas");
@@ -45,12 +45,12 @@ fn info_names_the_rule_and_only_durable_keys_stay_put_in_a_mixed_cluster() {
     first.await_info("durable_writes", "yes");
 
     let valkey = Server::peer(&valkey_server(), temp.path(), &["--cluster-enabled", "yes"]);
-    let text = run_well(&format!("add-node {} {}", place(&valkey), place(first)));
+    let text = run_well(&format!("add-node {} {}", valkey.address(), first.address()));
     assert!(text.contains("auto replicate asynchronously"), "{text}");
     first.await_info("sync_auto_rule", "older-member");
     first.await_info("sync_state", "off");
-    await_text(&format!("doctor {}", place(first)), "Replication is asynchronous: node");
-    await_text(&format!("check {}", place(first)), "All nodes agree");
+    await_text(&format!("doctor {}", first.address()), "Replication is asynchronous: node");
+    await_text(&format!("check {}", first.address()), "All nodes agree");
     run_well(&reshard(second, first));
 
     nodes.iter().for_each(|node| node.run_all(&["CONFIG SET target-sync-replicas -1"]));

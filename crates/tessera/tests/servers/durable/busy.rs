@@ -1,11 +1,11 @@
 //! A durable shard with three copies under heavy work. Its writers slow down, and nothing else
 //! happens: no error, no failover and no resync.
 
-use crate::common::cluster::{Cluster, tag_in};
-use crate::common::wire::{Reply, Wire, command};
+use crate::common::cluster::{UpCluster, tag_in};
 use crate::common::{TESSERA, eventually};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
+use tessera_testkit::{Reply, Wire, command};
 
 /// With one I/O thread, a slow command holds up every client of its node.
 const CONFIG: &[&str] =
@@ -14,7 +14,7 @@ const CONFIG: &[&str] =
 const SLOW: Duration = Duration::from_millis(4500);
 
 struct Shard {
-    cluster: Cluster,
+    cluster: UpCluster,
     primary: u16,
     replicas: Vec<u16>,
     tag: String,
@@ -56,7 +56,7 @@ fn until_slow(mut work: impl FnMut(usize)) -> usize {
 
 impl Shard {
     fn start() -> Shard {
-        let mut cluster = Cluster::start_as(TESSERA.as_ref(), 2, CONFIG);
+        let mut cluster = UpCluster::start_as(TESSERA.as_ref(), 2, CONFIG);
         let first = cluster.shards().swap_remove(0);
         let (primary, tag) = (first.primary, tag_in(&first.ranges));
         let shard = Shard { cluster, primary, replicas: first.replicas, tag };

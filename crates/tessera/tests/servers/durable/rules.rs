@@ -1,11 +1,10 @@
 //! Durable writes, rule by rule. `verify/durable.rs` has the rounds of random faults.
 
-use crate::common::cluster::{Cluster, tag_in};
+use crate::common::cluster::{UpCluster, tag_in};
 use crate::common::eventually;
-use crate::common::server::start;
-use crate::common::wire::{Reply, Wire, command, field_of};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tessera_slot::Slot;
+use tessera_testkit::{Reply, Wire, command, field_of, start};
 
 const DURABLE: &str = "target-sync-replicas -1";
 /// A silent replica stays in the set for the rest of the test.
@@ -15,7 +14,7 @@ const NO_FAILOVER: &str = "cluster-node-timeout 600000";
 
 /// A cluster, and its first shard.
 struct Shard {
-    cluster: Cluster,
+    cluster: UpCluster,
     primary: u16,
     replica: u16,
     tag: String,
@@ -57,7 +56,7 @@ fn await_value(port: u16, key: &str, wanted: &str) {
 
 impl Shard {
     fn start(config: &[&str]) -> Shard {
-        let mut cluster = Cluster::start(config);
+        let mut cluster = UpCluster::start(config);
         let shard = cluster.shards().swap_remove(0);
         let (primary, replica, tag) = (shard.primary, shard.replicas[0], tag_in(&shard.ranges));
         let shard = Shard { cluster, primary, replica, tag };
@@ -374,8 +373,7 @@ fn a_key_that_may_be_on_both_sides_takes_no_writes_until_it_has_moved() {
 fn a_replica_of_another_make_voids_the_promise() {
     let redis = crate::common::installed("redis-server");
     let (shard, root) = (Shard::start(&[DURABLE]), tempfile::tempdir().expect("a directory"));
-    let peer =
-        crate::common::server::Server::peer(&redis, root.path(), &["--cluster-enabled", "yes"]);
+    let peer = tessera_testkit::Server::peer(&redis, root.path(), &["--cluster-enabled", "yes"]);
     let (name, primary) =
         (peer.say("CLUSTER MYID").text(), say(shard.primary, "CLUSTER MYID").text());
     peer.say(&format!("CLUSTER MEET 127.0.0.1 {}", shard.primary));
@@ -400,6 +398,6 @@ fn outside_a_cluster_the_directive_is_refused_with_the_reason() {
     let (dir, server) = start(&[]);
     assert!(server.say("CONFIG SET target-sync-replicas 1").text().contains("need cluster mode"));
     let args = ["--port", "0", "--target-sync-replicas", "-1"];
-    let (status, output) = crate::common::server::run_to_end(&args, dir.path());
+    let (status, output) = tessera_testkit::run_to_end(&args, dir.path());
     assert!(!status.success() && output.contains("need cluster mode"), "{output}");
 }

@@ -1,9 +1,8 @@
 //! `maxmemory-clients`: only the client that takes most memory is disconnected.
 
 use crate::common::eventually;
-use crate::common::server::{Server, start};
-use crate::common::wire::{Wire, field_of};
 use std::io::ErrorKind;
+use tessera_testkit::{Server, Wire, field_of, start};
 
 /// A client that has sent the beginning of a long command.
 fn a_client_with(server: &Server, name: &str, bytes: usize) -> Wire {

@@ -1,13 +1,11 @@
 //! A full cache stays within `maxmemory`, and memory returns to the system.
 
 use crate::common::eventually;
-use crate::common::primaries::join;
-use crate::common::server::{Server, start};
-use crate::common::wire::{Wire, command};
 use crate::slots::migrations::{CLUSTER, migrate};
 use rustix::process::Signal;
 use std::io::Write;
 use std::net::TcpStream;
+use tessera_testkit::{Cluster, Server, Wire, command, start};
 
 const MIB: u64 = 1 << 20;
 const DATA: &str = "mem_counted_for_evict";
@@ -233,10 +231,8 @@ fn fragment(server: &Server, tag: &str) {
 
 #[test]
 fn memory_comes_back_during_a_slot_migration() {
-    let temp = tempfile::tempdir().expect("a directory");
     let flags = [&CLUSTER[..], &FLAGS].concat();
-    let [source, target] = [(); 2].map(|()| Server::tessera(temp.path(), &flags));
-    join(&[&source, &target]);
+    let (_temp, [source, target]) = Cluster::shards(2).args(&flags).start().into_parts();
     fragment(&source, "{06S}");
     let digest = source.say("DEBUG DIGEST").text();
     assert!(number(&source, "allocator_frag_bytes") > 50 * MIB);

@@ -1,10 +1,9 @@
 //! The buffers of greedy clients stay within the budget of working memory, and starve nobody.
 
 use crate::common::eventually;
-use crate::common::server::{Server, start};
-use crate::common::wire::{Reply, Wire, command};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
+use tessera_testkit::{Reply, Server, Wire, command, start};
 
 const MIB: usize = 1 << 20;
 const LIMIT: usize = 32 * MIB;

@@ -14,8 +14,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use tessera_admin::view::{SeenNode, parse_nodes};
 
-use crate::common::wire::{Reply, Wire, field_of};
 use crate::common::{TESSERA, TEST_TIMEOUT, eventually, print_tail};
+use tessera_testkit::{Reply, Wire, field_of};
 
 pub(crate) const SHARDS: u8 = 3;
 pub(crate) const PORT: u16 = 7000;

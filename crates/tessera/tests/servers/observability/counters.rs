@@ -6,11 +6,10 @@ use std::collections::BTreeMap;
 use std::net::TcpStream;
 
 use crate::common::certificates::Certificates;
-use crate::common::server::{Server, start};
-use crate::common::wire::{Wire, command, field_of};
 use crate::common::{await_halted, eventually, free_ports};
 use rustix::process::Signal;
 use tessera_metrics::MetricKind;
+use tessera_testkit::{Server, Wire, command, field_of, start};
 
 /// Counters of a server, by their names.
 type Counters = BTreeMap<&'static str, f64>;

@@ -1,9 +1,7 @@
 //! The gauges of INFO and CLUSTER INFO follow their subjects.
 
 use crate::common::eventually;
-use crate::common::primaries::{await_well, join};
-use crate::common::server::start;
-use crate::common::wire::{Wire, field_of};
+use tessera_testkit::{Cluster, Wire, field_of, start};
 
 fn number(wire: &mut Wire, section: &str, field: &str) -> i64 {
     wire.info(section, field).parse().expect("a number")
@@ -114,10 +112,8 @@ fn large_buffers_are_remembered_for_some_seconds() {
 #[test]
 fn cluster_info_counts_suspected_and_failed_nodes() {
     let options = ["--cluster-enabled", "yes", "--cluster-node-timeout", "1000"];
-    let [(_a, first), (_b, mut second), (_c, mut empty)] = [(); 3].map(|()| start(&options));
-    join(&[&first, &second]);
-    first.say(&format!("CLUSTER MEET 127.0.0.1 {}", empty.port));
-    await_well(&[&first, &second, &empty]);
+    let (_temp, [first, mut second, mut empty]) =
+        Cluster::shards(2).spares(1).args(&options).start().into_parts();
     let await_counts = |expected: [&str; 4]| {
         eventually("the nodes are counted", || {
             let info = first.say("CLUSTER INFO").text();

@@ -3,8 +3,8 @@
 use crate::common::eventually;
 use crate::common::free_ports;
 use crate::common::http::{get, metric};
-use crate::common::server::{Server, start};
 use rustix::process::Signal;
+use tessera_testkit::{Server, start};
 
 /// A server with `metrics-port`, and that port.
 fn monitored(more: &[&str]) -> (tempfile::TempDir, Server, u16) {

@@ -1,9 +1,8 @@
 //! Seeing into a running node: MONITOR over several I/O threads, the command log, LATENCY.
 
 use crate::common::eventually;
-use crate::common::server::{Server, start};
-use crate::common::wire::{Reply, Wire, command};
 use std::time::Duration;
+use tessera_testkit::{Reply, Server, Wire, command, start};
 
 fn ok(wire: &mut Wire, line: &str) {
     assert_eq!(wire.say(line).text(), "OK", "{line}");

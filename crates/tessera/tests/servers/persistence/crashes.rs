@@ -6,8 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use crate::common::chance::{Chance, rounds};
-use crate::common::server::{Server, start};
-use crate::common::wire::{Wire, command};
+use tessera_testkit::{Server, Wire, command, start};
 
 const WRITERS: u64 = 6;
 
@@ -48,7 +47,7 @@ fn write(port: u16, writer: u64, account: &Account) {
 
 fn number_of(wire: &mut Wire, key: &str) -> u64 {
     match wire.ask(&["GET", key]) {
-        crate::common::wire::Reply::Null => 0,
+        tessera_testkit::Reply::Null => 0,
         reply => reply.text().parse().expect("a number"),
     }
 }

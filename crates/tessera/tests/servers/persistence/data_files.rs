@@ -1,10 +1,9 @@
 //! Data files when something goes wrong around them: commands that cannot be applied, files that
 //! vanish, a script that never ends, and other servers in the same directory.
 
-use crate::common::server::{Server, run_to_end, start};
-use crate::common::wire::{Reply, Wire, command, field_of};
 use crate::common::{TESSERA, eventually};
 use rustix::process::Signal;
+use tessera_testkit::{Reply, Server, Wire, command, field_of, run_to_end, start};
 
 const APPEND: [&str; 2] = ["--appendonly", "yes"];
 

@@ -5,9 +5,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::common::server::{Server, run_to_end};
-use crate::common::wire::Reply;
 use crate::common::{TESSERA, eventually, free_ports};
+use tessera_testkit::{Reply, Server, run_to_end};
 
 const INCREMENT: &str = "appendonlydir/appendonly.aof.1.incr.aof";
 /// Runs the rest as a root that file permissions apply to.

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use crate::common::server::{Server, run_to_end, start};
-use crate::common::wire::{Reply, Wire};
 use crate::common::{eventually, print_tail};
 use rustix::process::Signal;
+use tessera_testkit::{Cluster, Reply, Server, Wire, run_to_end, start};
 
 #[track_caller]
 fn ok(wire: &mut Wire, line: &str) {
@@ -740,8 +739,7 @@ fn info_shows_the_bytes_and_the_time_left_of_a_snapshot() {
 
 #[test]
 fn a_snapshot_of_a_cluster_node_has_the_sizes_of_its_slots() {
-    let (_temp, server) = start(&["--cluster-enabled", "yes"]);
-    crate::common::primaries::join(&[&server]);
+    let (_temp, [server]) = Cluster::shards(1).start().into_parts();
     for line in ["SET {a}1 x", "SET {a}2 x EX 1000", "SAVE"] {
         ok(&mut server.wire(), line);
     }

@@ -4,10 +4,9 @@ use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use crate::common::server::{Server, start};
-use crate::common::wire::{Wire, field_of};
 use crate::common::{eventually, free_ports};
 use crate::process::faults::{SmallDisk, write_until_full};
+use tessera_testkit::{Server, Wire, field_of, start};
 
 /// How long a reply may take: it waits for nobody, but the machine may be busy.
 const PROMPT: Duration = Duration::from_secs(3);
@@ -106,7 +105,7 @@ fn an_administrator_is_served_beyond_maxclients_and_in_a_pause() {
     third.send(b"GET k\r\n").expect("sent");
     inspect(&mut admin);
     assert_eq!(admin.say("CLIENT UNPAUSE").text(), "OK");
-    assert_eq!(third.read_reply().expect("it goes on"), crate::common::wire::Reply::Null);
+    assert_eq!(third.read_reply().expect("it goes on"), tessera_testkit::Reply::Null);
 }
 
 /// Ends the storm when the test has seen enough, or fails.

@@ -5,9 +5,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use crate::common::eventually;
-use crate::common::server::{Server, start};
-use crate::common::wire::Wire;
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
+use tessera_testkit::{Server, Wire, start};
 
 /// Gives the server this many descriptors, which it may raise as before; gives what it had.
 fn limit_descriptors(server: &Server, limit: u64) -> Rlimit {
@@ -91,10 +90,10 @@ fn a_server_with_few_descriptors_says_how_many_clients_it_takes() {
 }
 
 /// A small file system of its own, as long as the test runs.
-pub(super) struct SmallDisk(PathBuf);
+pub(crate) struct SmallDisk(PathBuf);
 
 impl SmallDisk {
-    pub(super) fn mount(at: &Path, size: &str) -> SmallDisk {
+    pub(crate) fn mount(at: &Path, size: &str) -> SmallDisk {
         std::fs::create_dir(at).expect("writable");
         let option = format!("size={size}");
         let mut mount = Command::new("mount");

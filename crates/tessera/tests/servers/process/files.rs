@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 
 use crate::common::certificates::Certificates;
-use crate::common::server::{Server, run_to_end};
 use crate::common::{free_ports, redis8_server};
+use tessera_testkit::{Server, run_to_end};
 
 fn start_with(root: &Path, text: impl AsRef<[u8]>) -> Server {
     let file = root.join("redis.conf");

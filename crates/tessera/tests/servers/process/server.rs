@@ -5,10 +5,9 @@ use std::io::Read;
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use crate::common::server::{Server, run_to_end, start};
-use crate::common::wire::{Reply, Wire, command};
 use crate::common::{eventually, free_ports};
 use rustix::process::Signal;
+use tessera_testkit::{Reply, Server, Wire, command, run_to_end, start};
 
 #[test]
 fn a_protocol_error_closes_its_own_connection_only() {

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 use crate::common::TESSERA;
-use crate::common::server::{Server, run_to_end};
+use tessera_testkit::{Server, run_to_end};
 
 /// Runs the program under another name.
 fn run_as(name: &str, args: &[&str], dir: &Path) -> (Option<i32>, String, String) {

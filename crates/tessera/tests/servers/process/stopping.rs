@@ -1,9 +1,8 @@
 //! The last replies of a server that stops. `proxy/stopping.rs` has those of the proxy port.
 
 use crate::common::eventually;
-use crate::common::server::{Server, start};
-use crate::common::wire::{Reply, Wire, command};
 use rustix::process::Signal;
+use tessera_testkit::{Reply, Server, Wire, command, start};
 
 /// More than the buffers of a socket hold.
 const LARGE: usize = 16 << 20;

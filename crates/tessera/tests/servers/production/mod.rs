@@ -8,10 +8,9 @@ use std::process::Command;
 use serde_json::Value;
 
 use crate::common::http::get;
-use crate::common::server::Server;
-use crate::common::wire::Wire;
 use crate::common::{TESSERA, TEST_TIMEOUT, eventually, free_ports, installed};
-use crate::voters::{await_text, cluster_info, create, place, run, run_well, start};
+use crate::voters::{await_text, cluster_info, create, run, run_well, start};
+use tessera_testkit::{Server, Wire};
 
 fn in_tree(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path)
@@ -77,7 +76,7 @@ fn doctor_reports_an_old_backup_until_one_is_complete() {
     let temp = tempfile::tempdir().unwrap();
     let nodes = ["a", "b", "c"].map(|host| start(&temp, host, ""));
     create("create", &nodes, 0);
-    let node = place(&nodes[0]);
+    let node = nodes[0].address();
     assert!(nodes[1].say("CLUSTER SET-BACKUP-TIME -1").is_error("ERR"));
     nodes[1].run_all(&["CLUSTER SET-BACKUP-TIME 1000"]);
     assert!(!run(&format!("backup {node} /dev/null/backup")).0);

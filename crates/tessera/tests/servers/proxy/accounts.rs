@@ -2,11 +2,9 @@
 
 use super::{Shards, counter, read, run, send, words};
 use crate::common::eventually;
-use crate::common::server::{Server, start};
-use crate::common::wire::{Reply, Wire, command};
 use rustix::process::Signal;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use tessera_testkit::CALLS;
+use tessera_testkit::{CALLS, Reply, Server, Wire, command, start};
 
 const FLAGS: &str = "--enable-debug-command yes --repl-diskless-sync-delay 0 \
     --notify-keyspace-events KEA";

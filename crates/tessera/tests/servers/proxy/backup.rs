@@ -2,9 +2,6 @@
 
 use super::faults::durable;
 use super::{Shards, assert_has, run, show};
-use crate::common::primaries::{id, join};
-use crate::common::server::Server;
-use crate::common::wire::Wire;
 use crate::common::{eventually, installed, valkey_server};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -12,6 +9,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tessera_slot::Slot;
+use tessera_testkit::{Cluster, Server, Wire};
 
 fn spawn_backup(node: &Server, directory: &Path) -> Child {
     let mut command = Command::new(env!("CARGO_BIN_EXE_tessera"));
@@ -81,7 +79,7 @@ fn assert_chain(numbers: &BTreeMap<String, u64>) {
 
 /// Moves a slot key by key, as redis-cli does.
 fn move_by_key(slot: Slot, from: &Server, to: &Server) {
-    let (source, target) = (id(from), id(to));
+    let (source, target) = (from.id(), to.id());
     eventually("the target opens the slot", || {
         let reply = to.say(&format!("CLUSTER SETSLOT {slot} IMPORTING {source}")).text();
         if reply == "OK" { Ok(()) } else { Err(reply) }
@@ -100,7 +98,7 @@ fn move_by_key(slot: Slot, from: &Server, to: &Server) {
 #[test]
 fn a_backup_is_one_cut_of_writes_transactions_and_keys_that_move() {
     let shards = Shards::start("");
-    let (mut client, directory) = (shards.client(1), shards.temp.path().join("backup"));
+    let (mut client, directory) = (shards.client(1), shards.root().join("backup"));
     let slot = Slot::of_key(b"f");
     (0..200).for_each(|key| drop(run(&mut client, &format!("SET {{f}}{key} {key}"))));
     let mut transaction = move || {
@@ -127,8 +125,8 @@ fn a_backup_is_one_cut_of_writes_transactions_and_keys_that_move() {
 #[test]
 fn a_slot_that_moves_whole_is_in_a_backup_once() {
     let shards = Shards::start("--enable-debug-command yes");
-    let (mut client, directory) = (shards.client(1), shards.temp.path().join("backup"));
-    let (slot, target) = (Slot::of_key(b"f"), id(&shards.nodes[1]));
+    let (mut client, directory) = (shards.client(1), shards.root().join("backup"));
+    let (slot, target) = (Slot::of_key(b"f"), shards.nodes[1].id());
     (0..50).for_each(|key| drop(run(&mut client, &format!("SET {{f}}{key} {key}"))));
     shards.nodes[0].run_all(&[
         "DEBUG SLOTMIGRATION PREVENT-PAUSE 1",
@@ -161,7 +159,7 @@ fn writes_go_on_when_a_hold_has_run_out_and_its_cut_fails() {
 #[test]
 fn a_backup_starts_again_after_a_failover() {
     let mut shards = durable();
-    let directory = shards.temp.path().join("backup");
+    let directory = shards.root().join("backup");
     assert_eq!(run(&mut shards.client(1), "MSET a 1 b 2 c 3"), "OK");
     shards.nodes[0].run_all(&["CONFIG SET rdb-key-save-delay 60000000"]);
     let backup = spawn_backup(&shards.nodes[0], &directory);
@@ -172,7 +170,7 @@ fn a_backup_starts_again_after_a_failover() {
     shards.nodes[0].kill();
     let (report, text) = finish(backup);
     assert_has(&text, "Starting again");
-    assert_has(&report.to_string(), &id(&shards.nodes[3]));
+    assert_has(&report.to_string(), &shards.nodes[3].id());
     assert_eq!(numbers(&report, &directory).into_values().collect::<Vec<_>>(), [1, 2, 3]);
     assert_eq!(directory.read_dir().unwrap().count(), 5, "nothing of the first attempt is left");
 }
@@ -180,7 +178,7 @@ fn a_backup_starts_again_after_a_failover() {
 #[test]
 fn a_backup_that_lacks_a_shard_says_so_and_replaces_no_whole_one() {
     let mut shards = Shards::start("");
-    let [whole, other] = ["whole", "other"].map(|name| shards.temp.path().join(name));
+    let [whole, other] = ["whole", "other"].map(|name| shards.root().join(name));
     let stale = whole.join(format!("redis-node-old-host-7000-{}.rdb", "a".repeat(40)));
     let foreign = whole.join("dump.rdb");
     std::fs::create_dir(&whole).unwrap();
@@ -204,14 +202,9 @@ fn a_backup_that_lacks_a_shard_says_so_and_replaces_no_whole_one() {
 fn nodes_of_redis_and_valkey_are_paused_for_the_cut() {
     let redis = installed("redis-server");
     let valkey = valkey_server();
-    let (temp, flags) = (tempfile::tempdir().unwrap(), ["--cluster-enabled", "yes"]);
-    let (root, directory) = (temp.path(), temp.path().join("backup"));
-    let nodes = [
-        Server::peer(&redis, root, &flags),
-        Server::peer(&valkey, root, &flags),
-        Server::tessera(root, &flags),
-    ];
-    join(&nodes.each_ref());
+    let (temp, nodes) =
+        Cluster::shards(3).peer(0, &*redis).peer(1, &*valkey).start().into_parts::<3>();
+    let directory = temp.path().join("backup");
     nodes[0].run_all(&["CONFIG SET repl-diskless-sync-delay 7"]);
     during(vec![chain(&nodes)], || {
         let (report, text) = finish(spawn_backup(&nodes[0], &directory));

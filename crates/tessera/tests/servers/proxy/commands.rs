@@ -131,7 +131,7 @@ fn debug_reaches_other_shards_only_where_the_clients_node_allows_it() {
     assert_has(&run(&mut client, "APPEND c 2;DEBUG OBJECT c"), "encoding:raw");
     assert_eq!(run(&mut client, "DEBUG RELOAD;OBJECT ENCODING c"), "int");
 
-    shards.directives.push_str(" --enable-debug-command no");
+    shards.extend_args(&["--enable-debug-command", "no"]);
     shards.add();
     assert_has(&run(&mut shards.client(3), "DEBUG OBJECT c"), "DEBUG command not allowed");
 }

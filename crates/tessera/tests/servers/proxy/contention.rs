@@ -2,7 +2,7 @@
 
 use super::{Shards, counter, read, run, send};
 use crate::common::eventually;
-use crate::common::wire::Wire;
+use tessera_testkit::Wire;
 
 /// Enough clients to queue at every node.
 const FEW: usize = 60;
@@ -50,8 +50,8 @@ fn idle_workers_leave_the_shards_alone_and_still_follow_a_migration() {
     assert!(idle < MANY as u64, "{idle} commands");
 
     let [target, source] = [1, 2].map(|at| &shards.nodes[at]);
-    target.run_all(&[&format!("CLUSTER SETSLOT 15495 IMPORTING {}", super::id(source))]);
-    source.run_all(&[&format!("CLUSTER SETSLOT 15495 MIGRATING {}", super::id(target))]);
+    target.run_all(&[&format!("CLUSTER SETSLOT 15495 IMPORTING {}", source.id())]);
+    source.run_all(&[&format!("CLUSTER SETSLOT 15495 MIGRATING {}", target.id())]);
     run(&mut witness, &format!("LPUSH a {}", "job ".repeat(MANY)));
     workers.iter_mut().for_each(|worker| assert_eq!(read(worker), "[a job]"));
 }

@@ -1,8 +1,8 @@
 //! Commands about the whole cluster.
 
 use super::{Shards, assert_has, await_reply, read, run, show};
-use crate::common::wire::{Reply, Wire};
 use std::collections::BTreeSet;
+use tessera_testkit::{Reply, Wire};
 
 /// Sets so many keys, and gives their names.
 pub(super) fn fill(client: &mut Wire, count: usize) -> BTreeSet<String> {
@@ -67,7 +67,7 @@ fn scripts_and_functions_reach_all_shards_and_later_ones() {
     assert_eq!(run(&mut client, &format!("FCALL more 1 a; EVALSHA {digest} 1 a")), "4");
     // This one has slots when it is first seen.
     shards.nodes.iter().for_each(|node| drop(node.say("CLUSTER DELSLOTS 0")));
-    shards.spawn();
+    shards.spawn(&[]);
     shards.nodes[4].run_all(&["CLUSTER ADDSLOTS 0", "CLUSTER BUMPEPOCH"]);
     shards.meet_last();
     await_reply(&mut shards.nodes[4].wire(), "FUNCTION LIST", "counting");

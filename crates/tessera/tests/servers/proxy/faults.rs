@@ -3,9 +3,8 @@
 use super::everything::{fill, scan};
 use super::{Shards, await_reply, counter, run, show};
 use crate::common::eventually;
-use crate::common::primaries::id;
-use crate::common::wire::Wire;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use tessera_testkit::{Wire, join};
 
 const INCREMENT: &str = "MULTI; INCR a; INCR b; INCR c; EXEC";
 
@@ -76,7 +75,7 @@ fn a_transaction_whose_coordinator_dies_is_all_or_nothing() {
     let (mut client, mut witness) = (shards.client(3), shards.client(4));
     run(&mut client, INCREMENT);
     // The shard with the highest id decides. The others are prepared while it is paused.
-    let decider = (0..3).max_by_key(|&at| id(&shards.nodes[at])).unwrap();
+    let decider = (0..3).max_by_key(|&at| shards.nodes[at].id()).unwrap();
     let prepared = (decider + 1) % 3;
     shards.nodes[decider].run_all(&["CLIENT PAUSE 600000 WRITE"]);
     super::send(&mut client, &[INCREMENT; 100].join(";"));
@@ -95,7 +94,7 @@ fn a_transaction_whose_coordinator_dies_is_all_or_nothing() {
 #[test]
 fn the_log_and_doctor_name_a_transaction_in_doubt() {
     let shards = Shards::start("--cluster-node-timeout 600000 --proxy-max-hold-time 60000");
-    let decider = (0..3).max_by_key(|&at| id(&shards.nodes[at])).unwrap();
+    let decider = (0..3).max_by_key(|&at| shards.nodes[at].id()).unwrap();
     let prepared = &shards.nodes[(decider + 1) % 3];
     let mut client = shards.client((decider + 1) % 3);
     run(&mut client, INCREMENT);
@@ -127,10 +126,10 @@ fn a_script_at_the_target_of_a_move_does_not_miss_an_undeclared_key_of_the_sourc
     await_reply(&mut client, "MSET a 0 c 5", "OK");
     await_reply(
         &mut target.wire(),
-        &format!("CLUSTER SETSLOT 7365 IMPORTING {}", id(source)),
+        &format!("CLUSTER SETSLOT 7365 IMPORTING {}", source.id()),
         "OK",
     );
-    source.run_all(&[&format!("CLUSTER SETSLOT 7365 MIGRATING {}", id(target))]);
+    source.run_all(&[&format!("CLUSTER SETSLOT 7365 MIGRATING {}", target.id())]);
     // The declared key is missing, so the source sends the script to the target.
     let increment = |key| ["EVAL", "return redis.call('INCR', ARGV[1])", "1", "{c}new", key];
     assert_eq!(show(&client.ask(&increment("c"))), "6");
@@ -150,15 +149,15 @@ fn transactions_go_on_through_both_kinds_of_move() {
     let unknown = count_through(shards.client(1), || {
         shards.migrate(15_000, 16_000, 2, 0);
         let (source, target) = (&shards.nodes[1], &shards.nodes[2]);
-        target.run_all(&[&format!("CLUSTER SETSLOT 7365 IMPORTING {}", id(source))]);
-        source.run_all(&[&format!("CLUSTER SETSLOT 7365 MIGRATING {}", id(target))]);
+        target.run_all(&[&format!("CLUSTER SETSLOT 7365 IMPORTING {}", source.id())]);
+        source.run_all(&[&format!("CLUSTER SETSLOT 7365 MIGRATING {}", target.id())]);
         let mut client = shards.client(0);
         assert_eq!(run(&mut client, "MSET {c}new 1 a2 2; EXISTS {c}new c"), "2");
         let migrate = format!("MIGRATE 127.0.0.1 {} c 0 5000", target.port);
         assert_eq!(show(&source.say(&migrate)), "OK");
         await_reply(&mut client, "EXISTS {c}new c a", "3");
         for node in [target, source] {
-            node.run_all(&[&format!("CLUSTER SETSLOT 7365 NODE {}", id(target))]);
+            node.run_all(&[&format!("CLUSTER SETSLOT 7365 NODE {}", target.id())]);
         }
     });
     assert_eq!(unknown, 0);
@@ -168,12 +167,12 @@ fn transactions_go_on_through_both_kinds_of_move() {
 fn a_durable_primary_with_a_full_disk_hands_its_shard_over() {
     let mut shards =
         Shards::none("--target-sync-replicas -1 --appendonly yes --cluster-node-timeout 600000");
-    let dir = shards.temp.path().join("small");
+    let dir = shards.root().join("small");
     let _disk = crate::process::faults::SmallDisk::mount(&dir, "2m");
-    (0..3).for_each(|_| shards.spawn());
+    (0..3).for_each(|_| shards.spawn(&[]));
     shards.nodes[0].kill();
     shards.nodes[0].restart_with(&["--dir", dir.to_str().unwrap()]);
-    crate::common::primaries::join(&shards.all());
+    join(&shards.all());
     shards.add();
     shards.replicate(0);
     shards.nodes[0].await_info("sync_replicas", "1");

@@ -1,11 +1,10 @@
 //! Nodes at `maxmemory`.
 
 use super::{Shards, assert_has, await_reply, counter, read, run, send};
-use crate::common::server::{Server, start};
-use crate::common::wire::{Wire, command};
 use crate::common::{await_halted, eventually};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
+use tessera_testkit::{Server, Wire, command, start};
 
 const CACHE: &str = "--maxmemory 64mb --maxmemory-policy allkeys-lru";
 const MEGABYTE: usize = 1 << 20;

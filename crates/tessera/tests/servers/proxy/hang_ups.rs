@@ -1,11 +1,9 @@
 //! Clients that close their connections before they have their replies.
 
 use super::{Shards, await_reply, read, run, send};
-use crate::common::primaries::join;
-use crate::common::server::Server;
-use crate::common::wire::Wire;
-use crate::common::{await_halted, eventually, valkey_server};
+use crate::common::{await_halted, eventually};
 use rustix::process::Signal;
+use tessera_testkit::Wire;
 
 /// Sends commands to the first node, hangs up, and waits until the node is done with that client.
 fn send_and_leave(shards: &Shards, lines: &str) {
@@ -44,11 +42,7 @@ fn commands_that_wait_for_a_paused_shard_end_with_their_client() {
 
 #[test]
 fn commands_that_a_paused_valkey_holds_back_end_with_their_client() {
-    let valkey = valkey_server();
-    let mut shards = Shards::none("--proxy-timeout 600000");
-    (0..2).for_each(|_| shards.spawn());
-    shards.nodes.push(Server::peer(&valkey, shards.temp.path(), &["--cluster-enabled", "yes"]));
-    join(&shards.all());
+    let shards = Shards::with_valkey("--proxy-timeout 600000", "");
     let mut witness = shards.client(1);
     run(&mut witness, "SET a new; LPUSH {a}q job");
     shards.nodes[2].run_all(&["CLIENT PAUSE 600000 WRITE"]);

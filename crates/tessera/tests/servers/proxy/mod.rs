@@ -30,70 +30,50 @@ mod time_series;
 mod transactions;
 mod waiting;
 
-use crate::common::primaries::{await_well, id, join};
-use crate::common::server::Server;
-use crate::common::wire::{Reply, Wire, command};
-use crate::common::{TESSERA, eventually, free_ports};
-use tempfile::TempDir;
+use crate::common::{TESSERA, eventually, valkey_server};
+use std::ops::{Deref, DerefMut};
+use tessera_testkit::{Cluster, ClusterBuilder, Reply, Server, Wire, command};
 
 /// A key of each of three shards, in their order. It serves as a hash tag too.
 const KEYS: [&str; 3] = ["b", "c", "a"];
 const CLUSTER: &str = "--cluster-enabled yes --cluster-databases 16 --io-threads 2";
 
 /// Three primaries with proxy ports, and the nodes that have joined them.
-struct Shards {
-    nodes: Vec<Server>,
-    proxy_ports: Vec<u16>,
-    directives: String,
-    temp: TempDir,
+struct Shards(Cluster);
+
+impl Deref for Shards {
+    type Target = Cluster;
+
+    fn deref(&self) -> &Cluster {
+        &self.0
+    }
+}
+
+impl DerefMut for Shards {
+    fn deref_mut(&mut self) -> &mut Cluster {
+        &mut self.0
+    }
 }
 
 impl Shards {
     /// `directives` are flags with their values, between spaces.
     fn start(directives: &str) -> Shards {
-        let mut shards = Shards::none(directives);
-        (0..3).for_each(|_| shards.spawn());
-        join(&shards.all());
-        shards
+        Shards(Shards::builder(directives).start())
+    }
+
+    /// The third primary is Valkey, which gets only `flags`.
+    fn with_valkey(directives: &str, flags: &str) -> Shards {
+        let builder = Shards::builder(directives).peer(2, &*valkey_server());
+        Shards(builder.node_args(2, &words(flags)).start())
     }
 
     fn none(directives: &str) -> Shards {
-        let (temp, directives) = (tempfile::tempdir().unwrap(), format!("{CLUSTER} {directives}"));
-        Shards { nodes: Vec::new(), proxy_ports: Vec::new(), directives, temp }
+        Shards(Shards::builder(directives).without_nodes())
     }
 
-    fn spawn(&mut self) {
-        let port = free_ports(1);
-        let flags = format!("{} --proxy-port {port}", self.directives);
-        self.nodes.push(Server::tessera(self.temp.path(), &words(&flags)));
-        self.proxy_ports.push(port);
-    }
-
-    fn all(&self) -> Vec<&Server> {
-        self.nodes.iter().collect()
-    }
-
-    /// Adds a primary without slots.
-    fn add(&mut self) {
-        self.spawn();
-        self.meet_last();
-    }
-
-    fn meet_last(&self) {
-        self.nodes[0].say(&format!("CLUSTER MEET 127.0.0.1 {}", self.nodes.last().unwrap().port));
-        await_well(&self.all());
-    }
-
-    /// Lets the last node follow a primary.
-    fn replicate(&self, primary: usize) {
-        let replica = self.nodes.last().unwrap();
-        replica.run_all(&[&format!("CLUSTER REPLICATE {}", id(&self.nodes[primary]))]);
-        replica.await_info("master_link_status", "up");
-    }
-
-    /// A new client of a node's proxy port.
-    fn client(&self, node: usize) -> Wire {
-        Wire::connect(self.proxy_ports[node]).unwrap()
+    fn builder(directives: &str) -> ClusterBuilder {
+        let flags = [words(CLUSTER), words(directives)].concat();
+        Cluster::shards(3).with_proxy_ports().tessera_args(&flags)
     }
 
     /// The commands that all nodes process during `work`. Each request of a link is one.
@@ -116,7 +96,7 @@ impl Shards {
 
     /// Moves whole slots, and waits until the target serves them.
     fn migrate(&self, first: u16, last: u16, from: usize, to: usize) {
-        let target = id(&self.nodes[to]);
+        let target = self.nodes[to].id();
         eventually("the move begins", || {
             let line = format!("CLUSTER MIGRATESLOTS SLOTSRANGE {first} {last} NODE {target}");
             let reply = self.nodes[from].say(&line).text();

@@ -3,10 +3,9 @@
 
 use super::{Shards, assert_has, await_reply, run};
 use crate::common::modules::{change, changes, digests, fill, keys};
-use crate::common::primaries::id;
-use crate::common::wire::command;
 use std::process::Command;
 use tessera_slot::Slot;
+use tessera_testkit::command;
 
 const DEBUG: &str = "--enable-debug-command yes";
 const DURABLE: &str = "--target-sync-replicas -1 --sync-replica-timeout 60000";
@@ -39,10 +38,10 @@ fn values_cross_shards_and_move_with_their_slots() {
     assert_eq!(digests(&mut shards.nodes[0].wire(), "{c}"), before);
 
     let (source, target) = (&shards.nodes[0], &shards.nodes[1]);
-    target.run_all(&[&format!("CLUSTER SETSLOT {slot} IMPORTING {}", id(source))]);
+    target.run_all(&[&format!("CLUSTER SETSLOT {slot} IMPORTING {}", source.id())]);
     let keys = keys("{c}");
     let mut wire = source.wire();
-    wire.say(&format!("CLUSTER SETSLOT {slot} MIGRATING {}", id(target)));
+    wire.say(&format!("CLUSTER SETSLOT {slot} MIGRATING {}", target.id()));
     let port = target.port.to_string();
     let words = ["MIGRATE", "127.0.0.1", &port, "", "0", "30000", "KEYS"];
     let words: Vec<&str> = words.into_iter().chain(keys.iter().map(String::as_str)).collect();
@@ -116,7 +115,7 @@ fn values_survive_a_failover_a_backup_and_a_restore() {
     for (verb, node) in [("backup", &shards.nodes[3]), ("restore", &other.nodes[0])] {
         let mut command = Command::new(env!("CARGO_BIN_EXE_tessera"));
         command.args(["cluster", verb, &format!("127.0.0.1:{}", node.port)]);
-        let output = command.arg(shards.temp.path().join("backup")).output().unwrap();
+        let output = command.arg(shards.root().join("backup")).output().unwrap();
         assert!(output.status.success(), "{output:?}");
     }
     assert_eq!(digests(&mut other.nodes[0].wire(), "{b}"), before);

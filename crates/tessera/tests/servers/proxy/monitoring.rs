@@ -1,10 +1,9 @@
 //! MONITOR, SLOWLOG, and counting keys while a shard is silent.
 
 use super::{KEYS, Shards, assert_has, await_reply, read, run, send, show};
-use crate::common::primaries::id;
-use crate::common::wire::Wire;
 use crate::common::{await_halted, eventually};
 use rustix::process::Signal;
+use tessera_testkit::Wire;
 
 /// Three shards, and a replica of the third.
 fn with_replica() -> Shards {
@@ -105,7 +104,7 @@ fn slowlog_has_each_command_of_the_cluster_once() {
 fn without_timeouts() -> (Shards, [usize; 3]) {
     let shards = Shards::start("--cluster-node-timeout 600000 --proxy-max-hold-time 600000");
     let mut order = [0, 1, 2];
-    order.sort_by_key(|&at| id(&shards.nodes[at]));
+    order.sort_by_key(|&at| shards.nodes[at].id());
     run(&mut shards.client(order[0]), "MSET a 1 b 1 c 1");
     (shards, order)
 }

@@ -59,7 +59,7 @@ const STORIES: &[(&str, &str)] = &[
 fn several_shards_answer_as_one_server_does() {
     let shards = Shards::start("");
     let directory = tempfile::tempdir().expect("a directory");
-    let single = crate::common::server::Server::tessera(directory.path(), &[]);
+    let single = tessera_testkit::Server::tessera(directory.path(), &[]);
     for protocol in ["HELLO 2", "HELLO 3"] {
         let (mut proxied, mut direct) = (shards.client(0), single.wire());
         for (setup, lines) in STORIES {
@@ -143,7 +143,7 @@ fn a_snapshot_of_redis_8_12_is_restored_or_refused_by_name() {
         \x23\x01c\0\0\0\0\0\0\0\0\x01\0\x01m";
     const EXPIRING_SET: &[u8] = b"\x23\x01d\0\0\0\0\0\x10\0\0\x01\x01\x01m";
     let shards = Shards::start("");
-    let file = shards.temp.path().join("newest.rdb");
+    let file = shards.root().join("newest.rdb");
     let restore = |more: &[u8]| {
         std::fs::write(&file, [KEYS, more, b"\xff", &[0; 8]].concat()).expect("it is written");
         shards.tool("restore", file.to_str().expect("it is text"))

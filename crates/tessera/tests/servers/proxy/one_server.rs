@@ -1,10 +1,9 @@
 //! The cluster does not show through: cursors, keyspace events, INFO and tools.
 
 use super::{Shards, assert_has, counter, read, run};
-use crate::common::primaries::id;
-use crate::common::wire::{Reply, Wire};
 use std::collections::BTreeSet;
 use std::process::Command;
+use tessera_testkit::{Reply, Wire};
 
 /// The slot of the hash tag `a`, which the third shard has at first.
 const SLOT: u16 = 15_495;
@@ -13,13 +12,13 @@ const MEMBERS: usize = 1000;
 fn migrate_by_key(shards: &Shards, keys: &str, from: usize, to: usize) {
     let source = &shards.nodes[from];
     let target = &shards.nodes[to];
-    target.run_all(&[&format!("CLUSTER SETSLOT {SLOT} IMPORTING {}", id(source))]);
-    source.run_all(&[&format!("CLUSTER SETSLOT {SLOT} MIGRATING {}", id(target))]);
+    target.run_all(&[&format!("CLUSTER SETSLOT {SLOT} IMPORTING {}", source.id())]);
+    source.run_all(&[&format!("CLUSTER SETSLOT {SLOT} MIGRATING {}", target.id())]);
     // Two spaces enclose the empty key.
     let migrate = format!("MIGRATE 127.0.0.1 {}  0 20000 KEYS {keys}", target.port);
     assert_eq!(source.wire().ask(&migrate.split(' ').collect::<Vec<_>>()).text(), "OK");
     for node in [target, source] {
-        node.run_all(&[&format!("CLUSTER SETSLOT {SLOT} NODE {}", id(target))]);
+        node.run_all(&[&format!("CLUSTER SETSLOT {SLOT} NODE {}", target.id())]);
     }
 }
 
@@ -88,7 +87,7 @@ fn a_key_that_migrates_has_events_only_on_the_normal_port() {
     assert_has(&read(proxied), "a append");
 
     // A key that leaves the cluster is deleted.
-    let (_dir, outside) = crate::common::server::start(&[]);
+    let (_dir, outside) = tessera_testkit::start(&[]);
     shards.nodes[2].run_all(&[&format!("MIGRATE 127.0.0.1 {} a 0 20000", outside.port)]);
     assert_has(&read(proxied), "a del");
 }
@@ -111,11 +110,11 @@ fn info_has_the_memory_of_all_shards_and_no_replicas() {
 #[test]
 fn the_cluster_tool_accepts_a_proxy_address() {
     let mut shards = Shards::start("");
-    shards.spawn();
+    shards.spawn(&[]);
     let mut client = shards.client(0);
     let tool = |line: String| {
         let mut command = Command::new(crate::common::TESSERA);
-        command.current_dir(shards.temp.path()).arg("cluster").args(line.split(' '));
+        command.current_dir(shards.root()).arg("cluster").args(line.split(' '));
         let output = command.output().unwrap();
         assert!(output.status.success(), "{line}: {output:?}");
         String::from_utf8(output.stdout).unwrap()
@@ -131,5 +130,5 @@ fn the_cluster_tool_accepts_a_proxy_address() {
     tool(format!("restore {proxy} ."));
     assert_eq!(run(&mut client, "MGET a b c"), "[1 2 3]");
     tool(format!("add-node {new} {proxy}"));
-    crate::common::primaries::await_well(&shards.all());
+    tessera_testkit::await_well(&shards.all());
 }

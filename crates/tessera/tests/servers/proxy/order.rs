@@ -2,8 +2,7 @@
 
 use super::{Shards, assert_has, counter, read, run, send};
 use crate::common::eventually;
-use crate::common::server::{Server, start};
-use crate::common::wire::{Wire, command};
+use tessera_testkit::{Server, Wire, command, start};
 
 const SETUP: &str = "FLUSHALL; FT.CREATE shop PREFIX 1 item: SCHEMA n NUMERIC; \
     FT.CREATE all SCHEMA n NUMERIC; HSET item:old n 1; HSET item:older n 2; SET text x; \

@@ -1,9 +1,8 @@
 //! Shards, replicas and readers of files that are of other makes.
 
 use super::{Shards, assert_has, read, run, send, words};
-use crate::common::primaries::join;
-use crate::common::server::Server;
 use crate::common::{eventually, valkey_server};
+use tessera_testkit::Server;
 
 const VALKEY: &str = "--cluster-enabled yes --cluster-databases 16 --enable-debug-command yes";
 /// Commands of the shards of `a` and `b`, and of several slots of the first.
@@ -13,11 +12,7 @@ const WRITES: &str = "MSET a 1 b 2 d 3 e 4; RENAME d e; MULTI; INCR a; INCR b; E
 
 #[test]
 fn a_shard_of_valkey_gets_commands_and_no_transactions() {
-    let valkey = valkey_server();
-    let mut shards = Shards::none("");
-    (0..2).for_each(|_| shards.spawn());
-    shards.nodes.push(Server::peer(&valkey, shards.temp.path(), &words(VALKEY)));
-    join(&shards.all());
+    let shards = Shards::with_valkey("", VALKEY);
     let (mut client, mut waiter) = (shards.client(0), shards.client(1));
     assert_eq!(run(&mut client, "SET a 1; MULTI; INCR a; INCR {a}b; EXEC"), "[2 1]");
     assert_eq!(run(&mut client, "EVAL return(redis.call('GET',KEYS[1])) 1 a"), "2");
@@ -35,7 +30,8 @@ fn valkey_follows_transactions_as_a_replica_and_from_the_files() {
     let valkey = valkey_server();
     let mut shards =
         Shards::start("--appendonly yes --appendfsync always --enable-debug-command yes");
-    shards.nodes.push(Server::peer(&valkey, shards.temp.path(), &words(VALKEY)));
+    let replica = Server::peer(&valkey, shards.root(), &words(VALKEY));
+    shards.nodes.push(replica);
     shards.meet_last();
     shards.replicate(2);
     assert_eq!(run(&mut shards.client(1), WRITES), "[3 4 nil 4]");
@@ -46,12 +42,13 @@ fn valkey_follows_transactions_as_a_replica_and_from_the_files() {
     });
     assert!(!shards.nodes[3].log_text().contains("CRITICAL"));
     for at in [0, 2] {
-        let (node, root) = (&mut shards.nodes[at], shards.temp.path());
+        let root = shards.root().to_owned();
+        let node = &mut shards.nodes[at];
         let digest = node.say("DEBUG DIGEST").text();
         node.kill();
         let flags =
             format!("--dir {} --appendonly yes --enable-debug-command yes", node.dir.display());
-        assert_eq!(Server::peer(&valkey, root, &words(&flags)).say("DEBUG DIGEST").text(), digest);
+        assert_eq!(Server::peer(&valkey, &root, &words(&flags)).say("DEBUG DIGEST").text(), digest);
         node.restart();
         assert_eq!(node.say("DEBUG DIGEST").text(), digest);
     }
@@ -63,9 +60,9 @@ fn a_stranger_at_the_address_of_a_dead_primary_gets_no_commands_and_no_slots() {
     let mut shards = Shards::start(
         "--proxy-timeout 200 --cluster-fast-failover no --cluster-node-timeout 600000",
     );
-    let dead = crate::common::primaries::id(&shards.nodes[2]);
+    let dead = shards.nodes[2].id();
     shards.nodes[2].kill();
-    let stranger = Server::peer(&valkey, shards.temp.path(), &[]);
+    let stranger = Server::peer(&valkey, shards.root(), &[]);
     let mut owner = stranger.wire();
     let port = shards.nodes[2].port;
     assert_eq!(run(&mut owner, &format!("SET a mine; CONFIG SET port {port}")), "OK");

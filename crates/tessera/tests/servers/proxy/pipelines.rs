@@ -1,9 +1,9 @@
 //! Pipelines over all shards, which run in batches.
 
 use super::{KEYS, Shards, assert_has, counter, read, run, send};
-use crate::common::wire::Wire;
 use crate::common::{await_halted, eventually};
 use rustix::process::Signal;
+use tessera_testkit::Wire;
 
 /// `count` copies of some commands. In each, `@` is another key, on the next shard.
 fn spread(lines: &str, count: usize) -> String {

@@ -1,8 +1,8 @@
 //! A node at `maxclients`.
 
-use super::{Shards, assert_has, await_reply, counter, id, read, run};
+use super::{Shards, assert_has, await_reply, counter, read, run};
 use crate::common::eventually;
-use crate::common::wire::Wire;
+use tessera_testkit::Wire;
 
 const FULL: &str = "ERR max number of clients reached";
 
@@ -41,7 +41,7 @@ fn nodes_and_operators_have_places_of_their_own() {
     assert!(!findings.contains("max number") && !findings.contains("reach"), "{findings}");
     // This key is in one of the last shard's first slots.
     assert_eq!(run(&mut shards.client(0), "SET k1608 1"), "OK");
-    let (from, to) = (id(&shards.nodes[2]), id(&shards.nodes[0]));
+    let (from, to) = (shards.nodes[2].id(), shards.nodes[0].id());
     let slots = format!("--cluster-from {from} --cluster-to {to} --cluster-slots 20 --cluster-yes");
     assert_has(&shards.tool("reshard", &slots), "20 of 20 slots, 1 of 1 keys");
     assert_eq!(run(&mut Wire::connect(port).unwrap(), "CONFIG SET maxclients 20"), "OK");

@@ -37,7 +37,7 @@ fn publish_in_a_script_counts_the_subscribers_of_all_nodes() {
 fn spares_and_arbiters_are_no_shards() {
     let mut shards = Shards::start("--maxmemory 100mb");
     shards.add();
-    shards.directives += " --cluster-arbiter yes";
+    shards.extend_args(&["--cluster-arbiter", "yes"]);
     shards.add();
     let library = |version| {
         format!("#!lua name=lib\nredis.register_function('f', function() return {version} end)")

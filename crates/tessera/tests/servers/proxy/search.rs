@@ -1,12 +1,10 @@
 //! Search in a cluster, on both kinds of ports. The simulator adds the faults.
 
 use super::{Shards, assert_has, await_reply, run, show};
-use crate::common::primaries::{await_well, id, join};
-use crate::common::server::{Server, start};
-use crate::common::wire::{Reply, Wire};
 use crate::common::{eventually, valkey_server};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tessera_slot::Slot;
+use tessera_testkit::{Cluster, Reply, Server, Wire, await_well, start};
 
 const CREATE: &str = "FT.CREATE docs PREFIX 1 doc: SCHEMA n NUMERIC SORTABLE t TAG body TEXT";
 const SUMS: &str = "FT.AGGREGATE docs * GROUPBY 0 REDUCE COUNT 0 AS c REDUCE SUM 1 @n AS s";
@@ -149,14 +147,14 @@ fn each_key_counts_once_while_slots_move_to_a_new_shard_and_back() {
 }
 
 pub(super) fn move_key_by_key(slot: u16, source: &Server, target: &Server) {
-    target.run_all(&[&format!("CLUSTER SETSLOT {slot} IMPORTING {}", id(source))]);
-    source.run_all(&[&format!("CLUSTER SETSLOT {slot} MIGRATING {}", id(target))]);
+    target.run_all(&[&format!("CLUSTER SETSLOT {slot} IMPORTING {}", source.id())]);
+    source.run_all(&[&format!("CLUSTER SETSLOT {slot} MIGRATING {}", target.id())]);
     let mut wire = source.wire();
     while let [key] = wire.say(&format!("CLUSTER GETKEYSINSLOT {slot} 1")).array() {
         let line = format!("MIGRATE 127.0.0.1 {} {} 0 60000", target.port, key.text());
         assert_eq!(wire.say(&line).text(), "OK");
     }
-    let last_step = format!("CLUSTER SETSLOT {slot} NODE {}", id(target));
+    let last_step = format!("CLUSTER SETSLOT {slot} NODE {}", target.id());
     [target, source].iter().for_each(|node| node.run_all(&[&last_step]));
 }
 
@@ -242,12 +240,9 @@ fn synonyms_and_dictionaries_hold_on_all_shards_and_survive_a_restart() {
 
 #[test]
 fn a_shard_that_cannot_search_is_named() {
-    let mut shards = Shards::none("");
-    shards.spawn();
-    let valkey = Server::peer(&valkey_server(), shards.temp.path(), &["--cluster-enabled", "yes"]);
-    join(&[&shards.nodes[0], &valkey]);
-    await_well(&[&shards.nodes[0], &valkey]);
-    let expected = format!("ERR Node {} cannot search", id(&valkey));
+    let cluster = Cluster::shards(2).with_proxy_ports().tessera_args(&super::words(super::CLUSTER));
+    let shards = cluster.peer(1, &*valkey_server()).start();
+    let expected = format!("ERR Node {} cannot search", shards.nodes[1].id());
     for line in [CREATE, "FT.SEARCH docs *"] {
         assert_has(&shards.nodes[0].say(line).text(), &expected);
     }

@@ -3,6 +3,7 @@
 use super::{Shards, assert_has, await_reply, run, show};
 use crate::common::certificates::Certificates;
 use crate::common::free_ports;
+use tessera_testkit::join;
 
 #[test]
 fn a_user_has_the_same_rights_as_on_the_normal_port() {
@@ -36,7 +37,7 @@ fn a_user_has_the_same_rights_as_on_the_normal_port() {
 #[test]
 fn only_nodes_use_the_commands_of_nodes() {
     let shards = Shards::start("");
-    let hello = format!("PEER HELLO 4 {}", crate::common::primaries::id(&shards.nodes[1]));
+    let hello = format!("PEER HELLO 4 {}", shards.nodes[1].id());
     assert_has(&run(&mut shards.client(0), &hello), "not available on the proxy port");
     shards.nodes[0].run_all(&["ACL SETUSER app on >pw +@all ~app:*"]);
     let mut client = shards.nodes[0].wire();
@@ -48,16 +49,16 @@ fn only_nodes_use_the_commands_of_nodes() {
 #[test]
 fn renamed_commands_work_under_their_new_names_only() {
     let mut shards = Shards::none("");
-    let file = shards.temp.path().join("names.conf");
+    let file = shards.root().join("names.conf");
     std::fs::write(&file, "rename-command CONFIG secret\nrename-command FLUSHALL \"\"\n").unwrap();
-    shards.directives += &format!(" --include {}", file.display());
-    (0..3).for_each(|_| shards.spawn());
-    crate::common::primaries::join(&shards.all());
+    shards.extend_args(&["--include", file.to_str().unwrap()]);
+    (0..3).for_each(|_| shards.spawn(&[]));
+    join(&shards.all());
     let mut client = shards.client(0);
     assert_eq!(run(&mut client, "MSET a 1 b 2; secret SET notify-keyspace-events El"), "OK");
     assert_has(&show(&shards.nodes[2].say("secret GET notify-keyspace-events")), "lE");
     assert_has(&run(&mut client, "FLUSHALL"), "unknown command");
-    let hello = format!("PEER HELLO 4 {}", crate::common::primaries::id(&shards.nodes[1]));
+    let hello = format!("PEER HELLO 4 {}", shards.nodes[1].id());
     assert!(shards.nodes[0].say(&hello).is_error("NOPERM"));
 }
 
@@ -77,15 +78,14 @@ fn nodes_log_in_as_replicas_do() {
 #[test]
 fn the_proxy_port_and_the_links_speak_tls() {
     let mut shards = Shards::none("");
-    let certificates = Certificates::new(shards.temp.path());
-    let (common, ports) = (shards.directives.clone(), [(); 3].map(|()| free_ports(1)));
+    let certificates = Certificates::new(shards.root());
+    let ports = [(); 3].map(|()| free_ports(1));
     for port in ports {
         let tls = format!("--tls-replication yes --tls-port {}", free_ports(1));
         let files = certificates.options().join(" ");
-        shards.directives = format!("{common} {files} {tls} --tls-proxy-port {port}");
-        shards.spawn();
+        shards.spawn(&super::words(&format!("{files} {tls} --tls-proxy-port {port}")));
     }
-    crate::common::primaries::join(&shards.all());
+    join(&shards.all());
     let mut client = certificates.connect(ports[0], Some("node")).unwrap();
     assert_eq!(run(&mut client, "MSET a 1 b 2 c 3; MGET c b a"), "[3 2 1]");
     let links = show(&shards.nodes[2].say("CLIENT LIST"));
@@ -97,16 +97,14 @@ fn the_proxy_port_and_the_links_speak_tls() {
 #[test]
 fn a_change_of_access_reaches_all_nodes_or_says_so() {
     let mut shards = Shards::none("");
-    let common = shards.directives.clone();
-    let files = [0, 1, 2, 3].map(|node| shards.temp.path().join(format!("{node}.acl")));
+    let files = [0, 1, 2, 3].map(|node| shards.root().join(format!("{node}.acl")));
     for file in &files {
         std::fs::write(file, "user app on >pw +@all ~*\n").unwrap();
-        shards.directives = format!("{common} --aclfile {}", file.display());
-        shards.spawn();
+        shards.spawn(&["--aclfile", file.to_str().unwrap()]);
     }
-    crate::common::primaries::join(&shards.all()[..3]);
+    join(&shards.all()[..3]);
     shards.meet_last();
-    let ids: Vec<String> = shards.all().into_iter().map(crate::common::primaries::id).collect();
+    let ids: Vec<String> = shards.all().into_iter().map(tessera_testkit::Server::id).collect();
     let mut admin = shards.client(0);
 
     files[..3].iter().for_each(|file| std::fs::write(file, "").unwrap());
@@ -149,7 +147,7 @@ fn killing_the_clients_of_a_user_reaches_every_node() {
     assert!(other.is_closed_by_peer());
     assert_eq!(run(&mut admin, "MGET a b c"), "[1 1 1]");
 
-    let lost = crate::common::primaries::id(&shards.nodes[3]);
+    let lost = shards.nodes[3].id();
     shards.nodes[3].kill();
     await_reply(&mut admin, "CLIENT KILL USER u", &format!("but not on node {lost}."));
 }

@@ -2,12 +2,11 @@
 
 use super::{Shards, assert_has, await_reply, read, run, send, words};
 use crate::common::free_ports;
-use crate::common::primaries::{id, join};
-use crate::common::server::{Server, run_to_end, start};
 use rustix::process::Signal;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use tessera_testkit::{Server, join, run_to_end, start};
 
 const SHARING: &str = "--cluster-shared-settings yes --cluster-bus-secret 0123456789abcdef \
                        --cluster-node-timeout 2000 --repl-diskless-sync-delay 0";
@@ -23,9 +22,8 @@ impl Shards {
             let file = shards.path(&format!("{at}.conf"));
             let port = free_ports(1);
             std::fs::write(&file, format!("proxy-port {port}\nhz 11\n{users}")).unwrap();
-            let flags = words(&shards.directives);
-            let node =
-                Server::tessera_with_file(shards.temp.path(), file.to_str().unwrap(), &flags);
+            let flags = [words(super::CLUSTER), words(directives)].concat();
+            let node = Server::tessera_with_file(shards.root(), file.to_str().unwrap(), &flags);
             shards.nodes.push(node);
             shards.proxy_ports.push(port);
         }
@@ -40,7 +38,7 @@ impl Shards {
     }
 
     fn path(&self, name: &str) -> PathBuf {
-        self.temp.path().join(name)
+        self.root().join(name)
     }
 
     fn file(&self, name: &str) -> String {
@@ -196,7 +194,7 @@ fn the_password_rotates_under_load_and_reaches_absent_nodes() {
     let mut shards = Shards::sharing();
     shards.add();
     shards.replicate(0);
-    let target = id(&shards.nodes[1]);
+    let target = shards.nodes[1].id();
     let mut admin = shards.client(1);
     let mut writer = shards.client(2);
     let mut owner = shards.nodes[0].wire();
@@ -224,7 +222,7 @@ fn the_password_rotates_under_load_and_reaches_absent_nodes() {
     shards.nodes[3].restart();
     shards.assert_on_all("AUTH hunter0", "WRONGPASS");
     await_reply(&mut shards.nodes[3].wire(), "AUTH hunter2; INFO", "master_link_status:up");
-    shards.spawn();
+    shards.spawn(&[]);
     let mut early = shards.nodes[4].wire();
     run(&mut owner, &format!("CLUSTER MEET 127.0.0.1 {}", shards.nodes[4].port));
     await_reply(&mut early, "CLUSTER INFO", "cluster_state:ok");

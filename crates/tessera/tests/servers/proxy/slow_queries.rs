@@ -2,10 +2,9 @@
 
 use super::{Shards, assert_has, counter, read, run, send};
 use crate::common::eventually;
-use crate::common::server::{Server, start};
-use crate::common::wire::{Wire, command};
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
+use tessera_testkit::{Server, Wire, command, start};
 
 const DOCUMENTS: usize = 300;
 const SHORT: &str = "FT.SEARCH docs @n:[7] NOCONTENT TIMEOUT 0 DIALECT 2";

@@ -1,10 +1,9 @@
 //! Scripts and combining commands on large values, and their tentative writes.
 
 use super::{KEYS, Shards, assert_has, await_reply, counter, read, run, send, show, words};
-use crate::common::server::{Server, start};
-use crate::common::wire::{Wire, command};
 use crate::common::{TEST_TIMEOUT, eventually};
 use rustix::process::Signal;
+use tessera_testkit::{Server, Wire, command, start};
 
 /// With this limit no large value can be copied, whether to another node or for a rollback.
 const NO_COPIES: &str = "--proxy-max-copy-bytes 20kb --proxy-max-hold-time 60000";
@@ -217,7 +216,7 @@ fn nobody_sees_the_writes_of_a_script_whose_coordinator_dies() {
     let file = std::fs::read(format!("{dir}/dump.rdb")).unwrap().escape_ascii().to_string();
     await_tentative_writes(owner);
     let replica = &shards.nodes[3];
-    replica.run_all(&[&format!("CLUSTER REPLICATE {}", super::id(owner))]);
+    replica.run_all(&[&format!("CLUSTER REPLICATE {}", owner.id())]);
     replica.await_info("master_link_status", "up");
     await_tentative_writes(owner);
     shards.nodes[4].signal(Signal::KILL);

@@ -2,16 +2,14 @@
 
 use super::{KEYS, Shards, await_reply, read, run, send, show, words};
 use crate::autopilot::restart::{roll, stop};
-use crate::common::primaries::{id, join};
-use crate::common::server::Server;
-use crate::common::wire::{Reply, Wire};
-use crate::common::{TEST_TIMEOUT, await_halted, eventually, free_ports, valkey_server};
-use crate::voters::{create, place, start};
+use crate::common::{TEST_TIMEOUT, await_halted, eventually, free_ports};
+use crate::voters::{create, start};
 use rustix::process::Signal;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::thread::{JoinHandle, sleep, spawn};
 use std::time::{Duration, Instant};
+use tessera_testkit::{Reply, Server, Wire};
 
 /// A client that sends a command again when its connection closes, as redis-py does. Each new
 /// connection goes to the next port, as through a load balancer.
@@ -113,7 +111,7 @@ fn a_rolling_restart_loses_and_doubles_no_job() {
     create("create", &nodes, 1);
     let jobs = Jobs::start(&ports, 6);
 
-    let (is_well, text) = roll(temp.path(), &place(&nodes[0]), |address, _| {
+    let (is_well, text) = roll(temp.path(), &nodes[0].address(), |address, _| {
         stop(&mut nodes, address).respawn_with(&[]);
         true
     });
@@ -182,9 +180,9 @@ fn a_participant_ends_its_prepared_part_and_tells_its_links_before_it_stops() {
     let mut shards = Shards::start("--proxy-max-hold-time 60000");
     // The node with the higher id decides.
     let [preparing, deciding] =
-        if id(&shards.nodes[1]) < id(&shards.nodes[2]) { [1, 2] } else { [2, 1] };
+        if shards.nodes[1].id() < shards.nodes[2].id() { [1, 2] } else { [2, 1] };
     let mut link = shards.nodes[preparing].wire();
-    assert!(!link.say(&format!("PEER HELLO 4 {}", id(&shards.nodes[0]))).is_error(""));
+    assert!(!link.say(&format!("PEER HELLO 4 {}", shards.nodes[0].id())).is_error(""));
     let mut client = shards.client(0);
     assert_eq!(run(&mut client, "MULTI; INCR a; INCR c; EXEC"), "[1 1]");
     assert_eq!(run(&mut client, "MGET a c; MULTI; INCR a; INCR c"), "QUEUED");
@@ -223,11 +221,7 @@ fn a_stop_that_is_aborted_or_fails_serves_again() {
 
 #[test]
 fn a_pop_that_waits_at_valkey_is_withdrawn_without_losing_an_element() {
-    let mut shards = Shards::none("");
-    (0..2).for_each(|_| shards.spawn());
-    let valkey = Server::peer(&valkey_server(), shards.temp.path(), &["--cluster-enabled", "yes"]);
-    shards.nodes.push(valkey);
-    join(&shards.all());
+    let mut shards = Shards::with_valkey("", "");
     let [mut served, mut unserved] = [0, 0].map(|at| shards.client(at));
     send(&mut served, "BLPOP a 0");
     send(&mut unserved, "BLPOP {a}empty 0");

@@ -7,10 +7,8 @@
 
 use super::{Shards, run, show, words};
 use crate::common::eventually;
-use crate::common::server::start;
-use crate::common::wire::{Reply, Wire, command};
 use std::collections::BTreeSet;
-use tessera_testkit::CALLS;
+use tessera_testkit::{CALLS, Reply, Wire, command, start};
 
 /// The first exception: commands that administer the server, beside those of `@admin`.
 const ADMINISTRATIVE: &str = "flushall flushdb swapdb trimslots info memory|doctor memory|stats \

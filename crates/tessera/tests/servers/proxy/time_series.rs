@@ -2,11 +2,9 @@
 
 use super::search::move_key_by_key;
 use super::{Shards, assert_has, await_reply, run, send};
-use crate::common::primaries::id;
-use crate::common::server::start;
-use crate::common::wire::{Reply, Wire};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tessera_slot::Slot;
+use tessera_testkit::{Reply, Wire, start};
 
 const SUM: &str = "TS.MRANGE - + FILTER all=yes GROUPBY all REDUCE sum";
 
@@ -146,7 +144,7 @@ fn rules_survive_moves_renames_and_restores() {
     assert_eq!(run(&mut client, "TS.MADD {b}from 420 1 {c}sums 1 1"), "[420 1]");
     assert_eq!(run(&mut client, "TS.GET {b}to"), "[410 1]");
 
-    let (other, backup) = (Shards::start(""), shards.temp.path().join("backup"));
+    let (other, backup) = (Shards::start(""), shards.root().join("backup"));
     shards.tool("backup", backup.to_str().unwrap());
     let output = other.tool("restore", backup.to_str().unwrap());
     assert_eq!(run(&mut other.client(0), "DBSIZE"), "3", "{output}");
@@ -163,8 +161,8 @@ fn no_bucket_is_lost_while_a_slot_moves_key_by_key() {
         run(&mut wire, &format!("TS.CREATERULE {pair}raw {pair}sums AGGREGATION sum 10"));
         run(&mut wire, &format!("TS.ADD {pair}raw 2 1"));
     }
-    target.run_all(&[&format!("CLUSTER SETSLOT {slot} IMPORTING {}", id(source))]);
-    source.run_all(&[&format!("CLUSTER SETSLOT {slot} MIGRATING {}", id(target))]);
+    target.run_all(&[&format!("CLUSTER SETSLOT {slot} IMPORTING {}", source.id())]);
+    source.run_all(&[&format!("CLUSTER SETSLOT {slot} MIGRATING {}", target.id())]);
     let migrate = |key: &str| format!("MIGRATE 127.0.0.1 {} {key} 0 60000", target.port);
 
     // Linked keys move together.

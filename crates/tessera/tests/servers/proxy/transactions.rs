@@ -1,9 +1,9 @@
 //! One server, whose commands are atomic across shards.
 
 use super::{KEYS, Shards, assert_has, counter, read, run, send, show};
-use crate::common::server::start;
-use crate::common::{free_ports, wire::Wire};
+use crate::common::free_ports;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use tessera_testkit::{Wire, start};
 
 #[test]
 fn a_node_looks_like_one_server_with_all_keys() {
@@ -136,7 +136,7 @@ fn a_slow_script_holds_up_no_other_client() {
     let [mut slow, mut other] = [0; 2].map(|at| shards.client(at));
     run(&mut slow, "WATCH {a}watched");
     assert_eq!(run(&mut other, "SET d 1"), "OK");
-    slow.send(&crate::common::wire::command(&["EVAL", "while true do end", "1", "a"])).unwrap();
+    slow.send(&tessera_testkit::command(&["EVAL", "while true do end", "1", "a"])).unwrap();
     crate::common::eventually("the script runs beside other commands", || {
         assert_eq!(run(&mut other, "GET d"), "1");
         let reply = run(&mut other, "SCRIPT KILL");

@@ -2,8 +2,8 @@
 
 use super::{Shards, assert_has, read, run, send};
 use crate::common::eventually;
-use crate::common::wire::{Reply, Wire};
 use std::collections::BTreeSet;
+use tessera_testkit::{Reply, Wire};
 
 pub(super) fn await_blocked(shards: &Shards, count: &str) {
     let mut client = shards.client(0);

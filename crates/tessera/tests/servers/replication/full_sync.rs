@@ -2,15 +2,13 @@
 //! and known of its replication log afterward.
 
 use crate::common::eventually;
-use crate::common::primaries::{await_well, id, join};
-use crate::common::server::{Server, start};
-use crate::common::wire::{Reply, Wire};
 use crate::voters;
 use rustix::process::Signal;
 use std::io::Write;
 use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
 use std::path::Path;
+use tessera_testkit::{Cluster, Reply, Server, Wire, start};
 
 #[track_caller]
 fn ok(wire: &mut Wire, line: &str) {
@@ -141,17 +139,14 @@ fn a_replica_loads_beside_its_old_data_if_it_is_to() {
 #[test]
 fn a_replica_drops_half_a_payload_when_the_cluster_misses_its_primary() {
     // Given: a replica that loads beside its old data.
-    let temp = tempfile::tempdir().expect("a directory");
     let cluster = ["--cluster-enabled", "yes", "--cluster-node-timeout", "1000"];
     let more = ["--repl-diskless-load", "swapdb", "--rdbcompression", "no"];
     let options = [&cluster[..], &more, &["--repl-backlog-size", "16384"]].concat();
-    let [primary, replica] = [(); 2].map(|()| Server::tessera(temp.path(), &options));
-    join(&[&primary]);
-    primary.say(&format!("CLUSTER MEET 127.0.0.1 {}", replica.port));
-    await_well(&[&primary, &replica]);
+    let (_temp, [primary, replica]) =
+        Cluster::shards(1).spares(1).args(&options).start().into_parts();
     let mut wire = primary.wire();
     ok(&mut wire, "SET old 1");
-    ok(&mut replica.wire(), &format!("CLUSTER REPLICATE {}", id(&primary)));
+    ok(&mut replica.wire(), &format!("CLUSTER REPLICATE {}", primary.id()));
     await_link(&replica);
     ok(&mut wire, "CONFIG SET rdb-key-save-delay 10000");
     let value = "v".repeat(2000);

@@ -1,8 +1,7 @@
 //! A primary restarts without the data that its replica has.
 
 use crate::common::eventually;
-use crate::common::primaries::shard;
-use crate::common::server::{Server, start};
+use tessera_testkit::{Cluster, Server, Wire, start};
 
 const KEYS: i64 = 100;
 
@@ -17,8 +16,8 @@ fn write_to_both(primary: &Server, replica: &Server) {
 fn a_replica_that_is_still_loading_its_files_takes_over_afterwards() {
     // Given: a shard of which only the replica has files.
     let config = ["--cluster-enabled", "yes", "--cluster-node-timeout", "2000"];
-    let [(_first, mut primary), (_second, mut replica)] = [(); 2].map(|()| start(&config));
-    shard(&primary, &replica);
+    let (_temp, [mut primary, mut replica]) =
+        Cluster::shards(1).replicas_of(&[0]).args(&config).start().into_parts();
     write_to_both(&primary, &replica);
     assert_eq!(primary.say("CLUSTER SAVECONFIG").text(), "OK");
     assert_eq!(replica.say("SAVE").text(), "OK");
@@ -55,10 +54,9 @@ fn outside_a_cluster_the_primary_warns_of_what_its_replica_loses() {
 
 #[test]
 fn a_replica_that_moves_to_a_quieter_shard_raises_no_alarm() {
-    use crate::common::cluster::{Cluster, tag_in};
-    use crate::common::wire::Wire;
+    use crate::common::cluster::{UpCluster, tag_in};
 
-    let mut cluster = Cluster::start(&["cluster-allow-replica-migration no"]);
+    let mut cluster = UpCluster::start(&["cluster-allow-replica-migration no"]);
     let shards = cluster.shards();
     let (busy, quiet, replica) = (shards[0].primary, shards[1].primary, shards[0].replicas[0]);
     let say = |port, line: &str| Wire::connect(port).unwrap().say(line).text();
@@ -77,8 +75,8 @@ fn a_backup_is_restored_on_a_shard_whose_replica_has_newer_data() {
     // Given: a shard with a backup, whose keys were deleted since.
     let config =
         ["--cluster-enabled", "yes", "--cluster-node-timeout", "2000", "--appendonly", "yes"];
-    let [(_first, mut primary), (_second, mut replica)] = [(); 2].map(|()| start(&config));
-    shard(&primary, &replica);
+    let (_temp, [mut primary, mut replica]) =
+        Cluster::shards(1).replicas_of(&[0]).args(&config).start().into_parts();
     write_to_both(&primary, &replica);
     primary.run_all(&["SAVE"]);
     let backup = std::fs::read(primary.dir.join("dump.rdb")).expect("it was saved");

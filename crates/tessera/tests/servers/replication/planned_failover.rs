@@ -1,13 +1,12 @@
 //! A primary fails over to a replica: FAILOVER, and at its end.
 
-use crate::common::cluster::{Cluster, tag_in};
+use crate::common::cluster::{UpCluster, tag_in};
 use crate::common::eventually;
 use crate::common::load::Writer;
-use crate::common::server::Server;
-use crate::common::wire::{Reply, Wire};
 use rustix::process::{Pid, Signal, kill_process};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Instant;
+use tessera_testkit::{Reply, Server, Wire};
 
 fn follow(replica: &Server, primary: &Server) {
     replica.say(&format!("REPLICAOF 127.0.0.1 {}", primary.port));
@@ -146,7 +145,7 @@ fn a_primary_whose_replica_is_too_slow_stays_the_primary() {
 fn a_primary_of_a_cluster_that_is_told_to_end_fails_over_first() {
     // The replicas announce another address to their primaries than the cluster knows.
     let mut cluster =
-        Cluster::start(&["shutdown-on-sigterm failover", "replica-announce-ip localhost"]);
+        UpCluster::start(&["shutdown-on-sigterm failover", "replica-announce-ip localhost"]);
     let shard = cluster.shards().swap_remove(0);
     let (old, new) = (shard.primary, shard.replicas[0]);
     let tag = tag_in(&shard.ranges);
@@ -172,7 +171,7 @@ fn a_primary_of_a_cluster_that_is_told_to_end_fails_over_first() {
 fn a_primary_that_ends_passes_over_a_replica_that_may_not_take_over() {
     // Given: a primary whose only replica is barred, and a long time limit for failovers.
     let barred = "cluster-replica-no-failover yes";
-    let mut cluster = Cluster::start(&[barred, "cluster-manual-failover-timeout 600000"]);
+    let mut cluster = UpCluster::start(&[barred, "cluster-manual-failover-timeout 600000"]);
     let old = cluster.shards()[0].primary;
 
     // When it is asked to hand its slots over and end.

@@ -3,12 +3,9 @@
 use crate::common::autopilot::status;
 use crate::common::cluster::tag_in;
 use crate::common::eventually;
-use crate::common::primaries::{id, join};
-use crate::common::server::Server;
-use crate::common::wire::command;
 use crate::dashboard::browser::Dashboard;
-use crate::slots::migrations::{CLUSTER, add_replica, await_state, field};
-use crate::voters::{await_text, place, run};
+use crate::slots::migrations::{CLUSTER, await_state, field};
+use crate::voters::{await_text, run};
 use rustix::process::Signal;
 use serde_json::Value;
 use std::io::{self, Read as _, Write as _};
@@ -18,6 +15,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, LazyLock};
 use std::thread;
 use std::time::Duration;
+use tessera_testkit::{Cluster, Server, command, join};
 
 const DURABLE: [&str; 6] =
     ["--target-sync-replicas", "-1", "--appendonly", "yes", "--appendfsync", "always"];
@@ -129,16 +127,15 @@ fn await_transfer(node: &str, is_wanted: impl Fn(&Value) -> bool) -> Value {
 }
 
 fn begin_move(source: &Server, target: &Server) {
-    source.run_all(&[&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3 3 NODE {}", id(target))]);
+    source.run_all(&[&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3 3 NODE {}", target.id())]);
 }
 
 #[test]
 fn a_move_outlasts_a_commit_that_is_too_late_for_a_client() {
     // Given: a durable target that has all data, and whose disk then takes nothing.
-    let temp = tempfile::tempdir().expect("a directory");
     let options = [&CLUSTER[..], &DURABLE, &["--sync-replica-timeout", "300"]].concat();
-    let [source, target] = &[(); 2].map(|()| Server::tessera(temp.path(), &options));
-    join(&[source, target]);
+    let cluster = Cluster::shards(2).args(&options).start();
+    let [source, target] = cluster.each();
     fill(source, 1);
     target.await_info("durable_writes", "yes");
     source.run_all(&["DEBUG SLOTMIGRATION PREVENT-PAUSE 1"]);
@@ -178,7 +175,7 @@ fn a_move_to_a_frozen_target_ends_when_its_replica_takes_over() {
 #[test]
 fn a_handshake_with_a_frozen_target_ends_when_its_replica_takes_over() {
     freeze_target(|source, target| {
-        let command = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3 3 NODE {}", id(target));
+        let command = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3 3 NODE {}", target.id());
         target.signal(Signal::STOP);
         source.run_all(&[&command]);
     });
@@ -186,13 +183,9 @@ fn a_handshake_with_a_frozen_target_ends_when_its_replica_takes_over() {
 
 /// `begin` starts a move from a source to a target, and freezes the target.
 fn freeze_target(begin: impl Fn(&Server, &Server)) {
-    let temp = tempfile::tempdir().expect("a directory");
     let options = [&CLUSTER[..], &["--repl-timeout", "600"]].concat();
-    let [source, target, voter, replica] =
-        &[(); 4].map(|()| Server::tessera(temp.path(), &options));
-    join(&[source, target, voter]);
-    add_replica(&[source, target, voter], replica, target);
-    replica.await_info("master_link_status", "up");
+    let cluster = Cluster::shards(3).replicas_of(&[1]).args(&options).start();
+    let [source, target, _, replica] = cluster.each();
     fill(source, 1);
 
     begin(source, target);
@@ -236,7 +229,7 @@ fn the_tools_show_the_progress_of_a_move_and_say_when_it_is_too_slow() {
     let (relay, target) = &Relay::with_node(temp.path(), 400_000, &options);
     join(&[source, target]);
     fill(source, 800);
-    let entry = &place(source);
+    let entry = &source.address();
     let (_dashboard, browser) = Dashboard::start(source.port, &[]);
 
     // Without writes, the move has a remaining time.
@@ -280,7 +273,7 @@ fn autopilot_says_when_a_resync_cannot_finish() {
     primary.await_log("Full resync requested");
 
     let wanted =
-        format!("The resync of {} cannot finish at these rates: it receives", place(replica));
+        format!("The resync of {} cannot finish at these rates: it receives", replica.address());
     flooding(primary, || {
         eventually("autopilot explains its wait", || {
             let text = status(replica, "text").concat();

@@ -1,10 +1,9 @@
 //! Two servers and more outside a cluster: roles, the stream, what replicas show.
 
-use crate::common::server::{Server, start};
-use crate::common::wire::{Reply, Wire, command, field_of};
 use crate::common::{await_halted, eventually};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
+use tessera_testkit::{Reply, Server, Wire, command, field_of, start};
 
 /// A value of a hundred bytes.
 const BIG: &str = concat!(

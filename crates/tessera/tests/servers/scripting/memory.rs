@@ -1,8 +1,7 @@
 //! Scripts and functions in the two accounts of memory.
 
 use crate::common::eventually;
-use crate::common::server::start;
-use crate::common::wire::{Wire, command};
+use tessera_testkit::{Wire, command, start};
 
 const MEGABYTE: u64 = 1 << 20;
 const CACHE: [&str; 6] =

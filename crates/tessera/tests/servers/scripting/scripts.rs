@@ -1,11 +1,9 @@
 //! Scripts and functions on a running server: slow ones hold nobody else, libraries are kept.
 
-use crate::common::cluster::{Cluster, tag_in};
+use crate::common::cluster::{UpCluster, tag_in};
 use crate::common::eventually;
-use crate::common::primaries::join;
-use crate::common::server::{Server, start};
-use crate::common::wire::{Wire, command};
 use std::time::{Duration, Instant};
+use tessera_testkit::{Cluster, Server, Wire, command, start};
 
 pub(crate) const ENDLESS: &str = "while true do end";
 const LIBRARY: &str = "#!lua name=counters
@@ -83,8 +81,7 @@ fn a_script_without_declared_keys_inside_exec_finishes_although_the_cluster_goes
 
 #[test]
 fn a_transaction_that_cannot_be_undone_waits_for_a_migrating_key_of_its_script() {
-    let (_temp, server) = start(&["--cluster-enabled", "yes"]);
-    join(&[&server]);
+    let (_temp, [server]) = Cluster::shards(1).start().into_parts();
     server.run_all(&["SET b 10"]);
     let target = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let port = target.local_addr().unwrap().port().to_string();
@@ -113,9 +110,7 @@ fn a_transaction_that_cannot_be_undone_waits_for_a_migrating_key_of_its_script()
 fn finishes_although_the_cluster_goes_down(keys_in_exec: Option<&str>) {
     let directives = "--cluster-enabled yes --cluster-node-timeout 1000 --busy-reply-threshold 10";
     let directives: Vec<&str> = directives.split(' ').collect();
-    let (temp, server) = start(&directives);
-    let mut other = Server::tessera(temp.path(), &directives);
-    join(&[&server, &other]);
+    let (_temp, [server, mut other]) = Cluster::shards(2).args(&directives).start().into_parts();
     let script = "while redis.call('pubsub', 'numpat') == 0 do end
         return redis.call('incr', 'b')";
     let mut client = server.wire();
@@ -322,8 +317,11 @@ fn function_kill_ends_a_function_and_only_shutdown_ends_a_script_that_has_writte
 #[test]
 fn a_node_answers_the_bus_while_a_script_runs() {
     // The script is an obstacle only after a silent node would have been replaced.
-    let mut cluster =
-        Cluster::start(&["cluster-node-timeout 1500", "busy-reply-threshold 3500", "io-threads 1"]);
+    let mut cluster = UpCluster::start(&[
+        "cluster-node-timeout 1500",
+        "busy-reply-threshold 3500",
+        "io-threads 1",
+    ]);
     cluster.await_ok();
     let shard = cluster.shards().remove(0);
     let key = tag_in(&shard.ranges);

@@ -1,9 +1,8 @@
 //! Scripts under an undo log, beside a slow script that has the write token.
 
 use crate::common::eventually;
-use crate::common::server::{Server, start};
-use crate::common::wire::{Reply, Wire, command};
 use crate::scripting::scripts::{ENDLESS, OPAQUE, hold};
+use tessera_testkit::{Reply, Server, Wire, command, start};
 
 /// Runs a story on the slow script's own thread, and on other threads. The script holds `held`.
 fn while_token_is_held(story: impl Fn(&Server, &mut Wire)) {

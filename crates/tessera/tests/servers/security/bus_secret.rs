@@ -1,9 +1,9 @@
 //! Changes of `cluster-bus-secret` and `cluster-bus-trusted` in a cluster that runs.
 
 use crate::common::eventually;
-use crate::common::primaries::{await_compact_packets, await_well, id, join};
-use crate::common::server::Server;
+use crate::common::primaries::await_compact_packets;
 use std::time::Duration;
+use tessera_testkit::{Cluster, Server, await_well, join};
 
 const CLUSTER: [&str; 4] = ["--cluster-enabled", "yes", "--cluster-node-timeout", "3000"];
 
@@ -58,17 +58,9 @@ fn a_node_that_is_no_longer_trusted_loses_its_links() {
 #[test]
 fn a_secret_is_introduced_and_changed_without_a_failover() {
     // Given: three primaries, and a replica of the first.
-    let temp = tempfile::tempdir().expect("a directory");
-    let nodes = [(); 4].map(|()| Server::tessera(temp.path(), &CLUSTER));
-    let [primary, .., replica] = &nodes;
-    join(&nodes.each_ref()[..3]);
-    replica.say(&format!("CLUSTER MEET 127.0.0.1 {}", primary.port));
-    await_well(&nodes.each_ref());
-    assert_eq!(replica.say(&format!("CLUSTER REPLICATE {}", id(primary))).text(), "OK");
-    eventually("the replica is in sync", || {
-        let status = replica.wire().info("replication", "master_link_status");
-        if status == "up" { Ok(()) } else { Err(status) }
-    });
+    let (_temp, nodes) =
+        Cluster::shards(3).replicas_of(&[0]).args(&CLUSTER).start().into_parts::<4>();
+    let primary = &nodes[0];
 
     for secret in ["the first", "the second"] {
         // When the primary alone has the new secret, for longer than the usual timeout.

@@ -9,14 +9,14 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use crate::common::cluster::{Cluster, seen_by, tag_in};
-use crate::common::wire::{Wire, command};
+use crate::common::cluster::{UpCluster, seen_by, tag_in};
 use tessera_admin::view::Shard;
 use tessera_cluster::bus::{
     Body, Extension, Gossip, Header, MessageFlags, NodeFlags, Packet, PingKind, Publish, encode,
 };
 use tessera_fuzz::Vary;
 use tessera_slot::{Epoch, NodeId, Offset, Slot, SlotSet};
+use tessera_testkit::{Wire, command};
 
 /// The longest wait of a well-behaved client for a reply. It is generous, since these tests never
 /// run twice; a node that is stuck for the whole attack still exceeds it.
@@ -302,7 +302,7 @@ fn behave(shards: &[Shard], is_over: &AtomicBool) -> (u64, Duration) {
 }
 
 /// The number of descriptors that a node has open, and the length of its log.
-fn taken(cluster: &mut Cluster, port: u16) -> (usize, u64) {
+fn taken(cluster: &mut UpCluster, port: u16) -> (usize, u64) {
     let pid = cluster.nodes.pid(port).expect("it is ours").expect("it lives");
     let files = std::fs::read_dir(format!("/proc/{pid}/fd")).expect("it lives").count();
     let log = std::fs::metadata(cluster.log(port)).expect("it logs").len();
@@ -310,15 +310,15 @@ fn taken(cluster: &mut Cluster, port: u16) -> (usize, u64) {
 }
 
 /// The epoch, and who serves what.
-fn state(cluster: &mut Cluster) -> (String, Vec<Shard>) {
+fn state(cluster: &mut UpCluster) -> (String, Vec<Shard>) {
     let port = cluster.ports()[0];
     let info = Wire::connect(port).expect("it serves").say("CLUSTER INFO").text();
-    (crate::common::wire::field_of(&info, "cluster_current_epoch"), cluster.shards())
+    (tessera_testkit::field_of(&info, "cluster_current_epoch"), cluster.shards())
 }
 
 /// Attacks every node for a while; `attack` gets its port and a number.
 fn under(attack: impl Fn(u16, u64, &AtomicBool, &AtomicU64) + Sync) {
-    let mut cluster = Cluster::start(&["cluster-node-timeout 2000"]);
+    let mut cluster = UpCluster::start(&["cluster-node-timeout 2000"]);
     cluster.await_ok();
     let (ports, before) = (cluster.ports(), state(&mut cluster));
     let open: Vec<_> = ports.iter().map(|port| taken(&mut cluster, *port)).collect();

@@ -3,11 +3,10 @@
 use std::fs;
 
 use crate::common::certificates::Certificates;
-use crate::common::server::{Server, run_to_end, start};
-use crate::common::wire::Reply;
 use crate::common::{eventually, free_ports};
 use tessera_config::value::Kind;
 use tessera_config::{Directive, directives};
+use tessera_testkit::{Reply, Server, run_to_end, start};
 
 const SECRET: &str = "hunter2";
 

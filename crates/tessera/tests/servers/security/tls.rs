@@ -7,11 +7,10 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use crate::common::certificates::Certificates;
-use crate::common::server::{Server, run_to_end};
-use crate::common::wire::{Reply, Wire, command};
 use crate::common::{TEST_TIMEOUT, eventually, free_ports, installed};
 use rustix::process::Signal;
 use tempfile::TempDir;
+use tessera_testkit::{Reply, Server, Wire, command, run_to_end};
 
 /// A server with a TLS port, and who signs for it.
 struct Scene {

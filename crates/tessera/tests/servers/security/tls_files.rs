@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use crate::common::server::{Server, run_to_end};
 use crate::common::{TESSERA, eventually, free_ports, installed};
+use tessera_testkit::{Server, run_to_end};
 
 const NEW: &str = "-newkey ec -pkeyopt ec_paramgen_curve:P-256";
 const CA: &str = "basicConstraints=critical,CA:TRUE";

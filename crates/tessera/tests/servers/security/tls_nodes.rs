@@ -8,10 +8,9 @@ use std::process::Command;
 use crate::common::certificates::Certificates;
 use crate::common::cluster::tag_in;
 use crate::common::primaries::await_compact_packets;
-use crate::common::server::Server;
-use crate::common::wire::{Reply, Wire, field_of};
 use crate::common::{eventually, free_ports, installed, valkey_server};
 use tempfile::TempDir;
+use tessera_testkit::{Reply, Server, Wire, field_of};
 
 /// A node with its ports: without TLS for the test, and with it for all others.
 struct Node {

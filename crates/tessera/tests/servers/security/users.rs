@@ -1,9 +1,8 @@
 //! Users of ACLs in files, on connections that are there already, and between servers.
 
 use crate::common::eventually;
-use crate::common::server::{Server, run_to_end, start};
-use crate::common::wire::{Reply, Wire, command};
 use std::path::Path;
+use tessera_testkit::{Reply, Server, Wire, command, run_to_end, start};
 
 fn ok(wire: &mut Wire, line: &str) {
     assert_eq!(wire.say(line).text(), "OK", "{line}");

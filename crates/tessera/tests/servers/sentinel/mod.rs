@@ -5,9 +5,8 @@ mod tls;
 
 use std::path::Path;
 
-use crate::common::server::Server;
-use crate::common::wire::{Reply, Wire};
 use crate::common::{TESSERA, eventually, free_ports};
+use tessera_testkit::{Reply, Server, Wire};
 
 /// Speeds up discovery, and keeps a Sentinel out of TILT mode on a busy machine.
 const TIMERS: &str = "SENTINEL DEBUG tilt-trigger 60000 publish-period 200 info-period 200";

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use super::{await_discovery, field, start};
 use crate::common::eventually;
-use crate::common::server::Server;
+use tessera_testkit::Server;
 
 /// Writes a script, and returns the directive for it. The script appends its arguments to the file
 /// `kind` in the Sentinel's directory, and then runs `rest`.
@@ -86,7 +86,7 @@ fn the_exit_status_decides_whether_a_script_is_retried() {
         ("exit 1", 10, Some("notification.sh 0 1")),
         ("exit 2", 1, Some("notification.sh 0 2")),
     ] {
-        let (temp, primary) = crate::common::server::start(&[]);
+        let (temp, primary) = tessera_testkit::start(&[]);
         let sentinel = notify_once(temp.path(), &primary, rest);
         let event = format!("+monitor|master shard 127.0.0.1 {} quorum 2", primary.port);
         assert_eq!(calls(&sentinel, "notification"), vec![event; runs], "{rest}");
@@ -99,7 +99,7 @@ fn the_exit_status_decides_whether_a_script_is_retried() {
 
 #[test]
 fn a_script_that_hangs_is_killed_and_retried() {
-    let (temp, primary) = crate::common::server::start(&[]);
+    let (temp, primary) = tessera_testkit::start(&[]);
     let hang_once = "[ -e pid ] && exit 0\necho $$ > pid\nwhile kill -0 $PPID; do sleep 0.1; done";
     let sentinel = notify_once(temp.path(), &primary, hang_once);
     let pid = eventually("the script hangs", || {

@@ -4,9 +4,8 @@ use std::path::Path;
 
 use super::{TIMERS, await_discovery, field};
 use crate::common::certificates::Certificates;
-use crate::common::server::Server;
-use crate::common::wire::Wire;
 use crate::common::{eventually, free_ports};
+use tessera_testkit::{Server, Wire};
 
 /// A server or a Sentinel, and its TLS port.
 struct Node<'a> {

@@ -5,9 +5,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use super::{FIRST_HOSTS, Hosts, THREE_COPIES, TWO_COPIES, copy_files};
-use crate::common::server::{self, Server};
 use crate::common::{TESSERA, eventually};
 use crate::voters::{await_text, run_well};
+use tessera_testkit::Server;
 
 /// The last incremental file in a data directory.
 pub(super) fn increment(dir: &Path) -> PathBuf {
@@ -23,7 +23,7 @@ fn edit(file: &Path, old: &str, new: &str) {
 
 #[test]
 fn an_edited_append_only_file_loads_only_after_the_edit_is_accepted() {
-    let (_temp, mut server) = server::start(&["--appendonly", "yes"]);
+    let (_temp, mut server) = tessera_testkit::start(&["--appendonly", "yes"]);
     server.run_all(&["SET balance 1000", "SET other 1"]);
     server.signal(rustix::process::Signal::TERM);
     server.await_end();

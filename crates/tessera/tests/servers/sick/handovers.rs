@@ -9,9 +9,9 @@ use rustix::process::Signal;
 use tessera_client::info_field;
 
 use super::{FIRST_HOSTS, Hosts, THREE_COPIES};
-use crate::common::wire::{Reply, Wire, command};
 use crate::common::{TEST_TIMEOUT, eventually};
 use crate::network::{PORT, signal};
+use tessera_testkit::{Reply, Wire, command};
 
 const PROXY_PORT: u16 = 7100;
 

@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 use super::files::increment;
 use super::{FIRST_HOSTS, Hosts, THREE_COPIES, TWO_COPIES};
 use crate::common::eventually;
-use crate::common::wire::Wire;
 use crate::network::{Block, Direction};
 use crate::voters::await_text;
+use tessera_testkit::Wire;
 
 #[test]
 fn three_copies_survive_a_host_that_is_cut_from_a_replica_and_then_dies() {

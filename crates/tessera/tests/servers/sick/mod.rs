@@ -17,10 +17,10 @@ use rustix::process::Signal;
 use tessera_client::info_field;
 
 use crate::common::http::get_at;
-use crate::common::wire::Reply;
 use crate::common::{eventually, installed};
 use crate::network::{Network, PORT, signal, tessera};
 use crate::verify::hosts::Process;
+use tessera_testkit::Reply;
 
 const DIRECTIVES: &str = "--bind 0.0.0.0 --protected-mode no --io-threads 1 --cluster-enabled yes \
     --cluster-autopilot yes --cluster-bus-secret 0123456789abcdef --cluster-shards 1 \

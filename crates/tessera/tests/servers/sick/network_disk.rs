@@ -3,8 +3,8 @@
 use std::process::Command;
 
 use super::build_library;
-use crate::common::server::Server;
 use crate::common::{TESSERA, eventually};
+use tessera_testkit::Server;
 
 #[test]
 fn a_node_saves_restarts_and_is_backed_up_on_a_network_disk() {

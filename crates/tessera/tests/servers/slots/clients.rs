@@ -1,12 +1,10 @@
 //! Clients while slots move as a whole: their state across the cutover, and a flood of writes.
 
 use crate::common::cluster::tag_in;
-use crate::common::primaries::{id, join};
-use crate::common::server::Server;
-use crate::common::wire::{Reply, Wire, command};
 use crate::common::{await_halted, eventually};
 use crate::slots::migrations::{CLUSTER, await_keys, await_state, begun, field, keys_in};
 use rustix::process::Signal;
+use tessera_testkit::{Cluster, Reply, Server, Wire, command};
 
 /// A key in the slot of [`begun`].
 fn key(name: &str) -> String {
@@ -152,15 +150,14 @@ fn info_shows_how_far_a_migration_is() {
 
 #[test]
 fn one_command_moves_slots_to_several_targets() {
-    let temp = tempfile::tempdir().expect("a directory");
-    let [source, first, second] = &[(); 3].map(|()| Server::tessera(temp.path(), &CLUSTER));
-    join(&[source, first, second]);
+    let cluster = Cluster::shards(3).args(&CLUSTER).start();
+    let [source, first, second] = cluster.each();
     let places = [(1, first), (5, first), (3, second), (4, source)];
     let places = places.map(|(slot, owner)| (tag_in(&[(slot, slot)]), owner));
     places.iter().for_each(|(key, _)| ok(source, &format!("SET {key} {key}")));
 
     let blocks =
-        format!("SLOTSRANGE 0 1 5 6 NODE {} SLOTSRANGE 2 3 NODE {}", id(first), id(second));
+        format!("SLOTSRANGE 0 1 5 6 NODE {} SLOTSRANGE 2 3 NODE {}", first.id(), second.id());
     ok(source, &format!("CLUSTER MIGRATESLOTS {blocks}"));
 
     [1, 3, 5].into_iter().for_each(|slot| await_keys(source.port, slot, 0));
@@ -173,16 +170,15 @@ fn one_command_moves_slots_to_several_targets() {
 #[test]
 fn a_flood_during_the_snapshot_is_slowed_down_and_the_migration_ends() {
     // Given: a snapshot that lasts until a second after the first write, and room for few writes.
-    let temp = tempfile::tempdir().expect("a directory");
-    let [source, target] = &[(); 2].map(|()| Server::tessera(temp.path(), &CLUSTER));
-    join(&[source, target]);
+    let cluster = Cluster::shards(2).args(&CLUSTER).start();
+    let [source, target] = cluster.each();
     let (mut wire, list) = (source.wire(), key("list"));
     (0..100).for_each(|number| drop(wire.say(&format!("SET {list}:{number} x"))));
     ok(source, "CONFIG SET rdb-key-save-delay 60000000");
     limit_output(source);
 
     // When a client writes as fast as it can until it is redirected.
-    ok(source, &format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3 3 NODE {}", id(target)));
+    ok(source, &format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3 3 NODE {}", target.id()));
     await_state(source.port, "snapshotting");
     let value = "x".repeat(20_000);
     let mut length = wire.ask(&["RPUSH", &list, &value]).integer();

@@ -6,12 +6,12 @@
 use tessera_admin::view::Shard;
 
 use crate::common::chance::{Chance, rounds};
-use crate::common::cluster::{Cluster, tag_in};
+use crate::common::cluster::{UpCluster, tag_in};
 use crate::common::eventually;
 use crate::common::load::{Write, Writer, acknowledged, assert_holds};
-use crate::common::wire::{Reply, Wire};
 use crate::slots::migrations::{await_keys, field};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use tessera_testkit::{Reply, Wire};
 
 /// `cluster-node-timeout`, in milliseconds.
 const NODE_TIMEOUT: u64 = 1000;
@@ -90,7 +90,7 @@ impl Move {
     }
 
     /// The primary that serves the slot, once all nodes agree.
-    fn owner(&self, cluster: &Cluster) -> u16 {
+    fn owner(&self, cluster: &UpCluster) -> u16 {
         let has = |&(first, last): &(u16, u16)| (first..=last).contains(&self.slot);
         let shards = cluster.await_agreement(&cluster.ports());
         shards.iter().find(|shard| shard.ranges.iter().any(has)).expect("it has an owner").primary
@@ -98,7 +98,7 @@ impl Move {
 }
 
 /// The present shard of a node.
-fn shard_of(cluster: &mut Cluster, port: u16) -> Shard {
+fn shard_of(cluster: &mut UpCluster, port: u16) -> Shard {
     eventually("the shard has its replica", || {
         let is_it = |shard: &Shard| shard.primary == port || shard.replicas.contains(&port);
         let shard = cluster.shards().into_iter().find(is_it);
@@ -107,7 +107,7 @@ fn shard_of(cluster: &mut Cluster, port: u16) -> Shard {
 }
 
 /// Takes a node away for a time that may or may not lead to a failover.
-fn strike(cluster: &mut Cluster, victim: u16, is_killed: bool, chance: &mut Chance) {
+fn strike(cluster: &mut UpCluster, victim: u16, is_killed: bool, chance: &mut Chance) {
     let nodes = &mut cluster.nodes;
     if is_killed { nodes.kill(victim) } else { nodes.pause(victim) }.expect("it runs");
     std::thread::sleep(Duration::from_millis(chance.below(NODE_TIMEOUT * 5 / 2)));
@@ -115,7 +115,7 @@ fn strike(cluster: &mut Cluster, victim: u16, is_killed: bool, chance: &mut Chan
 }
 
 /// One round. `fault` chooses one of four victims and one of two signals.
-fn round(cluster: &mut Cluster, way: Way, fault: u64, chance: &mut Chance) {
+fn round(cluster: &mut UpCluster, way: Way, fault: u64, chance: &mut Chance) {
     // Given: a slot with keys and a writer.
     let (ports, shards) = (cluster.ports(), cluster.shards());
     let (source, target) = (&shards[0], &shards[1]);
@@ -170,7 +170,7 @@ fn suffer(way: Way) {
     let seed = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_micros() as u64;
     let mut chance = Chance(seed);
     let timeout = format!("cluster-node-timeout {NODE_TIMEOUT}");
-    let mut cluster = Cluster::start(&["cluster-allow-replica-migration no", &timeout]);
+    let mut cluster = UpCluster::start(&["cluster-allow-replica-migration no", &timeout]);
     for number in 0..rounds(5) {
         println!("seed {seed}, round {number}");
         // Five rounds have every victim and both signals, eight every pair of them.

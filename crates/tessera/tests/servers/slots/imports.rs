@@ -1,11 +1,9 @@
 //! Import tasks (CLUSTER MIGRATION), by which the target asks for whole slots.
 
 use crate::common::cluster::tag_in;
-use crate::common::primaries::{id, join};
-use crate::common::server::Server;
-use crate::common::wire::{Reply, Wire, field_of};
 use crate::common::{eventually, valkey_server};
 use crate::slots::migrations::{CLUSTER, await_keys, begun, keys_in};
+use tessera_testkit::{Cluster, Reply, Wire, field_of};
 
 /// The field of CLUSTER INFO that operators look at.
 const ACTIVE: &str = "cluster_slot_migration_active_tasks";
@@ -34,9 +32,8 @@ fn await_task(port: u16, id: &str, state: &str) {
 
 #[test]
 fn a_node_gets_the_slots_that_it_is_told_to_get() {
-    let temp = tempfile::tempdir().expect("a directory");
-    let [source, target] = &[(); 2].map(|()| Server::tessera(temp.path(), &CLUSTER));
-    join(&[source, target]);
+    let cluster = Cluster::shards(2).args(&CLUSTER).start();
+    let [source, target] = cluster.each();
     let tag = tag_in(&[(3, 3)]);
     let mut wire = source.wire();
     (0..100).for_each(|key| assert_eq!(wire.say(&format!("SET {{{tag}}}:{key} x")).text(), "OK"));
@@ -86,7 +83,7 @@ fn a_node_gets_the_slots_that_it_is_told_to_get() {
     let id = target.say("CLUSTER MIGRATION IMPORT 0 9").text();
     for node in [source, target] {
         await_task(node.port, &id, "completed");
-        assert_eq!(task_field(node.port, &id, "dest"), self::id(target));
+        assert_eq!(task_field(node.port, &id, "dest"), target.id());
         assert_eq!(field_of(&node.say("CLUSTER INFO").text(), ACTIVE), "0");
     }
     assert!(task_field(source.port, &id, "write_pause_ms").parse::<u64>().expect("a number") > 0);
@@ -121,10 +118,8 @@ fn an_import_can_be_repeated_as_soon_as_it_is_cancelled() {
 #[test]
 fn valkey_gives_the_slots_that_a_node_is_told_to_get() {
     let valkey = valkey_server();
-    let temp = tempfile::tempdir().expect("a directory");
-    let theirs = Server::peer(&valkey, temp.path(), &CLUSTER);
-    let ours = Server::tessera(temp.path(), &CLUSTER);
-    join(&[&theirs, &ours]);
+    let (_temp, [theirs, ours]) =
+        Cluster::shards(2).peer(0, &*valkey).args(&CLUSTER).start().into_parts();
     let tag = tag_in(&[(3, 3)]);
     assert_eq!(theirs.say(&format!("SET {{{tag}}} x")).text(), "OK");
     let task = ours.say("CLUSTER MIGRATION IMPORT 0 9").text();

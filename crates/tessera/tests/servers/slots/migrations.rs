@@ -2,12 +2,11 @@
 //! Valkey and back. `faults.rs` has nodes that fail in the middle.
 
 use crate::common::cluster::tag_in;
-use crate::common::primaries::{Counters, await_orphan_check, await_well, contents, id, join};
-use crate::common::server::Server;
+use crate::common::primaries::{Counters, await_orphan_check, contents};
 use crate::common::values::fill;
-use crate::common::wire::{Reply, Wire, field_of};
 use crate::common::{eventually, installed, valkey_server};
 use rustix::process::Signal;
+use tessera_testkit::{Cluster, Reply, Server, Wire, field_of, join, meet, replicate};
 
 pub(crate) const CLUSTER: [&str; 8] = [
     "--cluster-enabled",
@@ -78,17 +77,6 @@ fn assert_same(found: &[(String, Vec<String>)], wanted: &[(String, Vec<String>)]
     }
 }
 
-/// Makes a node a replica of another, and waits until it is one.
-#[track_caller]
-fn replicate(replica: &Server, primary: &Server) {
-    assert_eq!(replica.say(&format!("CLUSTER REPLICATE {}", id(primary))).text(), "OK");
-    eventually("the replica follows", || {
-        let info = replica.say("INFO replication").text();
-        let is_up = field_of(&info, "master_link_status") == "up";
-        if is_up { Ok(()) } else { Err(info) }
-    });
-}
-
 #[test]
 fn the_only_copy_of_a_moved_key_stays_until_an_operator_moves_it_back() {
     // Given: a key has moved, and then its slot was closed on both sides.
@@ -98,8 +86,8 @@ fn the_only_copy_of_a_moved_key_stays_until_an_operator_moves_it_back() {
     let key = format!("{{{}}}", tag_in(&[(7, 7)]));
     for (node, line) in [
         (&source, format!("SET {key} v")),
-        (&target, format!("CLUSTER SETSLOT 7 IMPORTING {}", id(&source))),
-        (&source, format!("CLUSTER SETSLOT 7 MIGRATING {}", id(&target))),
+        (&target, format!("CLUSTER SETSLOT 7 IMPORTING {}", source.id())),
+        (&source, format!("CLUSTER SETSLOT 7 MIGRATING {}", target.id())),
         (&source, format!("MIGRATE 127.0.0.1 {} {key} 0 5000", target.port)),
         (&target, "CLUSTER SETSLOT 7 STABLE".to_owned()),
         (&source, "CLUSTER SETSLOT 7 STABLE".to_owned()),
@@ -111,8 +99,7 @@ fn the_only_copy_of_a_moved_key_stays_until_an_operator_moves_it_back() {
     // When the target restarts, and a new replica replaces it. Each looks for orphaned keys.
     target.kill();
     target.restart();
-    source.say(&format!("CLUSTER MEET 127.0.0.1 {}", replica.port));
-    await_well(&[&source, &target, &replica]);
+    meet(&[&source, &target], &[&replica]);
     await_orphan_check(&target);
     assert_eq!(keys_in(target.port, 7), 1);
     replicate(&replica, &target);
@@ -120,13 +107,13 @@ fn the_only_copy_of_a_moved_key_stays_until_an_operator_moves_it_back() {
     await_orphan_check(&replica);
 
     // Then the key is there, and the slot does not come as a whole before the key is back.
-    let order = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 9 NODE {}", id(&replica));
+    let order = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 9 NODE {}", replica.id());
     assert_eq!(source.say(&order).text(), "OK");
     await_state(source.port, "failed");
     assert!(field(source.port, "message").contains("CLUSTER FLUSHSLOT 7"));
     assert_eq!(keys_in(replica.port, 7), 1);
     for line in [
-        format!("CLUSTER SETSLOT 7 IMPORTING {}", id(&source)),
+        format!("CLUSTER SETSLOT 7 IMPORTING {}", source.id()),
         format!("MIGRATE 127.0.0.1 {} {key} 0 5000", source.port),
         "CLUSTER SETSLOT 7 STABLE".to_owned(),
     ] {
@@ -143,16 +130,8 @@ fn the_only_copy_of_a_moved_key_stays_until_an_operator_moves_it_back() {
 #[test]
 fn every_value_moves_and_nobody_sees_it_before() {
     // Given: two primaries and a replica of each. The first has values of every type in one slot.
-    let temp = tempfile::tempdir().expect("a directory");
-    let nodes = [(); 4].map(|()| Server::tessera(temp.path(), &CLUSTER));
-    let [source, target, source_replica, target_replica] = &nodes;
-    join(&[source, target]);
-    for replica in [source_replica, target_replica] {
-        source.say(&format!("CLUSTER MEET 127.0.0.1 {}", replica.port));
-    }
-    await_well(&nodes.iter().collect::<Vec<_>>());
-    replicate(source_replica, source);
-    replicate(target_replica, target);
+    let cluster = Cluster::shards(2).replicas_of(&[0, 1]).args(&CLUSTER).start();
+    let [source, target, source_replica, target_replica] = cluster.each();
     let (slot, tag) = (7, tag_in(&[(7, 7)]));
     fill(source, &format!("{{{tag}}}"));
     let before = contents(source);
@@ -163,7 +142,7 @@ fn every_value_moves_and_nobody_sees_it_before() {
 
     // When the slot is on its way, but may not be handed over yet.
     source.say("DEBUG SLOTMIGRATION PREVENT-PAUSE 1");
-    let line = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 5 9 NODE {}", id(target));
+    let line = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 5 9 NODE {}", target.id());
     assert_eq!(source.say(&line).text(), "OK");
     await_state(source.port, "waiting-to-pause");
 
@@ -207,9 +186,8 @@ fn every_value_moves_and_nobody_sees_it_before() {
 
 #[test]
 fn clients_that_count_notice_nothing_while_slots_go_to_and_fro() {
-    let temp = tempfile::tempdir().expect("a directory");
-    let [first, second] = &[(); 2].map(|()| Server::tessera(temp.path(), &CLUSTER));
-    join(&[first, second]);
+    let cluster = Cluster::shards(2).args(&CLUSTER).start();
+    let [first, second] = cluster.each();
     let tags = [(0, 0), (50, 99), (5000, 5100)].map(|range| tag_in(&[range]));
     let counters = Counters::start(&[first, second], &tags);
     for (from, to) in [(first, second), (second, first), (first, second)] {
@@ -228,10 +206,8 @@ fn clients_that_count_notice_nothing_while_slots_go_to_and_fro() {
 #[test]
 fn slots_move_to_valkey_and_back_with_every_value() {
     let valkey = valkey_server();
-    let temp = tempfile::tempdir().expect("a directory");
-    let ours = Server::tessera(temp.path(), &CLUSTER);
-    let theirs = Server::peer(&valkey, temp.path(), &CLUSTER);
-    join(&[&ours, &theirs]);
+    let (_temp, [ours, theirs]) =
+        Cluster::shards(2).peer(1, &*valkey).args(&CLUSTER).start().into_parts();
 
     // Given: values of every type in one slot.
     let (slot, tag) = (7, tag_in(&[(7, 7)]));
@@ -259,13 +235,6 @@ fn slots_move_to_valkey_and_back_with_every_value() {
     }
 }
 
-/// Makes a new node a replica of one of these nodes.
-pub(crate) fn add_replica(nodes: &[&Server], replica: &Server, primary: &Server) {
-    primary.say(&format!("CLUSTER MEET 127.0.0.1 {}", replica.port));
-    await_well(&[nodes, &[replica]].concat());
-    replicate(replica, primary);
-}
-
 /// Replaces a primary by its replica.
 fn fail_over(replica: &Server) {
     eventually("the replica takes over", || {
@@ -285,11 +254,12 @@ fn a_replica_of_valkey_follows_an_import_that_is_under_way() {
     join(&[&source, &target]);
     source.say(&format!("HSETEX {{{}}} EX 1000 FIELDS 1 f v", tag_in(&[(3, 3)])));
     source.say("DEBUG SLOTMIGRATION PREVENT-PAUSE 1");
-    source.say(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3 5 NODE {}", id(&target)));
+    source.say(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3 5 NODE {}", target.id()));
     await_state(source.port, "waiting-to-pause");
 
     // When a replica comes, then it has the key, and shows it once the import has ended.
-    add_replica(&[&source, &target], &replica, &target);
+    meet(&[&target, &source], &[&replica]);
+    replicate(&replica, &target);
     assert_eq!((keys_in(replica.port, 3), replica.say("DBSIZE").integer()), (1, 0));
     source.say("DEBUG SLOTMIGRATION PREVENT-PAUSE 0");
     await_state(replica.port, "success");
@@ -301,7 +271,8 @@ fn an_import_ends_after_a_failover_to_redis_and_back() {
     let redis = installed("redis-server");
     let (temp, [source, target]) = begun();
     let replica = Server::peer(&redis, temp.path(), &CLUSTER);
-    add_replica(&[&source, &target], &replica, &target);
+    meet(&[&target, &source], &[&replica]);
+    replicate(&replica, &target);
     fail_over(&replica);
     eventually("the old primary follows", || {
         let info = target.say("INFO replication").text();
@@ -315,14 +286,12 @@ fn an_import_ends_after_a_failover_to_redis_and_back() {
 #[test]
 fn a_saved_import_ends_though_some_of_its_slots_have_moved_on() {
     // Given: the target's file tells of an import of two slots. One of them has gone back since.
-    let temp = tempfile::tempdir().expect("a directory");
-    let [source, mut target] = [(); 2].map(|()| Server::tessera(temp.path(), &CLUSTER));
-    join(&[&source, &target]);
+    let (_temp, [source, mut target]) = Cluster::shards(2).args(&CLUSTER).start().into_parts();
     // A file tells of imports only if the node has a replication log. An export begins one.
     migrate(target.port, source.port, (16_000, 16_000));
     (3..=4).for_each(|slot| drop(source.say(&format!("SET {{{}}} v", tag_in(&[(slot, slot)])))));
     source.say("DEBUG SLOTMIGRATION PREVENT-PAUSE 1");
-    source.say(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3 4 NODE {}", id(&target)));
+    source.say(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3 4 NODE {}", target.id()));
     await_state(source.port, "waiting-to-pause");
     assert_eq!(target.say("SAVE").text(), "OK");
     source.say("DEBUG SLOTMIGRATION PREVENT-PAUSE 0");
@@ -342,9 +311,7 @@ fn a_saved_import_ends_though_some_of_its_slots_have_moved_on() {
 
 #[test]
 fn pending_entries_that_were_trimmed_do_not_count_as_deleted_after_a_move() {
-    let temp = tempfile::tempdir().expect("a directory");
-    let [source, target] = [(); 2].map(|()| Server::tessera(temp.path(), &CLUSTER));
-    join(&[&source, &target]);
+    let (_temp, [source, target]) = Cluster::shards(2).args(&CLUSTER).start().into_parts();
     let keys = [0, 2].map(|kept| (format!("{{{}}}{kept}", tag_in(&[(3, 3)])), kept));
     for (key, kept) in &keys {
         (1..=5).for_each(|id| drop(source.say(&format!("XADD {key} {id} a b"))));
@@ -364,16 +331,14 @@ fn pending_entries_that_were_trimmed_do_not_count_as_deleted_after_a_move() {
 
 /// A migration that stands before its last step, of slot 3 with 100 keys.
 pub(crate) fn begun() -> (tempfile::TempDir, [Server; 2]) {
-    let temp = tempfile::tempdir().expect("a directory");
-    let nodes = [(); 2].map(|()| Server::tessera(temp.path(), &CLUSTER));
-    join(&[&nodes[0], &nodes[1]]);
+    let (temp, nodes) = Cluster::shards(2).args(&CLUSTER).start().into_parts();
     let tag = tag_in(&[(3, 3)]);
     let mut wire = nodes[0].wire();
     (0..100).for_each(|key| assert_eq!(wire.say(&format!("SET {{{tag}}}:{key} x")).text(), "OK"));
     for node in &nodes {
         node.say("DEBUG SLOTMIGRATION PREVENT-PAUSE 1");
     }
-    let line = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3 3 NODE {}", id(&nodes[1]));
+    let line = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3 3 NODE {}", nodes[1].id());
     assert_eq!(wire.say(&line).text(), "OK");
     await_state(nodes[0].port, "waiting-to-pause");
     await_keys(nodes[1].port, 3, 100);
@@ -403,8 +368,7 @@ fn no_keys_are_evicted_for_writes_that_wait_for_the_target() {
 fn a_replica_that_leaves_its_primary_ends_the_import_that_it_has_heard_of() {
     let (temp, [source, target]) = begun();
     let replica = Server::tessera(temp.path(), &[&CLUSTER[..], &["--appendonly", "yes"]].concat());
-    replica.say(&format!("CLUSTER MEET 127.0.0.1 {}", target.port));
-    await_well(&[&source, &target, &replica]);
+    meet(&[&target, &source], &[&replica]);
     replicate(&replica, &target);
     await_state(replica.port, "occurring-on-primary");
     eventually("its file has the keys", || {
@@ -425,9 +389,8 @@ fn a_replica_that_leaves_its_primary_ends_the_import_that_it_has_heard_of() {
 #[test]
 fn a_target_waits_for_a_replica_as_long_as_it_catches_up() {
     // Given: a target whose replica acknowledges only what this test tells it to.
-    let temp = tempfile::tempdir().expect("a directory");
-    let [source, target] = &[(); 2].map(|()| Server::tessera(temp.path(), &CLUSTER));
-    join(&[source, target]);
+    let cluster = Cluster::shards(2).args(&CLUSTER).start();
+    let [source, target] = cluster.each();
     source.say(&format!("SET {{{}}} {}", tag_in(&[(3, 3)]), "x".repeat(10_000)));
     let mut replica = target.wire();
     replica.send(b"PSYNC ? -1\r\n").expect("sent");
@@ -441,7 +404,7 @@ fn a_target_waits_for_a_replica_as_long_as_it_catches_up() {
     });
 
     // When it takes twice as long as a replica may stall, the slot stays.
-    source.say(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3 3 NODE {}", id(target)));
+    source.say(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3 3 NODE {}", target.id()));
     await_keys(target.port, 3, 1);
     for offset in 1..=40 {
         acknowledge(offset);
@@ -456,7 +419,7 @@ fn a_target_waits_for_a_replica_as_long_as_it_catches_up() {
 #[test]
 fn what_came_is_deleted_when_a_migration_ends_early() {
     let (_temp, [source, target]) = begun();
-    let line = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3 3 NODE {}", id(&target));
+    let line = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3 3 NODE {}", target.id());
     for (who, order, states, message) in [
         (
             &source,
@@ -504,7 +467,7 @@ fn what_came_is_deleted_when_a_migration_ends_early() {
 #[test]
 fn a_migration_ends_when_its_target_is_forgotten() {
     let (_temp, [source, target]) = begun();
-    assert_eq!(source.say(&format!("CLUSTER FORGET {}", id(&target))).text(), "OK");
+    assert_eq!(source.say(&format!("CLUSTER FORGET {}", target.id())).text(), "OK");
     await_state(source.port, "failed");
     await_keys(target.port, 3, 0);
     assert_eq!(keys_in(source.port, 3), 100);
@@ -513,13 +476,10 @@ fn a_migration_ends_when_its_target_is_forgotten() {
 #[test]
 fn memory_is_given_back_after_a_cancelled_and_after_a_finished_migration() {
     const MEGABYTES: i64 = 30;
-    let temp = tempfile::tempdir().expect("a directory");
     let port = crate::common::free_ports(1);
     let port_text = port.to_string();
-    let source =
-        Server::tessera(temp.path(), &[&CLUSTER[..], &["--metrics-port", &port_text]].concat());
-    let target = Server::tessera(temp.path(), &CLUSTER);
-    join(&[&source, &target]);
+    let cluster = Cluster::shards(2).args(&CLUSTER).node_args(0, &["--metrics-port", &port_text]);
+    let (_temp, [source, target]) = cluster.start().into_parts();
     let used = |node: &Server| {
         node.wire().info("memory", "used_memory").parse::<i64>().expect("bytes") >> 20
     };
@@ -537,7 +497,7 @@ fn memory_is_given_back_after_a_cancelled_and_after_a_finished_migration() {
     }
 
     source.say("DEBUG SLOTMIGRATION PREVENT-PAUSE 1");
-    wire.say(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3 3 NODE {}", id(&target)));
+    wire.say(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3 3 NODE {}", target.id()));
     await_state(source.port, "waiting-to-pause");
     assert!(used(&target) - before[1] >= MEGABYTES);
     eventually("monitoring shows the phase", || {
@@ -574,14 +534,9 @@ fn a_target_that_does_not_claim_the_slots_leaves_them_where_they_are() {
 #[test]
 fn databases_move_with_their_slots() {
     // Given: keys of one slot in three databases, of which the last has its key by MOVE.
-    let temp = tempfile::tempdir().expect("a directory");
     let config = [&CLUSTER[..], &["--cluster-databases", "4"]].concat();
-    let nodes = [(); 3].map(|()| Server::tessera(temp.path(), &config));
-    let [source, target, replica] = &nodes;
-    join(&[source, target]);
-    source.say(&format!("CLUSTER MEET 127.0.0.1 {}", replica.port));
-    await_well(&nodes.iter().collect::<Vec<_>>());
-    replicate(replica, target);
+    let cluster = Cluster::shards(2).replicas_of(&[1]).args(&config).start();
+    let [source, target, replica] = cluster.each();
     let tag = tag_in(&[(3, 3)]);
     let mut wire = source.wire();
     for (db, line) in [(0, "SET {t}a 0"), (1, "SET {t}a 1"), (1, "SET {t}b 1"), (1, "MOVE {t}b 3")]
@@ -602,7 +557,7 @@ fn databases_move_with_their_slots() {
 
     // When the slot moves as a whole, they go with it, and so do writes that come late.
     source.say("DEBUG SLOTMIGRATION PREVENT-PAUSE 1");
-    let line = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3 3 NODE {}", id(target));
+    let line = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3 3 NODE {}", target.id());
     assert_eq!(source.say(&line).text(), "OK");
     await_state(source.port, "waiting-to-pause");
     assert_eq!(wire.say("SELECT 2").text(), "OK");
@@ -622,7 +577,7 @@ fn databases_move_with_their_slots() {
 
     // When a key moves by itself, it goes into the database that is named.
     for (node, way) in [(source, "IMPORTING"), (target, "MIGRATING")] {
-        let other = if way == "IMPORTING" { id(target) } else { id(source) };
+        let other = if way == "IMPORTING" { target.id() } else { source.id() };
         assert_eq!(node.say(&format!("CLUSTER SETSLOT 3 {way} {other}")).text(), "OK");
     }
     let mut wire = target.wire();
@@ -634,16 +589,15 @@ fn databases_move_with_their_slots() {
 
 /// Has this connection to the target of a pair pass for a source that sends slot 7.
 fn establish(wire: &mut Wire, source: &Server) {
-    let (source, name) = (id(source), "a".repeat(40));
+    let (source, name) = (source.id(), "a".repeat(40));
     let line = format!("CLUSTER SYNCSLOTS ESTABLISH SOURCE {source} NAME {name} SLOTSRANGE 7 7");
     assert_eq!(wire.say(&line).text(), "OK");
 }
 
 #[test]
 fn a_source_has_only_the_rights_of_its_user() {
-    let temp = tempfile::tempdir().expect("a directory");
-    let [source, target] = &[(); 2].map(|()| Server::tessera(temp.path(), &CLUSTER));
-    join(&[source, target]);
+    let cluster = Cluster::shards(2).args(&CLUSTER).start();
+    let [source, target] = cluster.each();
     let mut wire = target.wire();
     wire.say("ACL SETUSER mover on nopass +cluster");
     wire.say("AUTH mover any");
@@ -656,9 +610,8 @@ fn a_source_has_only_the_rights_of_its_user() {
 
 #[test]
 fn an_import_has_a_thread_until_its_connection_is_killed() {
-    let temp = tempfile::tempdir().expect("a directory");
-    let [source, target] = &[(); 2].map(|()| Server::tessera(temp.path(), &CLUSTER));
-    join(&[source, target]);
+    let cluster = Cluster::shards(2).args(&CLUSTER).start();
+    let [source, target] = cluster.each();
     let await_thread = |wanted: bool| {
         eventually("the thread has begun or ended", || {
             let tasks = std::fs::read_dir(format!("/proc/{}/task", target.pid())).expect("it runs");
@@ -682,15 +635,13 @@ fn an_import_has_a_thread_until_its_connection_is_killed() {
 
 #[test]
 fn a_former_source_that_loads_refuses_setslot_as_any_replica_does() {
-    let temp = tempfile::tempdir().expect("a directory");
     let flags = [&CLUSTER[..], &["--key-load-delay", "100000"]].concat();
-    let [target, source] = [(); 2].map(|()| Server::tessera(temp.path(), &flags));
-    join(&[&target]);
+    let (temp, [target]) = Cluster::shards(1).args(&flags).start().into_parts();
+    let source = Server::tessera(temp.path(), &flags);
     (0..1000).for_each(|key| target.run_all(&[&format!("SET {key} value")]));
-    target.run_all(&[&format!("CLUSTER MEET 127.0.0.1 {}", source.port)]);
-    await_well(&[&target, &source]);
-    source.run_all(&[&format!("CLUSTER REPLICATE {}", id(&target))]);
+    meet(&[&target], &[&source]);
+    source.run_all(&[&format!("CLUSTER REPLICATE {}", target.id())]);
     source.await_info("loading", "1");
-    let reply = source.say(&format!("CLUSTER SETSLOT 0 NODE {}", id(&target)));
+    let reply = source.say(&format!("CLUSTER SETSLOT 0 NODE {}", target.id()));
     assert_eq!(reply.text(), "ERR Please use SETSLOT only with masters.");
 }

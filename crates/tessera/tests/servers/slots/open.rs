@@ -2,10 +2,8 @@
 
 use crate::common::cluster::tag_in;
 use crate::common::eventually;
-use crate::common::primaries::{await_well, id, join};
-use crate::common::server::Server;
-use crate::common::wire::{Reply, Wire};
 use std::collections::BTreeSet;
+use tessera_testkit::{Cluster, Reply, Server, Wire};
 
 const CLUSTER: [&str; 4] = ["--cluster-enabled", "yes", "--hash-seed", "the same order"];
 
@@ -14,8 +12,8 @@ fn key(slot: u16, name: usize) -> String {
 }
 
 fn open(slot: u16, source: &Server, target: &Server) {
-    target.run_all(&[&format!("CLUSTER SETSLOT {slot} IMPORTING {}", id(source))]);
-    source.run_all(&[&format!("CLUSTER SETSLOT {slot} MIGRATING {}", id(target))]);
+    target.run_all(&[&format!("CLUSTER SETSLOT {slot} IMPORTING {}", source.id())]);
+    source.run_all(&[&format!("CLUSTER SETSLOT {slot} MIGRATING {}", target.id())]);
 }
 
 fn migrate(source: &Server, target: &Server, keys: &[String]) {
@@ -43,11 +41,9 @@ fn step(source: &Server, cursor: &str, found: &mut BTreeSet<String>) -> String {
 
 #[test]
 fn a_scan_finds_the_keys_that_have_left_an_open_slot() {
-    let temp = tempfile::tempdir().expect("a directory");
-    let [source, target] = [(); 2].map(|()| Server::tessera(temp.path(), &CLUSTER));
-    join(&[&source, &target]);
+    let (_temp, [source, target]) = Cluster::shards(2).args(&CLUSTER).start().into_parts();
     // The move ends after the scan, during its walk through the source, and through the target.
-    for (slot, ends_at) in [(3, None), (2, Some("s:".to_owned())), (1, Some(id(&source)))] {
+    for (slot, ends_at) in [(3, None), (2, Some("s:".to_owned())), (1, Some(source.id()))] {
         // Given a slot of which half of the keys have moved.
         let keys: Vec<String> = (0..200).map(|name| key(slot, name)).collect();
         let mut wire = source.wire();
@@ -62,7 +58,7 @@ fn a_scan_finds_the_keys_that_have_left_an_open_slot() {
             let is_inside = |leg: &String| cursor.starts_with(leg) && !cursor.ends_with("-0");
             if !left.is_empty() && ends_at.as_ref().is_some_and(is_inside) {
                 migrate(&source, &target, std::mem::take(&mut left));
-                let line = format!("CLUSTER SETSLOT {slot} NODE {}", id(&target));
+                let line = format!("CLUSTER SETSLOT {slot} NODE {}", target.id());
                 [&target, &source].iter().for_each(|node| node.run_all(&[&line]));
             } else if left.len() > 1 {
                 migrate(&source, &target, left.split_off(..1).expect("there is one"));
@@ -92,34 +88,24 @@ fn await_invalidation(mut cache: Wire, key: &str) {
 
 #[test]
 fn cached_misses_end_when_another_shard_may_create_the_key() {
-    let temp = tempfile::tempdir().expect("a directory");
-    let [source, target, replica] = [(); 3].map(|()| Server::tessera(temp.path(), &CLUSTER));
-    join(&[&source, &target]);
-    source.run_all(&[&format!("CLUSTER MEET 127.0.0.1 {}", replica.port)]);
-    await_well(&[&source, &target, &replica]);
-    replica.run_all(&[&format!("CLUSTER REPLICATE {}", id(&source))]);
-    replica.await_info("master_link_status", "up");
-    eventually("the source knows its replica", || {
-        Some(source.say("CLUSTER NODES").text())
-            .filter(|it| !it.contains("slave"))
-            .map_or(Ok(()), Err)
-    });
+    let (_temp, [source, target, replica]) =
+        Cluster::shards(2).replicas_of(&[0]).args(&CLUSTER).start().into_parts();
 
     // An empty slot moves as a whole.
     let caches = [&source, &replica].map(|node| cache_miss(node, "READONLY", &key(1, 0)));
     let mut broadcast = replica.wire();
     broadcast.say("HELLO 3");
     assert_eq!(broadcast.say("CLIENT TRACKING ON BCAST").text(), "OK");
-    source.run_all(&[&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 1 1 NODE {}", id(&target))]);
+    source.run_all(&[&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 1 1 NODE {}", target.id())]);
     caches.into_iter().for_each(|cache| await_invalidation(cache, &key(1, 0)));
     assert_eq!(broadcast.read_reply().expect("it is told").array()[1], Reply::Null);
 
     // A slot is opened, so new keys go to the target.
     let caches = [&source, &replica].map(|node| cache_miss(node, "READONLY", &key(2, 0)));
     eventually("the first move has ended", || {
-        let line = format!("CLUSTER SETSLOT 2 IMPORTING {}", id(&source));
+        let line = format!("CLUSTER SETSLOT 2 IMPORTING {}", source.id());
         Some(target.say(&line).text()).filter(|reply| reply != "OK").map_or(Ok(()), Err)?;
-        let line = format!("CLUSTER SETSLOT 2 MIGRATING {}", id(&target));
+        let line = format!("CLUSTER SETSLOT 2 MIGRATING {}", target.id());
         Some(source.say(&line).text()).filter(|reply| reply != "OK").map_or(Ok(()), Err)
     });
     caches.into_iter().for_each(|cache| await_invalidation(cache, &key(2, 0)));

@@ -1,9 +1,7 @@
 //! Large strings and streams leave the source of an atomic migration in pieces.
 
-use crate::common::primaries::join;
-use crate::common::server::Server;
-use crate::common::wire::field_of;
 use crate::slots::migrations::{CLUSTER, migrate};
+use tessera_testkit::{Cluster, Server, field_of};
 
 /// Bytes of each value.
 const SIZE: usize = 96 << 20;
@@ -18,9 +16,7 @@ pub(crate) fn peak(server: &Server) -> usize {
 
 #[test]
 fn the_source_holds_no_second_copy_of_a_large_string_or_stream() {
-    let temp = tempfile::tempdir().expect("a directory");
-    let [source, target] = [(); 2].map(|()| Server::tessera(temp.path(), &CLUSTER));
-    join(&[&source, &target]);
+    let (_temp, [source, target]) = Cluster::shards(2).args(&CLUSTER).start().into_parts();
 
     // Given: both in slot 0. Pending entries are deleted at the start, in the middle, at the end.
     let mut wire = source.wire();

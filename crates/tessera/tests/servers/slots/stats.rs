@@ -1,10 +1,8 @@
 //! Tests of the usage per slot that CLUSTER SLOT-STATS shows.
 
 use crate::common::http::{get, metric};
-use crate::common::primaries::{await_well, id};
-use crate::common::server::{Server, start};
-use crate::common::wire::{Reply, Wire};
 use crate::common::{eventually, free_ports};
+use tessera_testkit::{Cluster, Reply, Wire, start};
 
 const ON: [&str; 4] = ["--cluster-enabled", "yes", "--cluster-slot-stats-enabled", "yes"];
 /// The slot of `key`.
@@ -70,7 +68,7 @@ fn slots_are_charged_for_what_clients_do() {
     assert_eq!(used(&mut wire), [], "those have no slot");
 
     // Many in a row, whose time is measured together.
-    let many = crate::common::wire::command(&["GET", "key"]).repeat(100);
+    let many = tessera_testkit::command(&["GET", "key"]).repeat(100);
     wire.send(&many).expect("it is read");
     (0..100).for_each(|_| assert_eq!(wire.read_reply().expect("an answer").text(), "value"));
     assert_eq!(bytes(&mut wire), (2200, 1100));
@@ -84,7 +82,7 @@ fn slots_are_charged_for_what_clients_do() {
     reset(&mut wire);
 
     // A client that waits, once it gets its reply.
-    other.send(&crate::common::wire::command(&["BLPOP", "{key}l", "0"])).expect("it is read");
+    other.send(&tessera_testkit::command(&["BLPOP", "{key}l", "0"])).expect("it is read");
     eventually("it waits", || match wire.info("clients", "blocked_clients").as_str() {
         "1" => Ok(()),
         count => Err(count.to_owned()),
@@ -112,12 +110,8 @@ fn slots_are_charged_for_what_clients_do() {
 
 #[test]
 fn replicas_cost_their_slot_bytes_too() {
-    let temp = tempfile::tempdir().expect("a directory");
-    let [primary, replica] = &[(); 2].map(|()| Server::tessera(temp.path(), &ON));
-    assert_eq!(primary.say("CLUSTER ADDSLOTSRANGE 0 16383").text(), "OK");
-    primary.say(&format!("CLUSTER MEET 127.0.0.1 {}", replica.port));
-    await_well(&[primary, replica]);
-    assert_eq!(replica.say(&format!("CLUSTER REPLICATE {}", id(primary))).text(), "OK");
+    let cluster = Cluster::shards(1).replicas_of(&[0]).args(&ON).start();
+    let [primary, replica] = cluster.each();
     eventually("the replica is online", || {
         let count = primary.wire().info("replication", "connected_slaves");
         let state = primary.wire().info("replication", "slave0");

@@ -1,11 +1,9 @@
 //! A move of whole slots brings every value as it is, and survives deletions on the source.
 
-use crate::common::primaries::join;
-use crate::common::server::Server;
 use crate::common::valkey_server;
-use crate::common::wire::{Reply, Wire, command};
 use crate::slots::migrations::{CLUSTER, await_state, migrate};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use tessera_testkit::{Cluster, Reply, Server, Wire, command};
 
 /// The slot of the hash tag `b`.
 const SLOT: u16 = 3300;
@@ -43,10 +41,8 @@ fn about_stream(wire: &mut Wire, key: &str) -> Vec<Reply> {
 
 #[test]
 fn streams_and_counters_of_use_move_unchanged() {
-    let temp = tempfile::tempdir().expect("a directory");
     let config = [&CLUSTER[..], &LFU].concat();
-    let [source, target] = [(); 2].map(|()| Server::tessera(temp.path(), &config));
-    join(&[&source, &target]);
+    let (_temp, [source, target]) = Cluster::shards(2).args(&config).start().into_parts();
     let mut wire = source.wire();
     let streams = ["{b}stream", "{b}long-stream"];
     put_stream(&mut wire, streams[0], 2);
@@ -89,11 +85,9 @@ fn streams_and_counters_of_use_move_unchanged() {
 #[test]
 fn streams_keep_their_groups_in_a_base_of_commands_and_on_the_way_to_valkey() {
     let valkey = valkey_server();
-    let temp = tempfile::tempdir().expect("a directory");
     let files = ["--appendonly", "yes", "--aof-use-rdb-preamble", "no"];
-    let mut source = Server::tessera(temp.path(), &[&CLUSTER[..], &files].concat());
-    let target = Server::peer(&valkey, temp.path(), &CLUSTER);
-    join(&[&source, &target]);
+    let cluster = Cluster::shards(2).args(&CLUSTER).node_args(0, &files).peer(1, &*valkey);
+    let (_temp, [mut source, target]) = cluster.start().into_parts();
     let streams = ["{b}stream", "{b}long-stream"];
     put_stream(&mut source.wire(), streams[0], 2);
     put_stream(&mut source.wire(), streams[1], 20_000);
@@ -104,7 +98,7 @@ fn streams_keep_their_groups_in_a_base_of_commands_and_on_the_way_to_valkey() {
     source.await_info("aof_rewrites", "2");
     source.kill();
     source.restart();
-    crate::common::primaries::await_well(&[&source, &target]);
+    tessera_testkit::await_well(&[&source, &target]);
     assert_eq!(pending(&source), before);
 
     let about = |server: &Server| streams.map(|key| about_stream(&mut server.wire(), key));
@@ -115,9 +109,7 @@ fn streams_keep_their_groups_in_a_base_of_commands_and_on_the_way_to_valkey() {
 
 #[test]
 fn a_move_succeeds_while_keys_and_fields_expire() {
-    let temp = tempfile::tempdir().expect("a directory");
-    let nodes = [(); 2].map(|()| Server::tessera(temp.path(), &CLUSTER));
-    join(&[&nodes[0], &nodes[1]]);
+    let (_temp, nodes) = Cluster::shards(2).args(&CLUSTER).start().into_parts::<2>();
     for round in 0..10 {
         let (source, target) = (&nodes[round % 2], &nodes[1 - round % 2]);
         let mut wire = source.wire();

@@ -5,12 +5,11 @@ mod restarts;
 mod wide_writes;
 
 use crate::common::eventually;
-use crate::common::server::{Server, start};
-use crate::common::wire::{Wire, command};
 use crate::process::faults::SmallDisk;
 use crate::slots::pieces::peak;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
+use tessera_testkit::{Server, Wire, command, start};
 
 const MIB: usize = 1 << 20;
 const VALUE: usize = 50_000;

@@ -1,8 +1,7 @@
 //! A snapshot that cannot spill keeps old data in memory. That data causes no OOM error.
 
 use super::{MIB, Receiver, SMALL_LIMITS, SPILLS, VALUE, number};
-use crate::common::server::{Server, start};
-use crate::common::wire::{Reply, Wire};
+use tessera_testkit::{Reply, Server, Wire, start};
 
 /// The parts of the data, which then takes three quarters of `maxmemory`.
 const PARTS: usize = 900;

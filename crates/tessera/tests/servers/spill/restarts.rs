@@ -2,9 +2,8 @@
 
 use super::{SMALL_LIMITS, await_same, number, overwrite};
 use crate::common::eventually;
-use crate::common::primaries::{await_well, id, join};
-use crate::common::server::{Server, start};
 use tempfile::TempDir;
+use tessera_testkit::{Cluster, Server, start};
 
 const DURABLE: [&str; 10] = [
     "--cluster-enabled",
@@ -29,23 +28,15 @@ struct Shard {
 impl Shard {
     /// The first node is the primary.
     fn start() -> Shard {
-        let temp = tempfile::tempdir().expect("a directory");
-        let start = |()| Server::tessera(temp.path(), &[&SMALL_LIMITS[..], &DURABLE].concat());
-        let (nodes, voters) = ([(); 3].map(start), [(); 2].map(start));
+        let cluster = Cluster::shards(3).replicas_of(&[1, 1]).args(&SMALL_LIMITS).args(&DURABLE);
         // The tag of the keys has a slot in the middle third.
-        join(&[&voters[0], &nodes[0], &voters[1]]);
-        for replica in &nodes[1..] {
-            nodes[0].say(&format!("CLUSTER MEET 127.0.0.1 {}", replica.port));
-        }
-        await_well(&nodes.iter().chain(&voters).collect::<Vec<_>>());
-        for replica in &nodes[1..] {
-            replica.run_all(&[&format!("CLUSTER REPLICATE {}", id(&nodes[0]))]);
-        }
-        nodes[0].await_info("sync_replicas", "2");
+        let (temp, [first, primary, third, one, other]) =
+            cluster.until_in_sync().start().into_parts();
+        let (nodes, voters) = ([primary, one, other], [first, third]);
         overwrite(&mut nodes[0].wire(), 100, 5);
         for node in &nodes {
             eventually("all know the shard", || {
-                let replicas = node.say(&format!("CLUSTER REPLICAS {}", id(&nodes[0])));
+                let replicas = node.say(&format!("CLUSTER REPLICAS {}", nodes[0].id()));
                 if replicas.array().len() == 2 { Ok(()) } else { Err(format!("{replicas:?}")) }
             });
             node.run_all(&["CONFIG RESETSTAT"]);

@@ -2,9 +2,8 @@
 
 use super::{MIB, Receiver, SMALL_LIMITS, VALUE, digest, number};
 use crate::common::eventually;
-use crate::common::server::{Server, start};
-use crate::common::wire::{Reply, Wire, command};
 use crate::slots::pieces::peak;
+use tessera_testkit::{Reply, Server, Wire, command, start};
 
 /// The size of the data. A transfer ends when 48 MiB of it have been copied.
 const SIZE: usize = 111 * MIB;

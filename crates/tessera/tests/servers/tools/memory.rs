@@ -4,13 +4,13 @@ use serde_json::Value;
 
 use super::{doctor_says, shard};
 use crate::common::eventually;
-use crate::voters::{await_text, place, run};
+use crate::voters::{await_text, run};
 
 #[test]
 fn working_memory_beyond_maxmemory_is_reported_as_such() {
     let temp = tempfile::tempdir().unwrap();
     let nodes = shard(&temp, || "--maxmemory 20mb".to_owned());
-    let entry = place(&nodes[0]);
+    let entry = nodes[0].address();
     let finding = format!("Working memory is over its budget on {entry}");
     let finding = finding.replace("127.0.0.1", "a.invalid");
     assert!(!doctor_says(&entry, "over its budget"));

@@ -7,8 +7,8 @@ mod values;
 
 use tempfile::TempDir;
 
-use crate::common::server::Server;
-use crate::voters::{await_text, create, place, run, start};
+use crate::voters::{await_text, create, run, start};
+use tessera_testkit::Server;
 
 const DURABLE: &str = "--target-sync-replicas -1 --appendonly yes";
 const SHARED: &str = "--cluster-shared-settings yes --cluster-bus-secret 0123456789abcdef";
@@ -21,7 +21,7 @@ fn shard(temp: &TempDir, more: impl Fn() -> String) -> [Server; 3] {
         start(temp, host, &format!("{SHARED} {DURABLE} {own} {}", more()))
     });
     create("create", &nodes, 2);
-    await_text(&format!("config {} set slowlog-max-len 64", place(&nodes[0])), "[OK]");
+    await_text(&format!("config {} set slowlog-max-len 64", nodes[0].address()), "[OK]");
     nodes
 }
 

@@ -3,13 +3,13 @@
 use std::os::unix::fs::PermissionsExt as _;
 
 use super::shard;
-use crate::voters::{await_text, place, run, run_well};
+use crate::voters::{await_text, run, run_well};
 
 #[test]
 fn status_and_the_restart_program_get_the_host_names() {
     let temp = tempfile::tempdir().unwrap();
     let mut nodes = shard(&temp, String::new);
-    let entry = place(&nodes[0]);
+    let entry = nodes[0].address();
     let named = |at: usize| format!("{}.invalid:{}", ["a", "b", "c"][at], nodes[at].port);
     let names = [named(0), named(1), named(2)];
 
@@ -27,11 +27,11 @@ fn status_and_the_restart_program_get_the_host_names() {
     let (_, text) = run(&format!("restart {entry} --exec {} --json", program.display()));
     let got = |name: &String| text.contains(&format!("got 2 127.0.0.1 127.0.0.1 {name}"));
     assert!(names[1..].iter().any(got), "{text}");
-    assert!(text.contains(&format!("\"{}\"", place(&nodes[1]))), "{text}");
+    assert!(text.contains(&format!("\"{}\"", nodes[1].address())), "{text}");
 
     // The name of a dead node does not resolve, and is still accepted.
     nodes[2].kill();
     await_text(&format!("doctor {entry}"), &format!("No answer from {}", names[2]));
     let (_, text) = run(&format!("plan shrink {entry} {}", names[2]));
-    assert!(text.contains(&format!("1. {}", place(&nodes[2]))), "{text}");
+    assert!(text.contains(&format!("1. {}", nodes[2].address())), "{text}");
 }

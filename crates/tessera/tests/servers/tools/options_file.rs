@@ -4,13 +4,12 @@ use std::process::{Command, Stdio};
 
 use super::shard;
 use crate::common::{TESSERA, free_ports};
-use crate::voters::place;
 
 #[test]
 fn the_tools_begin_at_a_fallback_when_the_first_host_is_down() {
     let temp = tempfile::tempdir().unwrap();
     let nodes = shard(&temp, String::new);
-    let (dead, live) = (free_ports(1), place(&nodes[0]));
+    let (dead, live) = (free_ports(1), nodes[0].address());
     let options = format!("-c\n-h 127.0.0.1\n-p {dead}\n--fallback {live}\n");
     std::fs::write(temp.path().join("tools.conf"), options).unwrap();
     let run = |line: &str| {

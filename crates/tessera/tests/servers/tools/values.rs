@@ -8,9 +8,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::{doctor_says, shard};
-use crate::common::server::Server;
 use crate::common::{TESSERA, eventually, free_ports, installed};
-use crate::voters::{await_text, cluster_info, place, run, run_well};
+use crate::voters::{await_text, cluster_info, run, run_well};
+use tessera_testkit::Server;
 
 /// A round trip then takes longer than the nodes need to notice a timeout.
 const BUS_DELAY: Duration = Duration::from_millis(150);
@@ -24,7 +24,7 @@ fn value(node: &Server, name: &str) -> String {
 fn config_set_warns_and_doctor_complains_until_the_value_is_corrected() {
     let temp = tempfile::tempdir().unwrap();
     let nodes = shard(&temp, || "--maxmemory 100mb".to_owned());
-    let entry = place(&nodes[0]);
+    let entry = nodes[0].address();
     run_well(&format!("config {entry} set requirepass sesame"));
     let set = |pair: &str| run_well(&format!("config {entry} set {pair} --pass sesame"));
     let doctor_says = |part| doctor_says(&format!("{entry} --pass sesame"), part);
@@ -50,7 +50,7 @@ fn a_person_is_asked_before_the_cluster_would_stop() {
     let temp = tempfile::tempdir().unwrap();
     let nodes = shard(&temp, String::new);
     let on_terminal = |pair: &str, answer: &str| {
-        let line = format!("'{TESSERA}' cluster config {} set {pair}", place(&nodes[0]));
+        let line = format!("'{TESSERA}' cluster config {} set {pair}", nodes[0].address());
         let mut command = Command::new(installed("script"));
         command.args(["-qefc", &line, "/dev/null"]).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command.spawn().unwrap();
@@ -125,7 +125,7 @@ fn a_node_timeout_that_keeps_the_nodes_apart_can_be_undone() {
     let temp = tempfile::tempdir().unwrap();
     let (sender, links) = mpsc::channel();
     let nodes = shard(&temp, || delayed_bus(sender.clone()));
-    let entry = place(&nodes[0]);
+    let entry = nodes[0].address();
     let mut reports = String::new();
     for (undo, right) in
         [("set cluster-node-timeout 20000", "20000"), ("unset cluster-node-timeout", "15000")]

@@ -1,12 +1,11 @@
 //! The module commands of other servers mean here what they meant there.
 
-use crate::common::server::{Server, start};
-use crate::common::wire::command;
 use crate::common::{TESSERA, eventually};
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 use tessera_rdb::{Checksum, Version, Writer};
+use tessera_testkit::{Cluster, Server, command, start};
 use tessera_types::modules::ModuleId;
 
 type Fields = &'static [(&'static str, &'static str)];
@@ -229,8 +228,7 @@ fn check_rdb_and_the_doctor_name_the_parts_that_an_index_loses() {
     let id = ModuleId::new("Vk-Search", 1).0.to_be_bytes();
     let items = [&b"\x02\x02\x02\x00\x02\x01\x05\x13\x1a\x11"[..], schema, b"\x00"].concat();
     let file = [&b"REDIS0010\xf7\x81"[..], &id, &items, b"\xff", &[0; 8]].concat();
-    let (_temp, mut node) = start(&["--cluster-enabled", "yes"]);
-    crate::common::primaries::join(&[&node]);
+    let (_temp, [mut node]) = Cluster::shards(1).start().into_parts();
     node.run_all(&["CLUSTER SAVECONFIG"]);
     node.kill();
     let path = node.dir.join("dump.rdb");
@@ -244,7 +242,7 @@ fn check_rdb_and_the_doctor_name_the_parts_that_an_index_loses() {
     node.run_all(&["SAVE"]);
     node.kill();
     node.restart();
-    crate::common::primaries::await_well(&[&node]);
+    tessera_testkit::await_well(&[&node]);
     let doctor = || tool(&["cluster", "doctor", &format!("127.0.0.1:{}", node.port)]);
     assert!(doctor().contains(lost), "{}", doctor());
     node.run_all(&["FT.CONFIG SET LEFT_OUT none"]);
@@ -272,12 +270,11 @@ fn a_counter_overflows_as_it_did_on_the_primary_also_after_a_restart() {
 fn an_import_from_valkey_keeps_a_document_that_is_emptied() {
     let valkey = crate::common::valkey_server();
     let flags = ["--cluster-enabled", "yes", "--appendonly", "yes"];
-    let (temp, target) = start(&flags);
-    let source = Server::peer(&valkey, temp.path(), &flags);
-    crate::common::primaries::join(&[&source, &target]);
+    let cluster = Cluster::shards(2).peer(0, &*valkey).args(&flags).start();
+    let (_temp, [source, target]) = cluster.into_parts();
 
     // This Valkey has no JSON module, so the test sends what it would.
-    let id = crate::common::primaries::id(&source);
+    let id = source.id();
     let mut wire = target.wire();
     let line = format!("CLUSTER SYNCSLOTS ESTABLISH SOURCE {id} NAME {id} SLOTSRANGE 7629 7629");
     assert_eq!(wire.say(&line).text(), "OK");

@@ -1,11 +1,9 @@
 //! JSON and Bloom filters stay within `maxmemory`, and are saved and moved without a second copy.
 
-use crate::common::primaries::join;
-use crate::common::server::{Server, start};
-use crate::common::wire::Reply;
 use crate::slots::migrations::{CLUSTER, migrate};
 use crate::slots::pieces::peak;
 use crate::types::search_memory::accounts;
+use tessera_testkit::{Cluster, Reply, Server, start};
 
 const MIB: usize = 1 << 20;
 const FLAGS: [&str; 4] = ["--enable-debug-command", "yes", "--save", ""];
@@ -158,10 +156,8 @@ fn files_are_written_and_read_without_a_second_copy() {
 
 #[test]
 fn a_slot_migration_sends_a_filter_in_chunks() {
-    let temp = tempfile::tempdir().expect("a directory");
     let flags = [&CLUSTER[..], &FLAGS].concat();
-    let [source, target] = [(); 2].map(|()| Server::tessera(temp.path(), &flags));
-    join(&[&source, &target]);
+    let (_temp, [source, target]) = Cluster::shards(2).args(&flags).start().into_parts();
     fill(&source);
     let most = peak(&source) + FILTER * 2 / 3;
     let before = digest(&source);
@@ -201,10 +197,8 @@ fn write_during(server: &Server, job: impl FnOnce() + Send) {
 
 #[test]
 fn a_slot_migration_of_large_documents_evicts_nothing() {
-    let temp = tempfile::tempdir().expect("a directory");
     let flags = [&CLUSTER[..], &FLAGS].concat();
-    let [source, target] = [(); 2].map(|()| Server::tessera(temp.path(), &flags));
-    join(&[&source, &target]);
+    let (_temp, [source, target]) = Cluster::shards(2).args(&flags).start().into_parts();
     fill_with_documents(&source);
     write_during(&source, || migrate(source.port, target.port, (0, 0)));
     assert_eq!(source.wire().info("stats", "evicted_keys"), "0");

@@ -2,11 +2,10 @@
 //! in a cluster.
 
 use crate::common::modules::{SAMPLES, change, digests, fill, keys};
-use crate::common::server::{Server, run_to_end, start};
-use crate::common::wire::Reply;
 use crate::common::{eventually, installed};
 use crate::dashboard::browser::Dashboard;
 use tessera_rdb::{Checksum, Compression, Value, Version, Writer};
+use tessera_testkit::{Reply, Server, run_to_end, start};
 use tessera_types::modules::ModuleId;
 
 const DEBUG: [&str; 2] = ["--enable-debug-command", "yes"];

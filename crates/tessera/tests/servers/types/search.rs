@@ -1,10 +1,9 @@
 //! Search on one server: restarts, replicas, expiry, memory and long queries.
 
 use crate::common::chance::Chance;
-use crate::common::server::{Server, start};
-use crate::common::wire::{Reply, Wire, command};
 use crate::common::{eventually, redis8_server, valkey_server};
 use crate::types::search_memory::accounts;
+use tessera_testkit::{Reply, Server, Wire, command, start};
 
 const CREATE: &str = "FT.CREATE docs PREFIX 1 doc: SCHEMA n NUMERIC body TEXT \
                       v VECTOR HNSW 6 TYPE FLOAT32 DIM 8 DISTANCE_METRIC L2";

@@ -1,10 +1,9 @@
 //! Indexes are data. Queries, cursors and the scratch memory of module commands cost no key.
 
 use crate::common::eventually;
-use crate::common::server::{Server, start};
-use crate::common::wire::{Reply, Wire, command, field_of};
 use crate::slots::pieces::peak;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use tessera_testkit::{Reply, Server, Wire, command, field_of, start};
 
 const MIB: usize = 1 << 20;
 /// They take about 25 MB.

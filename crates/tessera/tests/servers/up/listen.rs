@@ -13,10 +13,10 @@ use redis::{Commands as _, Connection, RedisResult};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::common::certificates::connect_trusting;
-use crate::common::wire::{Wire, field_of};
 use crate::common::{TESSERA, TEST_TIMEOUT, await_halted, eventually, free_ports, print_tail};
 use crate::network::{Network, signal};
 use crate::up::running::{Up, act};
+use tessera_testkit::{Wire, field_of};
 
 /// These keys belong to the first, the second and the third shard.
 const KEYS: [&str; 3] = ["b", "c", "a"];

@@ -6,8 +6,8 @@ use std::path::Path;
 use tessera_cli::up::{self, Options};
 
 use crate::common::http::get;
-use crate::common::wire::Wire;
 use crate::common::{TESSERA, free_ports};
+use tessera_testkit::Wire;
 
 fn options(root: &Path, port: u16) -> Options {
     Options {

@@ -10,9 +10,9 @@ use crate::common::certificates::connect_trusting;
 use crate::common::cluster::seen_by;
 use crate::common::http::get;
 use crate::common::load::{Writer, assert_holds};
-use crate::common::wire::Wire;
 use crate::common::{TESSERA, eventually, free_ports};
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
+use tessera_testkit::Wire;
 
 /// How far above its port a node has its proxy port.
 const PROXY_OFFSET: u16 = 12_650;
@@ -650,7 +650,7 @@ fn a_cluster_that_has_lost_a_shard_says_that_it_is_down() {
     let mut up = Up::start(&[], temp.path(), Some(first), "out");
     up.await_line("Connect with:");
     let pid = Wire::connect(first).and_then(|mut wire| wire.try_ask(&["INFO", "server"]));
-    let pid = crate::common::wire::field_of(&pid.expect("it runs").text(), "process_id");
+    let pid = tessera_testkit::field_of(&pid.expect("it runs").text(), "process_id");
     let pid = Pid::from_raw(pid.parse().expect("a number")).expect("positive");
     kill_process(pid, Signal::KILL).expect("it is ours");
     up.await_line(&format!("the cluster is down: nobody is left for slots 0-5460 (nodes {first})"));

@@ -11,9 +11,9 @@ use std::time::{Duration, Instant};
 use super::verifier::Verifier;
 use crate::common::chance::rounds;
 use crate::common::eventually;
-use crate::common::wire::{Wire, field_of};
 use crate::network::{Network, PORT, tessera};
 use crate::voters::run_well;
+use tessera_testkit::{Wire, field_of};
 
 const DIRECTIVES: &str = "--bind 0.0.0.0 --protected-mode no --cluster-enabled yes --io-threads 1 \
     --cluster-node-timeout 2000 --target-sync-replicas -1 --appendonly yes";

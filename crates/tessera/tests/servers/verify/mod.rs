@@ -12,11 +12,11 @@ pub(crate) mod verifier;
 use std::process::Command;
 use std::sync::atomic::AtomicBool;
 
-use crate::common::server::{Server, start};
 use crate::common::{TESSERA, eventually, installed, valkey_server};
 use crate::network::{Block, Direction, Network};
 use moves::Way;
 use rounds::{CONFIG, Fault, Harness, Peers};
+use tessera_testkit::{Server, start};
 use verifier::{Verdict, Verifier};
 
 fn verify_server(server: &Server, more: &[&str]) -> Verdict {

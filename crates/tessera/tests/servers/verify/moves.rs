@@ -6,8 +6,8 @@ use std::time::Duration;
 use tessera_slot::Slot;
 
 use crate::common::eventually;
-use crate::common::wire::Reply;
 use crate::network::{Network, PORT, SHARDS};
+use tessera_testkit::Reply;
 
 /// The pause between the steps of a move. Clients meet the open slot meanwhile.
 const STEP_PAUSE: Duration = Duration::from_millis(15);

@@ -13,9 +13,9 @@ use super::moves::{self, Way};
 use super::verifier::{Verdict, Verifier};
 use crate::common::chance::{Chance, rounds};
 use crate::common::cluster::tag_in;
-use crate::common::wire::field_of;
 use crate::common::{await_halted, eventually};
 use crate::network::{Block, Direction, Network, SHARDS, signal, tessera};
+use tessera_testkit::field_of;
 
 /// `cluster-node-timeout`, in milliseconds.
 const NODE_TIMEOUT: u64 = 1000;

@@ -3,9 +3,8 @@
 use super::rounds::Harness;
 use super::verifier::Verifier;
 use super::verify_server;
-use crate::common::server::{Server, start};
-use crate::common::wire::field_of;
 use crate::common::{eventually, installed};
+use tessera_testkit::{Server, field_of, start};
 
 #[test]
 fn a_single_server_has_no_anomaly_and_keeps_no_key() {

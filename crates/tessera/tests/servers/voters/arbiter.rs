@@ -4,12 +4,9 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use super::{
-    DURABLE, KEYS, await_text, cluster_info, create, place, run, run_well, start, write_all,
-};
-use crate::common::primaries::id;
-use crate::common::wire::Wire;
+use super::{DURABLE, KEYS, await_text, cluster_info, create, run, run_well, start, write_all};
 use crate::common::{eventually, free_ports, installed};
+use tessera_testkit::{Server, Wire};
 
 const ARBITER: &str = "--cluster-arbiter yes";
 
@@ -42,14 +39,14 @@ fn clients_work_with_an_arbiter_before_and_after_the_loss_of_a_data_host() {
     };
     write_all(&nodes, 'a');
     assert_clients_read("a");
-    let text = run_well(&format!("doctor {}", place(&nodes[0])));
+    let text = run_well(&format!("doctor {}", nodes[0].address()));
     assert_eq!(text.matches("survives").count(), 3, "{text}");
-    assert!(!text.contains(&place(&nodes[0])), "no finding names the arbiter: {text}");
+    assert!(!text.contains(&nodes[0].address()), "no finding names the arbiter: {text}");
 
     nodes.truncate(3);
     assert_eq!(write_all(&nodes, 'b'), ["ab"; 3]);
     assert_clients_read("ab");
-    await_text(&format!("doctor {}", place(&nodes[0])), "voters, these are down");
+    await_text(&format!("doctor {}", nodes[0].address()), "voters, these are down");
 }
 
 #[test]
@@ -60,7 +57,7 @@ fn the_tools_give_an_arbiter_nothing_but_a_vote() {
     write_all(&nodes, 'a');
     nodes[0].run_all(&["ACL SETUSER alice on nopass"]);
     let [arbiter, next] = ["c", "d"].map(|host| start(&temp, host, ARBITER));
-    let [first, at] = [&nodes[0], &arbiter].map(place);
+    let [first, at] = [&nodes[0], &arbiter].map(Server::address);
 
     let (is_well, text) = run(&format!("add-node {at} {first} --cluster-slave"));
     assert!(!is_well && text.contains("cannot be a replica"), "{text}");
@@ -70,7 +67,7 @@ fn the_tools_give_an_arbiter_nothing_but_a_vote() {
     let status: Value = serde_json::from_str(&run_well(&format!("status {at} --json"))).unwrap();
     assert_eq!(status["voting"]["rule"], "named");
     assert_eq!(status["voting"]["voters"].as_array().unwrap().len(), 3);
-    assert_eq!(status["voting"]["arbiters"], json!([id(&arbiter)]));
+    assert_eq!(status["voting"]["arbiters"], json!([arbiter.id()]));
     let backup = temp.path().join("backup").display().to_string();
     for (line, expected) in [
         (format!("status {at}"), format!("{at}  arbiter").as_str()),
@@ -80,11 +77,11 @@ fn the_tools_give_an_arbiter_nothing_but_a_vote() {
         (format!("backup {at} {backup}"), "[OK]"),
         (format!("restore {at} {backup} --cluster-replace"), "[OK]"),
         (format!("verify {at} --duration 1 -i 0.005"), "[OK]"),
-        (format!("apply replace {first} {at} {} --cluster-yes", place(&next)), "Done."),
+        (format!("apply replace {first} {at} {} --cluster-yes", next.address()), "Done."),
     ] {
         let text = run_well(&line);
         assert!(text.contains(expected), "{line}:\n{text}");
     }
-    assert!(cluster_info(&nodes[0], "cluster_voters").contains(&id(&next)));
+    assert!(cluster_info(&nodes[0], "cluster_voters").contains(&next.id()));
     assert_eq!(write_all(&nodes, 'b'), ["ab"; 3]);
 }

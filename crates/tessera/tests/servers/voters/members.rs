@@ -1,12 +1,10 @@
 //! The voters and the rule follow the members that join and leave.
 
 use super::{
-    CLUSTER, DURABLE, await_rule, await_text, cluster_info, create, place, run_well, start,
-    write_all,
+    CLUSTER, DURABLE, await_rule, await_text, cluster_info, create, run_well, start, write_all,
 };
 use crate::common::installed;
-use crate::common::primaries::{await_well, id};
-use crate::common::server::Server;
+use tessera_testkit::{Server, await_well};
 
 #[test]
 fn the_primaries_vote_while_a_redis_node_is_a_member() {
@@ -15,7 +13,7 @@ fn the_primaries_vote_while_a_redis_node_is_a_member() {
     create("apply create", &nodes, 2);
     let directives: Vec<&str> = CLUSTER.split(' ').collect();
     let redis = Server::peer(&installed("redis-server"), temp.path(), &directives);
-    let [first, at] = [&nodes[0], &redis].map(place);
+    let [first, at] = [&nodes[0], &redis].map(Server::address);
 
     run_well(&format!("add-node {at} {first}"));
     await_well(&[&nodes[0], &nodes[1], &nodes[2], &redis]);
@@ -24,7 +22,7 @@ fn the_primaries_vote_while_a_redis_node_is_a_member() {
     assert!(text.contains("voters  the primaries with slots"), "{text}");
     write_all(&nodes, 'a');
 
-    run_well(&format!("del-node {first} {}", id(&redis)));
+    run_well(&format!("del-node {first} {}", redis.id()));
     await_rule(&nodes, "named");
     nodes[0].kill();
     assert_eq!(write_all(&nodes[1..], 'b'), ["ab"; 3]);
@@ -37,9 +35,13 @@ fn all_voters_can_leave_one_after_the_other() {
     create("apply create", &nodes, 0);
     write_all(&nodes, 'a');
     let voters = cluster_info(&nodes[0], "cluster_voters");
-    let last = nodes.iter().find(|node| !voters.contains(&id(node))).expect("three of four vote");
+    let last = nodes.iter().find(|node| !voters.contains(&node.id())).expect("three of four vote");
 
-    run_well(&format!("apply shrink {} {} --cluster-yes", place(last), voters.replace(',', " ")));
-    assert_eq!(cluster_info(last, "cluster_voters"), id(last));
+    run_well(&format!(
+        "apply shrink {} {} --cluster-yes",
+        last.address(),
+        voters.replace(',', " ")
+    ));
+    assert_eq!(cluster_info(last, "cluster_voters"), last.id());
     assert_eq!(write_all(std::slice::from_ref(last), 'b'), ["ab"; 3]);
 }

@@ -8,9 +8,8 @@ use std::process::{Command, Stdio};
 
 use tempfile::TempDir;
 
-use crate::common::server::Server;
-use crate::common::wire::field_of;
 use crate::common::{TESSERA, eventually};
+use tessera_testkit::{Server, field_of};
 
 const CLUSTER: &str =
     "--cluster-enabled yes --cluster-node-timeout 1000 --repl-diskless-sync-delay 0";
@@ -44,10 +43,6 @@ pub(crate) fn await_text(line: &str, part: &str) -> String {
     })
 }
 
-pub(crate) fn place(node: &Server) -> String {
-    format!("127.0.0.1:{}", node.port)
-}
-
 /// Starts a node with this `cluster-host-id` and more directives.
 pub(crate) fn start(temp: &TempDir, host: &str, more: &str) -> Server {
     let line = format!("{CLUSTER} --io-threads 1 --cluster-host-id {host} {more}");
@@ -57,7 +52,7 @@ pub(crate) fn start(temp: &TempDir, host: &str, more: &str) -> Server {
 /// Creates a cluster with `create` or `apply create`, and waits until its replicas have the data.
 #[track_caller]
 pub(crate) fn create(subcommand: &str, nodes: &[Server], replicas: usize) -> String {
-    let places = nodes.iter().map(place).collect::<Vec<_>>().join(" ");
+    let places = nodes.iter().map(Server::address).collect::<Vec<_>>().join(" ");
     let text =
         run_well(&format!("{subcommand} {places} --cluster-replicas {replicas} --cluster-yes"));
     await_replicas(nodes);
@@ -153,11 +148,11 @@ fn an_asynchronous_cluster_is_placed_by_zone_and_survives_the_loss_of_one() {
         start(&temp, host, &format!("--cluster-voters named --availability-zone {}", &host[..1]))
     }));
     create("apply create", &nodes, 1);
-    let text = run_well(&format!("doctor {}", place(&nodes[1])));
+    let text = run_well(&format!("doctor {}", nodes[1].address()));
     assert_eq!(text.matches("survives").count(), 3 + 6, "{text}");
 
     nodes.retain(|node| !cluster_info(node, "cluster_my_host").starts_with('x'));
     write_all(&nodes, 'a');
-    let text = await_text(&format!("doctor {}", place(&nodes[0])), "fails: no majority");
+    let text = await_text(&format!("doctor {}", nodes[0].address()), "fails: no majority");
     assert!(!text.contains("There is no majority"), "{text}");
 }

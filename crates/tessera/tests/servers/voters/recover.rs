@@ -1,11 +1,11 @@
 //! `tessera cluster recover`, under both rules.
 
 use super::{
-    CLUSTER, DURABLE, await_replicas, await_rule, await_text, cluster_info, create, place, run,
-    run_well, start, write_all,
+    CLUSTER, DURABLE, await_replicas, await_rule, await_text, cluster_info, create, run, run_well,
+    start, write_all,
 };
-use crate::common::server::Server;
 use crate::common::{eventually, installed};
+use tessera_testkit::Server;
 
 /// Creates three shards, of which only one primary and the replica of another survive.
 fn lose_the_majority_and_recover(mut nodes: Vec<Server>) -> Vec<Server> {
@@ -19,7 +19,7 @@ fn lose_the_majority_and_recover(mut nodes: Vec<Server>) -> Vec<Server> {
         1 => Ok(()),
         keys => Err(keys.to_string()),
     });
-    let recover = format!("recover {}", place(&nodes[0]));
+    let recover = format!("recover {}", nodes[0].address());
     let confirmed = format!("{recover} --cluster-yes");
 
     nodes.truncate(2);
@@ -27,7 +27,7 @@ fn lose_the_majority_and_recover(mut nodes: Vec<Server>) -> Vec<Server> {
     for part in ["stays the primary", "takes over", "ALL THEIR KEYS ARE LOST", "Shared settings"] {
         assert!(text.contains(part), "{text}");
     }
-    await_text(&format!("doctor {}", place(&nodes[0])), "tessera cluster recover");
+    await_text(&format!("doctor {}", nodes[0].address()), "tessera cluster recover");
     assert!(!run(&recover).0, "nobody has consented");
     assert_eq!(cluster_info(&nodes[0], "cluster_known_nodes"), "6");
 
@@ -46,18 +46,18 @@ fn named_voters_recover_and_can_fail_over_again() {
         format!("{DURABLE} --cluster-shared-settings yes --cluster-bus-secret {}", "s".repeat(32));
     let nodes = ["a", "b", "c", "a", "b", "c"].map(|host| start(&temp, host, &more));
     let mut nodes = lose_the_majority_and_recover(nodes.into());
-    run_well(&format!("config {} set maxmemory-samples 7", place(&nodes[0])));
+    run_well(&format!("config {} set maxmemory-samples 7", nodes[0].address()));
 
     for host in ["d", "e"] {
         let node = start(&temp, host, &more);
-        run_well(&format!("add-node {} {} --cluster-slave", place(&node), place(&nodes[0])));
+        run_well(&format!("add-node {} {} --cluster-slave", node.address(), nodes[0].address()));
         nodes.push(node);
     }
     await_replicas(&nodes);
     await_rule(&nodes, "named");
     nodes.drain(..2);
     assert_eq!(write_all(&nodes, 'c')[0], "abc");
-    let (is_well, text) = run(&format!("recover {} --cluster-yes", place(&nodes[0])));
+    let (is_well, text) = run(&format!("recover {} --cluster-yes", nodes[0].address()));
     assert!(!is_well && text.contains("A majority is reachable"), "{text}");
 }
 

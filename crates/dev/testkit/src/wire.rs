@@ -11,11 +11,11 @@ use std::time::Duration;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 
-use super::TEST_TIMEOUT;
+use crate::TEST_TIMEOUT;
 
 /// A reply of a server.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Reply {
+pub enum Reply {
     /// A simple string.
     Status(String),
     /// An error, with its code.
@@ -33,7 +33,7 @@ pub(crate) enum Reply {
 impl Reply {
     /// The text of a status, an error or a string; of an integer, its digits.
     #[track_caller]
-    pub(crate) fn text(&self) -> String {
+    pub fn text(&self) -> String {
         match self {
             Reply::Status(text) | Reply::Error(text) => text.clone(),
             Reply::Bulk(bytes) => String::from_utf8_lossy(bytes).into_owned(),
@@ -44,20 +44,20 @@ impl Reply {
 
     /// The elements of an array.
     #[track_caller]
-    pub(crate) fn array(&self) -> &[Reply] {
+    pub fn array(&self) -> &[Reply] {
         let Reply::Array(items) = self else { panic!("not an array: {self:?}") };
         items
     }
 
     /// The number of an integer.
     #[track_caller]
-    pub(crate) fn integer(&self) -> i64 {
+    pub fn integer(&self) -> i64 {
         let Reply::Integer(number) = self else { panic!("not an integer: {self:?}") };
         *number
     }
 
     /// Whether it is an error that begins so.
-    pub(crate) fn is_error(&self, beginning: &str) -> bool {
+    pub fn is_error(&self, beginning: &str) -> bool {
         matches!(self, Reply::Error(text) if text.starts_with(beginning))
     }
 }
@@ -96,21 +96,21 @@ impl Write for Socket {
 }
 
 /// A connection.
-pub(crate) struct Wire(BufReader<Socket>);
+pub struct Wire(BufReader<Socket>);
 
 impl Wire {
     /// Connects to a port of this machine.
-    pub(crate) fn connect(port: u16) -> std::io::Result<Wire> {
+    pub fn connect(port: u16) -> std::io::Result<Wire> {
         Wire::connect_within(port, TEST_TIMEOUT)
     }
 
     /// Connects; no read or write may take longer than `limit`.
-    pub(crate) fn connect_within(port: u16, limit: Duration) -> std::io::Result<Wire> {
+    pub fn connect_within(port: u16, limit: Duration) -> std::io::Result<Wire> {
         Wire::connect_to(([127, 0, 0, 1], port).into(), limit)
     }
 
     /// Connects to any address.
-    pub(crate) fn connect_to(address: SocketAddr, limit: Duration) -> std::io::Result<Wire> {
+    pub fn connect_to(address: SocketAddr, limit: Duration) -> std::io::Result<Wire> {
         let socket = TcpStream::connect_timeout(&address, limit)?;
         socket.set_nodelay(true)?;
         socket.set_read_timeout(Some(limit))?;
@@ -120,7 +120,7 @@ impl Wire {
 
     /// Connects to a TLS port of this machine. A server that does not want this client may say so
     /// with its first reply only.
-    pub(crate) fn connect_encrypted(port: u16, config: Arc<ClientConfig>) -> std::io::Result<Wire> {
+    pub fn connect_encrypted(port: u16, config: Arc<ClientConfig>) -> std::io::Result<Wire> {
         let socket = TcpStream::connect(("127.0.0.1", port))?;
         socket.set_nodelay(true)?;
         socket.set_read_timeout(Some(TEST_TIMEOUT))?;
@@ -133,27 +133,27 @@ impl Wire {
     }
 
     /// Connects to a Unix socket.
-    pub(crate) fn connect_unix(path: &Path) -> std::io::Result<Wire> {
+    pub fn connect_unix(path: &Path) -> std::io::Result<Wire> {
         let socket = UnixStream::connect(path)?;
         socket.set_read_timeout(Some(TEST_TIMEOUT))?;
         Ok(Wire(BufReader::new(Socket::Unix(socket))))
     }
 
     /// Sends bytes as they are.
-    pub(crate) fn send(&mut self, bytes: &[u8]) -> std::io::Result<()> {
+    pub fn send(&mut self, bytes: &[u8]) -> std::io::Result<()> {
         self.0.get_mut().write_all(bytes)?;
         self.0.get_mut().flush()
     }
 
     /// Sends a command and waits for its reply.
-    pub(crate) fn try_ask<A: AsRef<[u8]>>(&mut self, args: &[A]) -> std::io::Result<Reply> {
+    pub fn try_ask<A: AsRef<[u8]>>(&mut self, args: &[A]) -> std::io::Result<Reply> {
         self.send(&command(args))?;
         self.read_reply()
     }
 
     /// Sends a command and gives its reply, which must come.
     #[track_caller]
-    pub(crate) fn ask<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Reply {
+    pub fn ask<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Reply {
         let name = args.first().map(|arg| String::from_utf8_lossy(arg.as_ref()).into_owned());
         match self.try_ask(args) {
             Ok(reply) => reply,
@@ -163,12 +163,12 @@ impl Wire {
 
     /// As [`Wire::ask`], with the words of one line.
     #[track_caller]
-    pub(crate) fn say(&mut self, line: &str) -> Reply {
+    pub fn say(&mut self, line: &str) -> Reply {
         self.ask(&line.split(' ').collect::<Vec<_>>())
     }
 
     /// Reads one reply.
-    pub(crate) fn read_reply(&mut self) -> std::io::Result<Reply> {
+    pub fn read_reply(&mut self) -> std::io::Result<Reply> {
         let line = self.line()?;
         let (kind, rest) = line.split_at_checked(1).ok_or(ErrorKind::InvalidData)?;
         let count = || rest.parse::<i64>().map_err(|_| ErrorKind::InvalidData);
@@ -189,7 +189,7 @@ impl Wire {
 
     /// Reads the payload of a full synchronization, which a reply of this kind has no end for.
     /// Empty lines before it are signs of life.
-    pub(crate) fn payload(&mut self) -> std::io::Result<Reply> {
+    pub fn payload(&mut self) -> std::io::Result<Reply> {
         loop {
             let mut line = Vec::new();
             self.0.read_until(b'\n', &mut line)?;
@@ -228,7 +228,7 @@ impl Wire {
     }
 
     /// Whether the server closes the connection, without another reply.
-    pub(crate) fn is_closed_by_peer(&mut self) -> bool {
+    pub fn is_closed_by_peer(&mut self) -> bool {
         let gone = [ErrorKind::ConnectionReset, ErrorKind::BrokenPipe, ErrorKind::UnexpectedEof];
         match self.read_reply() {
             Ok(_) => false,
@@ -238,21 +238,21 @@ impl Wire {
 
     /// A field of INFO; empty if it is not there.
     #[track_caller]
-    pub(crate) fn info(&mut self, section: &str, field: &str) -> String {
+    pub fn info(&mut self, section: &str, field: &str) -> String {
         let text = self.ask(&["INFO", section]).text();
         field_of(&text, field)
     }
 }
 
 /// The value of a field in text of lines `field:value`; empty if it is not there.
-pub(crate) fn field_of(text: &str, field: &str) -> String {
+pub fn field_of(text: &str, field: &str) -> String {
     let mut fields = text.lines().filter_map(|line| line.split_once(':'));
     let value = fields.find(|(name, _)| *name == field).map(|(_, value)| value.trim());
     value.unwrap_or_default().to_owned()
 }
 
 /// A command as it goes over the wire.
-pub(crate) fn command<A: AsRef<[u8]>>(args: &[A]) -> Vec<u8> {
+pub fn command<A: AsRef<[u8]>>(args: &[A]) -> Vec<u8> {
     let mut bytes = format!("*{}\r\n", args.len()).into_bytes();
     for arg in args {
         let arg = arg.as_ref();

@@ -9,23 +9,23 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use super::wire::{Reply, Wire};
-use super::{TESSERA, eventually, free_ports, print_tail};
+use crate::programs::tessera;
+use crate::{Reply, Wire, eventually, free_ports};
 
 /// Starts Tessera with more directives, in a directory of its own that goes with the first of both.
 #[track_caller]
-pub(crate) fn start(more: &[&str]) -> (TempDir, Server) {
+pub fn start(more: &[&str]) -> (TempDir, Server) {
     let temp = tempfile::tempdir().expect("a directory");
     let server = Server::tessera(temp.path(), more);
     (temp, server)
 }
 
 /// A server that is killed when the test ends, however it ends.
-pub(crate) struct Server {
+pub struct Server {
     /// Its port on 127.0.0.1.
-    pub(crate) port: u16,
+    pub port: u16,
     /// The directory in which it runs and keeps its files.
-    pub(crate) dir: PathBuf,
+    pub dir: PathBuf,
     program: PathBuf,
     args: Vec<String>,
     child: Child,
@@ -34,16 +34,16 @@ pub(crate) struct Server {
 impl Server {
     /// Starts Tessera on a free port with more directives, each `--name value` in two elements.
     #[track_caller]
-    pub(crate) fn tessera(root: &Path, more: &[&str]) -> Server {
-        Server::start(Path::new(TESSERA), &["server"], root, more)
+    pub fn tessera(root: &Path, more: &[&str]) -> Server {
+        Server::start(&tessera(), &["server"], root, more)
     }
 
     /// Starts Tessera with more variables in its environment.
     #[track_caller]
-    pub(crate) fn tessera_with(root: &Path, variables: &[(&str, &OsStr)], more: &[&str]) -> Server {
+    pub fn tessera_with(root: &Path, variables: &[(&str, &OsStr)], more: &[&str]) -> Server {
         let mut words = vec!["env".to_owned()];
         words.extend(variables.iter().map(|(name, value)| format!("{name}={}", value.display())));
-        words.extend([TESSERA.to_owned(), "server".to_owned()]);
+        words.extend([tessera().display().to_string(), "server".to_owned()]);
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
         // `env` becomes the program, so that this is its process.
         Server::start(Path::new("env"), &words[1..], root, more)
@@ -51,19 +51,19 @@ impl Server {
 
     /// Starts Tessera with a configuration file, which goes before the directives.
     #[track_caller]
-    pub(crate) fn tessera_with_file(root: &Path, file: &str, more: &[&str]) -> Server {
-        Server::start(Path::new(TESSERA), &["server", file], root, more)
+    pub fn tessera_with_file(root: &Path, file: &str, more: &[&str]) -> Server {
+        Server::start(&tessera(), &["server", file], root, more)
     }
 
     /// Starts a redis-server, valkey-server or the like.
     #[track_caller]
-    pub(crate) fn peer(program: &Path, root: &Path, more: &[&str]) -> Server {
+    pub fn peer(program: &Path, root: &Path, more: &[&str]) -> Server {
         Server::start(program, &[], root, more)
     }
 
     /// Starts a Sentinel of redis-server with these lines of configuration.
     #[track_caller]
-    pub(crate) fn sentinel(redis: &Path, root: &Path, lines: &str) -> Server {
+    pub fn sentinel(redis: &Path, root: &Path, lines: &str) -> Server {
         let (port, dir) = free_place(root);
         let file = dir.join("sentinel.conf");
         let text = format!("port {port}\nbind 127.0.0.1\n{lines}");
@@ -88,7 +88,7 @@ impl Server {
 
     /// Starts a program with exactly these arguments, which must make it listen on `port`.
     #[track_caller]
-    pub(crate) fn run(program: &Path, args: Vec<String>, port: u16, dir: PathBuf) -> Server {
+    pub fn run(program: &Path, args: Vec<String>, port: u16, dir: PathBuf) -> Server {
         let child = spawn(program, &args, &dir);
         let mut server = Server { port, dir, program: program.to_owned(), args, child };
         server.await_reply();
@@ -97,20 +97,20 @@ impl Server {
 
     /// Starts it again, with the files that it left.
     #[track_caller]
-    pub(crate) fn restart(&mut self) {
+    pub fn restart(&mut self) {
         self.child = spawn(&self.program, &self.args, &self.dir);
         self.await_reply();
     }
 
     /// Starts it again with these directives beside the old ones, of which they replace some.
     #[track_caller]
-    pub(crate) fn restart_with(&mut self, more: &[&str]) {
+    pub fn restart_with(&mut self, more: &[&str]) {
         self.args.extend(more.iter().map(|arg| (*arg).to_owned()));
         self.restart();
     }
 
     /// As [`Server::restart_with`], without waiting until it has loaded its files.
-    pub(crate) fn respawn_with(&mut self, more: &[&str]) {
+    pub fn respawn_with(&mut self, more: &[&str]) {
         self.args.extend(more.iter().map(|arg| (*arg).to_owned()));
         self.child = spawn(&self.program, &self.args, &self.dir);
     }
@@ -133,7 +133,7 @@ impl Server {
 
     /// A new connection to it.
     #[track_caller]
-    pub(crate) fn wire(&self) -> Wire {
+    pub fn wire(&self) -> Wire {
         match Wire::connect(self.port) {
             Ok(wire) => wire,
             Err(error) => panic!("no connection to {}: {error}", self.port),
@@ -142,14 +142,14 @@ impl Server {
 
     /// Asks on a connection of its own; the words of one line.
     #[track_caller]
-    pub(crate) fn say(&self, line: &str) -> Reply {
+    pub fn say(&self, line: &str) -> Reply {
         assert!(!line.starts_with("WAIT "), "WAIT covers only the writes of its own connection");
         self.wire().say(line)
     }
 
     /// Waits until a field of its INFO has this value.
     #[track_caller]
-    pub(crate) fn await_info(&self, field: &str, wanted: &str) {
+    pub fn await_info(&self, field: &str, wanted: &str) {
         eventually(field, || {
             let mut wire = Wire::connect(self.port).map_err(|error| error.to_string())?;
             let info = wire.try_ask(&["INFO"]).map_err(|error| error.to_string())?.text();
@@ -159,7 +159,7 @@ impl Server {
 
     /// Waits until its log has this text.
     #[track_caller]
-    pub(crate) fn await_log(&self, text: &str) {
+    pub fn await_log(&self, text: &str) {
         eventually(text, || {
             Some(self.log_text()).filter(|log| !log.contains(text)).map_or(Ok(()), Err)
         });
@@ -167,7 +167,7 @@ impl Server {
 
     /// Runs commands that must not fail, on one connection.
     #[track_caller]
-    pub(crate) fn run_all(&self, lines: &[&str]) {
+    pub fn run_all(&self, lines: &[&str]) {
         let mut wire = self.wire();
         for line in lines {
             let reply = wire.say(line);
@@ -177,34 +177,45 @@ impl Server {
 
     /// Has it follow a primary outside a cluster, and waits until it has the data.
     #[track_caller]
-    pub(crate) fn follow(&self, primary: &Server) {
+    pub fn follow(&self, primary: &Server) {
         self.run_all(&[&format!("REPLICAOF 127.0.0.1 {}", primary.port)]);
         self.await_info("master_link_status", "up");
     }
 
+    /// Its node id in a cluster.
+    #[track_caller]
+    pub fn id(&self) -> String {
+        self.say("CLUSTER MYID").text()
+    }
+
+    /// Its address, as the tools take it.
+    pub fn address(&self) -> String {
+        format!("127.0.0.1:{}", self.port)
+    }
+
     /// Its process id.
-    pub(crate) fn pid(&self) -> u32 {
+    pub fn pid(&self) -> u32 {
         self.child.id()
     }
 
     /// The file of its log.
-    pub(crate) fn log(&self) -> PathBuf {
+    pub fn log(&self) -> PathBuf {
         self.dir.join("log")
     }
 
     /// The text of its log.
-    pub(crate) fn log_text(&self) -> String {
+    pub fn log_text(&self) -> String {
         String::from_utf8_lossy(&std::fs::read(self.log()).unwrap_or_default()).into_owned()
     }
 
     /// Sends it a signal.
-    pub(crate) fn signal(&self, signal: Signal) {
+    pub fn signal(&self, signal: Signal) {
         let pid = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw);
         kill_process(pid.expect("process ids are positive"), signal).expect("the process is ours");
     }
 
     /// Kills it as `kill -9` does.
-    pub(crate) fn kill(&mut self) {
+    pub fn kill(&mut self) {
         // Fails only if it has ended already.
         let _ = self.child.kill();
         let _ = self.child.wait();
@@ -212,7 +223,7 @@ impl Server {
 
     /// Waits for its end.
     #[track_caller]
-    pub(crate) fn await_end(&mut self) -> ExitStatus {
+    pub fn await_end(&mut self) -> ExitStatus {
         eventually("the server ends", || {
             let ended = self.child.try_wait().map_err(|error| error.to_string())?;
             ended.ok_or_else(|| "it runs".to_owned())
@@ -248,8 +259,8 @@ impl Drop for Server {
 }
 
 /// The output of a server that does not start, and its exit status.
-pub(crate) fn run_to_end(args: &[&str], dir: &Path) -> (ExitStatus, String) {
-    let mut command = Command::new(TESSERA);
+pub fn run_to_end(args: &[&str], dir: &Path) -> (ExitStatus, String) {
+    let mut command = Command::new(tessera());
     command.arg("server").args(args).current_dir(dir).stdin(Stdio::null());
     let mut child =
         command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it can be started");
@@ -263,4 +274,16 @@ pub(crate) fn run_to_end(args: &[&str], dir: &Path) -> (ExitStatus, String) {
     let output = child.wait_with_output().expect("it has ended");
     let text = [output.stdout, output.stderr].concat();
     (output.status, String::from_utf8_lossy(&text).into_owned())
+}
+
+/// Prints the end of a log, for the reader of a failed test.
+pub fn print_tail(log: &Path) {
+    const LINES: usize = 40;
+    let text = std::fs::read(log).unwrap_or_default();
+    let text = String::from_utf8_lossy(&text);
+    let lines: Vec<&str> = text.lines().collect();
+    println!("--- the end of {}", log.display());
+    for line in &lines[lines.len().saturating_sub(LINES)..] {
+        println!("{line}");
+    }
 }
