@@ -4,9 +4,10 @@ mod old_parts;
 mod restarts;
 mod wide_writes;
 
-use crate::common::eventually;
+use crate::common::{await_halted, eventually};
 use crate::process::faults::SmallDisk;
 use crate::slots::pieces::peak;
+use rustix::process::Signal;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use tessera_testkit::{Server, Wire, command, start};
@@ -199,22 +200,48 @@ fn await_same(primary: &Server, replica: &Server) {
     });
 }
 
+/// The log spills once the part that replicas may still need is longer than the backlog and the
+/// window together.
 #[test]
 fn nothing_is_written_twice_while_the_replica_keeps_up() {
+    const BACKLOG: usize = MIB;
+    // The window is half of the budget.
+    const IN_MEMORY: usize = BACKLOG + 4 * MIB;
     let (_a, primary) = start(&[&SMALL_LIMITS[..], &SPILLS].concat());
     let (_b, replica) = start(&[&SMALL_LIMITS[..], &SPILLS].concat());
     replica.follow(&primary);
     let mut wire = primary.wire();
-    // A new replica counts as behind until the primary has measured its lag.
-    assert_eq!(wire.say("WAIT 1 0").integer(), 1);
-    std::thread::sleep(std::time::Duration::from_secs(1));
-    let value = "x".repeat(VALUE);
-    // It does so again if it lacks an eighth of the backlog, which is three values.
-    for round in 0..30 * MIB / VALUE {
-        assert_eq!(wire.ask(&["SET", &format!("k{}", round % 10), &value]).text(), "OK");
-        assert_eq!(wire.say("WAIT 1 0").integer(), 1);
+    let spilled = |server| number(server, "spill_written_bytes");
+    // The primary never needs log that it has dropped. So from here on it keeps no more than this
+    // length and the new writes, however the processes are scheduled.
+    let await_short_log = || {
+        eventually("only the backlog is kept", || match number(&primary, "repl_backlog_histlen") {
+            bytes if bytes <= BACKLOG + MIB / 2 => Ok(bytes),
+            bytes => Err(format!("{bytes} bytes")),
+        })
+    };
+
+    // When bursts of three times the backlog are written without WAIT, then nothing spills.
+    for _ in 0..10 {
+        await_short_log();
+        overwrite(&mut wire, 10, 3);
+        assert!(number(&primary, "repl_backlog_histlen") < IN_MEMORY);
     }
-    assert_eq!([&primary, &replica].map(|it| number(it, "spill_written_bytes")), [0, 0]);
+    await_same(&primary, &replica);
+    assert_eq!([&primary, &replica].map(spilled), [0, 0]);
+
+    // When the replica stops reading, then the log spills, but not before it is that long.
+    let length = await_short_log();
+    let first = number(&primary, "master_repl_offset") - length;
+    replica.signal(Signal::STOP);
+    await_halted(replica.pid());
+    eventually("the log spills", || {
+        overwrite(&mut wire, 10, 1);
+        if spilled(&primary) > 0 { Ok(()) } else { Err("nothing is written".to_owned()) }
+    });
+    assert!(number(&primary, "master_repl_offset") - first > IN_MEMORY);
+    replica.signal(Signal::CONT);
+    await_same(&primary, &replica);
 }
 
 #[test]
