@@ -23,5 +23,5 @@ pub use programs::{installed, redis8_server, valkey_server};
 pub use server::{Server, print_tail, run_to_end, start};
 pub use start::start_on_free_port;
 pub use values::fill;
-pub use wait::{TEST_TIMEOUT, eventually};
+pub use wait::{TEST_TIMEOUT, eventually, patiently};
 pub use wire::{Reply, Wire, command, field_of};

@@ -10,7 +10,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use crate::programs::tessera;
-use crate::{Reply, Wire, eventually, free_ports};
+use crate::{Reply, Wire, eventually, free_ports, patiently};
 
 /// Starts Tessera with more directives, in a directory of its own that goes with the first of both.
 #[track_caller]
@@ -150,7 +150,7 @@ impl Server {
     /// Waits until a field of its INFO has this value.
     #[track_caller]
     pub fn await_info(&self, field: &str, wanted: &str) {
-        eventually(field, || {
+        patiently(field, || {
             let mut wire = Wire::connect(self.port).map_err(|error| error.to_string())?;
             let info = wire.try_ask(&["INFO"]).map_err(|error| error.to_string())?.text();
             if info.contains(&format!("\n{field}:{wanted}\r")) { Ok(()) } else { Err(info) }
@@ -160,7 +160,7 @@ impl Server {
     /// Waits until its log has this text.
     #[track_caller]
     pub fn await_log(&self, text: &str) {
-        eventually(text, || {
+        patiently(text, || {
             Some(self.log_text()).filter(|log| !log.contains(text)).map_or(Ok(()), Err)
         });
     }

@@ -1,7 +1,7 @@
 //! Writers that go on through a failover, and remember what they were promised.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -56,13 +56,17 @@ impl Writer {
 
     /// The writes so far.
     pub(crate) fn writes(&self) -> Vec<Write> {
-        self.writes.lock().expect("no writer panics").clone()
+        self.lock().clone()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Vec<Write>> {
+        self.writes.lock().expect("no writer panics")
     }
 
     /// Waits until so many writes more were acknowledged by a replica.
     #[track_caller]
     pub(crate) fn await_acknowledged(&self, more: usize) {
-        let count = || self.writes().iter().filter(|write| write.replicas >= 1).count();
+        let count = || self.lock().iter().filter(|write| write.replicas >= 1).count();
         let before = count();
         eventually("writes are acknowledged by a replica", || {
             let now = count();
@@ -74,7 +78,7 @@ impl Writer {
     #[track_caller]
     pub(crate) fn await_write_elsewhere(&self, than: u16, after: Instant) -> Instant {
         eventually("another node takes writes", || {
-            let writes = self.writes();
+            let writes = self.lock();
             let first = writes.iter().find(|write| write.at > after && write.port != than);
             first.map(|write| write.at).ok_or_else(|| format!("{:?}", writes.last()))
         })

@@ -1,6 +1,6 @@
 //! The steps that form a cluster, for the builder and for tests that act between them.
 
-use crate::{Reply, Server, eventually, field_of};
+use crate::{Reply, Server, field_of, patiently};
 
 const SLOTS: usize = 16_384;
 
@@ -60,7 +60,7 @@ pub(super) fn begin_replication(replica: &Server, primary: &Server) {
 pub(super) fn await_replica(replica: &Server, primary: &Server) {
     replica.await_info("master_link_status", "up");
     let (id, question) = (replica.id(), format!("CLUSTER REPLICAS {}", primary.id()));
-    eventually("the primary knows its replica", || {
+    patiently("the primary knows its replica", || {
         let reply = primary.say(&question);
         let is_known = reply.array().iter().map(Reply::text).any(|line| line.starts_with(&id));
         if is_known { Ok(()) } else { Err(format!("{reply:?}")) }
@@ -71,7 +71,7 @@ pub(super) fn await_replica(replica: &Server, primary: &Server) {
 #[track_caller]
 pub fn await_well(nodes: &[&Server]) {
     for node in nodes {
-        eventually("all know who serves what", || {
+        patiently("all know who serves what", || {
             let info = node.say("CLUSTER INFO").text();
             let is_so = field_of(&info, "cluster_state") == "ok"
                 && field_of(&info, "cluster_known_nodes") == nodes.len().to_string()

@@ -16,9 +16,9 @@ use tempfile::TempDir;
 
 use crate::common::http::{get, metric};
 use crate::common::load::{Writer, assert_holds};
-use crate::common::{TESSERA, eventually, free_ports};
+use crate::common::{TESSERA, TEST_TIMEOUT, eventually, free_ports};
 use crate::voters::{await_text, cluster_info, is_primary, run, run_well};
-use tessera_testkit::Server;
+use tessera_testkit::{Server, patiently};
 
 const NODES_MAX: u16 = 7;
 
@@ -67,12 +67,15 @@ impl Fleet {
     #[track_caller]
     fn await_idle(&self, shards: usize) {
         for node in &self.nodes {
-            eventually("autopilot is idle", || {
+            let begun = std::time::Instant::now();
+            patiently("autopilot is idle", || {
                 let is_idle = cluster_info(node, "cluster_size") == shards.to_string()
                     && cluster_info(node, "cluster_known_nodes") == self.nodes.len().to_string()
                     && cluster_info(node, "cluster_autopilot") == "idle";
                 match http(node, "/readyz") {
                     (200, _) if is_idle => Ok(()),
+                    // The tool only explains a failure, and it costs far more than the check.
+                    (_, why) if begun.elapsed() < TEST_TIMEOUT / 2 => Err(why),
                     (_, why) => Err(why + &run(&self.line("status", "")).1),
                 }
             });

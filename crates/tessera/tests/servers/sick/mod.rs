@@ -20,7 +20,7 @@ use crate::common::http::get_at;
 use crate::common::{eventually, installed};
 use crate::network::{Network, PORT, signal, tessera};
 use crate::verify::hosts::Process;
-use tessera_testkit::Reply;
+use tessera_testkit::{Reply, patiently};
 
 const DIRECTIVES: &str = "--bind 0.0.0.0 --protected-mode no --io-threads 1 --cluster-enabled yes \
     --cluster-autopilot yes --cluster-bus-secret 0123456789abcdef --cluster-shards 1 \
@@ -88,7 +88,7 @@ impl Hosts {
 
     #[track_caller]
     fn await_log(&self, host: u8, text: &str) {
-        eventually(text, || self.log(host).contains(text).then_some(()).ok_or(String::new()));
+        patiently(text, || self.log(host).contains(text).then_some(()).ok_or(String::new()));
     }
 
     /// Starts a host's node, with the files that it has left.
@@ -145,7 +145,7 @@ impl Hosts {
     /// Waits until all running nodes are ready, and autopilot is idle.
     #[track_caller]
     fn await_settled(&self) {
-        eventually("the cluster has settled", || {
+        patiently("the cluster has settled", || {
             for &host in self.nodes.keys() {
                 self.readiness(host)?;
                 let fields = [("cluster_autopilot", "idle"), ("cluster_voters_settled", "1")];

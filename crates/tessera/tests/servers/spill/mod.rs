@@ -10,7 +10,7 @@ use crate::slots::pieces::peak;
 use rustix::process::Signal;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
-use tessera_testkit::{Server, Wire, command, start};
+use tessera_testkit::{Server, Wire, command, patiently, start};
 
 const MIB: usize = 1 << 20;
 const VALUE: usize = 50_000;
@@ -195,7 +195,7 @@ fn a_resync_that_loads_for_longer_than_every_timer_needs_one_attempt() {
 #[track_caller]
 fn await_same(primary: &Server, replica: &Server) {
     let wanted = digest(primary);
-    eventually("the replica has the same data", || {
+    patiently("the replica has the same data", || {
         Some(digest(replica)).filter(|found| *found != wanted).map_or(Ok(()), Err)
     });
 }

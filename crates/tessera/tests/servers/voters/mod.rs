@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use tempfile::TempDir;
 
 use crate::common::{TESSERA, eventually};
-use tessera_testkit::{Server, field_of};
+use tessera_testkit::{Server, field_of, patiently};
 
 const CLUSTER: &str =
     "--cluster-enabled yes --cluster-node-timeout 1000 --repl-diskless-sync-delay 0";
@@ -37,7 +37,7 @@ pub(crate) fn run_well(line: &str) -> String {
 /// Repeats a subcommand until its output has this part.
 #[track_caller]
 pub(crate) fn await_text(line: &str, part: &str) -> String {
-    eventually(part, || {
+    patiently(part, || {
         let (_, text) = run(line);
         if text.contains(part) { Ok(text) } else { Err(text) }
     })
