@@ -6,7 +6,7 @@ use tessera_collections::module::{Item, Items, Module, ModuleId};
 use tessera_datatype::Type;
 use tessera_datatype::test_host::TestHost;
 use tessera_resp::Reply;
-use tessera_timeseries::{Part, Query};
+use tessera_timeseries::{FoundSeries, Query};
 
 /// The memory that a loader may take beside its input.
 const FIXED_BYTES: usize = 4 << 20;
@@ -140,10 +140,10 @@ pub fn label_query_parts(bytes: &[u8]) {
     let series = tessera_datatype::value_of(&host.keys[&b"k"[..]]).expect("it is a series");
     let line = QUERIES[vary.below(QUERIES.len())];
     let query = Query::parse(&words(line.as_bytes())).expect("it is valid");
-    let (mut part, mut valid) = (Part::default(), Vec::new());
+    let (mut part, mut valid) = (FoundSeries::default(), Vec::new());
     query.add(&mut part, b"k", series, None);
     part.encode(&mut valid);
-    if let Some(received) = Part::decode(&vary.input(&[valid])) {
+    if let Some(received) = FoundSeries::decode(&vary.input(&[valid])) {
         let mut reply = Reply::default();
         let done = query.finish(vec![received, part], &mut reply);
         assert!(done.is_err() || reply.buf.ends_with(b"\r\n"));

@@ -5,8 +5,8 @@ use std::borrow::Cow;
 use std::sync::LazyLock;
 use tessera_engine::Route;
 use tessera_peer::wire::{
-    self, Anchor, Call, Conditions, Detour, Ended, Frame, Name, Note, Origin, Part, Relay, Request,
-    Response, TransactionId, Unsettled, Verb, Want,
+    self, Anchor, Call, Conditions, Detour, Ended, Frame, Name, Note, Origin, Relay, Request,
+    Response, TransactionId, TransactionPart, Unsettled, Verb, Want,
 };
 use tessera_proxy::Scanner;
 use tessera_slot::{NodeId, Slot};
@@ -21,7 +21,7 @@ static MESSAGES: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
     let (calls, name) = (lines.map(call).to_vec(), Name::new(0, b"key"));
     let (id, anchor) =
         (TransactionId { coordinator: 7, number: 9 }, Anchor { slot: Slot::MIN, part: 1 });
-    let part = Part { id, anchor, calls: calls.clone(), events: Vec::new() };
+    let part = TransactionPart { id, anchor, calls: calls.clone(), events: Vec::new() };
     let node = NodeId([2; 20]);
     let relay = |unsettled| Verb::Relay(Box::new(Relay { node, unsettled, owners: vec![node] }));
     let verbs = [

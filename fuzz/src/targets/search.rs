@@ -6,7 +6,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use tessera_index::{Definition, Index, Record, Scope, Value};
 use tessera_resp::{Protocol, Reply};
-use tessera_search::{Catalog, Error, Part, Request, Settings, Shard, Statistics};
+use tessera_search::{Catalog, Error, Request, Settings, Shard, ShardResult, Statistics};
 use tessera_slot::{Slot, SlotSet};
 
 const SCHEMA: &str = "SCHEMA t TEXT SORTABLE k TAG n NUMERIC g GEO \
@@ -107,8 +107,8 @@ fn run(args: &[&[u8]], carry: &mut dyn FnMut(Vec<u8>) -> Vec<u8>) -> Result<(), 
     let mut statistics = request.statistics(&shard)?;
     statistics.add(&Statistics::decode(&carry(statistics.encode()))?);
     let part = request.run(&shard, Some(&statistics))?;
-    assert_eq!(Part::decode(&part.encode()).as_ref(), Ok(&part));
-    let other = Part::decode(&carry(part.encode()))?;
+    assert_eq!(ShardResult::decode(&part.encode()).as_ref(), Ok(&part));
+    let other = ShardResult::decode(&carry(part.encode()))?;
     let answer = request.finish(vec![part, other], &CATALOG, &stop)?;
     for protocol in [Protocol::Resp2, Protocol::Resp3] {
         let mut reply = Reply::new(protocol);

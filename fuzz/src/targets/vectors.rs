@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use crate::Vary;
-use tessera_vector::{Algorithm, Element, Metric, Options, Search, VectorIndex};
+use tessera_vector::{Algorithm, Element, Metric, Options, QueryInput, VectorIndex};
 
 const COUNT: u8 = 24;
 const OPTIONS: Options = Options {
@@ -53,7 +53,7 @@ pub fn vector_graphs(bytes: &[u8]) {
     settle(&index);
 
     for id in 0..COUNT {
-        let search = Search { query: &vector(id), filter: None, stop: &|| false };
+        let search = QueryInput { query: &vector(id), filter: None, stop: &|| false };
         assert_eq!(index.nearest(search, 1, None), Ok(vec![(id.into(), 0.0)]));
         index.remove(id.into());
         index.work();

@@ -14,18 +14,18 @@ use memchr::memmem::Finder;
 #[derive(Debug)]
 pub struct Glob {
     /// The text's beginning; all of it if there is no star.
-    head: Part,
+    head: Segment,
     /// The parts between stars, in this order. Parts without elements are left out.
-    middle: Vec<Search>,
+    middle: Vec<Needle>,
     /// The text's end, behind the last star; `None`: there is no star.
-    tail: Option<Part>,
+    tail: Option<Segment>,
     /// Bytes that a matching text has at least.
     min_len: usize,
 }
 
 /// The elements between two stars.
 #[derive(Debug, Default)]
-struct Part(Vec<Element>);
+struct Segment(Vec<Element>);
 
 /// The element that one byte of a text is compared with.
 #[derive(Debug)]
@@ -38,10 +38,10 @@ enum Element {
 
 /// A part that is looked for.
 #[derive(Debug)]
-enum Search {
+enum Needle {
     /// Literal bytes only.
     Literal(Box<Finder<'static>>),
-    Part(Part),
+    Segment(Segment),
 }
 
 impl Glob {
@@ -50,11 +50,11 @@ impl Glob {
     /// As in Redis: an unclosed class reaches to the end of the pattern, a trailing backslash
     /// stands for itself, and nothing but the empty pattern matches the empty text.
     pub fn new(pattern: &[u8], nocase: bool) -> Glob {
-        let mut parts = vec![Part::default()];
+        let mut parts = vec![Segment::default()];
         let mut at = 0;
         while at < pattern.len() {
             if pattern[at] == b'*' {
-                parts.push(Part::default());
+                parts.push(Segment::default());
                 at += 1;
                 continue;
             }
@@ -66,7 +66,7 @@ impl Glob {
         let tail = if parts.len() > 1 { parts.pop() } else { None };
         let mut parts = parts.into_iter();
         let head = parts.next().expect("there is one");
-        let middle = parts.filter(|part| !part.0.is_empty()).map(Search::of).collect();
+        let middle = parts.filter(|part| !part.0.is_empty()).map(Needle::of).collect();
         // Stars alone want a byte too.
         let min_len = if tail.is_some() { min_len.max(1) } else { min_len };
         Glob { head, middle, tail, min_len }
@@ -105,7 +105,7 @@ impl Glob {
     }
 }
 
-impl Part {
+impl Segment {
     /// Whether a text that is long enough begins with it.
     #[inline]
     fn begins(&self, text: &[u8]) -> bool {
@@ -122,11 +122,11 @@ impl Part {
     }
 }
 
-impl Search {
-    fn of(part: Part) -> Search {
+impl Needle {
+    fn of(part: Segment) -> Needle {
         match part.literal() {
-            Some(bytes) => Search::Literal(Box::new(Finder::new(&bytes).into_owned())),
-            None => Search::Part(part),
+            Some(bytes) => Needle::Literal(Box::new(Finder::new(&bytes).into_owned())),
+            None => Needle::Segment(part),
         }
     }
 
@@ -134,8 +134,8 @@ impl Search {
     #[inline]
     fn end_in(&self, text: &[u8]) -> Option<usize> {
         match self {
-            Search::Literal(finder) => Some(finder.find(text)? + finder.needle().len()),
-            Search::Part(part) => {
+            Needle::Literal(finder) => Some(finder.find(text)? + finder.needle().len()),
+            Needle::Segment(part) => {
                 let len = part.0.len();
                 Some(text.windows(len).position(|window| part.begins(window))? + len)
             }

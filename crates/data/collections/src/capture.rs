@@ -19,7 +19,7 @@ use tessera_memory::Adjustment;
 /// or fields, then these. A stream has the number of nodes, the nodes, the history, then each group
 /// with its pending entries, and its consumers with the ids that each has.
 #[derive(Debug, Clone, Copy)]
-pub enum Part<'a> {
+pub enum ValuePart<'a> {
     /// How many nodes, members or fields follow.
     Length(u64),
     /// A node of a list.
@@ -103,9 +103,9 @@ pub enum Part<'a> {
 /// The cost of passing over a part that is not shown.
 pub(crate) const LEFT_OUT: usize = 32;
 
-impl Part<'_> {
+impl ValuePart<'_> {
     /// Shows it. Gives its cost.
-    pub(crate) fn show(self, see: &mut dyn FnMut(Part<'_>)) -> usize {
+    pub(crate) fn show(self, see: &mut dyn FnMut(ValuePart<'_>)) -> usize {
         let cost = self.cost();
         see(self);
         cost
@@ -116,12 +116,12 @@ impl Part<'_> {
         /// The cost of a part of any length.
         const EACH: usize = 32;
         EACH + match self {
-            Part::ListNode(NodeRef::Packed(listpack)) => listpack.byte_len(),
-            Part::ListNode(NodeRef::Plain(text)) | Part::Member(text) => text.len(),
-            Part::Field { name, value, .. } => name.text_len() + value.text_len(),
-            Part::Scored { member, .. } => member.len(),
-            Part::Node { listpack, .. } => listpack.len(),
-            Part::Group { name, .. } | Part::Consumer { name, .. } => name.len(),
+            ValuePart::ListNode(NodeRef::Packed(listpack)) => listpack.byte_len(),
+            ValuePart::ListNode(NodeRef::Plain(text)) | ValuePart::Member(text) => text.len(),
+            ValuePart::Field { name, value, .. } => name.text_len() + value.text_len(),
+            ValuePart::Scored { member, .. } => member.len(),
+            ValuePart::Node { listpack, .. } => listpack.len(),
+            ValuePart::Group { name, .. } | ValuePart::Consumer { name, .. } => name.len(),
             _ => 0,
         }
     }

@@ -1,7 +1,7 @@
 //! The common ground of all collections: how an entry of the keyspace keeps one in a byte and a
 //! word.
 
-use crate::capture::{OldParts, Part, Remains};
+use crate::capture::{OldParts, Remains, ValuePart};
 use crate::defrag::{Cursor, Defrag};
 use crate::hasher::HashCode;
 use crate::module::Module;
@@ -115,7 +115,7 @@ pub unsafe trait Collection:
     ///
     /// # Panics
     /// If it is not captured.
-    fn capture_step(&mut self, budget: usize, see: &mut dyn FnMut(Part<'_>)) -> bool;
+    fn capture_step(&mut self, budget: usize, see: &mut dyn FnMut(ValuePart<'_>)) -> bool;
 
     /// Ends the capture, if there is one, whether all parts were shown or not.
     fn end_capture(&mut self) -> Remains;
@@ -249,7 +249,7 @@ impl AnyCollection {
     ///
     /// # Panics
     /// As there.
-    pub fn capture_step(&mut self, budget: usize, see: &mut dyn FnMut(Part<'_>)) -> bool {
+    pub fn capture_step(&mut self, budget: usize, see: &mut dyn FnMut(ValuePart<'_>)) -> bool {
         for_any!(self, collection => collection.capture_step(budget, see))
     }
 

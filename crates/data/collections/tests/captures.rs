@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use tessera_collections::capture::{OldParts, Part};
+use tessera_collections::capture::{OldParts, ValuePart};
 use tessera_collections::set::{Limits as SetLimits, Probe};
 use tessera_collections::sorted_set::Limits as SortedSetLimits;
 use tessera_collections::{Collection, CopyLimit, Expiry, Hash, HashLimits, Set, SortedSet};
@@ -56,15 +56,17 @@ struct Seen {
 }
 
 impl Seen {
-    fn take(&mut self, part: Part<'_>) {
+    fn take(&mut self, part: ValuePart<'_>) {
         let (name, value) = match part {
-            Part::Length(length) => {
+            ValuePart::Length(length) => {
                 assert!(self.shown.is_empty() && self.length.replace(length).is_none());
                 return;
             }
-            Part::Member(member) => (member.to_vec(), (Vec::new(), None)),
-            Part::Field { name, value, expiry } => (name.to_vec(), (value.to_vec(), expiry)),
-            Part::Scored { member, score } => (member.to_vec(), (score.to_string().into(), None)),
+            ValuePart::Member(member) => (member.to_vec(), (Vec::new(), None)),
+            ValuePart::Field { name, value, expiry } => (name.to_vec(), (value.to_vec(), expiry)),
+            ValuePart::Scored { member, score } => {
+                (member.to_vec(), (score.to_string().into(), None))
+            }
             part => panic!("{part:?}"),
         };
         assert!(self.shown.insert(name, value).is_none(), "each is shown once");

@@ -7,14 +7,14 @@ const PARTS: usize = 17;
 
 #[derive(Debug)]
 #[repr(align(64))]
-struct Part {
+struct Stripe {
     made: AtomicU64,
     dropped: AtomicU64,
 }
 
 /// The counters of one type.
 #[derive(Debug)]
-pub struct Counts([Part; PARTS]);
+pub struct Counts([Stripe; PARTS]);
 
 /// The values of one type since the process started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -28,7 +28,7 @@ pub struct Census {
 impl Counts {
     /// Counters at zero, for a static.
     pub const fn zero() -> Counts {
-        Counts([const { Part { made: AtomicU64::new(0), dropped: AtomicU64::new(0) } }; PARTS])
+        Counts([const { Stripe { made: AtomicU64::new(0), dropped: AtomicU64::new(0) } }; PARTS])
     }
 
     /// Counts the values, including copies outside the keyspace.
@@ -47,7 +47,7 @@ impl Counts {
     }
 
     /// The part for the calling thread, chosen by the address of its stack.
-    fn part(&self) -> &Part {
+    fn part(&self) -> &Stripe {
         &self.0[((&raw const self).addr() >> 20) % PARTS]
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Every node that takes part in a command parses the same arguments into a [`Request`]. If scores
 //! are needed, the shards' [`Statistics`] are added up first. Each [`Shard`] then runs the request
-//! and yields a [`Part`], and the coordinator merges the parts into an [`Answer`]. An answer is
+//! and yields a [`ShardResult`], and the coordinator merges the parts into an [`Answer`]. An answer is
 //! written at once, or in batches through [`Cursors`]. A single server is one shard with all slots.
 //!
 //! FT.SEARCH, FT.AGGREGATE and FT.HYBRID share one design: documents become rows with a value for
@@ -40,7 +40,7 @@ pub use error::Error;
 pub use filter::Filter;
 pub use library::Library;
 pub use listing::list;
-pub use part::{Part, Statistics};
+pub use part::{ShardResult, Statistics};
 pub use request::{Request, explain};
 pub use settings::Settings;
 pub use shard::Shard;

@@ -21,7 +21,7 @@ const DEPTH_MAX: usize = 4;
 
 /// A shard's share of a request's result.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct Part {
+pub struct ShardResult {
     /// The number of results, including those that have no row here.
     pub(crate) total: u64,
     /// The number of leading rows that the only shard has left out, because LIMIT skips them.
@@ -29,13 +29,13 @@ pub struct Part {
     pub(crate) rows: Vec<Row>,
 }
 
-impl Part {
-    pub(crate) fn of(rows: Vec<Row>) -> Part {
-        Part { total: rows.len() as u64, skipped: 0, rows }
+impl ShardResult {
+    pub(crate) fn of(rows: Vec<Row>) -> ShardResult {
+        ShardResult { total: rows.len() as u64, skipped: 0, rows }
     }
 
     /// The rows and totals of all parts together.
-    pub(crate) fn join(parts: Vec<Part>, meter: &Meter<'_>) -> Result<Part, Error> {
+    pub(crate) fn join(parts: Vec<ShardResult>, meter: &Meter<'_>) -> Result<ShardResult, Error> {
         if parts.len() > 1 && parts.iter().any(|part| part.skipped > 0) {
             return Err(Error::malformed());
         }
@@ -50,7 +50,7 @@ impl Part {
         Ok(joined.unwrap_or_default())
     }
 
-    /// An upper bound of the length of [`Part::encode`], but for a few bytes.
+    /// An upper bound of the length of [`ShardResult::encode`], but for a few bytes.
     pub fn encoded_bound(&self) -> usize {
         self.rows.iter().map(Row::memory).sum()
     }
@@ -67,13 +67,13 @@ impl Part {
         out
     }
 
-    /// Reads what [`Part::encode`] has written. The bytes are not trusted.
-    pub fn decode(bytes: &[u8]) -> Result<Part, Error> {
-        Part::decode_until(bytes, &|| false)
+    /// Reads what [`ShardResult::encode`] has written. The bytes are not trusted.
+    pub fn decode(bytes: &[u8]) -> Result<ShardResult, Error> {
+        ShardResult::decode_until(bytes, &|| false)
     }
 
-    /// As [`Part::decode`], but it fails with a timeout once `stop` returns true.
-    pub fn decode_until(bytes: &[u8], stop: &dyn Fn() -> bool) -> Result<Part, Error> {
+    /// As [`ShardResult::decode`], but it fails with a timeout once `stop` returns true.
+    pub fn decode_until(bytes: &[u8], stop: &dyn Fn() -> bool) -> Result<ShardResult, Error> {
         let meter = Meter::new(stop, usize::MAX);
         let mut reader = Reader::new(bytes)?;
         let (total, skipped, count): (u64, usize, usize) = reader.take()?;
@@ -83,7 +83,7 @@ impl Part {
             meter.pass(row.memory())?;
             rows.push(row);
         }
-        reader.end(Part { total, skipped, rows })
+        reader.end(ShardResult { total, skipped, rows })
     }
 }
 

@@ -6,7 +6,7 @@
 
 use crate::load::Loader;
 use crate::pipeline::{self, Collector, Source};
-use crate::{Error, Filter, Part};
+use crate::{Error, Filter, ShardResult};
 use tessera_index::{Hit, Index, Order, Record, Scope, SortValue, Statistics, Top};
 use tessera_slot::{Slot, SlotSet};
 
@@ -174,7 +174,7 @@ impl<'a> Scan<'a> {
     }
 
     /// Passes all matching documents to a collector.
-    pub(crate) fn all(&self, mut collector: Collector<'_>) -> Result<Part, Error> {
+    pub(crate) fn all(&self, mut collector: Collector<'_>) -> Result<ShardResult, Error> {
         self.each(&self.shard.scope(), &mut |hit| {
             let (record, hit) = match self.load(&hit)? {
                 Loaded::Same(record) => (record, hit),
@@ -195,9 +195,9 @@ impl<'a> Scan<'a> {
     ///
     /// A document that has vanished or fallen behind leaves a gap. Another round fills the gaps
     /// with the best of the documents that have not been loaded yet.
-    pub(crate) fn best(&self, best: Best<'_>) -> Result<Part, Error> {
+    pub(crate) fn best(&self, best: Best<'_>) -> Result<ShardResult, Error> {
         let meter = self.loader.meter;
-        let mut part = Part::default();
+        let mut part = ShardResult::default();
         let mut kept = Vec::new();
         let mut seen: Vec<Vec<u8>> = Vec::new();
         let mut wanted = best.count;

@@ -24,12 +24,12 @@ pub const FEED_PARTS: usize = 32;
 
 /// The changes of a keyspace. Its mutexes are leaves.
 pub struct Feed {
-    parts: Box<[CachePadded<Part>]>,
+    parts: Box<[CachePadded<FeedPart>]>,
     emptied: Mutex<SlotSet>,
 }
 
 #[derive(Default)]
-struct Part {
+struct FeedPart {
     notes: Mutex<Notes>,
     /// The number of its last change, and the number of its keys.
     last: AtomicU64,

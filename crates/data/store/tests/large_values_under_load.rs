@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use tessera_collections::capture::Part;
+use tessera_collections::capture::ValuePart;
 use tessera_collections::{Collection, Expiry, Hash, HashLimits};
 use tessera_slot::Millis;
 use tessera_store::{
@@ -308,9 +308,9 @@ impl Seen {
             (Shown::Text(bytes), Some((_, (Value::Text(text), _), _))) => {
                 text.extend_from_slice(bytes);
             }
-            (Shown::Part(Part::Length(length)), Some((_, _, len))) => *len = length,
+            (Shown::Part(ValuePart::Length(length)), Some((_, _, len))) => *len = length,
             (
-                Shown::Part(Part::Field { name, value, .. }),
+                Shown::Part(ValuePart::Field { name, value, .. }),
                 Some((_, (Value::Fields(fields), _), _)),
             ) => {
                 let again = fields.insert(name.to_vec(), value.to_vec());

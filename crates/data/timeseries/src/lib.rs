@@ -5,7 +5,7 @@
 //! kept while the other key is missing, because moves and restores bring keys one by one.
 //!
 //! A [`Query`] selects series by their labels. It names candidates from an index of the whole
-//! process, and merges the [`Part`]s that the shards collect.
+//! process, and merges the [`FoundSeries`]s that the shards collect.
 //!
 //! Deliberately not here: visiting slots and shards for a query, which the engine does.
 
@@ -24,7 +24,7 @@ mod saved;
 mod series;
 
 pub use commands::renamed;
-pub use query::{Part, Query};
+pub use query::{FoundSeries, Query};
 pub use series::Series;
 
 /// The name of a key.

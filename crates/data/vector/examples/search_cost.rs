@@ -9,7 +9,7 @@
 
 use std::time::Instant;
 
-use tessera_vector::{Algorithm, Element, Metric, Options, Search, VectorIndex};
+use tessera_vector::{Algorithm, Element, Metric, Options, QueryInput, VectorIndex};
 
 const QUERIES: usize = 1000;
 const K: usize = 10;
@@ -50,7 +50,8 @@ fn change(index: &VectorIndex, name: &str, count: usize, change_one: &dyn Fn(usi
 fn search(index: &VectorIndex, queries: &[&[u8]]) {
     let run = |ef| {
         let start = Instant::now();
-        let nearest = |query| index.nearest(Search { query, filter: None, stop: &|| false }, K, ef);
+        let nearest =
+            |query| index.nearest(QueryInput { query, filter: None, stop: &|| false }, K, ef);
         let hits: Vec<_> = queries.iter().flat_map(|query| nearest(query)).collect();
         (hits, queries.len() as f64 / start.elapsed().as_secs_f64())
     };

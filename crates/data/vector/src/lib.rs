@@ -26,6 +26,6 @@ mod set;
 mod simd;
 mod storage;
 
-pub use index::{Filter, InvalidChunk, QueryError, Search, VectorIndex};
+pub use index::{Filter, InvalidChunk, QueryError, QueryInput, VectorIndex};
 pub use options::{Algorithm, Element, InvalidVector, MAX_DIMENSION, Metric, Options};
 pub use set::{Quantization, Query, SharedIndex, StoredVector};

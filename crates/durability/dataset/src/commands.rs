@@ -43,7 +43,7 @@ const ALL: u64 = 0;
 
 /// The use of the commands.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Purpose {
+pub enum Destination {
     /// The base of an append-only file. Each string is one SET, as in the files of Redis.
     File,
     /// A slot migration. Strings of one slot share an MSET, which takes less time to run.
@@ -70,7 +70,7 @@ pub fn translate(
     input: impl Read,
     write: &mut impl FnMut(&[u8]) -> IoResult<()>,
     options: &LoadOptions,
-    purpose: Purpose,
+    purpose: Destination,
     observer: &mut impl Observer,
 ) -> Result<u64, TranslateError> {
     let limits = Limits { string: LONGEST_STRING };
@@ -102,7 +102,7 @@ pub fn translate(
                 expires_at,
                 value: RdbValue::String(text),
                 eviction: None,
-            }) if purpose == Purpose::Migration && text.len() < CHUNK => {
+            }) if purpose == Destination::Migration && text.len() < CHUNK => {
                 out.pair(&key, &text, expires_at)?;
                 keys += 1;
             }
@@ -110,7 +110,7 @@ pub fn translate(
                 // An expiry that has passed would delete the parts before it, and no others.
                 let is_last = !reader.is_within_value();
                 let expires_at = expires_at.filter(|_| is_last);
-                let eviction = eviction.filter(|_| is_first && purpose == Purpose::Migration);
+                let eviction = eviction.filter(|_| is_first && purpose == Destination::Migration);
                 match take_in(value, &options.thresholds) {
                     Ok(value) => out.key(&key, value, eviction, expires_at)?,
                     Err(Refused::Empty) => observer.notice(Notice::EmptyKey(&key)),
@@ -185,7 +185,7 @@ struct Commands<'w, W> {
     /// The payload so far, while a module value comes in pieces. It stays empty if they are
     /// commands. RESTORE is written whole, since a migration sends its own commands in between.
     module: Option<Vec<u8>>,
-    purpose: Purpose,
+    purpose: Destination,
     write: &'w mut W,
 }
 
@@ -280,7 +280,7 @@ impl<W: FnMut(&[u8]) -> IoResult<()>> Commands<'_, W> {
     ) -> IoResult<()> {
         // RDB 11 has the times at which consumers were active, and Redis 7.0 does not read it.
         let is_stream = matches!(collection, AnyCollection::Stream(_));
-        let is_new = is_stream && self.purpose == Purpose::Migration;
+        let is_new = is_stream && self.purpose == Destination::Migration;
         let version = if is_new { Version::V11 } else { Version::V10 };
         let options = Options { version, compression: Compression::Off };
         self.restore(key, &neutral_payload(collection, options), eviction)
@@ -313,7 +313,7 @@ impl<W: FnMut(&[u8]) -> IoResult<()>> Commands<'_, W> {
 
     /// Completes a module value that has come in pieces.
     fn end_module(&mut self, last: &Entry, payload: Vec<u8>) -> IoResult<()> {
-        let eviction = if self.purpose == Purpose::Migration { last.eviction } else { None };
+        let eviction = if self.purpose == Destination::Migration { last.eviction } else { None };
         if !payload.is_empty() {
             self.end_command()?;
             let command = last.key.len() + payload.len() + CHUNK;
@@ -513,7 +513,7 @@ mod tests {
             file,
             &mut |bytes| out.write_all(bytes),
             &options,
-            Purpose::Migration,
+            Destination::Migration,
             &mut (),
         );
         (keys.ok(), String::from_utf8(out).unwrap())

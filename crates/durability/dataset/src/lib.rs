@@ -20,7 +20,7 @@ mod snapshot;
 mod value;
 mod version;
 
-pub use commands::{Purpose, TranslateError, translate};
+pub use commands::{Destination, TranslateError, translate};
 pub use load::{
     Batch, BatchReader, Existing, Expired, GRAPH, INDEXES, LoadError, LoadOptions, Loaded,
     MODULE_DIALECT, ModuleDialect, Notice, OF_REDIS, OWN_CHANGES, Observer, Origin, Progress,

@@ -13,7 +13,7 @@
 
 use crate::commands::encode_command;
 use crate::value::{large_value_type, put_part};
-use tessera_collections::capture::Part;
+use tessera_collections::capture::ValuePart;
 use tessera_collections::module::{Module, Rebuild};
 use tessera_collections::{StreamHistory, StreamId};
 use tessera_rdb::{Compression, Encoder, Eviction, Options, encode_aux, encode_head};
@@ -63,19 +63,19 @@ impl Pieces {
     }
 
     /// Takes the next part of a stream that is shown with its groups first.
-    pub(crate) fn part(&mut self, out: &mut Vec<u8>, part: Part<'_>) {
+    pub(crate) fn part(&mut self, out: &mut Vec<u8>, part: ValuePart<'_>) {
         match part {
-            Part::Length(_) => {
+            ValuePart::Length(_) => {
                 self.stream(out, None, OPEN, self.group_count);
                 out.extend(std::mem::take(&mut self.groups));
             }
-            Part::Node { .. } => self.stream(out, Some(part), OPEN, 0),
-            Part::History { history, .. } => {
+            ValuePart::Node { .. } => self.stream(out, Some(part), OPEN, 0),
+            ValuePart::History { history, .. } => {
                 self.stream(out, None, StreamHistory { len: 0, ..history }, 0);
             }
-            Part::Idempotence(known) => Encoder::new(out, self.options).idempotence(known),
+            ValuePart::Idempotence(known) => Encoder::new(out, self.options).idempotence(known),
             _ => {
-                self.group_count += u64::from(matches!(part, Part::Group { .. }));
+                self.group_count += u64::from(matches!(part, ValuePart::Group { .. }));
                 put_part(&self.head, part, &mut Encoder::new(&mut self.groups, self.options));
             }
         }
@@ -89,13 +89,13 @@ impl Pieces {
     fn stream(
         &self,
         out: &mut Vec<u8>,
-        node: Option<Part<'_>>,
+        node: Option<ValuePart<'_>>,
         history: StreamHistory,
         groups: u64,
     ) {
         let mut encoder = self.entry(out);
         encoder.length(u64::from(node.is_some()));
-        let history = Part::History { history, first_id: StreamId::MIN, groups };
+        let history = ValuePart::History { history, first_id: StreamId::MIN, groups };
         for part in node.into_iter().chain([history]) {
             put_part(&self.head, part, &mut encoder);
         }

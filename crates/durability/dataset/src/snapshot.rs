@@ -15,7 +15,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use tessera_collections::Kind;
-use tessera_collections::capture::Part;
+use tessera_collections::capture::ValuePart;
 use tessera_collections::module::CopyCount;
 use tessera_config::Config;
 use tessera_config::table::memory::MaxmemoryPolicy;
@@ -283,7 +283,7 @@ impl SnapshotEncoder {
                 Some(text) => text.block.extend_from_slice(bytes),
                 None => batch.add(large.head.db, |out| out.extend_from_slice(bytes)),
             },
-            (Shown::Part(Part::Module(module, count)), Some(large)) => {
+            (Shown::Part(ValuePart::Module(module, count)), Some(large)) => {
                 self.copy_count = Some(count.clone());
                 large.whole = Some(if self.divides_modules {
                     let eviction = format.eviction(large.head.access);

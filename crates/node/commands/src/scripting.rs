@@ -1,7 +1,7 @@
 //! Scripts: EVAL and its kin, SCRIPT. How a script runs: `script/`.
 
 use tessera_engine::handlers::container::{container, help};
-use tessera_engine::script::{Mode, call, declared_keys, digest_of, eval, load};
+use tessera_engine::script::{EvalOptions, call, declared_keys, digest_of, eval, load};
 use tessera_engine::{CommandEntry, Cx, Db};
 use tessera_table::{Args, Done, Fail, Flags, Group, KeyPlace, KeyUse, Keys, Role, ScriptBy};
 
@@ -169,8 +169,8 @@ pub(super) const COMMANDS: &[CommandEntry] = &[
 const ALL_NODES: &[&str] = &["request_policy:all_nodes", "response_policy:all_succeeded"];
 const ALL_SHARDS_AND: &[&str] = &["request_policy:all_shards", "response_policy:agg_logical_and"];
 
-const fn mode(by_digest: bool, read_only: bool) -> Mode {
-    Mode { by_digest, read_only }
+const fn mode(by_digest: bool, read_only: bool) -> EvalOptions {
+    EvalOptions { by_digest, read_only }
 }
 
 fn debug(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {

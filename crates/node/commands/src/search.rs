@@ -2,7 +2,7 @@
 //! to the coordinator (`search/`).
 
 use tessera_engine::exec::route::NEEDS_ALL_SHARDS;
-use tessera_engine::indexes::job::{Job, Source};
+use tessera_engine::indexes::job::{SearchJob, Source};
 use tessera_engine::wait::deferred::Task;
 use tessera_engine::{CommandEntry, Cx, Db, Outcome, Park};
 use tessera_memory::Owner;
@@ -210,7 +210,7 @@ fn run(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     if cx.config.cluster.enabled {
         return coordinate(cx, args);
     }
-    let job = Job::of_client(engine, cx.session, call_of(cx, args)?, cx.reply.protocol);
+    let job = SearchJob::of_client(engine, cx.session, call_of(cx, args)?, cx.reply.protocol);
     cx.defer(Task::Search(Box::new(job)))
 }
 
@@ -235,5 +235,5 @@ pub(super) fn coordinate(cx: &mut Cx<'_>, args: Args<'_>) -> Done {
 pub(super) fn defer(cx: &mut Cx<'_>, source: Source) -> Done {
     let begun = cx.engine.host().clock_us();
     let owner = Owner(cx.session.info.id);
-    cx.defer(Task::Search(Box::new(Job { source, owner, begun, progress: None })))
+    cx.defer(Task::Search(Box::new(SearchJob { source, owner, begun, progress: None })))
 }

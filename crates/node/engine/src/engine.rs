@@ -1,11 +1,11 @@
 //! The engine: everything that commands share.
 
+use crate::client::peak::MemoryMarks;
 use crate::handlers::Handlers;
 use crate::handlers::renamed::Renamed;
 use crate::keys::KeyRemoval;
 use crate::keys::undo::Undo;
 use crate::migration::Migrations;
-use crate::observe::peak::MemoryMarks;
 use crate::push::Push;
 use crate::script::Scripting;
 use crate::wait::Waits;
@@ -94,7 +94,7 @@ pub struct Engine {
     /// The scripts and the function libraries.
     pub scripting: Scripting,
     /// The search indexes.
-    pub search: crate::indexes::Search,
+    pub search: crate::indexes::Indexes,
     /// The users and their rights.
     pub acl: crate::client::acl::Acl,
     /// The users and directives that the cluster shares.

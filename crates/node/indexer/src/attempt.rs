@@ -7,14 +7,14 @@ use std::cell::Cell;
 use std::sync::Weak;
 use std::time::Duration;
 use tessera_engine::client::acl::Pass;
-use tessera_engine::indexes::job::{Job, Progress, Purpose, Source};
+use tessera_engine::indexes::job::{Progress, SearchJob, SearchKind, Source};
 use tessera_engine::indexes::memory::QueryMemory;
 use tessera_engine::{Driver, Engine, Interruption, Mode, Route};
 use tessera_memory::{Owner, Shortage};
 use tessera_peer::search::{self as wire, CATALOG_SLOT, CURSOR_BITS, Command, Request, Response};
 use tessera_peer::wire::ByteBuf;
 use tessera_resp::Reply;
-use tessera_search::{Answer, Caller, Catalog, CursorRoom, Error, Part};
+use tessera_search::{Answer, Caller, Catalog, CursorRoom, Error, ShardResult};
 use tessera_slot::{Offset, SlotState};
 use tessera_table::{Fail, Flags, KeyUse};
 
@@ -56,7 +56,7 @@ pub(super) struct Attempt<'a> {
     /// The connection that has sent the job.
     sender: Owner,
     is_for_coordinator: bool,
-    /// When the client's command began, and when its time is up, as [`Job::begun`].
+    /// When the client's command began, and when its time is up, as [`SearchJob::begun`].
     begun: Cell<u64>,
     deadline: Cell<u64>,
     /// Why the driver has stopped it.
@@ -65,7 +65,7 @@ pub(super) struct Attempt<'a> {
 
 /// Appends the reply, and returns the offset that it depends on. `None`: the job has to wait.
 pub fn run_job(
-    job: &mut Job,
+    job: &mut SearchJob,
     engine: &Engine,
     (thread, driver): (usize, &dyn Driver),
     memory: &QueryMemory,
@@ -102,7 +102,11 @@ pub fn run_job(
     depends
 }
 
-fn try_once(job: &mut Job, attempt: &Attempt<'_>, reply: &mut Reply) -> Option<Option<Offset>> {
+fn try_once(
+    job: &mut SearchJob,
+    attempt: &Attempt<'_>,
+    reply: &mut Reply,
+) -> Option<Option<Offset>> {
     let engine = attempt.engine;
     let payload = match &job.source {
         Source::Coordinator(payload) => payload,
@@ -201,18 +205,18 @@ impl Attempt<'_> {
         progress: &mut Option<Box<Progress>>,
         reply: &mut Reply,
     ) -> Result<(), Setback> {
-        let purpose = Purpose::of(command.call.args());
+        let purpose = SearchKind::of(command.call.args());
         match purpose.ok_or_else(|| Setback::Refused("ERR syntax error".to_owned()))? {
-            Purpose::Query => {
+            SearchKind::Query => {
                 let (name, answer) = part::run_alone(self, command, progress)?;
                 return self.write_answer(command, &name, answer, reply);
             }
-            Purpose::Describe | Purpose::Cursor => {
+            SearchKind::Describe | SearchKind::Cursor => {
                 return self.finish(command, &self.engine.search.catalog(), &[], reply);
             }
-            Purpose::Delete => deletion::run_alone(self, command, progress)?,
-            Purpose::Series => unreachable!("its handler runs it"),
-            Purpose::Change => {}
+            SearchKind::Delete => deletion::run_alone(self, command, progress)?,
+            SearchKind::Series => unreachable!("its handler runs it"),
+            SearchKind::Change => {}
         }
         let _global = self.engine.keyspace.enter(self.thread);
         self.check_writable()?;
@@ -353,7 +357,7 @@ impl Attempt<'_> {
         reply: &mut Reply,
     ) -> Result<(), Setback> {
         let (args, words) = (command.call.args(), command.call.args().to_vec());
-        if Purpose::of(args) == Some(Purpose::Series) {
+        if SearchKind::of(args) == Some(SearchKind::Series) {
             self.meter(command);
             return series::finish(self, args, parts, reply);
         }
@@ -375,13 +379,13 @@ impl Attempt<'_> {
         let (name, definition) =
             self.engine.search.current.load().definition(catalog, args.at(1))?;
         let settings = catalog.settings(&command.extras.defaults);
-        if Purpose::of(args) == Some(Purpose::Describe) {
+        if SearchKind::of(args) == Some(SearchKind::Describe) {
             return Ok(tessera_search::explain(&words, &definition, &settings, catalog, reply)?);
         }
         let request = tessera_search::Request::parse(&words, &definition, &settings, catalog)?;
         self.limit_to(request.timeout());
         self.meter(command);
-        let decode = |part: &ByteBuf| Part::decode_until(part, &|| self.must_stop());
+        let decode = |part: &ByteBuf| ShardResult::decode_until(part, &|| self.must_stop());
         let parts = parts.iter().map(decode).collect::<Result<_, _>>()?;
         let answer = self.merge_parts(command, &request, parts, catalog)?;
         self.write_answer(command, name, answer, reply)
@@ -392,7 +396,7 @@ impl Attempt<'_> {
         &self,
         command: &Command,
         request: &tessera_search::Request,
-        parts: Vec<Part>,
+        parts: Vec<ShardResult>,
         catalog: &Catalog,
     ) -> Result<Answer, Setback> {
         let dictionaries = request.dictionaries();

@@ -6,7 +6,7 @@
 use super::records::{self, Unreadable, Wanted};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
-use tessera_engine::indexes::backlog::{Keys, Part, Position};
+use tessera_engine::indexes::backlog::{Keys, PartBacklog, Position};
 use tessera_engine::indexes::{Current, Instance, Scan};
 use tessera_engine::keys::evict::{self, Relief};
 use tessera_engine::{Engine, Mode};
@@ -82,7 +82,7 @@ pub fn work(engine: &Engine, thread: usize) -> bool {
 }
 
 impl Worker<'_> {
-    fn part(&self, part: usize) -> &Part {
+    fn part(&self, part: usize) -> &PartBacklog {
         &self.engine.search.indexer.parts[part]
     }
 

@@ -12,7 +12,7 @@ use foldhash::HashSet;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tessera_engine::indexes::job::{Progress, Purpose};
+use tessera_engine::indexes::job::{Progress, SearchKind};
 use tessera_engine::indexes::{Current, Instance};
 use tessera_index::{Index, Record, Scope};
 use tessera_peer::search::{
@@ -245,8 +245,8 @@ pub(super) fn run_for_slots(
     // A slot may have arrived since the last attempt, and with it writes that were not waited for.
     progress.take_if(|progress| progress.states != states.version());
     let part = SlotPart { attempt, request, states: &states, slots: &slots };
-    let result = match Purpose::of(request.command.call.args()) {
-        Some(Purpose::Series) => series::run(&part),
+    let result = match SearchKind::of(request.command.call.args()) {
+        Some(SearchKind::Series) => series::run(&part),
         _ => part.search(progress),
     };
     if let Some(progress) = progress {
@@ -304,7 +304,7 @@ impl SlotPart<'_> {
             Ok(instance) => instance,
             Err(error) => return failed(error),
         };
-        if Purpose::of(command.call.args()) == Some(Purpose::Delete) {
+        if SearchKind::of(command.call.args()) == Some(SearchKind::Delete) {
             attempt.driver.outlive_client();
             attempt.await_index((instance, slots), command, progress)?;
             deletion::delete(attempt, (instance, slots), command)?;
@@ -314,7 +314,7 @@ impl SlotPart<'_> {
             ));
         }
         // The coordinator of FT.SYNUPDATE makes sure that all shards know the command.
-        if Purpose::of(command.call.args()) == Some(Purpose::Change) {
+        if SearchKind::of(command.call.args()) == Some(SearchKind::Change) {
             return Ok((Content::Nothing, Vec::new()));
         }
         let query = match current.request(command) {

@@ -10,7 +10,7 @@ use tessera_search::{Catalog, Error};
 use tessera_slot::Slot;
 use tessera_store::Entry;
 use tessera_table::Args;
-use tessera_timeseries::Part;
+use tessera_timeseries::FoundSeries;
 use tessera_types::modules::fail_of;
 use tessera_types::modules::series::{LabelQuery, SeriesSource};
 use xxhash_rust::xxh3::xxh3_64;
@@ -74,7 +74,8 @@ pub(super) fn finish(
 ) -> Result<(), Setback> {
     let query = LabelQuery::parse(args)?.query;
     attempt.reserve(MERGE_FACTOR * parts.iter().map(|part| part.len()).sum::<usize>())?;
-    let parts: Option<Vec<Part>> = parts.iter().map(|part| Part::decode(part)).collect();
+    let parts: Option<Vec<FoundSeries>> =
+        parts.iter().map(|part| FoundSeries::decode(part)).collect();
     let unreadable = || Setback::Refused("ERR This node cannot read a shard's result".to_owned());
     Ok(query.finish(parts.ok_or_else(unreadable)?, reply).map_err(|error| fail_of(error, ""))?)
 }

@@ -9,7 +9,7 @@
 
 use super::forwarding::ForwardedBytes;
 use super::intents::{Address, COMMAND_TICKET, Counts, Intent, Owner, Queue, Scope, Stage};
-use super::wire::{self, Anchor, ByteBuf, Ended, Part, Relay, TransactionId, Unsettled};
+use super::wire::{self, Anchor, ByteBuf, Ended, Relay, TransactionId, TransactionPart, Unsettled};
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
@@ -36,9 +36,9 @@ const NO_PART: Anchor = Anchor { slot: Slot::MAX, part: u16::MAX };
 
 /// A part that waits for its decision.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub struct Prepared {
+pub struct PreparedPart {
     /// Its calls.
-    pub part: Part,
+    pub part: TransactionPart,
     /// The keys that it holds.
     pub scope: Scope,
     /// The anchor of the participant that decides.
@@ -49,7 +49,7 @@ pub struct Prepared {
     pub is_resp3: bool,
 }
 
-impl Prepared {
+impl PreparedPart {
     fn memory(&self) -> usize {
         self.part.calls.iter().map(wire::Call::memory).sum()
     }
@@ -70,7 +70,7 @@ pub struct Decision {
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum Record {
     /// A part is prepared.
-    Prepare(Arc<Prepared>),
+    Prepare(Arc<PreparedPart>),
     /// A transaction has committed.
     Decide(Decision),
     /// The part with this anchor has ended.
@@ -275,7 +275,7 @@ impl Drop for TableGuard<'_> {
 pub struct Table {
     pub(super) queue: Queue,
     /// Each with the time since which its coordinator is waited for; `None`: that one is gone.
-    prepared: BTreeMap<TransactionId, (Arc<Prepared>, Option<Millis>)>,
+    prepared: BTreeMap<TransactionId, (Arc<PreparedPart>, Option<Millis>)>,
     /// The memory of their calls.
     prepared_bytes: usize,
     claim: Option<ForwardedBytes>,
@@ -411,7 +411,7 @@ impl Table {
     }
 
     /// The prepared part with this anchor begins to end.
-    pub fn begin_end(&mut self, id: TransactionId, anchor: Anchor) -> Option<Arc<Prepared>> {
+    pub fn begin_end(&mut self, id: TransactionId, anchor: Anchor) -> Option<Arc<PreparedPart>> {
         let (prepared, _) = self.prepared.get(&id).filter(|(it, _)| it.part.anchor == anchor)?;
         self.running.push(id);
         Some(Arc::clone(prepared))
@@ -450,7 +450,7 @@ impl Table {
     }
 
     /// The prepared parts.
-    pub fn prepared(&self) -> Vec<Arc<Prepared>> {
+    pub fn prepared(&self) -> Vec<Arc<PreparedPart>> {
         self.prepared.values().map(|(prepared, _)| Arc::clone(prepared)).collect()
     }
 
@@ -631,8 +631,9 @@ mod tests {
 
     fn records() -> Vec<Record> {
         let calls = vec![Call::new(3, Origin::Client, [&b"INCR"[..], b"k"])];
-        let part = Part { id: ID, anchor: OWN, calls, events: Vec::new() };
-        let prepared = Prepared { part, scope: scope(), decider: OTHER, now: 5, is_resp3: true };
+        let part = TransactionPart { id: ID, anchor: OWN, calls, events: Vec::new() };
+        let prepared =
+            PreparedPart { part, scope: scope(), decider: OTHER, now: 5, is_resp3: true };
         let id = TransactionId { number: 10, ..ID };
         let decision = Decision { id, anchor: OWN, prepared: vec![OTHER] };
         vec![Record::Prepare(Arc::new(prepared)), Record::Decide(decision)]

@@ -138,14 +138,14 @@ pub enum Verb<'a> {
     /// Logs the part of a transaction that holds its intent: [`Response::Done`].
     Prepare {
         /// The part.
-        part: Cow<'a, Part>,
+        part: Cow<'a, TransactionPart>,
         /// The anchor of the participant that decides.
         decider: Anchor,
     },
     /// Commits a transaction, and runs the part that holds its intent: [`Response::Replies`].
     Decide {
         /// The part.
-        part: Cow<'a, Part>,
+        part: Cow<'a, TransactionPart>,
         /// The anchors of the prepared parts.
         prepared: Vec<Anchor>,
     },
@@ -276,7 +276,7 @@ pub struct Lock {
 
 /// The work of a transaction at one participant.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub struct Part {
+pub struct TransactionPart {
     /// The transaction.
     pub id: TransactionId,
     /// Its name.

@@ -1,17 +1,19 @@
 //! The state that the threads of the server share.
 
 pub(crate) mod commit;
+pub(crate) mod mailbox;
 pub(crate) mod searches;
 pub(crate) mod sentinel;
 pub(crate) mod transit;
+mod wake;
 
 use crate::bus::ClusterHandle;
-use crate::io::{Mailbox, Message};
 use crate::persistence::Persistence;
 use crate::persistence::snapshots::SnapshotService;
 use crate::process::shutdown::Stop;
 use crate::replication::receiver::{Primary, ReceiverHandle};
 use crate::replication::stream::Streams;
+use crate::server::mailbox::{Mailbox, Message};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -36,7 +36,7 @@ pub(crate) struct Case<'a> {
 }
 
 /// A difference on purpose.
-pub(crate) struct Purpose {
+pub(crate) struct Deviation {
     /// The difference, and the reason.
     pub(crate) what: &'static str,
     /// From which servers.
@@ -61,8 +61,8 @@ impl Case<'_> {
 const NO_ID: &str = "ERR syntax error: client-id should be greater than 0";
 
 /// The differences on purpose.
-const ON_PURPOSE: &[Purpose] = &[
-    Purpose {
+const ON_PURPOSE: &[Deviation] = &[
+    Deviation {
         what: "users are described as in Valkey 8: with sanitize-payload, and rules in their order",
         from: &[Kind::Redis70],
         holds: |case| {
@@ -70,7 +70,7 @@ const ON_PURPOSE: &[Purpose] = &[
             case.is("ACL") && (about == "GETUSER" || about == "LIST") && !case.theirs.is_error()
         },
     },
-    Purpose {
+    Deviation {
         what: "no error shows a password",
         from: &[Kind::Redis70, Kind::Valkey91],
         holds: |case| {
@@ -78,7 +78,7 @@ const ON_PURPOSE: &[Purpose] = &[
                 && case.ours.bytes().starts_with(b"ERR Error in ACL SETUSER modifier '<'")
         },
     },
-    Purpose {
+    Deviation {
         what: "an error shows only the beginning of a long rule",
         from: &[Kind::Redis70, Kind::Valkey91],
         holds: |case| {
@@ -86,14 +86,14 @@ const ON_PURPOSE: &[Purpose] = &[
             case.is("ACL") && is_cut && case.theirs.is_error()
         },
     },
-    Purpose {
+    Deviation {
         what: "errors about the ACL file name no Redis, as in Valkey 8",
         from: &[Kind::Redis70, Kind::Redis88],
         holds: |case| {
             case.is("ACL") && case.ours.bytes().starts_with(b"ERR This instance is not configured")
         },
     },
-    Purpose {
+    Deviation {
         what: "what a user may not do is told with the user's name, since Redis 7.2",
         from: &[Kind::Redis70],
         holds: |case| {
@@ -101,7 +101,7 @@ const ON_PURPOSE: &[Purpose] = &[
             has_name && case.theirs.bytes().starts_with(b"This user has no permissions")
         },
     },
-    Purpose {
+    Deviation {
         what: "the text about a script that is not known is that of Redis",
         from: &[Kind::Valkey91],
         holds: |case| {
@@ -111,7 +111,7 @@ const ON_PURPOSE: &[Purpose] = &[
             )
         },
     },
-    Purpose {
+    Deviation {
         what: "nothing is said of the databases of a user who may use all, as in Redis",
         from: &[Kind::Valkey91],
         holds: |case| {
@@ -121,7 +121,7 @@ const ON_PURPOSE: &[Purpose] = &[
                 && without_databases(case.theirs.clone()) == *case.ours
         },
     },
-    Purpose {
+    Deviation {
         what: "the text about MULTI within MULTI is that of Redis 7.2",
         from: &[Kind::Valkey91],
         holds: |case| {
@@ -132,7 +132,7 @@ const ON_PURPOSE: &[Purpose] = &[
             case.covers_replies("ERR Command not allowed inside a transaction", &theirs)
         },
     },
-    Purpose {
+    Deviation {
         what: "CLUSTER KEYSLOT answers outside cluster mode too, as in Valkey 9.1",
         from: &[Kind::Redis70, Kind::Redis88],
         holds: |case| {
@@ -141,7 +141,7 @@ const ON_PURPOSE: &[Purpose] = &[
                 && case.theirs.bytes() == b"ERR This instance has cluster support disabled"
         },
     },
-    Purpose {
+    Deviation {
         what: "the text about a place that is not in a sorted set is that of Redis",
         from: &[Kind::Valkey91],
         holds: |case| {
@@ -151,7 +151,7 @@ const ON_PURPOSE: &[Purpose] = &[
                 && theirs.ends_with(b" does not exist")
         },
     },
-    Purpose {
+    Deviation {
         what: "GEOSEARCH knows polygons, as in Valkey 9",
         from: &[Kind::Redis70, Kind::Redis88],
         holds: |case| {
@@ -159,7 +159,7 @@ const ON_PURPOSE: &[Purpose] = &[
             has_polygon(case.request) || case.theirs.bytes().starts_with(missing)
         },
     },
-    Purpose {
+    Deviation {
         what: "GETEX looks for its key before it reads its arguments, as in Redis 7.2",
         from: &[Kind::Valkey91],
         holds: |case| {
@@ -168,12 +168,12 @@ const ON_PURPOSE: &[Purpose] = &[
             case.is("GETEX") && is_first && case.theirs.is_error()
         },
     },
-    Purpose {
+    Deviation {
         what: "FUNCTION DUMP is of RDB version 10, which Redis 7.0 reads",
         from: &[Kind::Valkey91, Kind::Redis88],
         holds: |case| case.is("FUNCTION") && word(case.request, 1) == "DUMP",
     },
-    Purpose {
+    Deviation {
         what: "small sets are listpacks and short lists too since Redis 7.2",
         from: &[Kind::Redis70],
         holds: |case| {
@@ -183,12 +183,12 @@ const ON_PURPOSE: &[Purpose] = &[
                     || case.covers_replies("listpack", "quicklist"))
         },
     },
-    Purpose {
+    Deviation {
         what: "SCAN with a type that does not exist is an error in Valkey 8",
         from: &[Kind::Redis70, Kind::Redis88],
         holds: |case| case.is("SCAN") && case.ours.bytes().starts_with(b"ERR unknown type name"),
     },
-    Purpose {
+    Deviation {
         what: "READONLY and READWRITE are accepted outside cluster mode too, as in Valkey 8",
         from: &[Kind::Redis70, Kind::Redis88],
         holds: |case| {
@@ -196,17 +196,17 @@ const ON_PURPOSE: &[Purpose] = &[
                 && case.covers_replies("OK", "ERR This instance has cluster support disabled")
         },
     },
-    Purpose {
+    Deviation {
         what: "BITCOUNT takes a start without an end, as in Valkey 8",
         from: &[Kind::Redis70, Kind::Redis88],
         holds: |case| case.is("BITCOUNT") && case.request.len() == 3,
     },
-    Purpose {
+    Deviation {
         what: "BITCOUNT and BITPOS read their arguments, in order, before they look for the key, as in Valkey 8",
         from: &[Kind::Redis70],
         holds: |case| (case.is("BITCOUNT") || case.is("BITPOS")) && case.ours.is_error(),
     },
-    Purpose {
+    Deviation {
         what: "SORT leaves a small sorted set a listpack",
         from: &[Kind::Redis70, Kind::Valkey91],
         holds: |case| {
@@ -216,7 +216,7 @@ const ON_PURPOSE: &[Purpose] = &[
                 && case.covers_replies("listpack", "skiplist")
         },
     },
-    Purpose {
+    Deviation {
         what: "a sorted set that SORT has left a listpack has no negative zero",
         from: &[Kind::Valkey91, Kind::Redis88],
         holds: |case| {
@@ -224,7 +224,7 @@ const ON_PURPOSE: &[Purpose] = &[
                 && unsigned_zeros(case.ours.clone()) == unsigned_zeros(case.theirs.clone())
         },
     },
-    Purpose {
+    Deviation {
         what: "SETBIT that changes no bit leaves the string as it is",
         from: &[Kind::Redis70, Kind::Valkey91],
         holds: |case| {
@@ -234,7 +234,7 @@ const ON_PURPOSE: &[Purpose] = &[
                 && (case.covers_replies("int", "raw") || case.covers_replies("embstr", "raw"))
         },
     },
-    Purpose {
+    Deviation {
         what: "a small sorted set or hash is converted for what a command brings, even if it stays small, as in Valkey",
         from: &[Kind::Redis70, Kind::Redis88],
         holds: |case| {
@@ -244,7 +244,7 @@ const ON_PURPOSE: &[Purpose] = &[
             case.is("OBJECT") && word(case.request, 1) == "ENCODING" && (scores || fields)
         },
     },
-    Purpose {
+    Deviation {
         what: "XSETID does not go back behind what was deleted, since Redis 7.2",
         from: &[Kind::Redis70],
         holds: |case| {
@@ -253,7 +253,7 @@ const ON_PURPOSE: &[Purpose] = &[
             case.replies_with(&[text])
         },
     },
-    Purpose {
+    Deviation {
         what: "LREM refuses a count whose negative is no integer, since Redis 7.2",
         from: &[Kind::Redis70],
         holds: |case| {
@@ -262,12 +262,12 @@ const ON_PURPOSE: &[Purpose] = &[
                 && case.ours.bytes().starts_with(b"ERR value is out of range, value must between")
         },
     },
-    Purpose {
+    Deviation {
         what: "a timeout that leads beyond the end of time is out of range, since Redis 7.2",
         from: &[Kind::Redis70],
         holds: |case| case.replies_with(&["ERR timeout is out of range"]),
     },
-    Purpose {
+    Deviation {
         what: "the text about unbalanced streams names the command, since Redis 7.2",
         from: &[Kind::Redis70],
         holds: |case| {
@@ -275,7 +275,7 @@ const ON_PURPOSE: &[Purpose] = &[
                 && case.theirs.bytes().starts_with(b"ERR Unbalanced XREAD list of streams")
         },
     },
-    Purpose {
+    Deviation {
         what: "LPOS refuses a rank whose negative is no integer, since Redis 7.2",
         from: &[Kind::Redis70],
         holds: |case| {
@@ -284,14 +284,14 @@ const ON_PURPOSE: &[Purpose] = &[
                 && case.ours.bytes().starts_with(b"ERR value is out of range, value must between")
         },
     },
-    Purpose {
+    Deviation {
         what: "a cursor is a number without sign, spaces and leading zeros; other servers read more than SCAN ever gives",
         from: &[Kind::Redis70, Kind::Valkey91],
         holds: |case| {
             name(case.request).ends_with("SCAN") && case.ours.bytes() == b"ERR invalid cursor"
         },
     },
-    Purpose {
+    Deviation {
         what: "a string of up to 44 bytes is embstr, as in Redis 7; in Valkey 9.1 and Redis 8 the key counts too",
         from: &[Kind::Valkey91, Kind::Redis88],
         holds: |case| {
@@ -300,7 +300,7 @@ const ON_PURPOSE: &[Purpose] = &[
                 && (case.covers_replies("embstr", "raw") || case.covers_replies("raw", "embstr"))
         },
     },
-    Purpose {
+    Deviation {
         what: "names in the texts of errors are shown whole, with U+FFFD for what is no UTF-8; elsewhere they end at a zero byte",
         from: &[Kind::Redis70, Kind::Valkey91],
         holds: |case| {
@@ -311,7 +311,7 @@ const ON_PURPOSE: &[Purpose] = &[
                 && case.request.iter().any(is_odd)
         },
     },
-    Purpose {
+    Deviation {
         what: "CLIENT LIST and KILL tell of a bad id as Valkey does",
         from: &[Kind::Redis70, Kind::Redis88],
         holds: |case| {
@@ -324,12 +324,12 @@ const ON_PURPOSE: &[Purpose] = &[
                     || word(case.request, 1) == "LIST" && case.replies_with(&[TOO_LOW]))
         },
     },
-    Purpose {
+    Deviation {
         what: "the syntax error for an id that is no number goes on with the text of Redis 7.2",
         from: &[Kind::Redis70, Kind::Valkey91],
         holds: |case| case.is("CLIENT") && case.covers_replies(NO_ID, "ERR syntax error"),
     },
-    Purpose {
+    Deviation {
         what: "a number does not end at a zero byte",
         from: &[Kind::Redis70, Kind::Valkey91],
         holds: |case| {
@@ -343,14 +343,14 @@ const ON_PURPOSE: &[Purpose] = &[
                 || case.request.iter().any(|arg| arg.contains(&0)))
         },
     },
-    Purpose {
+    Deviation {
         what: "PFDEBUG refuses corrupt registers, which other servers show as far as they go",
         from: &[Kind::Redis70, Kind::Valkey91],
         holds: |case| {
             case.is("PFDEBUG") && case.replies_with(&["INVALIDOBJ Corrupted HLL object detected"])
         },
     },
-    Purpose {
+    Deviation {
         what: "a text that SORT compares does not end at a zero byte",
         from: &[Kind::Redis70, Kind::Valkey91],
         holds: |case| {
@@ -362,7 +362,7 @@ const ON_PURPOSE: &[Purpose] = &[
                 && (has_zero(case.ours) || has_zero(case.theirs))
         },
     },
-    Purpose {
+    Deviation {
         what: "SORT forgets what an earlier number was; elsewhere one that was too large or small spoils the next",
         from: &[Kind::Redis70, Kind::Valkey91],
         holds: |case| {
@@ -371,7 +371,7 @@ const ON_PURPOSE: &[Purpose] = &[
                 && case.theirs.bytes() == b"ERR One or more scores can't be converted into double"
         },
     },
-    Purpose {
+    Deviation {
         what: "an integer is one in memory, whoever wrote it; in Valkey 9.1 not if it was a script",
         from: &[Kind::Valkey91],
         holds: |case| {
@@ -381,7 +381,7 @@ const ON_PURPOSE: &[Purpose] = &[
                 && case.covers_replies("int", "embstr")
         },
     },
-    Purpose {
+    Deviation {
         what: "LSET and LINSERT that change nothing leave a short list a listpack",
         from: &[Kind::Valkey91],
         holds: |case| {
@@ -391,14 +391,14 @@ const ON_PURPOSE: &[Purpose] = &[
                 && case.covers_replies("listpack", "quicklist")
         },
     },
-    Purpose {
+    Deviation {
         what: "OBJECT REFCOUNT is 1, since nothing is shared",
         from: &[Kind::Redis70, Kind::Valkey91],
         holds: |case| {
             case.is("OBJECT") && word(case.request, 1) == "REFCOUNT" && case.ours.bytes() == b"1"
         },
     },
-    Purpose {
+    Deviation {
         what: "a small integer that Redis shares is idle since any key had it last; here each key is idle by itself",
         from: &[Kind::Redis70],
         holds: |case| {
@@ -679,6 +679,6 @@ pub(crate) fn unasked(kind: Kind, now: When, request: &Request) -> Option<&'stat
 
 /// The entry of the list that allows this, if any.
 pub(crate) fn on_purpose(kind: Kind, case: &Case<'_>) -> Option<&'static str> {
-    let holds = |purpose: &&Purpose| kind.is_among(purpose.from) && (purpose.holds)(case);
+    let holds = |purpose: &&Deviation| kind.is_among(purpose.from) && (purpose.holds)(case);
     ON_PURPOSE.iter().chain(redis8::ON_PURPOSE).find(holds).map(|purpose| purpose.what)
 }

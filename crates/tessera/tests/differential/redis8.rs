@@ -1,7 +1,7 @@
 //! The differences from Redis 8.8 that are on purpose, beside those in `differences.rs`.
 
 use crate::agree::{name, word};
-use crate::differences::{Kind, Purpose, Unasked, When, has_polygon};
+use crate::differences::{Deviation, Kind, Unasked, When, has_polygon};
 use crate::draw::Request;
 
 const FROM: &[Kind] = &[Kind::Redis88];
@@ -17,15 +17,15 @@ fn has(request: &Request, option: &str) -> bool {
     (2..request.len()).any(|at| word(request, at) == option)
 }
 
-pub(crate) const ON_PURPOSE: &[Purpose] = &[
-    Purpose {
+pub(crate) const ON_PURPOSE: &[Deviation] = &[
+    Deviation {
         what: "commands that both families have refuse bad arguments with the texts of Valkey 9",
         from: FROM,
         holds: |case| {
             came_with_valkey_9(case.request) && case.ours.is_error() && case.theirs.is_error()
         },
     },
-    Purpose {
+    Deviation {
         what: "a field may expire behind the year 4199, as in Valkey 9",
         from: FROM,
         holds: |case| {
@@ -34,7 +34,7 @@ pub(crate) const ON_PURPOSE: &[Purpose] = &[
                 && case.request.iter().any(|arg| arg.len() > 10)
         },
     },
-    Purpose {
+    Deviation {
         what: "a hash with fields that expire is a hashtable, as in Valkey 9, and never a listpackex",
         from: FROM,
         holds: |case| {
@@ -44,7 +44,7 @@ pub(crate) const ON_PURPOSE: &[Purpose] = &[
             case.is("OBJECT") && is_other && case.used.iter().any(is_expiring)
         },
     },
-    Purpose {
+    Deviation {
         what: "the text about unbalanced streams is that of Redis 7.2",
         from: FROM,
         holds: |case| {

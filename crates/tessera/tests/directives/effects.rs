@@ -429,7 +429,7 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     (
         "slot-migration-max-failover-repl-bytes",
         By(
-            "crates/node/engine/src/migration/atomic/source/tests.rs",
+            "crates/node/transfer/src/source/tests.rs",
             "a_target_may_lack_as_much_as_is_configured_and_always_a_little",
         ),
     ),

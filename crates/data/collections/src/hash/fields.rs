@@ -8,7 +8,7 @@
 use super::field::Field;
 use super::{Expiry, FieldRef, Hash};
 use crate::Element;
-use crate::capture::{OldPart, OldParts, Part, Remains};
+use crate::capture::{OldPart, OldParts, Remains, ValuePart};
 use crate::defrag::{Cursor, Defrag};
 use crate::hasher::{HashCode, hasher};
 use crate::table::{Elements, Ref, Table};
@@ -222,13 +222,17 @@ impl Fields {
     }
 
     /// As [`crate::Collection::capture_step`].
-    pub(super) fn capture_step(&mut self, budget: usize, see: &mut dyn FnMut(Part<'_>)) -> bool {
+    pub(super) fn capture_step(
+        &mut self,
+        budget: usize,
+        see: &mut dyn FnMut(ValuePart<'_>),
+    ) -> bool {
         if let Some(length) = self.table.length_of_capture() {
-            see(Part::Length(length));
+            see(ValuePart::Length(length));
         }
         self.table.capture_step(budget, |field| {
             let FieldRef { name, value, expiry } = FieldRef::of(field);
-            Part::Field { name, value, expiry }.show(see)
+            ValuePart::Field { name, value, expiry }.show(see)
         })
     }
 

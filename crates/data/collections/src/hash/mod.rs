@@ -16,7 +16,7 @@ mod names;
 mod random;
 mod shared;
 
-use crate::capture::{OldParts, Part, Remains};
+use crate::capture::{OldParts, Remains, ValuePart};
 use crate::collection::{AGING, Collection, Kind};
 use crate::defrag::{Cursor, Defrag};
 use crate::hasher::HashCode;
@@ -568,7 +568,7 @@ unsafe impl Collection for Hash {
         fields.begin_capture(old_parts);
     }
 
-    fn capture_step(&mut self, budget: usize, see: &mut dyn FnMut(Part<'_>)) -> bool {
+    fn capture_step(&mut self, budget: usize, see: &mut dyn FnMut(ValuePart<'_>)) -> bool {
         let Hash::Table(fields) = self else { panic!("a hash that is captured") };
         fields.capture_step(budget, see)
     }

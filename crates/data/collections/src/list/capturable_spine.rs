@@ -7,7 +7,7 @@
 use super::capture::{Capture, Range};
 use super::node::Node;
 use super::spine::{Place, Spine};
-use crate::capture::{OldParts, Part, Remains};
+use crate::capture::{OldParts, Remains, ValuePart};
 use crate::defrag::{Cursor, Defrag};
 use std::ops::Deref;
 
@@ -175,7 +175,11 @@ impl CapturableSpine {
     }
 
     /// As [`crate::Collection::capture_step`].
-    pub(super) fn capture_step(&mut self, budget: usize, see: &mut dyn FnMut(Part<'_>)) -> bool {
+    pub(super) fn capture_step(
+        &mut self,
+        budget: usize,
+        see: &mut dyn FnMut(ValuePart<'_>),
+    ) -> bool {
         let capture = self.capture.as_mut().expect("the list is captured");
         capture.step(&self.spine, budget, see)
     }

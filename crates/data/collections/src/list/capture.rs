@@ -17,7 +17,7 @@
 
 use super::node::{Node, Unpacked};
 use super::spine::{Counted, Place, Spine};
-use crate::capture::{OldParts, Part};
+use crate::capture::{OldParts, ValuePart};
 
 /// A stretch of the list: first the elements that have been passed, then the live ones. Every run
 /// but the last has live elements.
@@ -226,10 +226,10 @@ impl Capture {
         &mut self,
         spine: &Spine,
         budget: usize,
-        see: &mut dyn FnMut(Part<'_>),
+        see: &mut dyn FnMut(ValuePart<'_>),
     ) -> bool {
         if let Some(length) = self.length.take() {
-            see(Part::Length(length as u64));
+            see(ValuePart::Length(length as u64));
         }
         self.recount(spine.elements());
         self.found = (first(&self.runs), 0);
@@ -240,7 +240,7 @@ impl Capture {
                 Some(node) => node,
                 None => spine.get(go_to(spine, &mut cursor, run.passed)),
             };
-            cost += Part::ListNode(node.read(&mut Unpacked::default())).show(see);
+            cost += ValuePart::ListNode(node.read(&mut Unpacked::default())).show(see);
             self.node_was_shown(node.count());
             if cost >= budget {
                 return self.has_more();

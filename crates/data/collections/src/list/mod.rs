@@ -18,7 +18,7 @@ pub use limits::ListLimits;
 pub use node::NodeRef;
 pub use quicklist::Quicklist;
 
-use crate::capture::{OldParts, Part, Remains};
+use crate::capture::{OldParts, Remains, ValuePart};
 use crate::collection::{Collection, Kind};
 use crate::defrag::{Cursor, Defrag};
 use crate::hasher::HashCode;
@@ -414,7 +414,7 @@ unsafe impl Collection for List {
         }
     }
 
-    fn capture_step(&mut self, budget: usize, see: &mut dyn FnMut(Part<'_>)) -> bool {
+    fn capture_step(&mut self, budget: usize, see: &mut dyn FnMut(ValuePart<'_>)) -> bool {
         match self {
             List::Packed(_) => panic!("a listpack is not captured"),
             List::Quick(list) => list.capture_step(budget, see),

@@ -17,7 +17,7 @@ pub(super) use super::node::NodeRef;
 use super::node::{Node, Unpacked, plain_element};
 use super::spine::Place;
 use super::{Direction, End, ListLimits};
-use crate::capture::{OldParts, Part, Remains};
+use crate::capture::{OldParts, Remains, ValuePart};
 use crate::defrag::{Cursor, Defrag};
 use crate::listpack::{Element, Listpack};
 use crate::undo;
@@ -324,7 +324,11 @@ impl Quicklist {
     }
 
     /// As [`crate::Collection::capture_step`].
-    pub(super) fn capture_step(&mut self, budget: usize, see: &mut dyn FnMut(Part<'_>)) -> bool {
+    pub(super) fn capture_step(
+        &mut self,
+        budget: usize,
+        see: &mut dyn FnMut(ValuePart<'_>),
+    ) -> bool {
         self.spine.capture_step(budget, see)
     }
 

@@ -7,7 +7,7 @@ mod aux_data;
 mod capture;
 mod items;
 
-use crate::capture::{OldParts, Part, Remains};
+use crate::capture::{OldParts, Remains, ValuePart};
 use crate::defrag::{Cursor, Defrag};
 use crate::hasher::HashCode;
 use crate::{Collection, Kind};
@@ -434,9 +434,9 @@ unsafe impl Collection for Module {
         self.holder_mut().captures.get_or_insert_default().begin(copy, old_parts);
     }
 
-    fn capture_step(&mut self, _: usize, see: &mut dyn FnMut(Part<'_>)) -> bool {
+    fn capture_step(&mut self, _: usize, see: &mut dyn FnMut(ValuePart<'_>)) -> bool {
         let Open { copy, count } = self.open_capture().expect("it is captured");
-        see(Part::Module(copy.as_ref().expect("it is not given up"), count));
+        see(ValuePart::Module(copy.as_ref().expect("it is not given up"), count));
         false
     }
 
@@ -526,7 +526,7 @@ mod tests {
         module.get_mut::<Numbers>().expect("its type").0.push(2);
         let mut shown = None;
         module.capture_step(0, &mut |part| {
-            let Part::Module(old, _) = part else { panic!("{part:?}") };
+            let ValuePart::Module(old, _) = part else { panic!("{part:?}") };
             shown = old.get::<Numbers>().cloned();
         });
         assert_eq!(shown, Some(numbers(&[1])));
@@ -548,7 +548,7 @@ mod tests {
 
         let mut of_writer = None;
         module.capture_step(0, &mut |part| {
-            let Part::Module(_, count) = part else { panic!("{part:?}") };
+            let ValuePart::Module(_, count) = part else { panic!("{part:?}") };
             of_writer = Some(count.clone());
         });
         drop(module.end_capture());

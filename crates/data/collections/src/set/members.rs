@@ -1,7 +1,7 @@
 //! The table of a large set, and its members.
 
 use super::{Probe, Set};
-use crate::capture::{OldPart, OldParts, Part, Remains};
+use crate::capture::{OldPart, OldParts, Remains, ValuePart};
 use crate::defrag::{Cursor, Defrag};
 use crate::hasher::{HashCode, hasher};
 use crate::table::{self, Elements, Item, Place, Ref};
@@ -229,11 +229,15 @@ impl Members {
     }
 
     /// As [`crate::Collection::capture_step`].
-    pub(super) fn capture_step(&mut self, budget: usize, see: &mut dyn FnMut(Part<'_>)) -> bool {
+    pub(super) fn capture_step(
+        &mut self,
+        budget: usize,
+        see: &mut dyn FnMut(ValuePart<'_>),
+    ) -> bool {
         if let Some(length) = self.0.length_of_capture() {
-            see(Part::Length(length));
+            see(ValuePart::Length(length));
         }
-        self.0.capture_step(budget, |member| Part::Member(member.text()).show(see))
+        self.0.capture_step(budget, |member| ValuePart::Member(member.text()).show(see))
     }
 
     /// As [`crate::Collection::end_capture`].

@@ -20,7 +20,7 @@ pub use int_set::{IntSet, Iter as IntSetIter};
 pub use members::{Iter as MembersIter, Member, Members};
 pub use probe::Probe;
 
-use crate::capture::{OldParts, Part, Remains};
+use crate::capture::{OldParts, Remains, ValuePart};
 use crate::collection::{Collection, Kind};
 use crate::defrag::{Cursor, Defrag};
 use crate::hasher::{HashCode, hasher};
@@ -365,7 +365,7 @@ unsafe impl Collection for Set {
         members.begin_capture(old_parts);
     }
 
-    fn capture_step(&mut self, budget: usize, see: &mut dyn FnMut(Part<'_>)) -> bool {
+    fn capture_step(&mut self, budget: usize, see: &mut dyn FnMut(ValuePart<'_>)) -> bool {
         let Set::Table(members) = self else { panic!("a set that is captured") };
         members.capture_step(budget, see)
     }

@@ -15,7 +15,7 @@
 use super::link::ordered;
 use super::member::Member;
 use super::ordered::Ordered;
-use crate::capture::{LEFT_OUT, OldParts, Part};
+use crate::capture::{LEFT_OUT, OldParts, ValuePart};
 use crate::hasher::{HashCode, hasher};
 use crate::set;
 use crate::table::Table;
@@ -105,10 +105,10 @@ impl Capture {
         &mut self,
         set: &Ordered,
         budget: usize,
-        see: &mut dyn FnMut(Part<'_>),
+        see: &mut dyn FnMut(ValuePart<'_>),
     ) -> bool {
         if let Some(length) = self.length.take() {
-            see(Part::Length(length));
+            see(ValuePart::Length(length));
         }
         let left = match &self.place {
             Place::Start => set.len(),
@@ -136,7 +136,7 @@ impl Capture {
                 && self.new.take(member, hasher().hash(member), hasher()).is_some();
             cost += match is_left_out {
                 true => LEFT_OUT,
-                false => Part::Scored { member, score }.show(see),
+                false => ValuePart::Scored { member, score }.show(see),
             };
             if is_old {
                 self.old_parts.remove(member.len() + PER_MEMBER);

@@ -21,7 +21,7 @@ mod tree;
 pub use ordered::Ordered;
 pub use range::{LexBound, LexRange, ScoreRange};
 
-use crate::capture::{OldParts, Part, Remains};
+use crate::capture::{OldParts, Remains, ValuePart};
 use crate::collection::{Collection, Kind};
 use crate::defrag::{Cursor, Defrag};
 use crate::hasher::{HashCode, hasher};
@@ -450,7 +450,7 @@ unsafe impl Collection for SortedSet {
         tree.begin_capture(old_parts);
     }
 
-    fn capture_step(&mut self, budget: usize, see: &mut dyn FnMut(Part<'_>)) -> bool {
+    fn capture_step(&mut self, budget: usize, see: &mut dyn FnMut(ValuePart<'_>)) -> bool {
         let SortedSet::Tree(tree) = self else { panic!("a sorted set that is captured") };
         tree.capture_step(budget, see)
     }

@@ -9,7 +9,7 @@ use super::link::Link;
 use super::member::Member;
 use super::range::{LexRange, ScoreRange};
 use super::tree::Tree;
-use crate::capture::{OldParts, Part, Remains};
+use crate::capture::{OldParts, Remains, ValuePart};
 use crate::defrag::{Cursor, Defrag};
 use crate::hasher::{HashCode, hasher};
 use crate::table::{Table, prefetch};
@@ -192,7 +192,11 @@ impl Ordered {
     }
 
     /// As [`crate::Collection::capture_step`].
-    pub(super) fn capture_step(&mut self, budget: usize, see: &mut dyn FnMut(Part<'_>)) -> bool {
+    pub(super) fn capture_step(
+        &mut self,
+        budget: usize,
+        see: &mut dyn FnMut(ValuePart<'_>),
+    ) -> bool {
         let mut capture = self.capture.take().expect("a capture is under way");
         let more = capture.step(self, budget, see);
         self.capture = Some(capture);

@@ -13,7 +13,7 @@ use super::id::StreamId;
 use super::load::StreamHistory;
 use super::node::Node;
 use super::walk::Walk;
-use crate::capture::{OldPart, OldParts, Part};
+use crate::capture::{OldPart, OldParts, ValuePart};
 use crate::listpack::Listpack;
 use std::fmt::{self, Debug};
 
@@ -90,13 +90,13 @@ pub(super) struct Step<'s> {
     left: usize,
     /// Whether it has got on: shown or passed over something.
     any: bool,
-    see: &'s mut dyn FnMut(Part<'_>),
+    see: &'s mut dyn FnMut(ValuePart<'_>),
 }
 
 impl Step<'_> {
     /// A step that shows parts of about `budget` bytes. Parts that it passes over count too, so it
     /// may show none; but it gets on.
-    pub(super) fn new(budget: usize, see: &mut dyn FnMut(Part<'_>)) -> Step<'_> {
+    pub(super) fn new(budget: usize, see: &mut dyn FnMut(ValuePart<'_>)) -> Step<'_> {
         Step { left: budget, any: false, see }
     }
 
@@ -106,7 +106,7 @@ impl Step<'_> {
     }
 
     /// Shows a part.
-    pub(super) fn show(&mut self, part: Part<'_>) {
+    pub(super) fn show(&mut self, part: ValuePart<'_>) {
         self.left = self.left.saturating_sub(part.cost());
         self.any = true;
         (self.see)(part);
@@ -163,7 +163,7 @@ impl Entries {
         while !step.is_over() {
             match capture.stage {
                 Stage::Length => {
-                    step.show(Part::Length(capture.len));
+                    step.show(ValuePart::Length(capture.len));
                     capture.stage = Stage::Nodes;
                 }
                 Stage::Nodes if capture.nodes.is_done() => capture.stage = Stage::History,
@@ -173,7 +173,7 @@ impl Entries {
                 }
                 Stage::History => {
                     let EntriesCapture { history, first_id, groups, .. } = *capture;
-                    step.show(Part::History { history, first_id, groups });
+                    step.show(ValuePart::History { history, first_id, groups });
                     return true;
                 }
             }
@@ -195,5 +195,5 @@ impl OldPart for Listpack {
 }
 
 fn show_node(&first: &StreamId, listpack: &Listpack, step: &mut Step<'_>) {
-    step.show(Part::Node { first, listpack: listpack.as_bytes() });
+    step.show(ValuePart::Node { first, listpack: listpack.as_bytes() });
 }

@@ -18,22 +18,22 @@ enum Shown {
 }
 
 impl Shown {
-    fn of(part: Part<'_>) -> Shown {
+    fn of(part: ValuePart<'_>) -> Shown {
         match part {
-            Part::Length(len) => Shown::Length(len),
-            Part::Node { first, listpack } => Shown::Node(first, listpack.to_vec()),
-            Part::History { history, first_id, groups } => {
+            ValuePart::Length(len) => Shown::Length(len),
+            ValuePart::Node { first, listpack } => Shown::Node(first, listpack.to_vec()),
+            ValuePart::History { history, first_id, groups } => {
                 Shown::History(history, first_id, groups)
             }
-            Part::Group { name, last_id, entries_read, pending } => {
+            ValuePart::Group { name, last_id, entries_read, pending } => {
                 Shown::Group(name.to_vec(), last_id, entries_read, pending)
             }
-            Part::Pending { id, time, count } => Shown::Pending(id, time, count),
-            Part::Consumers(count) => Shown::Consumers(count),
-            Part::Consumer { name, seen, active, pending } => {
+            ValuePart::Pending { id, time, count } => Shown::Pending(id, time, count),
+            ValuePart::Consumers(count) => Shown::Consumers(count),
+            ValuePart::Consumer { name, seen, active, pending } => {
                 Shown::Consumer(name.to_vec(), seen, active, pending)
             }
-            Part::Owned(id) => Shown::Owned(id),
+            ValuePart::Owned(id) => Shown::Owned(id),
             other => panic!("no part of a stream: {other:?}"),
         }
     }
@@ -488,8 +488,8 @@ fn the_records_of_producers_are_shown_once_and_as_they_were() {
     stream.begin_capture(OldParts::default());
     Arc::make_mut(stream.idempotence.as_mut().unwrap()).record(b"p", b"m", StreamId::new(1, 0));
     let mut shown = Vec::new();
-    let mut see = |part: Part<'_>| {
-        if let Part::Idempotence(records) = part {
+    let mut see = |part: ValuePart<'_>| {
+        if let ValuePart::Idempotence(records) = part {
             shown.push(records.clone());
         }
     };

@@ -11,7 +11,7 @@ use super::capture::Step;
 use super::group::{ConsumerId, Group, Pending};
 use super::id::StreamId;
 use super::walk::Walk;
-use crate::capture::{OldPart, OldParts, Part};
+use crate::capture::{OldPart, OldParts, ValuePart};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The capture of a group.
@@ -93,7 +93,7 @@ impl Ids {
         while !step.is_over()
             && let Some(id) = self.pop()
         {
-            step.show(Part::Owned(id));
+            step.show(ValuePart::Owned(id));
         }
     }
 }
@@ -148,7 +148,12 @@ impl GroupCapture {
         match self.stage {
             Stage::Group => {
                 let (last_id, entries_read) = (self.last_id, self.entries_read);
-                step.show(Part::Group { name, last_id, entries_read, pending: self.pending_count });
+                step.show(ValuePart::Group {
+                    name,
+                    last_id,
+                    entries_read,
+                    pending: self.pending_count,
+                });
                 Some(Stage::Pending)
             }
             Stage::Pending => {
@@ -157,7 +162,7 @@ impl GroupCapture {
                 Some(if is_done { Stage::ConsumerCount } else { Stage::Pending })
             }
             Stage::ConsumerCount => {
-                step.show(Part::Consumers(self.consumer_count));
+                step.show(ValuePart::Consumers(self.consumer_count));
                 self.more_consumers()
             }
             Stage::Consumers => {
@@ -172,7 +177,7 @@ impl GroupCapture {
         let ids = &mut self.ids;
         self.pending.show(present, step, |&id, pending, step| {
             ids.entry(pending.consumer).or_default().push(id);
-            step.show(Part::Pending { id, time: pending.time, count: pending.count });
+            step.show(ValuePart::Pending { id, time: pending.time, count: pending.count });
         });
     }
 
@@ -184,7 +189,7 @@ impl GroupCapture {
         // When ids are left over the step is over, so the walk goes no further.
         consumers.show(present, step, |name, &Frozen { id, seen, active }, step| {
             *owned = ids.remove(&id).unwrap_or_default();
-            step.show(Part::Consumer { name, seen, active, pending: owned.len });
+            step.show(ValuePart::Consumer { name, seen, active, pending: owned.len });
             owned.show(step);
         });
     }

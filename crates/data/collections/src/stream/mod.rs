@@ -33,7 +33,7 @@ pub use idempotence::{Idempotence, Retention};
 pub use load::{GroupLoader, StreamHistory, StreamLoader};
 pub use range::{Range, RangeBack};
 
-use crate::capture::{OldParts, Part, Remains};
+use crate::capture::{OldParts, Remains, ValuePart};
 use crate::collection::{Collection, Kind};
 use crate::defrag::{Cursor, Defrag};
 use crate::hasher::HashCode;
@@ -70,7 +70,7 @@ impl Stream {
     pub fn capture_step_groups_first(
         &mut self,
         budget: usize,
-        see: &mut dyn FnMut(Part<'_>),
+        see: &mut dyn FnMut(ValuePart<'_>),
     ) -> bool {
         let mut step = Step::new(budget, see);
         let is_all = self.groups.show_captured(&mut step) && self.entries.show_captured(&mut step);
@@ -80,7 +80,7 @@ impl Stream {
     /// Shows the records of producers once all else was shown. Whether more steps are needed.
     fn end_step(&mut self, is_all: bool, step: &mut Step<'_>) -> bool {
         if is_all && let Some(idempotence) = self.captured_idempotence.take() {
-            step.show(Part::Idempotence(&idempotence));
+            step.show(ValuePart::Idempotence(&idempotence));
         }
         !is_all
     }
@@ -239,7 +239,7 @@ unsafe impl Collection for Stream {
         }
     }
 
-    fn capture_step(&mut self, budget: usize, see: &mut dyn FnMut(Part<'_>)) -> bool {
+    fn capture_step(&mut self, budget: usize, see: &mut dyn FnMut(ValuePart<'_>)) -> bool {
         let mut step = Step::new(budget, see);
         let is_all = self.entries.show_captured(&mut step) && self.groups.show_captured(&mut step);
         self.end_step(is_all, &mut step)

@@ -20,7 +20,7 @@ use crate::query::{Clause, Near, Probe};
 use crate::{Error, Kind};
 use roaring::RoaringBitmap;
 use tessera_slot::Slot;
-use tessera_vector::{Algorithm, Filter, QueryError, Search};
+use tessera_vector::{Algorithm, Filter, QueryError, QueryInput};
 
 /// With fewer candidates, it costs little to match them all before the search.
 const FEW_CANDIDATES: usize = 512;
@@ -73,7 +73,7 @@ impl Run<'_> {
             })?;
             return Ok(lists);
         }
-        let search = Search { query: &probe.vector, filter: None, stop: self.scope.stop };
+        let search = QueryInput { query: &probe.vector, filter: None, stop: self.scope.stop };
         let found =
             self.index.vectors(probe.field).within(search, radius, epsilon).map_err(failed)?;
         for (id, distance) in found {
@@ -221,7 +221,7 @@ impl Run<'_> {
     ) -> Result<Option<Vec<Neighbor>>> {
         let ef = if let Near::Count { ef, .. } = probe.near { ef } else { None };
         let filter = ids.map(|ids| ids as &dyn Filter);
-        let search = Search { query: &probe.vector, filter, stop: self.scope.stop };
+        let search = QueryInput { query: &probe.vector, filter, stop: self.scope.stop };
         let mut wanted = k.min(u32::MAX as usize);
         for _ in 0..attempts {
             let found =

@@ -19,7 +19,7 @@ pub(crate) use parse::{Alias, Builder};
 use crate::expression::{Context, Expression};
 use crate::meter::Meter;
 use crate::value::{Row, Value};
-use crate::{Error, Part};
+use crate::{Error, ShardResult};
 use group::{Group, Groups};
 use std::cmp::Ordering;
 
@@ -102,7 +102,7 @@ impl Arrange {
     }
 
     /// Keeps the wanted rows of a sorted part.
-    fn cut(&self, part: &mut Part) {
+    fn cut(&self, part: &mut ShardResult) {
         part.rows.truncate(self.end().saturating_sub(part.skipped));
         part.rows.drain(..self.offset.saturating_sub(part.skipped).min(part.rows.len()));
         part.skipped = 0;
@@ -130,7 +130,7 @@ impl Step {
     }
 
     /// Runs the step on all rows. The total counts rows before they are cut by a LIMIT.
-    fn run(&self, part: &mut Part, meter: &Meter<'_>) -> Result<(), Error> {
+    fn run(&self, part: &mut ShardResult, meter: &Meter<'_>) -> Result<(), Error> {
         match self {
             Step::Apply(..) | Step::Filter(_) => {
                 for mut row in std::mem::take(&mut part.rows) {
@@ -149,7 +149,7 @@ impl Step {
                     meter.release(row.memory());
                     groups.add(&row, &position.to_be_bytes())?;
                 }
-                *part = Part::of(groups.results()?);
+                *part = ShardResult::of(groups.results()?);
             }
             Step::Arrange(arrange) => {
                 sort(&mut part.rows, &arrange.keys, false, meter)?;
@@ -190,7 +190,11 @@ impl Pipeline {
     }
 
     /// The coordinator's half, for the joined parts of all shards.
-    pub(crate) fn merge(&self, mut part: Part, meter: &Meter<'_>) -> Result<Part, Error> {
+    pub(crate) fn merge(
+        &self,
+        mut part: ShardResult,
+        meter: &Meter<'_>,
+    ) -> Result<ShardResult, Error> {
         let (_, mut rest) = self.halves();
         match rest.split_off_first() {
             Some(Step::Group(group)) => {
@@ -199,7 +203,7 @@ impl Pipeline {
                     meter.release(row.memory());
                     groups.merge(row)?;
                 }
-                part = Part::of(groups.results()?);
+                part = ShardResult::of(groups.results()?);
             }
             Some(Step::Arrange(arrange)) => {
                 sort(&mut part.rows, &arrange.keys, true, meter)?;
@@ -212,7 +216,11 @@ impl Pipeline {
     }
 
     /// Runs all steps, on rows that the shards have not processed.
-    pub(crate) fn run(&self, mut part: Part, meter: &Meter<'_>) -> Result<Part, Error> {
+    pub(crate) fn run(
+        &self,
+        mut part: ShardResult,
+        meter: &Meter<'_>,
+    ) -> Result<ShardResult, Error> {
         self.steps.iter().try_for_each(|step| step.run(&mut part, meter))?;
         Ok(part)
     }
@@ -227,7 +235,7 @@ pub(crate) struct Collector<'a> {
     best: Option<(&'a [SortKey], usize)>,
     /// The position of the last wanted row, once worse rows have been dropped.
     worst: Option<usize>,
-    part: Part,
+    part: ShardResult,
 }
 
 impl<'a> Collector<'a> {
@@ -239,7 +247,7 @@ impl<'a> Collector<'a> {
             groups: None,
             best: None,
             worst: None,
-            part: Part::default(),
+            part: ShardResult::default(),
         }
     }
 
@@ -288,10 +296,10 @@ impl<'a> Collector<'a> {
         Ok(())
     }
 
-    pub(crate) fn finish(mut self) -> Result<Part, Error> {
+    pub(crate) fn finish(mut self) -> Result<ShardResult, Error> {
         self.trim()?;
         match self.groups {
-            Some(groups) => Ok(Part::of(groups.export()?)),
+            Some(groups) => Ok(ShardResult::of(groups.export()?)),
             None => Ok(self.part),
         }
     }

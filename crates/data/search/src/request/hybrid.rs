@@ -13,7 +13,7 @@ use crate::meter::Meter;
 use crate::pipeline::{self, Builder, Columns, Source};
 use crate::shard::Best;
 use crate::value::{Row, Value};
-use crate::{Error, Part, Shard, Statistics};
+use crate::{Error, Shard, ShardResult, Statistics};
 use std::sync::Arc;
 use tessera_index::vector::Metric;
 use tessera_index::{Kind, Near};
@@ -311,18 +311,23 @@ impl Hybrid {
         shard: &dyn Shard,
         statistics: &Statistics,
         meter: &Meter<'_>,
-    ) -> Result<Part, Error> {
+    ) -> Result<ShardResult, Error> {
         let best = |selection: &Selection, by, count| {
             let scan = selection.scan(&plan.pipeline, shard, statistics, meter)?;
             scan.best(Best { by: Some(by), count, skip: 0, needs_total: false })
         };
         let mut rows = best(&plan.selection, (&Source::Score, true), self.window)?.rows;
         rows.extend(best(&self.vector, (&Source::Distance(0), false), self.count)?.rows);
-        Ok(Part::of(rows))
+        Ok(ShardResult::of(rows))
     }
 
     /// Ranks the rows of all shards, and returns one for each document, best first.
-    pub(super) fn fuse(&self, plan: &Plan, part: Part, meter: &Meter<'_>) -> Result<Part, Error> {
+    pub(super) fn fuse(
+        &self,
+        plan: &Plan,
+        part: ShardResult,
+        meter: &Meter<'_>,
+    ) -> Result<ShardResult, Error> {
         let pipeline = &plan.pipeline;
         let score = column_of(pipeline, &Source::Score);
         let distance = column_of(pipeline, &Source::Distance(0));
@@ -359,7 +364,7 @@ impl Hybrid {
             rows.iter_mut().for_each(|row| row.set(column, row.get(fused).clone()));
         }
         keep_best(&mut rows, fused, true, usize::MAX, meter)?;
-        Ok(Part::of(rows))
+        Ok(ShardResult::of(rows))
     }
 }
 

@@ -7,7 +7,7 @@ use crate::answer::{write_count, write_double};
 use crate::args::Args;
 use crate::cursor::CursorCounts;
 use crate::value::{Row, Value};
-use crate::{Error, Part, Shard};
+use crate::{Error, Shard, ShardResult};
 use std::sync::Arc;
 use tessera_index::vector::{Algorithm, Options};
 use tessera_index::{
@@ -64,7 +64,7 @@ pub(super) fn numbers(shard: &dyn Shard) -> Result<tessera_index::Info, Error> {
 }
 
 /// A shard's numbers, as one row.
-pub(super) fn part(shard: &dyn Shard) -> Result<Part, Error> {
+pub(super) fn part(shard: &dyn Shard) -> Result<ShardResult, Error> {
     let info = numbers(shard)?;
     let counters: [u64; COUNTERS] = [
         info.documents,
@@ -80,7 +80,7 @@ pub(super) fn part(shard: &dyn Shard) -> Result<Part, Error> {
     if let Some((error, key)) = info.last_failure {
         values.extend([Value::Text(error.into_bytes()), Value::Text(key)]);
     }
-    Ok(Part::of(vec![Row { key: shard.index().name().to_vec(), values }]))
+    Ok(ShardResult::of(vec![Row { key: shard.index().name().to_vec(), values }]))
 }
 
 /// A map in a reply, whose length is known once it has been written.
@@ -143,7 +143,7 @@ impl Info {
     /// Adds up the rows of all shards.
     pub(super) fn of(
         definition: Arc<Definition>,
-        part: &Part,
+        part: &ShardResult,
         cursors_max: usize,
     ) -> Result<Info, Error> {
         let rows = &part.rows;

@@ -19,7 +19,7 @@ use crate::error::shown;
 use crate::meter::Meter;
 use crate::pipeline::{self, Pipeline};
 use crate::value::Row;
-use crate::{Catalog, Error, Part, Settings, Shard, Statistics};
+use crate::{Catalog, Error, Settings, Shard, ShardResult, Statistics};
 use hybrid::Hybrid;
 use options::Options;
 use profile::Figures;
@@ -140,7 +140,11 @@ impl Request {
     }
 
     /// Runs a shard's half. Without the sum of all statistics, the shard uses its own.
-    pub fn run(&self, shard: &dyn Shard, statistics: Option<&Statistics>) -> Result<Part, Error> {
+    pub fn run(
+        &self,
+        shard: &dyn Shard,
+        statistics: Option<&Statistics>,
+    ) -> Result<ShardResult, Error> {
         let scope = shard.scope();
         let meter = Meter::new(scope.stop, self.bytes_max);
         let plan = match &self.task {
@@ -151,7 +155,7 @@ impl Request {
                 let tags = shard.index().tag_values(*field, &scope)?.into_iter();
                 let rows: Vec<Row> = tags.map(|key| Row { key, values: Vec::new() }).collect();
                 rows.iter().try_for_each(|row| meter.hold(row.memory()))?;
-                return Ok(Part::of(rows));
+                return Ok(ShardResult::of(rows));
             }
         };
         let begun = self.is_profiled.then(|| shard.clock_us());
@@ -173,14 +177,14 @@ impl Request {
     /// dictionaries.
     pub fn finish(
         &self,
-        mut parts: Vec<Part>,
+        mut parts: Vec<ShardResult>,
         catalog: &Catalog,
         stop: &dyn Fn() -> bool,
     ) -> Result<Answer, Error> {
         let meter = Meter::new(stop, self.bytes_max);
         let profiled = parts.iter_mut().filter(|_| self.is_profiled);
         let shards = profiled.map(Figures::take).collect::<Result<_, _>>()?;
-        let mut part = Part::join(parts, &meter)?;
+        let mut part = ShardResult::join(parts, &meter)?;
         let plan = match &self.task {
             Task::Rows(plan) => plan,
             Task::Info => {
@@ -200,7 +204,7 @@ impl Request {
                 return Ok(Answer(Content::Tags(part.rows)));
             }
         };
-        let Part { total, rows, .. } = match &plan.hybrid {
+        let ShardResult { total, rows, .. } = match &plan.hybrid {
             Some(hybrid) => plan.pipeline.run(hybrid.fuse(plan, part, &meter)?, &meter)?,
             None => plan.selection.merge(&plan.pipeline, part, &meter)?,
         };

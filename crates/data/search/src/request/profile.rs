@@ -6,7 +6,7 @@ use crate::answer::{Table, write_count, write_double};
 use crate::args::Args;
 use crate::meter::Meter;
 use crate::value::{Row, Value};
-use crate::{Error, Part};
+use crate::{Error, ShardResult};
 use std::time::Duration;
 use tessera_resp::{Protocol, Reply};
 
@@ -47,14 +47,14 @@ pub(super) fn read_head(args: &mut Args<'_>) -> Result<&'static [u8], Error> {
 
 impl Figures {
     /// Appends a shard's figures to its part.
-    pub(super) fn append(part: &mut Part, micros: u64, meter: &Meter<'_>) {
+    pub(super) fn append(part: &mut ShardResult, micros: u64, meter: &Meter<'_>) {
         let figures = [micros, part.total, meter.loads.get(), part.rows.len() as u64];
         let values = figures.map(|figure| Value::Number(figure as f64)).into();
         part.rows.push(Row { key: Vec::new(), values });
     }
 
     /// Takes them off again.
-    pub(super) fn take(part: &mut Part) -> Result<Figures, Error> {
+    pub(super) fn take(part: &mut ShardResult) -> Result<Figures, Error> {
         let row = part.rows.pop().ok_or_else(Error::malformed)?;
         let figure = |column| row.get(column).number().unwrap_or(0.0) as u64;
         Ok(Figures { micros: figure(0), counts: std::array::from_fn(|at| figure(at + 1)) })

@@ -13,7 +13,7 @@ use tessera_index::{Definition, Highlight, KeyType, Kind, Query, Summary};
 
 /// The options that only FT.SEARCH has.
 #[derive(Default)]
-struct Search<'a> {
+struct SearchOptions<'a> {
     no_content: bool,
     only_counts: bool,
     with_scores: bool,
@@ -31,7 +31,7 @@ type Fields<'a> = Option<&'a [&'a [u8]]>;
 
 pub(super) fn parse<'a>(mut args: Args<'a>, options: &mut Options<'a>) -> Result<Plan, Error> {
     let text = args.text("the query")?;
-    let mut search = Search::default();
+    let mut search = SearchOptions::default();
     while args.peek().is_some() {
         if !search.read(&mut args, options)? && !options.read(&mut args)? {
             return Err(args.unknown("<main>"));
@@ -90,7 +90,7 @@ fn sort_source(name: &[u8], query: &Query, definition: &Definition) -> Result<So
     distance(name, query).or_else(|| Source::indexed(definition, name)).ok_or_else(unknown)
 }
 
-impl<'a> Search<'a> {
+impl<'a> SearchOptions<'a> {
     /// Reads an option, if one follows.
     fn read(&mut self, args: &mut Args<'a>, options: &mut Options<'_>) -> Result<bool, Error> {
         if args.eat("RETURN") {

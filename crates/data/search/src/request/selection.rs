@@ -12,7 +12,7 @@ use crate::meter::Meter;
 use crate::pipeline::{self, Collector, Pipeline, SortKey, Source};
 use crate::shard::{Best, Scan};
 use crate::value::{Row, Value};
-use crate::{Error, Part, Shard, Statistics};
+use crate::{Error, Shard, ShardResult, Statistics};
 use tessera_index::Query;
 
 /// A query, and what its rows need.
@@ -65,7 +65,7 @@ impl Selection {
         shard: &dyn Shard,
         statistics: &Statistics,
         meter: &Meter<'_>,
-    ) -> Result<Part, Error> {
+    ) -> Result<ShardResult, Error> {
         let scan = self.scan(pipeline, shard, statistics, meter)?;
         let page = first_page(pipeline);
         if let Some((k, position)) = self.query.nearest() {
@@ -94,9 +94,9 @@ impl Selection {
     pub(super) fn merge(
         &self,
         pipeline: &Pipeline,
-        mut part: Part,
+        mut part: ShardResult,
         meter: &Meter<'_>,
-    ) -> Result<Part, Error> {
+    ) -> Result<ShardResult, Error> {
         if let Some((k, position)) = self.query.nearest() {
             keep_best(
                 &mut part.rows,

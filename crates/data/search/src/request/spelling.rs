@@ -10,7 +10,7 @@ use crate::args::Args;
 use crate::error::shown;
 use crate::meter::Meter;
 use crate::value::{Row, Value};
-use crate::{Catalog, Error, Part, Shard};
+use crate::{Catalog, Error, Shard, ShardResult};
 use std::collections::{BTreeMap, BTreeSet};
 use tessera_index::{Spelling, fold, spelled};
 use tessera_resp::{Protocol, Reply};
@@ -80,7 +80,7 @@ impl Check {
     }
 
     /// A shard's half: a row for each near word, and the number of all documents as the total.
-    pub(super) fn run(&self, shard: &dyn Shard, meter: &Meter<'_>) -> Result<Part, Error> {
+    pub(super) fn run(&self, shard: &dyn Shard, meter: &Meter<'_>) -> Result<ShardResult, Error> {
         let mut counts = Counts::new();
         let mut add = |hit: &tessera_index::Hit| {
             if shard.watched_slots().is_some_and(|watched| watched.contains(hit.slot)) {
@@ -107,13 +107,13 @@ impl Check {
             values: [position as f64, count.anywhere, count.in_fields].map(Value::Number).into(),
         };
         let rows = counts.into_iter().map(row).collect();
-        Ok(Part { total: numbers(shard)?.documents, ..Part::of(rows) })
+        Ok(ShardResult { total: numbers(shard)?.documents, ..ShardResult::of(rows) })
     }
 
     /// The coordinator's half.
     pub(super) fn finish(
         &self,
-        part: Part,
+        part: ShardResult,
         catalog: &Catalog,
         meter: &Meter<'_>,
     ) -> Result<Corrections, Error> {

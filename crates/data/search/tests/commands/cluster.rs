@@ -7,7 +7,7 @@ use std::time::Duration;
 use tessera_index::{Definition, Index, Record, Scope, Value};
 use tessera_json::{Document, Limits};
 use tessera_resp::{Protocol, Reply};
-use tessera_search::{Answer, Catalog, Error, Part, Request, Settings, Shard, Statistics};
+use tessera_search::{Answer, Catalog, Error, Request, Settings, Shard, ShardResult, Statistics};
 use tessera_slot::{Slot, SlotSet};
 
 pub(crate) struct MapShard {
@@ -154,7 +154,8 @@ impl Cluster {
         for shard in self.shards.iter().filter(|_| is_summed) {
             sum.add(&Statistics::decode(&request.statistics(shard)?.encode())?);
         }
-        let part = |shard| Part::decode(&request.run(shard, is_summed.then_some(&sum))?.encode());
+        let part =
+            |shard| ShardResult::decode(&request.run(shard, is_summed.then_some(&sum))?.encode());
         let parts = self.shards.iter().map(|shard| part(shard)).collect::<Result<_, _>>()?;
         request.finish(parts, &self.catalog, &|| false)
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tessera_memory::{Budget, Consumer, Owner, Usage};
 use tessera_resp::{Protocol, Reply};
-use tessera_search::{Caller, Catalog, CursorRoom, Cursors, Error, Part};
+use tessera_search::{Caller, Catalog, CursorRoom, Cursors, Error, ShardResult};
 
 fn numbers(count: usize) -> Cluster {
     let mut cluster = Cluster::new(2, "SCHEMA n NUMERIC");
@@ -169,10 +169,10 @@ fn idle_cursors_give_way_only_when_their_memory_is_needed() {
 #[test]
 fn deep_long_and_foreign_parts_are_refused() {
     let row = [1, 0, 0, 1, 0];
-    assert!(Part::decode(&[&row[..], &[1, 4, 0]].concat()).is_ok());
-    assert!(Part::decode(&[&row[..], &[1, 4].repeat(100_000), &[0]].concat()).is_err());
-    assert!(Part::decode(&[&row[..], &[0xff; 8], &[1]].concat()).is_err());
-    assert!(Part::decode(&[2, 0, 0, 0]).is_err());
+    assert!(ShardResult::decode(&[&row[..], &[1, 4, 0]].concat()).is_ok());
+    assert!(ShardResult::decode(&[&row[..], &[1, 4].repeat(100_000), &[0]].concat()).is_err());
+    assert!(ShardResult::decode(&[&row[..], &[0xff; 8], &[1]].concat()).is_err());
+    assert!(ShardResult::decode(&[2, 0, 0, 0]).is_err());
 }
 
 proptest! {
@@ -194,7 +194,7 @@ proptest! {
             bytes[position % len] = byte;
         }
         let write = |reply: &mut Reply| {
-            let answer = request.finish(vec![Part::decode(&bytes)?], &Catalog::default(), &|| false)?;
+            let answer = request.finish(vec![ShardResult::decode(&bytes)?], &Catalog::default(), &|| false)?;
             answer.write(reply, Duration::ZERO);
             Ok(())
         };

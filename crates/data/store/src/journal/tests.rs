@@ -4,7 +4,7 @@
 use super::*;
 use crate::{KeyspaceOptions, Placement, Shown, Snapshot, SnapshotSink};
 use std::sync::Arc;
-use tessera_collections::capture::Part;
+use tessera_collections::capture::ValuePart;
 
 const MEMBERS: usize = 20_000;
 
@@ -29,8 +29,9 @@ fn start(keyspace: &Arc<Keyspace>) -> Snapshot {
 /// The members that up to so many steps show.
 fn walk(keyspace: &Keyspace, snapshot: &mut Snapshot, steps: usize) -> usize {
     let mut members = 0;
-    let mut see =
-        |shown: Shown<'_>| members += usize::from(matches!(shown, Shown::Part(Part::Member(_))));
+    let mut see = |shown: Shown<'_>| {
+        members += usize::from(matches!(shown, Shown::Part(ValuePart::Member(_))))
+    };
     let _ = (0..steps).all(|_| snapshot.step(&mut keyspace.enter(0), &mut see));
     members
 }

@@ -30,7 +30,7 @@ use parking_lot::{Mutex, RwLock};
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use tessera_collections::capture::{OldParts, Part, Remains};
+use tessera_collections::capture::{OldParts, Remains, ValuePart};
 use tessera_collections::table::Table;
 use tessera_collections::{AnyCollection, CopyLimit};
 use tessera_memory::Scope;
@@ -64,7 +64,7 @@ pub enum Shown<'a> {
     /// The next bytes of a large string.
     Text(&'a [u8]),
     /// The next part of another large value.
-    Part(Part<'a>),
+    Part(ValuePart<'a>),
     /// The large value is complete.
     End,
 }
@@ -567,7 +567,7 @@ fn show_parts(
             Some(more)
         }
         _ => entry.edit_collection(|any| {
-            let see = &mut |part: Part<'_>| see(Shown::Part(part));
+            let see = &mut |part: ValuePart<'_>| see(Shown::Part(part));
             match any {
                 AnyCollection::Stream(stream) if order.groups_first => {
                     stream.capture_step_groups_first(BYTES_PER_STEP, see)

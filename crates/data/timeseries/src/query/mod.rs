@@ -13,7 +13,7 @@ use crate::args::{after, has, position};
 use crate::range::Range;
 use crate::{Series, packed};
 use filter::Filter;
-pub use part::Part;
+pub use part::FoundSeries;
 use part::{Entry, put_row, row_bytes};
 pub(crate) use reply::{reply_label, reply_pairs};
 use tessera_datatype::Error;
@@ -179,7 +179,13 @@ impl Query {
     }
 
     /// Adds a series that matches to a part.
-    pub fn add(&self, part: &mut Part, key: &[u8], series: &Series, source: Option<&Series>) {
+    pub fn add(
+        &self,
+        part: &mut FoundSeries,
+        key: &[u8],
+        series: &Series,
+        source: Option<&Series>,
+    ) {
         let mut labels = Vec::new();
         for (name, value) in series.identity.labels().filter(|label| self.needs_label(label.0)) {
             packed::put(&mut labels, name);

@@ -10,12 +10,12 @@ const VERSION: u8 = 1;
 
 /// The series that a query has found in some slots.
 #[derive(Clone, Default, Debug)]
-pub struct Part {
+pub struct FoundSeries {
     entries: Vec<u8>,
     pub(super) empty_values: usize,
 }
 
-/// One series of a [`Part`].
+/// One series of a [`FoundSeries`].
 #[derive(Clone, Copy)]
 pub(super) struct Entry<'a> {
     pub(super) key: &'a [u8],
@@ -24,7 +24,7 @@ pub(super) struct Entry<'a> {
     pub(super) rows: &'a [u8],
 }
 
-impl Part {
+impl FoundSeries {
     /// Appends the form in which it goes to another node.
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.push(VERSION);
@@ -32,15 +32,15 @@ impl Part {
         out.extend_from_slice(&self.entries);
     }
 
-    /// Reads what [`Part::encode`] has written; `None` if the bytes are anything else.
-    pub fn decode(bytes: &[u8]) -> Option<Part> {
+    /// Reads what [`FoundSeries::encode`] has written; `None` if the bytes are anything else.
+    pub fn decode(bytes: &[u8]) -> Option<FoundSeries> {
         let (empty_values, entries) = bytes.strip_prefix(&[VERSION])?.split_first_chunk()?;
         let mut rest = entries;
         while !rest.is_empty() {
             take_entry(&mut rest)?;
         }
         let empty_values = u64::from_le_bytes(*empty_values).try_into().ok()?;
-        Some(Part { entries: entries.to_vec(), empty_values })
+        Some(FoundSeries { entries: entries.to_vec(), empty_values })
     }
 
     /// Its size in memory, which is about that of its encoded form.

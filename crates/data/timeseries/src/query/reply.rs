@@ -1,7 +1,7 @@
 //! The reply to a query, from the parts of all shards.
 
 use super::part::{Entry, for_each_row, row_bytes};
-use super::{Grouping, Labels, Part, Query, Samples};
+use super::{FoundSeries, Grouping, Labels, Query, Samples};
 use crate::aggregate::{Accumulator, Aggregator};
 use crate::number::{reply_row, reply_sample};
 use crate::range::{EMPTY_MAX, TOO_MANY_EMPTY};
@@ -15,11 +15,11 @@ impl Query {
     ///
     /// # Errors
     /// If EMPTY would make the reply too large. Nothing has been replied then.
-    pub fn finish(&self, parts: Vec<Part>, reply: &mut Reply) -> Done {
+    pub fn finish(&self, parts: Vec<FoundSeries>, reply: &mut Reply) -> Done {
         if parts.iter().fold(0, |sum, part| part.empty_values.saturating_add(sum)) > EMPTY_MAX {
             return Err(TOO_MANY_EMPTY);
         }
-        let mut entries: Vec<_> = parts.iter().flat_map(Part::entries).collect();
+        let mut entries: Vec<_> = parts.iter().flat_map(FoundSeries::entries).collect();
         sort(&mut entries, |entry| entry.key);
         entries.dedup_by_key(|entry| entry.key);
         if let Samples::Range { excludes_empty: true, .. } = self.samples {

@@ -12,7 +12,7 @@ mod writes;
 use tessera_datatype::test_host::TestHost;
 use tessera_datatype::{Error, Type, value_of};
 use tessera_resp::Reply;
-use tessera_timeseries::{Part, Query, Series};
+use tessera_timeseries::{FoundSeries, Query, Series};
 
 const TYPES: &[Type] = &[Type::of::<Series>()];
 
@@ -23,7 +23,7 @@ fn series<'a>(host: &'a TestHost, key: &[u8]) -> Option<&'a Series> {
 /// Runs a label query as two shards would, whose parts cross the network.
 fn query(host: &TestHost, line: &str) -> Result<String, Error> {
     let query = Query::parse(&line.split_whitespace().map(str::as_bytes).collect::<Vec<_>>())?;
-    let mut parts = [Part::default(), Part::default()];
+    let mut parts = [FoundSeries::default(), FoundSeries::default()];
     let mut turn = 0;
     query.candidates(&mut |key| {
         if let Some(found) = series(host, key).filter(|it| query.matches(it)) {
@@ -36,7 +36,7 @@ fn query(host: &TestHost, line: &str) -> Result<String, Error> {
         let mut bytes = Vec::new();
         part.encode(&mut bytes);
         assert!(part.bytes() <= bytes.len());
-        Part::decode(&bytes).expect("a part is read back")
+        FoundSeries::decode(&bytes).expect("a part is read back")
     });
     let mut reply = Reply::new(host.context.reply.protocol);
     query.finish(parts.into(), &mut reply)?;

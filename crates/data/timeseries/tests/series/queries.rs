@@ -3,7 +3,7 @@
 use crate::{check, host_after};
 use proptest::prelude::*;
 use tessera_resp::{Protocol, Reply};
-use tessera_timeseries::{Part, Query};
+use tessera_timeseries::{FoundSeries, Query};
 
 const ROOMS: &str = "TS.ADD a 1 1 LABELS kind heat room hall
     TS.ADD b 1 2 LABELS kind heat room hall
@@ -92,7 +92,7 @@ proptest! {
     fn any_part_is_refused_or_gives_a_reply(
         bytes in prop::collection::vec(prop_oneof![4 => 0..3_u8, 1 => any::<u8>()], 0..60),
     ) {
-        let Some(part) = Part::decode(&[&[1, 0, 0, 0, 0, 0, 0, 0, 0], &bytes[..]].concat()) else {
+        let Some(part) = FoundSeries::decode(&[&[1, 0, 0, 0, 0, 0, 0, 0, 0], &bytes[..]].concat()) else {
             return Ok(());
         };
         for line in [

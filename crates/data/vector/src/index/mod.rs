@@ -35,7 +35,7 @@ pub trait Filter {
 
 /// The arguments that all queries have.
 #[derive(Clone, Copy)]
-pub struct Search<'a> {
+pub struct QueryInput<'a> {
     /// The bytes of one vector.
     pub query: &'a [u8],
     /// `None` admits all ids.

@@ -7,7 +7,7 @@
 use super::lock::Reader;
 use super::results::Results;
 use super::state::State;
-use super::{Filter, QueryError, Search, VectorIndex};
+use super::{Filter, QueryError, QueryInput, VectorIndex};
 use crate::graph::{Lists, Scored, Walk, descend};
 use crate::options::Algorithm;
 use crate::storage::{Point, Precision};
@@ -55,7 +55,7 @@ impl VectorIndex {
     /// overrides the index's `ef_runtime`.
     pub fn nearest(
         &self,
-        search: Search<'_>,
+        search: QueryInput<'_>,
         k: usize,
         ef: Option<usize>,
     ) -> Result<Vec<(u32, f64)>, QueryError> {
@@ -67,7 +67,7 @@ impl VectorIndex {
     /// overrides the index's.
     pub fn within(
         &self,
-        search: Search<'_>,
+        search: QueryInput<'_>,
         radius: f64,
         epsilon: Option<f64>,
     ) -> Result<Vec<(u32, f64)>, QueryError> {
@@ -85,7 +85,7 @@ impl VectorIndex {
 
     fn query(
         &self,
-        search: Search<'_>,
+        search: QueryInput<'_>,
         goal: Goal,
         ef: usize,
     ) -> Result<Vec<(u32, f64)>, QueryError> {
@@ -111,7 +111,7 @@ impl VectorIndex {
 
 struct Query<'a> {
     state: Reader<'a, State>,
-    search: Search<'a>,
+    search: QueryInput<'a>,
     point: Point<'a>,
     results: Results,
     /// About how many ids the filter admits.

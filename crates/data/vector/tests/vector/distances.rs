@@ -76,7 +76,7 @@ fn scans_and_walks_stop_when_told() {
     for index in [&checked.index, &checked.flat] {
         let polls = std::cell::Cell::new(0);
         let stop = || polls.replace(polls.get() + 1) > 0;
-        let search = Search { query: &random.vector(8), filter: None, stop: &stop };
+        let search = QueryInput { query: &random.vector(8), filter: None, stop: &stop };
         assert_eq!(index.nearest(search, 100, None), Err(QueryError::Stopped));
         assert_eq!(index.within(search, 100.0, None), Err(QueryError::Stopped));
     }

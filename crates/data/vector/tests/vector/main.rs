@@ -9,7 +9,7 @@ mod saved;
 
 use std::collections::BTreeMap;
 
-use tessera_vector::{Algorithm, Element, Filter, Metric, Options, Search, VectorIndex};
+use tessera_vector::{Algorithm, Element, Filter, Metric, Options, QueryInput, VectorIndex};
 
 const METRICS: [Metric; 3] = [Metric::L2, Metric::Ip, Metric::Cosine];
 const ELEMENTS: [Element; 6] =
@@ -24,8 +24,8 @@ fn bytes(numbers: &[f32]) -> Vec<u8> {
     numbers.iter().flat_map(|number| number.to_le_bytes()).collect()
 }
 
-fn search<'a>(query: &'a [u8], filter: Option<&'a dyn Filter>) -> Search<'a> {
-    Search { query, filter, stop: &|| false }
+fn search<'a>(query: &'a [u8], filter: Option<&'a dyn Filter>) -> QueryInput<'a> {
+    QueryInput { query, filter, stop: &|| false }
 }
 
 fn settle(index: &VectorIndex) {

@@ -8,7 +8,7 @@ use super::node::Node;
 use super::{Ctx, Output};
 use std::sync::Arc;
 use tessera_cluster::{Cluster, LinkId, Now, RoutingView};
-use tessera_dataset::{LoadOptions, Purpose, translate};
+use tessera_dataset::{Destination, LoadOptions, translate};
 use tessera_engine::{Phase, SILENT, SlotMigration};
 use tessera_log::Reader;
 use tessera_slot::{Millis, NodeId, Slot, SlotSet};
@@ -305,7 +305,7 @@ impl Node {
                 machine.push_snapshot(commands, host);
                 Ok(())
             };
-            let keys = translate(payload, &mut write, &options, Purpose::Migration, &mut ())
+            let keys = translate(payload, &mut write, &options, Destination::Migration, &mut ())
                 .expect("it was just written");
             export.job.set_keys(keys, keys);
             let pieces = 1 + host.ctx.rng.below(PIECES) as usize;

@@ -1,87 +1,73 @@
-//! The folders of `engine` and `server` are layers: a folder imports only from those below it.
-//! ARCHITECTURE.md draws them.
+//! The compiler keeps the crates in layers. In the two largest ones the folders are layers too: a
+//! folder imports only from those below it, and from what all of them share.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use crate::{crate_of, none, root, sources};
+use tessera_tidy::Source;
 
-/// The folders and top files of each crate, from the bottom up.
-const LAYERS: &[(&str, &str)] = &[
-    (
-        "engine",
-        "mode table peer client host indexes keys push migration observe wait script engine exec types search commands",
-    ),
-    (
-        "server",
-        "system net server background persistence replication bus io migration monitoring sentinel host process",
-    ),
+use crate::{crate_of, none, sources};
+
+struct Layered {
+    name: &'static str,
+    /// The state that all folders work on, and the interfaces to other crates. These name the types
+    /// of any folder, and any folder may use them.
+    shared: &'static str,
+    /// The other folders, from the bottom up. The crate's header lists them from the top down.
+    layers: &'static str,
+}
+
+const CRATES: &[Layered] = &[
+    Layered {
+        name: "engine",
+        shared: "engine session client_info context iteration stats mode host handlers",
+        layers: "notify client indexes keys push migration observe wait script exec",
+    },
+    Layered {
+        name: "server",
+        shared: "server host",
+        layers: "system net background persistence replication bus io migration monitoring \
+                 sentinel process",
+    },
 ];
 
-/// The imports that still run upwards, one on each line. The list may only shrink.
-const UPWARD_IMPORTS: &str = "crates/dev/tidy/upward-imports.txt";
+fn files_of(name: &str) -> impl Iterator<Item = &'static Source> {
+    sources().iter().filter(move |source| crate_of(&source.path) == name && !source.is_test())
+}
 
-/// The command index is how lower layers find a command by its name.
-const COMMAND_INDEX: &str = "commands::index";
+fn root_of(name: &str) -> &'static Source {
+    files_of(name).find(|source| source.path.ends_with("src/lib.rs")).expect("it is a library")
+}
 
-/// Each import that runs upwards in a crate, as `crate/folder -> path::Name`.
-fn upward_imports(name: &str, layers: &[&str]) -> BTreeSet<String> {
-    let files: Vec<_> = sources()
-        .iter()
-        .filter(|source| crate_of(&source.path) == name && !source.is_test())
-        .collect();
-    // A name that `lib.rs` or `commands/mod.rs` passes on counts where it is defined.
-    let mut defined = BTreeMap::new();
-    for source in
-        files.iter().filter(|file| file.module().is_empty() || file.module() == ["commands"])
-    {
-        for path in source.uses() {
-            let exported = [&source.module(), &path[path.len() - 1..]].concat();
-            defined.insert(exported, [source.module(), path].concat());
-        }
-    }
-    let level = |folder: &str| layers.iter().position(|layer| *layer == folder);
-    let mut found = BTreeSet::new();
-    for source in &files {
-        let module = source.module();
-        let Some(folder) = module.first() else { continue };
-        let own = level(folder).unwrap_or_else(|| panic!("{name}/{folder} is in no layer"));
-        for import in source.imports() {
-            let path = defined.get(&import[..1]).unwrap_or(&import);
-            let path = defined.get(path).unwrap_or(path);
-            // A name behind a type's name is its variant or method.
-            let item = path.iter().position(|part| part.starts_with(char::is_uppercase));
-            let shown = path[..item.map_or(path.len(), |item| item + 1)].join("::");
-            if level(&path[0]).is_some_and(|other| other > own) && !shown.starts_with(COMMAND_INDEX)
-            {
-                found.insert(format!("{name}/{folder} -> {shown}"));
+#[test]
+fn no_import_runs_upwards() {
+    let mut complaints = Vec::new();
+    for Layered { name, shared, layers } in CRATES {
+        // A name that `lib.rs` passes on counts where it is defined.
+        let defined: BTreeMap<String, Vec<String>> =
+            root_of(name).uses().into_iter().map(|it| (it[it.len() - 1].clone(), it)).collect();
+        let level = |folder: &str| layers.split(' ').position(|layer| layer == folder);
+        for source in files_of(name) {
+            let module = source.module();
+            let is_shared = |folder: &&String| shared.split(' ').any(|it| it == *folder);
+            let Some(folder) = module.first().filter(|folder| !is_shared(folder)) else { continue };
+            let own = level(folder).unwrap_or_else(|| panic!("{name}/{folder} is in no layer"));
+            for import in source.imports() {
+                let path = defined.get(&import[0]).unwrap_or(&import);
+                if level(&path[0]).is_some_and(|other| other > own) {
+                    complaints.push(format!("{}: {} is above it", source.path, path.join("::")));
+                }
             }
         }
     }
-    found
+    none(complaints);
 }
 
 #[test]
-fn no_new_import_runs_upwards() {
-    let list = std::fs::read_to_string(root().join(UPWARD_IMPORTS)).expect("it is there");
-    let listed: BTreeSet<String> =
-        list.lines().filter(|line| !line.starts_with('#')).map(str::to_owned).collect();
-    let found: BTreeSet<String> = LAYERS
-        .iter()
-        .flat_map(|(name, layers)| upward_imports(name, &layers.split(' ').collect::<Vec<_>>()))
-        .collect();
-    let new = found.difference(&listed).map(|import| format!("runs upwards: {import}"));
-    let gone =
-        listed.difference(&found).map(|import| format!("take off {UPWARD_IMPORTS}: {import}"));
-    none(new.chain(gone).collect());
-}
-
-#[test]
-fn the_architecture_page_draws_the_layers() {
-    let page = std::fs::read_to_string(root().join("ARCHITECTURE.md")).expect("it is there");
-    for (name, layers) in LAYERS {
-        let (_, below) = page.split_once(&format!("| `{name}/src` |")).expect("it has the table");
-        let rows = below.lines().skip(2).take_while(|line| line.starts_with('|'));
-        let drawn: Vec<&str> = rows.filter_map(|row| row.split(['`', '/', '.']).nth(1)).collect();
-        assert_eq!(drawn, layers.rsplit(' ').collect::<Vec<_>>(), "{name}");
+fn the_headers_list_the_layers() {
+    for Layered { name, layers, .. } in CRATES {
+        let (_, below) = root_of(name).text.split_once("//! | layer |").expect("it has the table");
+        let rows = below.lines().skip(2).take_while(|line| line.starts_with("//! |"));
+        let listed: Vec<&str> = rows.filter_map(|row| row.split(['`', '/']).nth(3)).collect();
+        assert_eq!(listed, layers.rsplit(' ').collect::<Vec<_>>(), "{name}");
     }
 }

@@ -4,7 +4,7 @@
 //! claim an entry that is deleted. So RESTORE makes a stream that has the groups and no entries.
 //! XADD then adds the entries, and XSETID sets the history.
 
-use super::{Commands, Purpose};
+use super::{Commands, Destination};
 use std::io::Result as IoResult;
 use tessera_collections::{AnyCollection, Idempotence, Stream, StreamId};
 use tessera_rdb::Eviction;
@@ -18,7 +18,7 @@ impl<W: FnMut(&[u8]) -> IoResult<()>> Commands<'_, W> {
         mut stream: Stream,
         eviction: Option<Eviction>,
     ) -> IoResult<()> {
-        if self.purpose == Purpose::Migration {
+        if self.purpose == Destination::Migration {
             // It is small, or it would have come in pieces.
             let producers = stream.idempotence.take();
             self.restore_collection(key, &AnyCollection::Stream(stream), eviction)?;

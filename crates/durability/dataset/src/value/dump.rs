@@ -4,7 +4,7 @@
 //! beforehand.
 
 use super::{large_value_type, put_part};
-use tessera_collections::capture::Part;
+use tessera_collections::capture::ValuePart;
 use tessera_rdb::{Compression, DumpPieces, Encoder, ModuleWriter, Options};
 use tessera_store::{LargeHead, Shown};
 
@@ -33,7 +33,9 @@ impl LargePayload {
     /// Appends what is shown of the value.
     pub fn put(&mut self, head: &LargeHead, shown: Shown<'_>, out: &mut Vec<u8>) {
         self.pieces.put(out, |out| match shown {
-            Shown::Part(Part::Module(module, _)) => self.module = Some(ModuleWriter::new(module)),
+            Shown::Part(ValuePart::Module(module, _)) => {
+                self.module = Some(ModuleWriter::new(module))
+            }
             Shown::Text(bytes) => out.extend_from_slice(bytes),
             Shown::Part(part) => put_part(head, part, &mut Encoder::new(out, options())),
             Shown::Entry(..) | Shown::Large(_) | Shown::End => {}

@@ -4,7 +4,7 @@
 //! (`tessera_collections::capture`).
 
 use super::{hash, list, put_module, stream};
-use tessera_collections::capture::Part;
+use tessera_collections::capture::ValuePart;
 use tessera_collections::{FieldRef, Kind, StreamHistory};
 use tessera_rdb::{Encoder, ValueType, Version};
 use tessera_store::LargeHead;
@@ -27,29 +27,29 @@ pub(crate) fn large_value_type(head: &LargeHead, version: Version) -> ValueType 
 }
 
 /// Appends a part of a collection, in the order in which they are shown.
-pub(crate) fn put_part(head: &LargeHead, part: Part<'_>, encoder: &mut Encoder<'_>) {
+pub(crate) fn put_part(head: &LargeHead, part: ValuePart<'_>, encoder: &mut Encoder<'_>) {
     match part {
-        Part::Length(count) => {
+        ValuePart::Length(count) => {
             let value_type = large_value_type(head, encoder.version());
             hash::put_start(value_type, EARLIEST, count, encoder);
         }
-        Part::Consumers(count) => encoder.length(count),
-        Part::ListNode(node) => list::put_node(node, encoder),
-        Part::Member(member) => encoder.string(member),
-        Part::Field { name, value, expiry } => {
+        ValuePart::Consumers(count) => encoder.length(count),
+        ValuePart::ListNode(node) => list::put_node(node, encoder),
+        ValuePart::Member(member) => encoder.string(member),
+        ValuePart::Field { name, value, expiry } => {
             let value_type = large_value_type(head, encoder.version());
             let field = FieldRef { name, value, expiry };
             hash::put_field(value_type, EARLIEST, field, encoder);
         }
-        Part::Scored { member, score } => {
+        ValuePart::Scored { member, score } => {
             encoder.string(member);
             encoder.double(score);
         }
-        Part::Node { first, listpack } => {
+        ValuePart::Node { first, listpack } => {
             encoder.node_id(first);
             encoder.string(listpack);
         }
-        Part::History { history, first_id, groups } => {
+        ValuePart::History { history, first_id, groups } => {
             let StreamHistory { len, last_id, counters } = history;
             let (max_deleted, added) = counters.unwrap_or_default();
             encoder.length(len);
@@ -59,18 +59,18 @@ pub(crate) fn put_part(head: &LargeHead, part: Part<'_>, encoder: &mut Encoder<'
             encoder.length(added);
             encoder.length(groups);
         }
-        Part::Group { name, last_id, entries_read, pending } => {
+        ValuePart::Group { name, last_id, entries_read, pending } => {
             encoder.string(name);
             encoder.id(last_id);
             encoder.entries_read(entries_read);
             encoder.length(pending);
         }
-        Part::Pending { id, time, count } => {
+        ValuePart::Pending { id, time, count } => {
             encoder.raw_id(id);
             encoder.time(stream::millis(time));
             encoder.length(count);
         }
-        Part::Consumer { name, seen, active, pending } => {
+        ValuePart::Consumer { name, seen, active, pending } => {
             encoder.string(name);
             encoder.time(stream::millis(seen));
             if stream::value_type(encoder.version()) == ValueType::Stream3 {
@@ -78,8 +78,8 @@ pub(crate) fn put_part(head: &LargeHead, part: Part<'_>, encoder: &mut Encoder<'
             }
             encoder.length(pending);
         }
-        Part::Owned(id) => encoder.raw_id(id),
-        Part::Idempotence(idempotence) => encoder.idempotence(idempotence),
-        Part::Module(module, _) => put_module(module, encoder),
+        ValuePart::Owned(id) => encoder.raw_id(id),
+        ValuePart::Idempotence(idempotence) => encoder.idempotence(idempotence),
+        ValuePart::Module(module, _) => put_module(module, encoder),
     }
 }

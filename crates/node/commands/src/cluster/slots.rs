@@ -2,7 +2,7 @@
 
 use super::{check_enabled, integer};
 use std::cmp::Reverse;
-use tessera_engine::exec::context::Propagate;
+use tessera_engine::context::Propagate;
 use tessera_engine::observe::slot_use;
 use tessera_engine::{Cx, Db, EventClass, Mode, deletion};
 use tessera_log::WriteBatch;

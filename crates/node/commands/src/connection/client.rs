@@ -1,6 +1,6 @@
 //! CLIENT: the connections, this one and all others.
 
-use super::filter::{self, Purpose};
+use super::filter::{self, FilterUse};
 use super::{kill, pause, tracking, unblock};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tessera_engine::handlers::container::{container, help};
@@ -241,7 +241,7 @@ fn info(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
 }
 
 fn list(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    let filter = filter::parse(cx, args, db.keyspace().databases(), Purpose::List)?;
+    let filter = filter::parse(cx, args, db.keyspace().databases(), FilterUse::List)?;
     let mut lines = String::new();
     for client in cx.engine.clients.matching(&filter, cx.now.0) {
         lines.push_str(&client.line(cx.now.0));

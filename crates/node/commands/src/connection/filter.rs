@@ -25,7 +25,7 @@ const FLAGS: &[u8] = b"bcdeirtuxABEIMNOPRSTU";
 
 /// The subcommand that a filter is for.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Purpose {
+pub(super) enum FilterUse {
     List,
     /// The caller is left out, unless it says `SKIPME no`.
     Kill,
@@ -36,11 +36,11 @@ pub(super) fn parse(
     cx: &Cx<'_>,
     args: Args<'_>,
     databases: usize,
-    purpose: Purpose,
+    purpose: FilterUse,
 ) -> Result<ClientFilter, Fail> {
     let me = cx.session.info.id;
     let mut filter = ClientFilter::default();
-    filter.except = (purpose == Purpose::Kill).then_some(me);
+    filter.except = (purpose == FilterUse::Kill).then_some(me);
     let mut at = 2;
     while at < args.len() {
         let option = String::from_utf8_lossy(args.at(at)).to_ascii_uppercase();
@@ -93,11 +93,11 @@ fn condition(cx: &Cx<'_>, option: &str, value: &[u8], databases: usize) -> Resul
 }
 
 /// Reads an id.
-fn id(word: &[u8], purpose: Purpose) -> Result<u64, Fail> {
+fn id(word: &[u8], purpose: FilterUse) -> Result<u64, Fail> {
     match integer(word) {
         Ok(id @ 1..) => Ok(id.unsigned_abs()),
         Ok(_) => Err(Fail::text("ERR client-id should be greater than 0")),
-        Err(_) if purpose == Purpose::List => Err(Fail::Syntax),
+        Err(_) if purpose == FilterUse::List => Err(Fail::Syntax),
         // Clients of Redis 7.2 know the end of this text, and those of Valkey 8.1 its beginning.
         Err(_) => Err(Fail::text("ERR syntax error: client-id should be greater than 0")),
     }

@@ -1,6 +1,6 @@
 //! CLIENT KILL.
 
-use super::filter::{self, Purpose};
+use super::filter::{self, FilterUse};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_engine::client::registry::Condition;
@@ -28,7 +28,7 @@ pub(super) fn kill(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done
     let filter = if old_form {
         ClientFilter::of(Condition::Address(args.at(2).to_vec()))
     } else {
-        filter::parse(cx, args, db.keyspace().databases(), Purpose::Kill)?
+        filter::parse(cx, args, db.keyspace().databases(), FilterUse::Kill)?
     };
     let mut clients = cx.engine.clients.matching(&filter, cx.now.0);
     // The command comes from a proxy port. Links carry the commands of all users.

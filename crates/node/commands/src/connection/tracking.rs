@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::Bound::{Included, Unbounded};
 use std::sync::atomic::Ordering::Relaxed;
-use tessera_engine::push::tracking::{self, Choice, Mode};
+use tessera_engine::push::tracking::{self, Choice, TrackingMode};
 use tessera_engine::{Cx, Db};
 use tessera_table::values::integer;
 use tessera_table::{Args, Done, Fail};
@@ -62,7 +62,7 @@ impl<'a> Options<'a> {
     }
 
     /// Fails if the options do not go together, or not with what the client has chosen before.
-    fn check(&self, old: Option<&Mode>) -> Done {
+    fn check(&self, old: Option<&TrackingMode>) -> Done {
         let text = |text: &'static str| Err(Fail::text(text));
         if !self.bcast && !self.prefixes.is_empty() {
             return text("ERR PREFIX option requires BCAST mode to be enabled");
@@ -76,7 +76,7 @@ impl<'a> Options<'a> {
         if self.optin && self.optout {
             return text("ERR You can't specify both OPTIN mode and OPTOUT mode");
         }
-        let switches = |old: &Mode| {
+        let switches = |old: &TrackingMode| {
             self.optin && old.choice == Choice::OptOut || self.optout && old.choice == Choice::OptIn
         };
         if old.is_some_and(switches) {
@@ -108,7 +108,7 @@ impl<'a> Options<'a> {
         Ok(())
     }
 
-    fn mode(&self) -> Mode {
+    fn mode(&self) -> TrackingMode {
         let prefixes = self.bcast.then(|| match &self.prefixes[..] {
             [] => BTreeSet::from([Box::default()]),
             prefixes => prefixes.iter().map(|&prefix| prefix.into()).collect(),
@@ -119,7 +119,7 @@ impl<'a> Options<'a> {
             _ => Choice::All,
         };
         let (redirect, noloop) = (self.redirect, self.noloop);
-        Mode { redirect, choice, noloop, prefixes, caching: false }
+        TrackingMode { redirect, choice, noloop, prefixes, caching: false }
     }
 }
 

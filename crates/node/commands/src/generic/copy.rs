@@ -2,7 +2,7 @@
 
 use super::{GENERIC, WRITE, WRITE_FAST};
 use tessera_collections::AnyCollection;
-use tessera_engine::exec::context::Propagate;
+use tessera_engine::context::Propagate;
 use tessera_engine::handlers::database;
 use tessera_engine::{CommandEntry, Cx, Db, EventClass};
 use tessera_log::WriteBatch;

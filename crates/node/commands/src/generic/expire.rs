@@ -1,7 +1,7 @@
 //! EXPIRE and its relatives: when a key's time comes.
 
 use super::{GENERIC, WRITE_FAST};
-use tessera_engine::keys::time_form::{Conditions, TimeForm};
+use tessera_engine::keys::time_form::{ExpiryConditions, TimeForm};
 use tessera_engine::{CommandEntry, Cx, Db, EventClass};
 use tessera_table::values::integer;
 use tessera_table::{Args, Done, Fail, KeyUse};
@@ -58,7 +58,7 @@ fn set_expiry(
     form: TimeForm,
     name: &'static str,
 ) -> Done {
-    let conditions = Conditions::parse(args, 3..args.len())?;
+    let conditions = ExpiryConditions::parse(args, 3..args.len())?;
     let number = integer(args.at(2))?;
     let at = form.at(number, db.now).ok_or(Fail::InvalidExpire(name))?;
     let past = db.is_past(at);

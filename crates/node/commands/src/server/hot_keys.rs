@@ -2,7 +2,7 @@
 
 use super::{ALWAYS, SERVER};
 use tessera_engine::handlers::container::{container, help};
-use tessera_engine::observe::hot_keys::{Ranking, Search, Wanted};
+use tessera_engine::observe::hot_keys::{Ranking, Sampling, Wanted};
 use tessera_engine::{CommandEntry, Cx, Db, Handler};
 use tessera_slot::{SLOT_COUNT, Slot, SlotRange, SlotSet};
 use tessera_table::values::{integer, slot};
@@ -169,7 +169,7 @@ fn start(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         return Err(Fail::text("ERR hotkey tracking session already in progress"));
     }
     let wanted = read(cx, args)?;
-    let search = Search::new(wanted, engine.host().status().cpu, engine.stats.threads(), cx.now);
+    let search = Sampling::new(wanted, engine.host().status().cpu, engine.stats.threads(), cx.now);
     engine.observed.hot_keys.set(Some(search));
     engine.renew_limits();
     cx.reply.ok();
@@ -240,7 +240,7 @@ fn get(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
 }
 
 /// The fields, in the order of Redis 8.6.
-fn fields(cx: &Cx<'_>, search: &Search) -> Vec<(&'static str, Field)> {
+fn fields(cx: &Cx<'_>, search: &Sampling) -> Vec<(&'static str, Field)> {
     use Field::Number;
     let (wanted, totals) = (&search.wanted, search.totals());
     let (has_slots, has_samples) = (wanted.slots.is_some(), wanted.ratio > 1);

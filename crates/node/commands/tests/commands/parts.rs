@@ -5,8 +5,8 @@ use crate::routing::{SETTLED, client_of, id, set_state, view};
 use std::borrow::Cow;
 use tessera_engine::{Mode, SlotHold};
 use tessera_peer::wire::{
-    self, Anchor, Call, Detour, Ended, Frame, Lock, Name, Origin, Part, Request, Response,
-    TransactionId, Verb,
+    self, Anchor, Call, Detour, Ended, Frame, Lock, Name, Origin, Request, Response, TransactionId,
+    TransactionPart, Verb,
 };
 use tessera_slot::{Slot, SlotSet, SlotState};
 
@@ -49,7 +49,7 @@ fn prepared(lines: &[&str]) -> Client {
     };
     let locked = ask(&mut link, Verb::Lock(Cow::Owned(lock)));
     assert!(matches!(locked, Response::Locked { .. }), "{locked:?}");
-    let part = Cow::Owned(Part { id: ID, anchor: OWN, calls, events: Vec::new() });
+    let part = Cow::Owned(TransactionPart { id: ID, anchor: OWN, calls, events: Vec::new() });
     assert_eq!(ask(&mut link, Verb::Prepare { part, decider: DECIDER }), Response::Done);
     link
 }

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
-use tessera_collections::capture::Part;
+use tessera_collections::capture::ValuePart;
 use tessera_collections::module::{Item, Module};
 use tessera_datatype::Type;
 use tessera_datatype::test_host::TestHost;
@@ -307,10 +307,11 @@ fn snapshot(
         (Shown::Large(head), _) => {
             large.push(((head.db, head.key.to_vec()), vec![format!("{:?}", head.expiry)]))
         }
-        (Shown::Part(Part::Member(_) | Part::Field { .. } | Part::Scored { .. }), Some(last)) => {
-            last.1.push(format!("{shown:?}"))
-        }
-        (Shown::Part(Part::Module(value, _)), Some(last)) => last.1.push(saved(value)),
+        (
+            Shown::Part(ValuePart::Member(_) | ValuePart::Field { .. } | ValuePart::Scored { .. }),
+            Some(last),
+        ) => last.1.push(format!("{shown:?}")),
+        (Shown::Part(ValuePart::Module(value, _)), Some(last)) => last.1.push(saved(value)),
         (Shown::End, Some(last)) => last.1.sort(),
         (_, last) => last.expect("a value has begun").1[0] += &format!("{shown:?}"),
     };

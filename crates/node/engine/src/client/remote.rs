@@ -4,7 +4,7 @@
 //! node's link has a session at each participant ([`Link`]). The link owns a session for each
 //! client that it acts for ([`Remote`]).
 
-use super::session::Session;
+use crate::session::Session;
 use std::collections::{BTreeMap, BTreeSet};
 use tessera_peer::transactions::Decision;
 use tessera_peer::wire::{

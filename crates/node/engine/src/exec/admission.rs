@@ -6,7 +6,8 @@
 use super::route::Route;
 use super::to_primary;
 use crate::client::acl::access;
-use crate::exec::execute::{PROPAGATED, Refusal};
+use crate::context::PROPAGATED;
+use crate::exec::execute::Refusal;
 use crate::script::slow;
 use crate::{ClientKind, Engine, Iteration, Mode, Park, Session};
 use tessera_acl::Denied;

@@ -1,17 +1,17 @@
 //! From a request to its reply: what is common to all commands.
 
 use super::{admission, forwarded, handler, proxied, unknown};
-use crate::exec::context::{Cx, Outcome, Park, Propagate};
-use crate::exec::iteration::{CallContext, Iteration};
-use crate::exec::redirect::{GUARDED, Holds, cross_slot};
+use crate::context::{Called, Cx, Holds, Outcome, PROPAGATED, Park, Propagate};
+use crate::exec::redirect::{GUARDED, cross_slot};
 use crate::exec::transaction::queue;
+use crate::iteration::{CallContext, Iteration};
 use crate::keys::db::{Db, ExpiredKeys, Hashes, Locks, Observers};
 use crate::keys::evict::{self, Room};
+use crate::notify::events::Notifier;
+use crate::notify::outbox;
 use crate::observe::slot_use;
-use crate::observe::stats::CommandStats;
-use crate::push::events::Notifier;
-use crate::push::outbox;
 use crate::script::{Reach, reach, slow};
+use crate::stats::CommandStats;
 use crate::wait::blocking::{After, Unserved};
 use crate::{Engine, Mode, ReplyMode, Session, ThreadStats};
 use std::sync::atomic::Ordering::Relaxed;
@@ -20,9 +20,6 @@ use tessera_resp::{Protocol, Reply};
 use tessera_slot::{Millis, Slot};
 use tessera_store::{AllSlots, Busy, ExclusiveGuard, KeyHash, MemberHash, SharedGuard};
 use tessera_table::{Args, Command, Fail, Flags, Keys, Role, Touches, index, range_end};
-
-/// Commands that may be propagated to replicas: they are held back while writes are paused.
-pub(crate) const PROPAGATED: Flags = Flags::WRITE.union(Flags::MAY_REPLICATE);
 
 /// A request that has been looked up.
 #[derive(Clone, Copy)]
@@ -484,7 +481,7 @@ impl Engine {
             if !error_is_counted {
                 self.stats.note_failure(stats, command.role, &reply.buf[start + 1..]);
             }
-            crate::observe::stats::bump(&counters.failed, 1);
+            crate::stats::bump(&counters.failed, 1);
         }
         Called { outcome, has_changed, after }
     }
@@ -713,7 +710,7 @@ impl Engine {
         session.is_shown_to_monitors = false;
         session.was_rolled_back = false;
         if let Some(index) = index {
-            crate::observe::stats::bump(&stats.by_command[index as usize].rejected, 1);
+            crate::stats::bump(&stats.by_command[index as usize].rejected, 1);
         }
         let text = fail.to_string();
         self.stats.count_error(iteration.thread, text.as_bytes());
@@ -734,25 +731,11 @@ fn count_call(counters: &CommandStats, session: &Session, outcome: Outcome) {
         // A blocked call counts when it ends (`blocking/cancel.rs`).
         Outcome::Wait(Park::Blocked { .. }) => {}
         // The server counts it for its client when it finishes.
-        Outcome::Wait(_) => crate::observe::stats::bump(&counters.calls, 1),
+        Outcome::Wait(_) => crate::stats::bump(&counters.calls, 1),
         _ => {
-            crate::observe::stats::bump(&counters.calls, 1);
-            crate::observe::stats::bump(&session.info.activity.commands, 1);
+            crate::stats::bump(&counters.calls, 1);
+            crate::stats::bump(&session.info.activity.commands, 1);
         }
-    }
-}
-
-/// The results of a handler.
-pub(crate) struct Called {
-    pub(crate) outcome: Outcome,
-    pub(crate) has_changed: bool,
-    pub(crate) after: Option<Box<After>>,
-}
-
-impl Called {
-    /// The command has not run, and does later.
-    fn waits(park: Park) -> Called {
-        Called { outcome: Outcome::Wait(park), has_changed: false, after: None }
     }
 }
 

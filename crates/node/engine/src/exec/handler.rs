@@ -2,7 +2,7 @@
 //!
 //! A write allocates data. A read may have its reply refused, and then waits or fails.
 
-use super::context::{Cx, Park};
+use crate::context::{Cx, Park};
 use crate::{Db, Handler};
 use tessera_memory::{Scope, Unsettled};
 use tessera_resp::Refusal;

@@ -2,22 +2,21 @@
 
 mod admin_port;
 pub mod admission;
-pub mod context;
 mod effects;
 pub(crate) mod execute;
 pub(crate) mod follow;
 pub mod forwarded;
 mod handler;
 pub(crate) mod http;
-pub(crate) mod iteration;
 pub(crate) mod lookahead;
 pub(crate) mod not_applied;
 pub(crate) mod pipeline;
 pub mod plain;
 mod proxied;
-pub(crate) mod purpose;
 mod record;
 pub(crate) mod redirect;
+pub(crate) mod request_kind;
+mod revoke;
 pub mod route;
 pub mod scratch;
 pub(crate) mod to_primary;

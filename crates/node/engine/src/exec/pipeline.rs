@@ -14,7 +14,7 @@ use super::plain::Plain;
 use super::redirect::UNUSUAL;
 use crate::keys::db::{Db, Hashes, Locks};
 use crate::keys::evict;
-use crate::observe::stats::bump;
+use crate::stats::bump;
 use crate::{Engine, Iteration, Mode, Outcome, Prepared, ReplyMode, Session};
 use smallvec::SmallVec;
 use std::cell::Cell;

@@ -3,8 +3,8 @@
 //! It does what their handlers do in a [pipeline](super::pipeline), without building a context.
 //! Every other case is left to the handlers, before anything has changed.
 
-use super::context::PlainSet;
 use super::record::push_request;
+use crate::context::PlainSet;
 use crate::keys::db::store;
 use crate::keys::time_form::TimeForm;
 use crate::{Engine, Iteration, Session};

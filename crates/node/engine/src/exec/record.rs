@@ -1,7 +1,7 @@
 //! From a command's changes to the log.
 
-use super::context::{Cx, Propagate};
 use super::effects;
+use crate::context::{Cx, Propagate};
 use crate::keys::db::Db;
 use crate::observe::slot_use;
 use crate::{Engine, Mode};

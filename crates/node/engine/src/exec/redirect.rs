@@ -4,6 +4,7 @@
 //! Not here: the table of slots (`Routing`, which the host gives), and the redirection of clients
 //! outside cluster mode (`to_primary.rs`).
 
+use crate::context::Holds;
 use crate::keys::db::{Db, Hashes, Key};
 use crate::{Engine, Mode, Session};
 use tessera_cluster::{ClientWay, ClusterState, RoutingView};
@@ -253,17 +254,6 @@ fn await_majority(routing: &RoutingView, slot: Slot) -> Fail {
         ClusterState::Ok => Busy::slot(slot).into(),
         ClusterState::Fail(_) => Fail::text(DOWN),
     }
-}
-
-/// Whether a command waits for keys and slots that a migration holds.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Holds {
-    Await,
-    /// A running script has looked at them itself.
-    Ignore,
-    /// The same for a script that has changed keys, or runs inside EXEC. A cluster that has gone
-    /// down meanwhile does not stop it either, since that would leave only some of the writes.
-    Finish,
 }
 
 /// A command that is about to run, and the places of its keys.

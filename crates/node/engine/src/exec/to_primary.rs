@@ -1,7 +1,7 @@
 //! Outside cluster mode: a client which has said that it can be redirected (CLIENT CAPA redirect)
 //! is sent from a replica to the primary.
 
-use crate::exec::context::Park;
+use crate::context::Park;
 use crate::exec::execute::Refusal;
 use crate::{Engine, Mode, Session};
 use tessera_table::{Fail, Flags};

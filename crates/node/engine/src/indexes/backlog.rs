@@ -10,7 +10,7 @@ use tessera_store::FEED_PARTS;
 #[derive(Default)]
 pub struct Indexer {
     /// The progress through each part of the feed.
-    pub parts: [CachePadded<Part>; FEED_PARTS],
+    pub parts: [CachePadded<PartBacklog>; FEED_PARTS],
     /// The background steps.
     pub steps: AtomicUsize,
     /// Those of them that have looked beyond the feed.
@@ -32,7 +32,7 @@ pub struct Indexer {
 
 /// The progress through one part of the feed.
 #[derive(Default)]
-pub struct Part {
+pub struct PartBacklog {
     /// The keys that were taken from it and are not indexed yet.
     pub keys: Mutex<Keys>,
     /// The changes up to this number are indexed, or postponed.

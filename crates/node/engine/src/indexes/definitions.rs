@@ -1,6 +1,6 @@
 //! The catalog of this node, and the vector graphs that snapshots have beside it.
 
-use super::Search;
+use super::Indexes;
 use super::instance::{Graphs, Instance};
 use serde_bytes::Bytes;
 use std::collections::BTreeMap;
@@ -46,7 +46,7 @@ impl Definitions {
     }
 }
 
-impl Search {
+impl Indexes {
     /// The definitions, aliases and options that this node knows.
     pub fn catalog(&self) -> Arc<Catalog> {
         Arc::clone(&self.definitions.lock().catalog)

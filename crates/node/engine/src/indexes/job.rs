@@ -61,7 +61,7 @@ pub enum Interruption {
 
 /// The kinds of search commands.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Purpose {
+pub enum SearchKind {
     /// It changes the catalog.
     Change,
     /// It deletes an index's documents, and then changes the catalog.
@@ -76,31 +76,31 @@ pub enum Purpose {
     Series,
 }
 
-impl Purpose {
+impl SearchKind {
     /// The purpose of a search command, under its name in the command table. `None`: it has
     /// arguments that say none.
-    pub fn of(args: Args<'_>) -> Option<Purpose> {
+    pub fn of(args: Args<'_>) -> Option<SearchKind> {
         let has_only = |word: &str| args.len() == 3 && args.is(2, word);
         Some(match &args.at(0).to_ascii_lowercase()[..] {
-            b"ft.dropindex" if has_only("dd") => Purpose::Delete,
-            b"ft.drop" if has_only("keepdocs") => Purpose::Change,
+            b"ft.dropindex" if has_only("dd") => SearchKind::Delete,
+            b"ft.drop" if has_only("keepdocs") => SearchKind::Change,
             // Clients send an empty word in the place of an option.
             b"ft.dropindex" | b"ft.drop" if args.len() > 2 && !has_only("") => return None,
-            b"ft.drop" => Purpose::Delete,
-            b"ft.config" if args.is(1, "set") => Purpose::Change,
-            b"ft.config" | b"ft._list" | b"ft.explain" | b"ft.explaincli" => Purpose::Describe,
+            b"ft.drop" => SearchKind::Delete,
+            b"ft.config" if args.is(1, "set") => SearchKind::Change,
+            b"ft.config" | b"ft._list" | b"ft.explain" | b"ft.explaincli" => SearchKind::Describe,
             b"ft.aliaslist" | b"ft._aliaslist" | b"ft.syndump" | b"ft.dictdump" => {
-                Purpose::Describe
+                SearchKind::Describe
             }
-            b"ft.profile" | b"ft.spellcheck" => Purpose::Query,
-            b"ft.cursor" => Purpose::Cursor,
+            b"ft.profile" | b"ft.spellcheck" => SearchKind::Query,
+            b"ft.cursor" => SearchKind::Cursor,
             b"ft.search" | b"ft.aggregate" | b"ft.hybrid" | b"ft.info" | b"ft.tagvals" => {
-                Purpose::Query
+                SearchKind::Query
             }
             b"ts.mrange" | b"ts.mrevrange" | b"ts.mget" | b"ts.queryindex" | b"ts.querylabels" => {
-                Purpose::Series
+                SearchKind::Series
             }
-            _ => Purpose::Change,
+            _ => SearchKind::Change,
         })
     }
 }
@@ -116,7 +116,7 @@ pub enum Source {
 
 /// A search command that waits for its reply.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Job {
+pub struct SearchJob {
     /// What it is to do.
     pub source: Source,
     /// The connection that has sent it.
@@ -142,19 +142,29 @@ pub struct Progress {
 
 /// Runs a job on the thread with this number. It appends the reply, and returns the offset that the
 /// reply depends on. `None`: the job has to wait.
-pub type RunJob =
-    fn(&mut Job, &Engine, (usize, &dyn Driver), &QueryMemory, &mut Reply) -> Option<Option<Offset>>;
+pub type RunJob = fn(
+    &mut SearchJob,
+    &Engine,
+    (usize, &dyn Driver),
+    &QueryMemory,
+    &mut Reply,
+) -> Option<Option<Offset>>;
 
-impl Job {
+impl SearchJob {
     /// The job of a client's command outside a cluster.
-    pub fn of_client(engine: &Engine, session: &Session, call: Call, protocol: Protocol) -> Job {
+    pub fn of_client(
+        engine: &Engine,
+        session: &Session,
+        call: Call,
+        protocol: Protocol,
+    ) -> SearchJob {
         let user = session.account.as_ref().map(|it| it.name.to_vec()).unwrap_or_default().into();
         let library = session.library;
         let is_resp3 = protocol == Protocol::Resp3 && !library.needs_resp2(call.args().at(0));
         let defaults = engine.config().search.options();
         let extras = wire::Extras { library, defaults, ..wire::Extras::default() };
         let source = Source::Client(Command { call, user, is_resp3, extras });
-        Job {
+        SearchJob {
             source,
             owner: Owner(session.info.id),
             begun: engine.host().clock_us(),

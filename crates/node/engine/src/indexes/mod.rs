@@ -34,7 +34,7 @@ use tessera_store::SlotStates;
 /// The lock order is `retired`, a part of the feed, the global lock, slots, `definitions`, the log.
 /// The locks of an index are taken under a part of the feed only, and never under a slot.
 #[derive(Default)]
-pub struct Search {
+pub struct Indexes {
     pub(crate) definitions: Mutex<Definitions>,
     /// The catalog has had an entry.
     pub is_used: AtomicBool,
@@ -101,7 +101,7 @@ impl Current {
     }
 }
 
-impl Search {
+impl Indexes {
     /// Whether this node has ever had an index. Until then search needs no thread.
     #[inline]
     pub fn is_used(&self) -> bool {

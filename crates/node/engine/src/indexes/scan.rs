@@ -9,7 +9,7 @@ use tessera_slot::{SLOT_COUNT, Slot, SlotSet};
 
 /// A walk through all keys that builds some new indexes.
 pub struct Scan {
-    /// It takes no further index. This is set under `Search::retired`.
+    /// It takes no further index. This is set under `Indexes::retired`.
     pub has_begun: AtomicBool,
     /// It waits for memory that may not come.
     pub is_paused: AtomicBool,

@@ -1,8 +1,8 @@
 //! The keys of a command, while their slots are locked.
 
 use crate::keys::undo::Undo;
-use crate::observe::stats::ThreadStats;
-use crate::push::events::{EventClass, Notifier};
+use crate::notify::events::{EventClass, Notifier};
+use crate::stats::ThreadStats;
 use tessera_collections::Kind;
 use tessera_log::{Log, WriteBatch};
 use tessera_memory::Scope;

@@ -6,7 +6,7 @@
 
 use super::db::Observers;
 use super::{fields, replica_keys};
-use crate::observe::ttl::TtlSum;
+use crate::keys::ttl::TtlSum;
 use crate::{Engine, Mode};
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_slot::{Millis, SLOT_COUNT, Slot};

@@ -9,7 +9,7 @@ use crate::Engine;
 use crate::keys::db::Observers;
 use crate::keys::db::{Db, ExpiredKeys, Key};
 use crate::keys::expire::ExpireCursor;
-use crate::push::events::EventClass;
+use crate::notify::events::EventClass;
 use tessera_collections::{Collection, Hash};
 use tessera_log::WriteBatch;
 use tessera_memory::Scope;

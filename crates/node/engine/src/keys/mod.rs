@@ -9,6 +9,7 @@ pub mod payload;
 pub(crate) mod replica_keys;
 pub(crate) mod slot_offsets;
 pub mod time_form;
+pub(crate) mod ttl;
 pub(crate) mod typed;
 pub(crate) mod undo;
 

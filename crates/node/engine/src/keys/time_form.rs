@@ -61,17 +61,17 @@ impl TimeForm {
 
 /// On which present expiry the new one depends.
 #[derive(Clone, Copy, Default)]
-pub struct Conditions {
+pub struct ExpiryConditions {
     none: bool,
     some: bool,
     later: bool,
     earlier: bool,
 }
 
-impl Conditions {
+impl ExpiryConditions {
     /// Reads the options among these arguments.
-    pub fn parse(args: Args<'_>, range: Range<usize>) -> Result<Conditions, Fail> {
-        let mut conditions = Conditions::default();
+    pub fn parse(args: Args<'_>, range: Range<usize>) -> Result<ExpiryConditions, Fail> {
+        let mut conditions = ExpiryConditions::default();
         for at in range {
             let condition = if args.is(at, "nx") {
                 &mut conditions.none

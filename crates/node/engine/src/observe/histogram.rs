@@ -42,7 +42,7 @@ fn longest(place: usize) -> u64 {
 impl Histogram {
     /// Adds calls that took so long each. Only the thread of these counts does so.
     pub(crate) fn add(&self, nanos: u64, calls: u64) {
-        crate::observe::stats::bump(&self.0[place(nanos)], calls);
+        crate::stats::bump(&self.0[place(nanos)], calls);
     }
 
     pub(crate) fn reset(&self) {

@@ -70,7 +70,7 @@ pub type Ranking = Vec<(Vec<u8>, u64)>;
 
 /// A search, under way or over.
 #[derive(Debug)]
-pub struct Search {
+pub struct Sampling {
     /// What the client has asked for.
     pub wanted: Wanted,
     /// When it started.
@@ -83,14 +83,14 @@ pub struct Search {
     tables: Box<[Mutex<Table>]>,
 }
 
-impl Search {
+impl Sampling {
     /// For clients of so many threads.
-    pub fn new(wanted: Wanted, cpu_before: CpuTime, threads: usize, now: Millis) -> Search {
+    pub fn new(wanted: Wanted, cpu_before: CpuTime, threads: usize, now: Millis) -> Sampling {
         let ends = if wanted.duration == 0 { u64::MAX } else { now.0 + wanted.duration };
         let places = wanted.count * PLACES_PER_KEY;
         let table = |thread: usize| Mutex::new(Table::new(places, thread as u64 + 1));
         let tables = (0..threads.max(1)).map(table).collect();
-        Search { wanted, started: now, cpu_before, ends: AtomicU64::new(ends), tables }
+        Sampling { wanted, started: now, cpu_before, ends: AtomicU64::new(ends), tables }
     }
 
     /// Whether it goes on.
@@ -270,14 +270,14 @@ pub(super) enum Noted {
 /// The last search for hot keys, if there was one.
 #[derive(Default, Debug)]
 pub struct HotKeys {
-    search: ArcSwapOption<Search>,
+    search: ArcSwapOption<Sampling>,
     /// Each call is timed for its sake.
     is_timing: AtomicBool,
 }
 
 impl HotKeys {
     /// The last search.
-    pub fn search(&self) -> Option<Arc<Search>> {
+    pub fn search(&self) -> Option<Arc<Sampling>> {
         self.search.load_full()
     }
 
@@ -292,7 +292,7 @@ impl HotKeys {
     }
 
     /// Begins one, or (`None`) forgets the last.
-    pub fn set(&self, search: Option<Search>) {
+    pub fn set(&self, search: Option<Sampling>) {
         self.is_timing.store(search.is_some(), Relaxed);
         self.search.store(search.map(Arc::new));
     }
@@ -355,7 +355,7 @@ mod tests {
     #[test]
     fn a_search_ends_at_its_time_or_before() {
         let wanted = Wanted { duration: 1000, count: 1, ratio: 1, ..Wanted::default() };
-        let search = || Search::new(wanted.clone(), CpuTime::default(), 2, Millis(5000));
+        let search = || Sampling::new(wanted.clone(), CpuTime::default(), 2, Millis(5000));
         let hot = HotKeys::default();
         assert!(!hot.stop(Millis(5000)));
         hot.set(Some(search()));

@@ -22,16 +22,12 @@ pub mod hot_keys;
 pub mod latency;
 pub(crate) mod monitor;
 pub mod overhead;
-pub(crate) mod peak;
 pub(crate) mod slot_figures;
 pub mod slot_use;
 pub(crate) mod spanning;
-pub mod stats;
-pub(crate) mod ttl;
 pub mod working;
 
-use crate::exec::iteration::CallContext;
-use crate::exec::transaction::Queued;
+use crate::iteration::CallContext;
 use crate::{ClientInfo, Engine};
 use command_log::{About, CommandLog, Entry};
 use hot_keys::{HotKeys, Noted};
@@ -39,6 +35,7 @@ use latency::{Latency, Sample};
 use monitor::Monitors;
 use tessera_config::Config;
 use tessera_slot::Millis;
+use tessera_table::OwnedArgs;
 use tessera_table::{Args, Command, Flags};
 
 /// The text shown in place of a secret argument.
@@ -60,7 +57,7 @@ pub struct Observed {
     /// The scripts that have spanned shards.
     pub spanning_scripts: spanning::SpanningScripts,
     /// The average times to live.
-    pub ttls: ttl::Ttls,
+    pub ttls: crate::keys::ttl::Ttls,
     /// Each slot's bytes and load.
     pub slots: slot_figures::SlotFigures,
     /// The statistics of active defragmentation.
@@ -159,7 +156,8 @@ pub struct FinishedCall<'a> {
 
 /// A call that has run and whose client waits for the reply.
 pub struct WaitingCall {
-    call: Queued,
+    index: u32,
+    args: OwnedArgs,
     nanos: u64,
     request: usize,
 }
@@ -174,16 +172,12 @@ impl WaitingCall {
     /// Keeps a call.
     pub fn of(call: &FinishedCall<'_>) -> WaitingCall {
         let &FinishedCall { index, args, nanos, request, .. } = call;
-        WaitingCall {
-            call: Queued::new(tessera_table::index::entry(index), index, args),
-            nanos,
-            request,
-        }
+        WaitingCall { index, args: OwnedArgs::new(args), nanos, request }
     }
 
     /// The call when its client is answered: after so many more nanoseconds, in so many bytes.
     pub fn finish(&self, nanos: u64, reply: usize) -> FinishedCall<'_> {
-        let (index, args) = (self.call.index, self.call.args());
+        let (index, args) = (self.index, self.args.args());
         let nanos = self.nanos + nanos;
         FinishedCall { index, args, nanos, request: self.request, reply, is_nested: false }
     }

@@ -9,8 +9,7 @@
 //! A monitor on a proxy port listens at every node over a link, its own node included.
 
 use super::cluster_wide::is_of_application;
-use crate::push::outbox;
-use crate::push::outbox::{Audience, Held};
+use crate::notify::outbox::{self, Audience, Held};
 use crate::push::pubsub::{Kind, Subscribers};
 use crate::{Db, Engine, Mode, Outcome, Session};
 use parking_lot::Mutex;

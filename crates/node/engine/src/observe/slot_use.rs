@@ -7,7 +7,7 @@
 //! Brief commands of the same name in a row are timed together. One of them is drawn, and its slot
 //! is charged for the row. So the sum of all slots is exact, and each slot is right on average.
 
-use crate::exec::context::Propagate;
+use crate::context::Propagate;
 use crate::keys::db::Locks;
 use crate::{Cx, Db, Engine, Outcome, ReplyMode, Session};
 use parking_lot::Mutex;

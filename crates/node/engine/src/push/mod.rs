@@ -1,12 +1,12 @@
 //! Messages that a client has not asked for: pub/sub, keyspace events, invalidations and
 //! maintenance notifications.
 
-pub(crate) mod events;
 pub(crate) mod maintenance;
-pub(crate) mod outbox;
 pub mod pubsub;
 pub(crate) mod relay;
 pub mod tracking;
+
+use crate::notify::events;
 
 /// The sources of messages that clients get unasked.
 pub struct Push {

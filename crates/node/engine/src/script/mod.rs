@@ -28,7 +28,7 @@ pub use functions::RestorePolicy;
 pub use functions::{Functions, StagedLibraries};
 pub(crate) use reach::{Reach, ReachingGuard};
 pub use run::suspended::{ScriptStep, SuspendedScript};
-pub use run::{Mode, call, declared_keys, eval, load};
+pub use run::{EvalOptions, call, declared_keys, eval, load};
 
 /// The scripts and the function libraries.
 #[derive(Default)]

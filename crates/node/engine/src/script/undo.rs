@@ -9,10 +9,10 @@
 //! A script that a proxy port has forwarded always has one. It is rolled back if it reaches for a
 //! key of another shard.
 
-use crate::exec::execute::PROPAGATED;
+use crate::context::PROPAGATED;
 use crate::keys::db::Locks;
 use crate::keys::undo::Undo;
-use crate::push::outbox;
+use crate::notify::outbox;
 use crate::{Db, Engine, Mode, Session};
 use std::cell::Cell;
 use tessera_log::MemoryUse;

@@ -13,7 +13,7 @@ use crate::client::acl::own::file_lines;
 use crate::client::directives;
 use crate::client::shared::change::{Change, not_shared};
 use crate::client::shared::report::Report;
-use crate::indexes::job::{Driver, Job, Source};
+use crate::indexes::job::{Driver, SearchJob, Source};
 use crate::indexes::memory::QueryMemory;
 use crate::migration::by_key::Migration;
 use crate::{ClientInfo, Cx, DebugRequest, DelayedReply, Engine, FailoverRequest};
@@ -72,7 +72,7 @@ pub enum Task {
     /// The client's user, and its SENTINEL or PUBLISH to a Sentinel.
     Sentinel(Vec<u8>, Vec<Vec<u8>>),
     /// A search command, or the request of its coordinator.
-    Search(Box<Job>),
+    Search(Box<SearchJob>),
 }
 
 /// A task, and where its reply belongs.
@@ -229,7 +229,7 @@ fn count_failure(engine: &Engine, thread: usize, index: usize, reply: &[u8]) {
     if let Some(error) = reply.strip_prefix(b"-") {
         let stats = engine.stats.thread(thread);
         engine.stats.note_error(stats, error);
-        crate::observe::stats::bump(&stats.by_command[index].failed, 1);
+        crate::stats::bump(&stats.by_command[index].failed, 1);
     }
 }
 

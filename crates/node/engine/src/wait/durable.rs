@@ -8,7 +8,7 @@
 //! Not here: the waiting itself, which the driver does ([`crate::Session::depends`]).
 
 use crate::keys::db::Locks;
-use crate::push::outbox;
+use crate::notify::outbox;
 use crate::{Engine, Mode, Session};
 use tessera_slot::{Offset, Slot, SlotState};
 use tessera_table::Flags;

@@ -1,7 +1,7 @@
 //! CLIENT PAUSE: for a while no client's commands are run, or none that write. Nothing expires
 //! meanwhile, so that the data does not change at all.
 
-use crate::exec::execute::PROPAGATED;
+use crate::context::PROPAGATED;
 use crate::{Engine, Mode};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};

@@ -6,7 +6,7 @@ use crate::hub::Hub;
 use crate::link::{Arrived, SLOW_SEARCH, Unreachable};
 use crate::task::{Failure, Task, Ticket};
 use crate::{LinkId, reply};
-use tessera_engine::indexes::job::Purpose;
+use tessera_engine::indexes::job::SearchKind;
 use tessera_engine::{ABANDONED, timeout_error};
 use tessera_memory::Shortage;
 use tessera_peer::search::{self as wire, Request, Response};
@@ -121,7 +121,9 @@ fn lack_of_room(hub: &Hub, room: &mut Option<&mut PartsRoom<'_>>) -> Option<Miss
 /// If only the reply makes a request worthwhile: the milliseconds that its query took before it.
 fn age_of_query(request: &Request) -> Option<u64> {
     match request {
-        Request::Part(part) if Purpose::of(part.command.call.args()) == Some(Purpose::Delete) => {
+        Request::Part(part)
+            if SearchKind::of(part.command.call.args()) == Some(SearchKind::Delete) =>
+        {
             None
         }
         Request::Part(part) => Some(part.elapsed),

@@ -9,7 +9,7 @@ use crate::LinkId;
 use crate::hub::Hub;
 use crate::task::{Failure, Task};
 use std::sync::Arc;
-use tessera_engine::indexes::job::Purpose;
+use tessera_engine::indexes::job::SearchKind;
 use tessera_engine::{GatherTurn, Handover, UNRESERVED_BYTES};
 use tessera_indexer::RESULT_TOO_LARGE;
 use tessera_memory::{Consumer, LONGEST_WAIT_MS, Owner, Reservation, Shortage};
@@ -104,7 +104,7 @@ impl<'t> Query<'t> {
         let (mut catalog, parts) = self.rows().await?;
         let args = self.command.call.args();
         let most = self.task.shared.engine.config().network.proto_max_bulk_len.0;
-        if Purpose::of(args) == Some(Purpose::Series) && bytes_of(&parts) as u64 > most {
+        if SearchKind::of(args) == Some(SearchKind::Series) && bytes_of(&parts) as u64 > most {
             return Err(Failure::refused(RESULT_TOO_LARGE));
         }
         if args.is(0, "ft.spellcheck") && args.len() > 3 {

@@ -22,7 +22,7 @@ use crate::locator::Locator;
 use crate::task::{Failure, Task};
 use exchange::{Miss, ask};
 use merge::PartsRoom;
-use tessera_engine::indexes::job::Purpose;
+use tessera_engine::indexes::job::SearchKind;
 use tessera_peer::search::{self as wire, Command, Extras, Request, Response};
 use tessera_peer::wire::{ByteBuf, Call};
 use tessera_search::Catalog;
@@ -66,12 +66,13 @@ async fn run_with(
     call: &Call,
     defaults: Vec<(String, String)>,
 ) -> Result<Vec<u8>, Failure> {
-    let purpose = Purpose::of(call.args()).ok_or_else(|| Failure::refused("ERR syntax error"))?;
+    let purpose =
+        SearchKind::of(call.args()).ok_or_else(|| Failure::refused("ERR syntax error"))?;
     let mut query = Query::new(task, call);
-    if matches!(purpose, Purpose::Query | Purpose::Describe) {
+    if matches!(purpose, SearchKind::Query | SearchKind::Describe) {
         query.command.extras.defaults = defaults;
     }
-    if purpose == Purpose::Query {
+    if purpose == SearchKind::Query {
         let timeout = task.shared.engine.search_timeout(&query.command);
         query.deadline = timeout.map(|timeout| Millis(task.now().0.saturating_add(timeout)));
     }
@@ -79,25 +80,25 @@ async fn run_with(
         query.command.extras.library = task.caller.library;
     }
     match purpose {
-        Purpose::Change if call.args().is(0, "ft.synupdate") => {
+        SearchKind::Change if call.args().is(0, "ft.synupdate") => {
             // A shard of release 0.4.0 refuses this. It would not apply the synonyms.
             query.gather(None).await?;
             query.change_catalog().await
         }
-        Purpose::Change => query.change_catalog().await,
-        Purpose::Delete => {
+        SearchKind::Change => query.change_catalog().await,
+        SearchKind::Delete => {
             task.check_wanted()?;
             task.set_must_finish(true);
             query.gather(None).await?;
             query.locator.note_progress();
             query.change_catalog().await
         }
-        Purpose::Describe => {
+        SearchKind::Describe => {
             let catalog = query.current_catalog(false).await?;
             query.finish(query.own_node()?, catalog, Vec::new()).await
         }
-        Purpose::Query | Purpose::Series => query.merge().await,
-        Purpose::Cursor => {
+        SearchKind::Query | SearchKind::Series => query.merge().await,
+        SearchKind::Cursor => {
             let view = task.view().ok();
             let mut nodes = view.iter().flat_map(|view| &view.nodes).map(|node| node.id);
             let own = query.own_node()?;

@@ -12,7 +12,9 @@ use crate::link::{Lane, Unreachable};
 use crate::locator::Locator;
 use crate::task::{Failure, Lost, Task, Ticket, lost_link, takes_memory};
 use std::borrow::Cow;
-use tessera_peer::wire::{Anchor, ByteBuf, Call, Detour, Ended, Lock, Part, Response, Verb};
+use tessera_peer::wire::{
+    Anchor, ByteBuf, Call, Detour, Ended, Lock, Response, TransactionPart, Verb,
+};
 use tessera_slot::NodeId;
 
 impl Attempt<'_, '_> {
@@ -92,7 +94,7 @@ impl Attempt<'_, '_> {
         let Participant { effects, calls, events, .. } = &self.participants[&node];
         let needs_memory =
             self.transaction.effects_need_memory() && effects.iter().any(takes_memory);
-        let part = Cow::Owned(Part {
+        let part = Cow::Owned(TransactionPart {
             id: self.id,
             anchor: self.anchor_of(node),
             calls: effects.iter().chain(calls).cloned().collect(),

@@ -1,8 +1,8 @@
 //! The listeners of an I/O thread.
 
-use super::mailbox::Message;
 use super::thread::{IoThread, LISTENER};
 use crate::net::accept::{Listener, Transport, accept};
+use crate::server::mailbox::Message;
 use crate::system::logging::Limit;
 use tessera_engine::Mode;
 use tessera_platform::poll::EventFlags;

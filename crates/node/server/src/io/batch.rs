@@ -395,13 +395,7 @@ impl IoThread {
             let Some(conn) = self.conns.get_mut(index) else { continue };
             conn.go_on();
             let was_sending = conn.is_sending();
-            crate::replication::sender::command(
-                &self.server,
-                conn,
-                self.index,
-                self.clock.steady,
-                &command,
-            );
+            crate::io::sender::command(&self.server, conn, self.index, self.clock.steady, &command);
             if conn.is_sending() && !was_sending {
                 self.lists.senders.push(index);
             }

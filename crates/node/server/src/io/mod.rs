@@ -27,7 +27,6 @@ mod input;
 mod linger;
 mod links;
 mod long;
-mod mailbox;
 mod malformed;
 mod output;
 mod pipeline;
@@ -35,6 +34,7 @@ mod places;
 mod proxy;
 mod reading;
 mod replicas;
+mod sender;
 mod shared;
 mod spare;
 mod spread;
@@ -42,12 +42,10 @@ mod thread;
 mod timers;
 mod timing;
 mod waiting;
-mod wake;
 
 pub(crate) use conn::{Conn, State};
 pub(crate) use deliver::is_own;
 pub(crate) use drain::DrainStage;
-pub(crate) use mailbox::{Mailbox, Message};
 pub(crate) use thread::IoThread;
 
 #[cfg(test)]

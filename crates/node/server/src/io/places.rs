@@ -11,7 +11,7 @@ use super::conns::ConnId;
 use super::input::Parsed;
 use super::thread::IoThread;
 use crate::net::accept::{Place, PlaceKind, TOO_MANY_CLIENTS};
-use tessera_engine::Purpose;
+use tessera_engine::RequestKind;
 use tessera_table::Args;
 
 /// The places beyond `maxclients` on all threads, and the least on one.
@@ -109,15 +109,15 @@ impl IoThread {
         };
         match (purpose, conn.place.kind) {
             (None, _) => conn.pass_over(start, len),
-            (Some(Purpose::Administration), _) => conn.place.kind = PlaceKind::Operator,
-            (Some(Purpose::Login), _)
-            | (Some(Purpose::Ping | Purpose::Other), PlaceKind::Operator) => {}
+            (Some(RequestKind::Administration), _) => conn.place.kind = PlaceKind::Operator,
+            (Some(RequestKind::Login), _)
+            | (Some(RequestKind::Ping | RequestKind::Other), PlaceKind::Operator) => {}
             (Some(purpose), kind) => {
                 conn.refuse_place(engine.stats.thread(self.index));
                 conn.executed(start + len);
                 conn.mark_dirty(index, &mut self.lists.dirty);
                 // A replica begins with PING, and goes on after this error. So may a tool.
-                if purpose != Purpose::Ping && kind != PlaceKind::Operator {
+                if purpose != RequestKind::Ping && kind != PlaceKind::Operator {
                     conn.hold_up(State::Closing);
                 }
                 self.lists.ready.push(index);

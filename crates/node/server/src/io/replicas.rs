@@ -11,7 +11,7 @@ use super::conn::{Conn, State};
 use super::conns::ConnId;
 use super::input::Parsed;
 use super::thread::IoThread;
-use crate::replication::sender;
+use crate::io::sender;
 use tessera_engine::Mode;
 use tessera_table::Args;
 

@@ -7,8 +7,8 @@
 use super::conn::{Conn, State};
 use super::conns::ConnId;
 use super::drain::DrainStage;
-use super::mailbox::Message;
 use super::thread::IoThread;
+use crate::server::mailbox::Message;
 use crate::system::logging::limited;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_slot::Millis;

@@ -5,7 +5,7 @@ use super::conn::State;
 use super::drain::DRAIN_WAIT;
 use super::thread::IoThread;
 use super::waiting::RETRY;
-use crate::replication::sender::Next;
+use crate::io::sender::Next;
 use crate::system::logging::limited;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_engine::{ClientKind, Park};
@@ -160,7 +160,7 @@ impl IoThread {
         for index in self.lists.senders.clone() {
             let Some(conn) = self.conns.get_mut(index) else { continue };
             let (steady, config) = (self.clock.steady, &self.settings.config);
-            match crate::replication::sender::pump(&self.server, conn, self.index, steady, config) {
+            match crate::io::sender::pump(&self.server, conn, self.index, steady, config) {
                 Next::Stay => {
                     self.flush(index);
                     self.detach_replica(index);

@@ -8,7 +8,6 @@
 //!
 //! All of this may block, so it runs on the thread of `deferred.rs` with nothing locked.
 
-use crate::io::Message;
 use crate::monitoring::Service;
 use crate::net::accept::{
     Listener, Neighbours, Transport, bind_admin_socket, bind_clients, bind_tcp,
@@ -16,6 +15,7 @@ use crate::net::accept::{
 use crate::net::listeners::ListenerKind;
 use crate::net::tls::Prepared;
 use crate::server::Server;
+use crate::server::mailbox::Message;
 use crate::system::descriptors;
 use crate::system::descriptors::Raised;
 use crate::system::in_place;

@@ -11,10 +11,11 @@
 //! its locks until the process is gone. So no client, replica or file gets a part of its writes.
 
 use crate::bus::ClusterHandle;
-use crate::io::{DrainStage, Message};
+use crate::io::DrainStage;
 use crate::persistence::Saved;
 use crate::replication::failover::Failover;
 use crate::server::Server;
+use crate::server::mailbox::Message;
 use crate::system::time;
 use parking_lot::{Condvar, Mutex};
 use std::sync::Arc;

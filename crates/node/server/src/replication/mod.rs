@@ -1,10 +1,10 @@
-//! The drivers of replication: a primary's sender, a replica's receiver, and FAILOVER.
+//! The drivers of replication: a replica's receiver, the streams to replicas, and FAILOVER. A
+//! primary sends from the replica's connection (`io/sender.rs`).
 //!
 //! The protocol itself is in the crate `replication`.
 
 pub(crate) mod failover;
-mod modules;
+pub(crate) mod modules;
 pub(crate) mod receiver;
 pub(crate) mod role;
-pub(crate) mod sender;
 pub(crate) mod stream;

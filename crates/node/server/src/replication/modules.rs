@@ -26,7 +26,7 @@ static UNUSED: Mutex<[Unused; TYPE_COUNT]> =
     Mutex::new([Unused { made: 0, from: Offset(0) }; TYPE_COUNT]);
 
 /// The reason for the log.
-pub(super) fn lacks(name: &str) -> String {
+pub(crate) fn lacks(name: &str) -> String {
     format!(
         "it may lack the type {name}, which this node has values of. Upgrade it, or set \
          replicas-have-modules if it has that module"
@@ -71,11 +71,11 @@ impl Drop for Missing {
 
 /// The types that one replica lacks.
 #[derive(Default)]
-pub(super) struct MissingTypes(Vec<Missing>);
+pub(crate) struct MissingTypes(Vec<Missing>);
 
 impl MissingTypes {
     /// Lets the replica have a resync, or fails with the name of a missing type that has values.
-    pub(super) fn admit(
+    pub(crate) fn admit(
         &mut self,
         engine: &Arc<Engine>,
         session: &ReplicaSession,
@@ -96,19 +96,19 @@ impl MissingTypes {
     }
 
     /// Lifts the restrictions for which the operator now vouches.
-    pub(super) fn reconfigure(&mut self, config: &Config) {
+    pub(crate) fn reconfigure(&mut self, config: &Config) {
         if config.replication.replicas_have_modules {
             self.0.retain(|missing| !missing.may_be_vouched_for);
         }
     }
 
     /// The offset from which the log has no commands of the missing types.
-    pub(super) fn resumable_from(&self) -> Offset {
+    pub(crate) fn resumable_from(&self) -> Offset {
         self.0.iter().map(|missing| missing.unused.from).max().unwrap_or(Offset(0))
     }
 
     /// The name of a missing type of which a value has been made since the resync.
-    pub(super) fn used(&self) -> Option<&'static str> {
+    pub(crate) fn used(&self) -> Option<&'static str> {
         let used = self.0.iter().find(|it| it.module_type.census().made != it.unused.made);
         used.map(|missing| missing.module_type.name())
     }

@@ -19,7 +19,7 @@ mod writes;
 
 use super::source::{Holder, SlotSource, SourceEvent, SourceOrder, SourceView, may_lack};
 use crate::source::SourceEnd;
-use crate::source::word::TargetWord;
+use crate::source::TargetWord;
 use brake::{Backlog, Brake, Verdict};
 pub use outbox::Outbox;
 use std::collections::VecDeque;

@@ -17,7 +17,7 @@
 
 mod by_epoch;
 mod release;
-pub mod word;
+mod word;
 
 use by_epoch::Question;
 use release::Released;

@@ -4,7 +4,7 @@
 use super::combine::{BITOP, bitop};
 use super::{BITMAP, WRITE};
 use crate::string::string_of;
-use tessera_engine::exec::context::Propagate;
+use tessera_engine::context::Propagate;
 use tessera_engine::{CommandEntry, Cx, Db};
 use tessera_store::{Lookup, NewValue, Value};
 use tessera_table::{Args, Done, KeyUse};

@@ -1,9 +1,9 @@
 //! Positions on the earth: sorted sets whose scores are geohashes of 52 bits.
 
 mod add;
+mod nearby;
 mod options;
 mod read;
-mod search;
 
 use tessera_collections::parse_double;
 use tessera_engine::CommandEntry;
@@ -20,12 +20,12 @@ pub(crate) const COMMANDS: &[CommandEntry] = &[
     read::GEOPOS,
     read::GEODIST,
     read::GEOHASH,
-    search::GEOSEARCH,
-    search::GEOSEARCHSTORE,
-    search::GEORADIUS,
-    search::GEORADIUS_RO,
-    search::GEORADIUSBYMEMBER,
-    search::GEORADIUSBYMEMBER_RO,
+    nearby::GEOSEARCH,
+    nearby::GEOSEARCHSTORE,
+    nearby::GEORADIUS,
+    nearby::GEORADIUS_RO,
+    nearby::GEORADIUSBYMEMBER,
+    nearby::GEORADIUSBYMEMBER_RO,
 ];
 
 /// Longitude and latitude at argument `at` and behind it, in degrees.

@@ -4,7 +4,7 @@ use super::delete::removed;
 use super::field_args::{Fields, fields_word, moment, options_first};
 use super::{HASH, WRITE_FAST, propagate};
 use tessera_collections::Hash;
-use tessera_engine::keys::time_form::{Conditions, TimeForm};
+use tessera_engine::keys::time_form::{ExpiryConditions, TimeForm};
 use tessera_engine::{CommandEntry, Cx, Db, Handler};
 use tessera_slot::Millis;
 use tessera_table::{Args, Done, KeyUse, Touches};
@@ -62,7 +62,7 @@ fn set_expiry(
     name: &'static str,
 ) -> Done {
     let word = fields_word(args, 3)?;
-    let conditions = Conditions::parse(args, 3..word)?;
+    let conditions = ExpiryConditions::parse(args, 3..word)?;
     let fields = Fields::at(args, word + 1)?;
     let at = moment(form, args.at(2), db.now, name)?;
     let (key, as_of, is_past) = (args.at(1), db.field_time(), db.is_past(at));

@@ -7,7 +7,7 @@ use tessera_engine::client::acl::Pass;
 use tessera_engine::{Cx, Db, EventClass, Key};
 use tessera_store::Entry;
 use tessera_table::{Args, Done, Fail};
-use tessera_timeseries::{Part, Query, Series};
+use tessera_timeseries::{FoundSeries, Query, Series};
 
 /// The keys that a label query reads.
 pub trait SeriesSource {
@@ -23,7 +23,7 @@ pub struct LabelQuery {
     /// The query.
     pub query: Query,
     /// The series found so far.
-    pub part: Part,
+    pub part: FoundSeries,
 }
 
 impl LabelQuery {
@@ -32,7 +32,7 @@ impl LabelQuery {
         let query = Query::parse(&args.to_vec());
         let name = || String::from_utf8_lossy(args.at(0)).to_lowercase();
         let query = query.map_err(|error| host::fail_of(error, name()))?;
-        Ok(LabelQuery { query, part: Part::default() })
+        Ok(LabelQuery { query, part: FoundSeries::default() })
     }
 
     /// The keys that may match. They are copied, since the index's locks come after the slots'.

@@ -3,7 +3,7 @@
 use super::compare::Comparison;
 use super::expiry_options::ExpiryOption;
 use super::{OVERWRITE, STRING, WRITE, WRITE_FAST, reply_string, string_of};
-use tessera_engine::exec::context::PlainSet;
+use tessera_engine::context::PlainSet;
 use tessera_engine::keys::time_form::TimeForm;
 use tessera_engine::{CommandEntry, Cx, Db, EventClass};
 use tessera_slot::Millis;

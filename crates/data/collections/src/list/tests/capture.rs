@@ -9,11 +9,11 @@ use std::time::Duration;
 /// A step of a capture; whether there is more.
 fn step(list: &mut List, budget: usize, shown: &mut Shown) -> bool {
     list.capture_step(budget, &mut |part| match part {
-        Part::Length(length) => {
+        ValuePart::Length(length) => {
             assert_eq!(shown.length, None, "the length is shown once");
             shown.length = Some(length as usize);
         }
-        Part::ListNode(node) => shown.take(node),
+        ValuePart::ListNode(node) => shown.take(node),
         other => panic!("no part of a list: {other:?}"),
     })
 }
@@ -200,7 +200,7 @@ fn large_elements_are_moved_aside_and_not_copied() {
     list.pop(End::Right, limits, |_| ());
     let mut after = Vec::new();
     while list.capture_step(0, &mut |part| {
-        if let Part::ListNode(NodeRef::Plain(text)) = part {
+        if let ValuePart::ListNode(NodeRef::Plain(text)) = part {
             after.push(text.as_ptr() as usize);
         }
     }) {}

@@ -56,7 +56,7 @@ pub(super) fn check(operations: &[Operation]) -> Vec<String> {
 
 fn check_key(history: &[&Operation]) -> Option<String> {
     let steps = steps(history);
-    let mut search = Search { steps: &steps, seen: HashSet::new(), stuck_at: 0 };
+    let mut search = OrderFinder { steps: &steps, seen: HashSet::new(), stuck_at: 0 };
     if search.from(vec![false; steps.len()], Model::default()) {
         return None;
     }
@@ -151,14 +151,14 @@ impl Model {
 }
 
 /// A depth-first search for an order.
-struct Search<'a> {
+struct OrderFinder<'a> {
     steps: &'a [Step<'a>],
     seen: HashSet<(Vec<bool>, Model)>,
     /// The latest reply that the search has come to.
     stuck_at: u64,
 }
 
-impl Search<'_> {
+impl OrderFinder<'_> {
     /// Whether the steps that are not taken yet can follow in some order.
     fn from(&mut self, mut taken: Vec<bool>, model: Model) -> bool {
         let steps = self.steps;

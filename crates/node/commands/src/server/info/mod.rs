@@ -1,7 +1,7 @@
 //! INFO: the state of the server, by section.
 
 pub(crate) mod key_sizes;
-pub mod sections;
+mod sections;
 
 use super::{ALWAYS, SERVER};
 use sections::SECTIONS;

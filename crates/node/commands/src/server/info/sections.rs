@@ -3,7 +3,7 @@
 use super::{Lines, Section};
 use std::time::Duration;
 use tessera_engine::observe::overhead;
-use tessera_engine::observe::stats::CommandSums;
+use tessera_engine::stats::CommandSums;
 use tessera_engine::{CertificateStatus, Db, PrimaryStatus};
 use tessera_metrics::{self as metrics, Source};
 use tessera_resp::{Protocol, Reply, Span};

@@ -229,7 +229,7 @@ fn diagnosis(all: &Overhead, clients: u64, replicas: u64) -> String {
 fn shortage(all: &Overhead) -> Option<String> {
     let (largest, bytes) = all.uses.iter().max_by_key(|(_, bytes)| *bytes)?;
     let [working, budget, bytes] =
-        [all.working, all.budget, *bytes].map(crate::server::info::sections::human);
+        [all.working, all.budget, *bytes].map(crate::server::info::human);
     (all.working > all.budget || all.waiters > 0).then(|| {
         format!(
             "Working memory: {working} are in use, the budget is {budget}, and {} request(s) \

@@ -1,7 +1,7 @@
 //! Clients that are a user by the certificate which they have shown (`tls-auth-clients-user`).
 
 use super::log::{Context, Entry, Reason};
-use crate::observe::stats::ThreadStats;
+use crate::stats::ThreadStats;
 use crate::{Engine, Session};
 use tessera_slot::Millis;
 

@@ -16,7 +16,6 @@ pub(crate) mod certificate;
 mod log;
 pub(crate) mod own;
 mod pass;
-mod revoke;
 
 pub(crate) use access::DeniedCall;
 pub(crate) use log::{Context, Log};
@@ -332,7 +331,7 @@ impl Engine {
         account.set(user);
         self.acl.note_change();
         drop(accounts);
-        revoke::revoke(self, thread, name, &account.user());
+        self.revoke(thread, name, &account.user());
     }
 
     /// Puts these users in the place of all that there are, and gives the names of those that are
@@ -361,7 +360,7 @@ impl Engine {
         drop(accounts);
         let connected = self.clients.connected_users();
         for account in kept.iter().filter(|account| connected.contains(&*account.name)) {
-            revoke::revoke(self, thread, &account.name, &account.user());
+            self.revoke(thread, &account.name, &account.user());
         }
         gone
     }

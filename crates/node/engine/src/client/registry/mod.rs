@@ -1,15 +1,14 @@
 //! The clients of the server, as CLIENT LIST and CLIENT KILL see them.
 
 mod filter;
-mod parts;
 
-pub use filter::ClientFilter;
-pub use filter::Condition;
-pub use parts::{
+pub use crate::client_info::{
     AckWait, ClientActivity, ClientBuffers, ClientOptions, ClientSocket, ClientTransaction,
     ClientWait,
 };
-use parts::{ClientSubscriptions, ClientTracking, TRACKING_LETTERS};
+use crate::client_info::{ClientSubscriptions, ClientTracking, TRACKING_LETTERS};
+pub use filter::ClientFilter;
+pub use filter::Condition;
 
 use crate::RecentPeak;
 use parking_lot::Mutex;

@@ -8,23 +8,24 @@ use super::run::Memory;
 use super::{Served, Serving};
 use crate::client::remote::Ending;
 use crate::keys::db::Db;
-use crate::push::events::{EventClass, Notifier};
+use crate::notify::events::{EventClass, Notifier};
 use crate::{Engine, Mode, Session};
 use std::borrow::Cow;
 use std::sync::Arc;
 use tessera_cluster::ViewRole;
 use tessera_config::Config;
 use tessera_config::table::general::PropagationErrorBehavior;
-use tessera_peer::transactions::{Decision, KEPT_REPLIES, Prepared, Record, UnreadableRecord};
+use tessera_peer::transactions::{Decision, KEPT_REPLIES, PreparedPart, Record, UnreadableRecord};
 use tessera_peer::wire::{
-    Anchor, ByteBuf, Call, Detour, Ended, NOT_FREE, Part, Relay, Response, TransactionId, Unsettled,
+    Anchor, ByteBuf, Call, Detour, Ended, NOT_FREE, Relay, Response, TransactionId,
+    TransactionPart, Unsettled,
 };
 use tessera_resp::Protocol;
 use tessera_slot::{Millis, Slot, SlotState};
 
 impl Serving<'_, '_, '_> {
     /// Logs a part. From then on its calls cannot be refused.
-    pub(super) fn prepare(&mut self, part: Part, decider: Anchor) -> Served {
+    pub(super) fn prepare(&mut self, part: TransactionPart, decider: Anchor) -> Served {
         self.check_part(&part)?;
         if self.engine.mode().intersects(Mode::STOPPING) {
             return Err(Detour::Down(tessera_peer::wire::STOPPING.to_owned()));
@@ -32,7 +33,7 @@ impl Serving<'_, '_, '_> {
         let scope = self.engine.transactions.lock().begin(part.id).cloned().ok_or(Detour::Lost)?;
         let now = self.time_of(part.id);
         let is_resp3 = self.protocol == Protocol::Resp3;
-        self.log(Record::Prepare(Arc::new(Prepared {
+        self.log(Record::Prepare(Arc::new(PreparedPart {
             part,
             scope,
             decider,
@@ -43,20 +44,20 @@ impl Serving<'_, '_, '_> {
     }
 
     /// Runs the decider's part. Its writes and the decision are one atomic batch.
-    pub(super) fn decide(&mut self, part: Part, prepared: Vec<Anchor>) -> Served {
+    pub(super) fn decide(&mut self, part: TransactionPart, prepared: Vec<Anchor>) -> Served {
         // The other parts stay prepared during a pause, and are not logged again at each try.
         self.check_part(&part).map_err(|detour| match detour {
             Detour::Down(why) if why == NOT_FREE => Detour::Busy,
             other => other,
         })?;
-        let Part { id, anchor, calls, events } = part;
+        let TransactionPart { id, anchor, calls, events } = part;
         self.engine.transactions.lock().begin(id).ok_or(Detour::Lost)?;
         let decision = Some(Decision { id, anchor, prepared });
         let ending = Ending { id, anchor, decision, events };
         self.run_part(&calls, self.time_of(id), ending).map(Response::Replies)
     }
 
-    fn check_part(&mut self, part: &Part) -> Result<(), Detour> {
+    fn check_part(&mut self, part: &TransactionPart) -> Result<(), Detour> {
         self.check_role(true)?;
         self.check_cut()?;
         if self.engine.mode().intersects(Mode::CLUSTER_DOWN) {

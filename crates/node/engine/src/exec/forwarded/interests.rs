@@ -10,10 +10,10 @@ use tessera_slot::Millis;
 use tessera_store::SharedGuard;
 
 /// The tracking of a remote session. Each request says whether its reads count.
-pub(super) fn tracking_mode(noloop: bool, prefixes: Option<&[ByteBuf]>) -> tracking::Mode {
+pub(super) fn tracking_mode(noloop: bool, prefixes: Option<&[ByteBuf]>) -> tracking::TrackingMode {
     let choice = if prefixes.is_some() { Choice::All } else { Choice::OptIn };
     let prefixes = prefixes.map(|all| all.iter().map(|prefix| prefix[..].into()).collect());
-    tracking::Mode { redirect: 0, choice, noloop, prefixes, caching: false }
+    tracking::TrackingMode { redirect: 0, choice, noloop, prefixes, caching: false }
 }
 
 /// Forgets all that a remote session has here.

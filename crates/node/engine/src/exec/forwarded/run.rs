@@ -2,8 +2,9 @@
 
 use super::{Served, Serving};
 use crate::client::remote::DroppedReply;
+use crate::context::PROPAGATED;
 use crate::exec::admission;
-use crate::exec::execute::{PROPAGATED, Refusal};
+use crate::exec::execute::Refusal;
 use crate::exec::route::Route;
 use crate::exec::transaction::{Transaction, exec};
 use crate::keys::evict::{self, Room};

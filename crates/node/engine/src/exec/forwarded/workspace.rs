@@ -9,7 +9,7 @@ use super::{Served, Serving};
 use crate::Engine;
 use crate::client::remote::Workspace;
 use crate::keys::db::{Hashes, Locks};
-use crate::push::outbox::{self, Held};
+use crate::notify::outbox::{self, Held};
 use tessera_log::WriteBatch;
 use tessera_memory::Scope;
 use tessera_peer::wire::{

@@ -7,7 +7,7 @@ use super::order::{self, Holding, Order};
 use super::{Source, Transaction};
 use crate::exec::execute::Refusal;
 use crate::exec::route::{NEEDS_ALL_SHARDS, Route};
-use crate::indexes::job::Job;
+use crate::indexes::job::SearchJob;
 use crate::wait::deferred::{self, Deferred, Gap, Task};
 use crate::{DelayedReply, Engine, Iteration, Mode, Park, Session};
 use tessera_collections::Kind;
@@ -54,9 +54,9 @@ impl Transaction {
         while let Some((at, call)) = self.early.left.as_ref().and_then(|left| left.last()) {
             let index = self.queue[*at].index as usize;
             let counters = &engine.stats.thread(iteration.thread).by_command[index];
-            crate::observe::stats::bump(&counters.calls, 1);
+            crate::stats::bump(&counters.calls, 1);
             self.early.has_begun |= order::is_change(call);
-            let job = Job::of_client(engine, session, call.clone(), protocol);
+            let job = SearchJob::of_client(engine, session, call.clone(), protocol);
             let gaps = vec![Gap { at: 0, index, task: Task::Search(Box::new(job)) }];
             let offset = session.last_write;
             let reply = DelayedReply { offset, ..DelayedReply::default() };

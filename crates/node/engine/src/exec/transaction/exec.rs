@@ -6,10 +6,11 @@ use super::scripts::Savepoint;
 use super::slot_edits::SlotEdits;
 use super::{Queued, Source, Transaction, conditions, room, scripts};
 use crate::client::acl::{Context, DeniedCall, access};
-use crate::exec::execute::{Called, Refusal};
+use crate::context::{Called, Holds};
+use crate::exec::execute::Refusal;
 use crate::exec::forwarded::placement::{Used, wait_for};
 use crate::exec::forwarded::{end_part, record_end, send_events};
-use crate::exec::redirect::{Call, GUARDED, Holds};
+use crate::exec::redirect::{Call, GUARDED};
 use crate::keys::db::{Db, ExpiredKeys, Hashes, Locks};
 use crate::keys::evict;
 use crate::script::undo;
@@ -98,7 +99,7 @@ pub(crate) fn exec<'k>(
     match ran {
         Ok(ran) => {
             session.was_rolled_back = false;
-            crate::observe::stats::bump(&counters.calls, 1);
+            crate::stats::bump(&counters.calls, 1);
             let concerns_cluster = transaction.concerns_cluster() && !session.is_primary;
             reply_to_exec(engine, iteration, session, reply, start, ran, concerns_cluster)
         }
@@ -154,10 +155,7 @@ fn reply_to_exec(
 fn fail_broken(engine: &Engine, iteration: &Iteration<'_>, index: u32, reply: &mut Reply) {
     let text = "EXECABORT Transaction discarded because of previous errors.";
     engine.stats.count_error(iteration.thread, text.as_bytes());
-    crate::observe::stats::bump(
-        &engine.stats.thread(iteration.thread).by_command[index as usize].failed,
-        1,
-    );
+    crate::stats::bump(&engine.stats.thread(iteration.thread).by_command[index as usize].failed, 1);
     reply.error(text);
 }
 
@@ -266,7 +264,7 @@ fn run_whole<'w>(
         db.unwatch_all(session);
     }
     if mode.intersects(Mode::IN_SYNC) {
-        crate::push::outbox::open();
+        crate::notify::outbox::open();
     }
     if session.remote.is_some() {
         send_events(engine, iteration.config, session);

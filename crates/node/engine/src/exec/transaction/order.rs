@@ -7,7 +7,7 @@
 //!
 //! Deliberately not here: running the commands (`early.rs`, and `tessera-proxy`).
 
-use crate::indexes::job::Purpose;
+use crate::indexes::job::SearchKind;
 use crate::migration::arguments::Options;
 use crate::{Engine, Route};
 use std::collections::{BTreeMap, BTreeSet};
@@ -158,7 +158,7 @@ impl Order<'_> {
 /// Whether a command that has run before the atomic part has left an effect.
 pub fn is_change(call: &Call) -> bool {
     call.entry().is_some_and(|(command, _)| command.flags.intersects(Flags::WRITE | Flags::ADMIN))
-        || Purpose::of(call.args()) == Some(Purpose::Cursor)
+        || SearchKind::of(call.args()) == Some(SearchKind::Cursor)
 }
 
 /// The reply to an EXEC whose atomic part has not run, after a change has.
@@ -205,16 +205,16 @@ impl Step<'_> {
             };
             Subject::Values(Values { db: 0, keys: KeySet::Documents { prefixes, other }, deletes })
         };
-        let purpose = Purpose::of(args);
+        let purpose = SearchKind::of(args);
         let subject = match purpose {
-            Some(Purpose::Query) => documents(false),
-            Some(Purpose::Delete) => documents(true),
-            Some(Purpose::Series) => {
+            Some(SearchKind::Query) => documents(false),
+            Some(SearchKind::Delete) => documents(true),
+            Some(SearchKind::Series) => {
                 Subject::Values(Values { db, keys: KeySet::Series, deletes: false })
             }
             _ => Subject::Catalog,
         };
-        if matches!(purpose, Some(Purpose::Change | Purpose::Delete))
+        if matches!(purpose, Some(SearchKind::Change | SearchKind::Delete))
             && let Ok(changes) = catalogs[1].changes_of(&args.to_vec(), 0)
         {
             catalogs[1].apply(changes);

@@ -2,8 +2,8 @@
 
 use super::{Queued, Transaction, exec};
 use crate::client::acl::access;
+use crate::context::Holds;
 use crate::exec::execute::{Prepared, Refusal};
-use crate::exec::redirect::Holds;
 use crate::exec::route::Route;
 use crate::observe::monitor::Origin;
 use crate::{Engine, Iteration, Mode, Outcome, Session};

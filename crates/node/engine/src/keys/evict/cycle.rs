@@ -4,7 +4,7 @@ use super::pool::{Choice, Policy, Victim};
 use super::{Room, usage};
 use crate::keys::db::deletion;
 use crate::keys::expire;
-use crate::push::events::{EventClass, Notifier};
+use crate::notify::events::{EventClass, Notifier};
 use crate::{Engine, Mode};
 use tessera_config::Config;
 use tessera_slot::{Millis, Slot};

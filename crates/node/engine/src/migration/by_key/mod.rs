@@ -20,7 +20,7 @@ mod large;
 
 use crate::keys::db::{Key, Locks, deletion};
 use crate::keys::payload::payload_of;
-use crate::push::events::EventClass;
+use crate::notify::events::EventClass;
 use crate::{Engine, Iteration, Mode, Session};
 pub use doubts::Doubts;
 pub use doubts::REPEATED;

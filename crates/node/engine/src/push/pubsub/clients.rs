@@ -2,8 +2,7 @@
 
 use super::confirm;
 use super::{Crowded, Kind, PubSub, Published, Subscriber};
-use crate::push::outbox;
-use crate::push::outbox::Held;
+use crate::notify::outbox::{self, Held};
 use crate::push::relay::is_relayed;
 use crate::{ClientInfo, ClientKind, Engine, Session};
 use std::sync::atomic::Ordering::Relaxed;

@@ -40,7 +40,7 @@ pub enum Choice {
 
 /// The options that a client gave to CLIENT TRACKING ON.
 #[derive(Clone, Debug, Default)]
-pub struct Mode {
+pub struct TrackingMode {
     /// The client that gets the messages instead; 0: none.
     pub redirect: u64,
     /// Which of its reads are tracked.
@@ -221,7 +221,7 @@ impl Session {
 }
 
 /// Begins or changes a client's tracking. With BCAST the prefixes come to those it has.
-pub fn track(engine: &Engine, session: &mut Session, mut mode: Mode) {
+pub fn track(engine: &Engine, session: &mut Session, mut mode: TrackingMode) {
     let id = session.info.id;
     if let Some(prefixes) = &mut mode.prefixes {
         let old = session.tracking.take().and_then(|old| old.prefixes);

@@ -8,8 +8,8 @@
 //! A script that needs such numbers is rolled back at its end, and runs again with them.
 
 use super::Run;
-use crate::exec::execute::PROPAGATED;
-use crate::push::outbox;
+use crate::context::PROPAGATED;
+use crate::notify::outbox;
 use crate::script::undo;
 use tessera_peer::wire::{Conditions, Detour, TOO_MANY_BYTES};
 use tessera_resp::Reply;

@@ -1,7 +1,7 @@
 //! The locks that a script takes while it runs. `reach.rs` has the rules.
 
 use super::{ENDED, Run};
-use crate::exec::execute::PROPAGATED;
+use crate::context::PROPAGATED;
 use crate::keys::db::Locks;
 use crate::script::reach::{Reach, ReachingGuard};
 use crate::script::{reach, undo};

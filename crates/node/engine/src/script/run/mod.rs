@@ -11,11 +11,9 @@ use super::reach::{Reach, ReachingGuard};
 use super::slow::{Description, Slow};
 use super::worker::Worker;
 use super::{Digest, slow};
-use crate::exec::context::Propagate;
-use crate::exec::execute::Called;
-use crate::exec::redirect::Holds;
+use crate::context::{Called, Holds, Propagate};
 use crate::keys::db::{Hashes, Locks};
-use crate::{Cx, Db, FinishedCall, Mode as Obstacles};
+use crate::{Cx, Db, FinishedCall, Mode};
 use permit::Permit;
 use std::borrow::Cow;
 use std::ops::Range;
@@ -34,7 +32,7 @@ use tessera_table::{Args, ChannelUse, Command, Done, Fail, Flags, Keys, range_en
 
 /// How a script was called.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Mode {
+pub struct EvalOptions {
     /// By its digest, not by its text.
     pub by_digest: bool,
     /// It may not write.
@@ -134,7 +132,7 @@ const TIMED_OF: u64 = 64;
 
 /// Runs the script that `args` name: behind the command's name its text or digest, the number of
 /// keys, the keys, and other arguments.
-pub fn eval(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>, mode: Mode) -> Done {
+pub fn eval(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>, mode: EvalOptions) -> Done {
     let count = keys_of(args)?;
     let engine = cx.engine;
     let mut worker = Worker::take(engine);
@@ -179,7 +177,7 @@ fn eval_with(
     db: &mut Db<'_, '_>,
     cx: &mut Cx<'_>,
     args: Args<'_>,
-    mode: Mode,
+    mode: EvalOptions,
     keys: usize,
 ) -> Done {
     let scripts = &cx.engine.scripting.scripts;
@@ -270,7 +268,7 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
         (read_only, spare): (bool, &mut Spare),
     ) -> Result<Self, Fail> {
         let memory = memory::admit(cx, about.name)?;
-        if cx.engine.mode().intersects(Obstacles::MONITORED) {
+        if cx.engine.mode().intersects(Mode::MONITORED) {
             cx.engine.monitor_script(cx.session, args, cx.now);
         }
         let rights = rights(cx, about.flags, read_only, db.batch.is_some())?;
@@ -338,7 +336,7 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
         if let Some(slow) = &self.slow
             && cx.engine.scripting.scripts.slow.remove(slow)
         {
-            cx.engine.set_mode(Obstacles::SCRIPT_BUSY, false);
+            cx.engine.set_mode(Mode::SCRIPT_BUSY, false);
         }
         if let Hashes::Own(hashes) = std::mem::replace(&mut db.hashes, self.outer) {
             spare.hashes = hashes;
@@ -413,7 +411,7 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
             {
                 batch.truncate(written);
             }
-            if engine.mode().intersects(Obstacles::REPLICA) && !self.cx.session.is_primary {
+            if engine.mode().intersects(Mode::REPLICA) && !self.cx.session.is_primary {
                 engine.keys.replica.note_write(self.db, command, args);
             }
         }
@@ -433,7 +431,7 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
         self.place_keys(command, args)?;
         self.db.index = self.cx.session.db;
         self.admit(command)?;
-        if engine.mode().intersects(Obstacles::HOLDS_KEYS.union(Obstacles::HOLDS_SLOTS))
+        if engine.mode().intersects(Mode::HOLDS_KEYS.union(Mode::HOLDS_SLOTS))
             && !self.cx.session.is_primary
             && let Some(busy) =
                 engine.waits_for_held(command, args, &self.db.hashes, self.admitted_slot())
@@ -443,7 +441,7 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
         if self.admitted.is_none() && command.flags.contains(Flags::WRITE) {
             self.admitted = self.db.hashes.first().map(|hash| hash.slot());
         }
-        if !engine.mode().intersects(Obstacles::CLUSTER) || self.cx.session.is_primary {
+        if !engine.mode().intersects(Mode::CLUSTER) || self.cx.session.is_primary {
             return Ok(());
         }
         match self.check_slot(command, args) {
@@ -514,21 +512,18 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
     }
 
     #[cold]
-    fn check_mode(&self, command: &Command, mode: Obstacles) -> Result<(), Cow<'static, str>> {
+    fn check_mode(&self, command: &Command, mode: Mode) -> Result<(), Cow<'static, str>> {
         let serves_stale = self.cx.config.replication.replica_serve_stale_data;
-        if mode.intersects(Obstacles::STALE)
-            && !serves_stale
-            && !command.flags.contains(Flags::STALE)
-        {
+        if mode.intersects(Mode::STALE) && !serves_stale && !command.flags.contains(Flags::STALE) {
             return Err("Can not execute the command on a stale replica".into());
         }
         if !command.flags.contains(Flags::WRITE) || self.has_written {
             return Ok(());
         }
-        if mode.intersects(Obstacles::READ_ONLY) {
+        if mode.intersects(Mode::READ_ONLY) {
             return Err("-READONLY You can't write against a read only replica.".into());
         }
-        if mode.intersects(Obstacles::DISK_ERROR) {
+        if mode.intersects(Mode::DISK_ERROR) {
             return Err(format!("-{}", self.cx.engine.host().disk_error()).into());
         }
         mode.lack_of_replicas().map_or(Ok(()), |error| Err(format!("-{error}").into()))
@@ -554,7 +549,7 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
                 hashes.extend(places.into_iter().map(|at| keyspace.locate(args.at(at))));
             }
         }
-        let is_cluster = self.cx.engine.mode().intersects(Obstacles::CLUSTER);
+        let is_cluster = self.cx.engine.mode().intersects(Mode::CLUSTER);
         if self.cx.session.is_on_copies() {
             return Ok(());
         }
@@ -593,9 +588,9 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
             slow.update(&mut self.db.locks);
         }
         if now.saturating_sub(slow.begun) >= slow::busy_limit(engine)
-            && !engine.mode().intersects(Obstacles::SCRIPT_BUSY)
+            && !engine.mode().intersects(Mode::SCRIPT_BUSY)
         {
-            engine.set_mode(Obstacles::SCRIPT_BUSY, true);
+            engine.set_mode(Mode::SCRIPT_BUSY, true);
             let (time, name) = ((now - slow.begun) / 1000, self.about.name.escape_ascii());
             let line = format!(
                 "Slow script detected: still in execution after {time} milliseconds. SCRIPT KILL \
@@ -619,7 +614,7 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
             )));
         }
         // The other commands of EXEC take effect in any case.
-        let was_up = !self.cx.session.mode_at_exec.intersects(Obstacles::CLUSTER_DOWN);
+        let was_up = !self.cx.session.mode_at_exec.intersects(Mode::CLUSTER_DOWN);
         let is_admitted = !self.begins_batch && (was_up || !self.outer.is_empty());
         let holds = if self.has_changed || is_admitted { Holds::Finish } else { Holds::Ignore };
         match self.cx.engine.redirect(self.db, self.cx.session, command, args, holds) {
@@ -627,9 +622,7 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
             Some(wait @ Fail::Locked(_)) => return Err(wait),
             Some(fail) => return Err(Fail::Text(elsewhere(&fail.to_string(), command))),
         }
-        if self.cx.engine.mode().intersects(Obstacles::IN_SYNC)
-            && self.may_be_at_source(command, args)
-        {
+        if self.cx.engine.mode().intersects(Mode::IN_SYNC) && self.may_be_at_source(command, args) {
             return Err(Fail::Text(elsewhere("TRYAGAIN", command)));
         }
         if !self.rights.cross_slot && self.slot.is_some_and(|before| before != slot) {
@@ -679,9 +672,9 @@ fn elsewhere(redirection: &str, command: &'static Command) -> Cow<'static, str> 
 }
 
 /// The state of the node, less the outages that have begun during the script's transaction.
-fn obstacles(cx: &Cx<'_>, is_in_exec: bool) -> Obstacles {
+fn obstacles(cx: &Cx<'_>, is_in_exec: bool) -> Mode {
     let mode = cx.engine.mode();
-    if is_in_exec { mode - (Obstacles::OUTAGES - cx.session.mode_at_exec) } else { mode }
+    if is_in_exec { mode - (Mode::OUTAGES - cx.session.mode_at_exec) } else { mode }
 }
 
 /// The permissions of a script, if it may run at all. A script that declares flags, in its shebang
@@ -696,7 +689,7 @@ fn rights(
     let is_primary = cx.session.is_primary;
     let lacks_memory = cx.session.lacks_memory;
     let allows = |flag| flags.is_some_and(|flags| flags.contains(flag));
-    let is_stale = mode.intersects(Obstacles::STALE)
+    let is_stale = mode.intersects(Mode::STALE)
         && !cx.config.replication.replica_serve_stale_data
         && !is_primary;
     if is_stale && !allows(ScriptFlags::ALLOW_STALE) {
@@ -710,13 +703,13 @@ fn rights(
     let writes = !flags.contains(ScriptFlags::NO_WRITES);
     let lacks_memory = lacks_memory && writes && !flags.contains(ScriptFlags::ALLOW_OOM);
     let text = if flags.contains(ScriptFlags::NO_CLUSTER)
-        && mode.intersects(Obstacles::CLUSTER)
+        && mode.intersects(Mode::CLUSTER)
         && cx.session.remote.is_none()
     {
         "ERR Can not run script on cluster, 'no-cluster' flag is set."
-    } else if writes && mode.intersects(Obstacles::DISK_ERROR) && !is_primary {
+    } else if writes && mode.intersects(Mode::DISK_ERROR) && !is_primary {
         return Err(Fail::text(cx.engine.host().disk_error()));
-    } else if writes && mode.intersects(Obstacles::READ_ONLY) && !is_primary {
+    } else if writes && mode.intersects(Mode::READ_ONLY) && !is_primary {
         "READONLY You can't write against a read only replica."
     } else if writes && read_only {
         WRITES_IN_READ_ONLY

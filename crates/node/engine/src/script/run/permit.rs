@@ -1,7 +1,7 @@
 //! The commands that a script may call, wherever it runs.
 
 use crate::client::acl::{Context, DeniedCall, access};
-use crate::exec::execute::PROPAGATED;
+use crate::context::PROPAGATED;
 use crate::{Engine, Mode, Session, ThreadStats};
 use std::borrow::Cow;
 use std::sync::atomic::Ordering::Relaxed;
@@ -60,7 +60,7 @@ impl Permit<'_> {
     #[cold]
     pub(super) fn refuse(&self, index: Option<u32>, text: Cow<'static, str>) -> Refusal {
         if let Some(index) = index {
-            crate::observe::stats::bump(&self.stats.by_command[index as usize].rejected, 1);
+            crate::stats::bump(&self.stats.by_command[index as usize].rejected, 1);
         }
         let counted = text.strip_prefix('-').unwrap_or("ERR");
         self.engine.stats.note_error(self.stats, counted.as_bytes());

@@ -6,11 +6,11 @@
 use super::permit::{self, Permit};
 use super::{ENDED, keys_of};
 use crate::observe::monitor;
-use crate::observe::stats::bump;
 use crate::script::digest_of;
 use crate::script::memory::ScriptMemory;
 use crate::script::slow::{Description, Slow};
 use crate::script::worker::Worker;
+use crate::stats::bump;
 use crate::{ClientInfo, Engine, Mode, Session};
 use corosensei::stack::DefaultStack;
 use corosensei::{Coroutine, CoroutineResult, Yielder};

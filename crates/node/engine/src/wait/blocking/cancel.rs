@@ -4,8 +4,8 @@
 //! that leaves meanwhile does not count.
 
 use super::{DelayedReply, Waiter};
-use crate::observe::stats::bump;
 use crate::push::tracking;
+use crate::stats::bump;
 use crate::wait::cleanup::Cleanup;
 use crate::{ClientInfo, Engine, Session, ThreadStats};
 use std::cell::Cell;

@@ -2,9 +2,9 @@
 
 use super::signal::Promised;
 use super::{After, Blocked, DelayedReply, ReadyKey, Served, Waiter, wants_deletion};
-use crate::exec::context::Propagate;
+use crate::context::Propagate;
 use crate::keys::db::{Db, Key, Locks};
-use crate::push::outbox;
+use crate::notify::outbox;
 use crate::wait::cleanup::Cleanup;
 use crate::{Cx, Engine, Hooks, Iteration, Mode, Outcome, Session};
 use std::collections::{BTreeSet, VecDeque};

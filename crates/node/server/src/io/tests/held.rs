@@ -1,8 +1,9 @@
 //! Slots that somebody holds for long: their clients wait, and nobody else does.
 
 use super::{client, received, step, thread};
-use crate::io::{IoThread, Message};
+use crate::io::IoThread;
 use crate::net::accept::{Accepted, Transport};
+use crate::server::mailbox::Message;
 use std::io::Write;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;

@@ -1,9 +1,9 @@
 //! An I/O thread that a test drives one iteration at a time, with its clocks.
 
-use super::Mailbox;
 use super::thread::IoThread;
 use crate::net::accept::{Accepted, Transport};
 use crate::server::Server;
+use crate::server::mailbox::Mailbox;
 use std::io::{ErrorKind, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;

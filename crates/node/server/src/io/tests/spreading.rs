@@ -1,9 +1,9 @@
 //! Busy connections change their thread.
 
 use super::{client, received, step};
-use crate::io::Mailbox;
 use crate::io::thread::IoThread;
 use crate::server::Server;
+use crate::server::mailbox::Mailbox;
 use std::io::Write;
 use std::sync::Arc;
 use tessera_config::Config;

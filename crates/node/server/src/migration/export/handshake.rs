@@ -2,9 +2,9 @@
 
 use super::wire::Wire;
 use super::{address_of, failed, lost, plain};
-use crate::io::Mailbox;
 use crate::net::outgoing::Route;
 use crate::server::Server;
+use crate::server::mailbox::Mailbox;
 use crate::system::logging::limited;
 use crate::system::time;
 use std::io;

@@ -9,9 +9,9 @@
 mod handshake;
 mod wire;
 
-use crate::io::Mailbox;
 use crate::persistence::snapshots::Pipe;
 use crate::server::Server;
+use crate::server::mailbox::Mailbox;
 use crate::system::logging::limited;
 use crate::system::time;
 use handshake::Connection;
@@ -22,7 +22,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 use tessera_cluster::{Cluster, Now, RoutingView};
-use tessera_dataset::{LoadOptions, Observer, Progress, Purpose, translate};
+use tessera_dataset::{Destination, LoadOptions, Observer, Progress, translate};
 use tessera_engine::{Departure, Operation, Phase, SlotMigration, Transfer, TransferId};
 use tessera_replication::{Payload as _, PayloadPiece};
 use tessera_slot::{Millis, NodeId, TransferKind, TransferMeter};
@@ -254,7 +254,8 @@ impl<'a> Export<'a> {
         let payload = Payload { pipe, export: &shared, chunk: Arc::default(), taken: 0 };
         let mut write = |bytes: &[u8]| shared.borrow_mut().send(bytes).map_err(stopped);
         let mut sent = Sent { job, all: job.status().keys.1 };
-        let translated = translate(payload, &mut write, &options, Purpose::Migration, &mut sent);
+        let translated =
+            translate(payload, &mut write, &options, Destination::Migration, &mut sent);
         let export = shared.into_inner();
         export.check_end()?;
         match translated {

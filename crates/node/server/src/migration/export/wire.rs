@@ -1,9 +1,9 @@
 //! The connection of a source to the target of a migration: bytes out, short messages in.
 
-use crate::io::Mailbox;
 use crate::net::outgoing::Route;
 use crate::net::socket::{ClientSocket, Received};
 use crate::net::tls::Encryption;
+use crate::server::mailbox::Mailbox;
 use crate::system::time;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;

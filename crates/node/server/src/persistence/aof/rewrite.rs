@@ -12,7 +12,9 @@ use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use tessera_config::table::persistence::RdbSaveVersion;
-use tessera_dataset::{LoadOptions, Observer, Progress, Purpose, Versions, split_aging, translate};
+use tessera_dataset::{
+    Destination, LoadOptions, Observer, Progress, Versions, split_aging, translate,
+};
 use tessera_engine::{AofStatus, Engine, Health};
 use tessera_persist::{BaseKind, Checksum, DataFile, Disk, LogMark, OWN_CHANGES};
 use tessera_slot::Millis;
@@ -346,7 +348,7 @@ impl Base {
             file.write(bytes)
         };
         write(&head)?;
-        translate(input, &mut write, &options, Purpose::File, &mut wanted)?;
+        translate(input, &mut write, &options, Destination::File, &mut wanted)?;
         if checksum != Checksum::default() {
             file.write(&checksum.to_line())?;
         }

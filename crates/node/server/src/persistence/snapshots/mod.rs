@@ -23,7 +23,7 @@ pub(crate) use spool::{KeptFile, Spool, Spooled};
 pub(crate) use tessera_transfer::Moment;
 
 use crate::background::purge::PURGE_PERIOD;
-use crate::io::Mailbox;
+use crate::server::mailbox::Mailbox;
 use crate::server::random_id;
 use file::FileSink;
 use job::Job;

@@ -6,7 +6,7 @@
 
 use super::sink::StallLimit;
 use super::spool::Spooled;
-use crate::io::Mailbox;
+use crate::server::mailbox::Mailbox;
 use crossbeam_utils::sync::{Parker, Unparker};
 use parking_lot::Mutex;
 use std::sync::Arc;

@@ -76,7 +76,7 @@ pub struct Session {
     /// The node's state when its last EXEC began.
     pub(crate) mode_at_exec: crate::Mode,
     /// Its script has given way for lack of working memory.
-    pub(crate) script_wait: Option<super::script_wait::ScriptWait>,
+    pub(crate) script_wait: Option<crate::client::script_wait::ScriptWait>,
     /// Its command waits behind an intent. [`crate::Host::end_wait`] announces its turn.
     pub is_queued: bool,
     /// Keys of WATCH.
@@ -84,9 +84,9 @@ pub struct Session {
     /// The client's subscriptions; `None`: it has none.
     pub subscriptions: Option<Box<crate::push::pubsub::Subscriptions>>,
     /// The fieldsets of HIMPORT.
-    pub fieldsets: super::fieldsets::Fieldsets,
+    pub fieldsets: crate::client::fieldsets::Fieldsets,
     /// Client-side caching; `None`: the client has none.
-    pub tracking: Option<Box<crate::push::tracking::Mode>>,
+    pub tracking: Option<Box<crate::push::tracking::TrackingMode>>,
     /// Clients in MONITOR know of the script that the client has called and that has to run again.
     pub(crate) is_shown_to_monitors: bool,
     /// CLIENT MAINT_NOTIFICATIONS ON.
@@ -97,9 +97,9 @@ pub struct Session {
     /// with them.
     pub(crate) mail_seen: u64,
     /// It is a client of the proxy port, or a link from a coordinator.
-    pub side: Option<Box<super::remote::Side>>,
+    pub side: Option<Box<crate::client::remote::Side>>,
     /// It acts for a client of another node's proxy port.
-    pub remote: Option<Box<super::remote::Remote>>,
+    pub remote: Option<Box<crate::client::remote::Remote>>,
     /// The search command that a normal port of a cluster has left for the coordinator.
     pub search_call: Option<Box<tessera_peer::wire::Call>>,
     /// Its library, on which some replies of search depend.

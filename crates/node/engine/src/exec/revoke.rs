@@ -9,48 +9,50 @@ use tessera_acl::{Denied, User};
 use tessera_peer::wire::Space;
 use tessera_table::{Fail, KeyUse};
 
-/// Takes from the clients of a user what the user, as it is now, does not allow.
-pub(super) fn revoke(engine: &Engine, thread: usize, name: &[u8], user: &User) {
-    if user.is_unrestricted() {
-        return;
-    }
-    if engine.waits.blocking.has_clients() {
-        engine.end_where(thread, |_, waiter| {
-            let client = waiter.client();
-            if client.names.lock().user_name() != name {
-                return None;
+impl Engine {
+    /// Takes from the clients of a user what the user, as it is now, does not allow.
+    pub(crate) fn revoke(&self, thread: usize, name: &[u8], user: &User) {
+        if user.is_unrestricted() {
+            return;
+        }
+        if self.waits.blocking.has_clients() {
+            self.end_where(thread, |_, waiter| {
+                let client = waiter.client();
+                if client.names.lock().user_name() != name {
+                    return None;
+                }
+                let denied = denied_wait(user, waiter)?;
+                let command = tessera_table::index::entry(waiter.entry()?);
+                let text = format!("NOPERM {}", denied.in_words(name, command));
+                Some(Ending::Denied(Fail::text(text)))
+            });
+        }
+        revoke_monitors(self, name, user);
+        let pubsub = &self.push.pubsub;
+        if pubsub.is_idle() && pubsub.shard_channels.is_empty() {
+            return;
+        }
+        let clients = self.clients.of_users(&[name]);
+        let mut denied = Vec::new();
+        let mut note = |subscribers: &Subscribers| {
+            let all = subscribers.iter().flat_map(|(_, clients)| clients.iter());
+            denied.extend(all.filter_map(|subscriber| clients.get(&subscriber.client)).cloned());
+        };
+        pubsub.patterns.each(|text, subscribers| {
+            if !user.allows_channel(text, true) {
+                note(subscribers);
             }
-            let denied = denied_wait(user, waiter)?;
-            let command = tessera_table::index::entry(waiter.entry()?);
-            let text = format!("NOPERM {}", denied.in_words(name, command));
-            Some(Ending::Denied(Fail::text(text)))
         });
-    }
-    revoke_monitors(engine, name, user);
-    let pubsub = &engine.push.pubsub;
-    if pubsub.is_idle() && pubsub.shard_channels.is_empty() {
-        return;
-    }
-    let clients = engine.clients.of_users(&[name]);
-    let mut denied = Vec::new();
-    let mut note = |subscribers: &Subscribers| {
-        let all = subscribers.iter().flat_map(|(_, clients)| clients.iter());
-        denied.extend(all.filter_map(|subscriber| clients.get(&subscriber.client)).cloned());
-    };
-    pubsub.patterns.each(|text, subscribers| {
-        if !user.allows_channel(text, true) {
-            note(subscribers);
+        for space in [Space::Channels, Space::ShardChannels] {
+            let channels = pubsub.of(space);
+            for channel in channels.names(|channel| !user.allows_channel(channel, false)) {
+                channels.with(&channel, |subscribers| subscribers.into_iter().for_each(&mut note));
+            }
         }
-    });
-    for space in [Space::Channels, Space::ShardChannels] {
-        let channels = pubsub.of(space);
-        for channel in channels.names(|channel| !user.allows_channel(channel, false)) {
-            channels.with(&channel, |subscribers| subscribers.into_iter().for_each(&mut note));
-        }
-    }
-    for client in denied {
-        if engine.clients.kill(&client) {
-            engine.host().disconnect(&client);
+        for client in denied {
+            if self.clients.kill(&client) {
+                self.host().disconnect(&client);
+            }
         }
     }
 }

@@ -1,9 +1,9 @@
 //! The context of a command, beside its keys.
 
 use crate::client::acl::Pass;
-use crate::exec::iteration::CallContext;
+use crate::iteration::CallContext;
 use crate::keys::db::Key;
-use crate::push::events::{EventClass, Notifier};
+use crate::notify::events::{EventClass, Notifier};
 use crate::wait::blocking::{After, Blocked, ReadyKey, Request};
 use crate::{Db, Engine, Hooks, Promise, Served, Session, ThreadStats};
 use std::sync::Arc;
@@ -231,7 +231,7 @@ impl Cx<'_> {
             let _scope = Scope::working();
             // Their messages must not wait for this command's transaction.
             self.engine.host().release_broadcasts();
-            crate::push::outbox::bypass(others);
+            crate::notify::outbox::bypass(others);
         }
     }
 
@@ -415,4 +415,32 @@ impl Session {
         let index = self.info.activity.last_command.load(Relaxed).checked_sub(1);
         index.is_some_and(|it| tessera_table::index::entry(it as u32).flags.contains(Flags::WRITE))
     }
+}
+
+/// Commands that may be propagated to replicas: they are held back while writes are paused.
+pub(crate) const PROPAGATED: Flags = Flags::WRITE.union(Flags::MAY_REPLICATE);
+
+/// The results of a handler.
+pub(crate) struct Called {
+    pub(crate) outcome: Outcome,
+    pub(crate) has_changed: bool,
+    pub(crate) after: Option<Box<After>>,
+}
+
+impl Called {
+    /// The command has not run, and does later.
+    pub(crate) fn waits(park: Park) -> Called {
+        Called { outcome: Outcome::Wait(park), has_changed: false, after: None }
+    }
+}
+
+/// Whether a command waits for keys and slots that a migration holds.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Holds {
+    Await,
+    /// A running script has looked at them itself.
+    Ignore,
+    /// The same for a script that has changed keys, or runs inside EXEC. A cluster that has gone
+    /// down meanwhile does not stop it either, since that would leave only some of the writes.
+    Finish,
 }

@@ -10,7 +10,7 @@ const INSPECTION: &[&str] = &["info", "role", "cluster|info", "cluster|nodes", "
 
 /// The purpose of a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Purpose {
+pub enum RequestKind {
     /// It logs in, or selects a database.
     Login,
     /// PING, which applications and replicas send alike.
@@ -25,9 +25,9 @@ pub enum Purpose {
 
 impl Engine {
     /// The purpose of a client's request.
-    pub fn purpose_of(&self, session: &Session, prepared: Prepared, args: Args<'_>) -> Purpose {
+    pub fn purpose_of(&self, session: &Session, prepared: Prepared, args: Args<'_>) -> RequestKind {
         let Some(command) = prepared.command.filter(|command| command.takes(args.len())) else {
-            return Purpose::Other;
+            return RequestKind::Other;
         };
         let name = index::full_name(command);
         let is_administration = command.flags.contains(Flags::ADMIN)
@@ -36,12 +36,12 @@ impl Engine {
         let is_allowed = (session.authenticated || self.acl.admits_everybody())
             && access::check_access(self, session, (command, prepared.index), args).is_ok();
         match &*name {
-            "auth" | "hello" | "select" => Purpose::Login,
-            "ping" => Purpose::Ping,
-            "exec" => Purpose::Other,
-            _ if is_administration && is_allowed => Purpose::Administration,
-            _ if command.has_keys() || command.flags.contains(Flags::PUBSUB) => Purpose::Data,
-            _ => Purpose::Other,
+            "auth" | "hello" | "select" => RequestKind::Login,
+            "ping" => RequestKind::Ping,
+            "exec" => RequestKind::Other,
+            _ if is_administration && is_allowed => RequestKind::Administration,
+            _ if command.has_keys() || command.flags.contains(Flags::PUBSUB) => RequestKind::Data,
+            _ => RequestKind::Other,
         }
     }
 }

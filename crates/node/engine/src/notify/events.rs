@@ -7,8 +7,7 @@
 //! be undone waits in the [`outbox`] first.
 
 use crate::Engine;
-use crate::push::outbox;
-use crate::push::outbox::Held;
+use crate::notify::outbox::{self, Held};
 use std::sync::{Arc, OnceLock};
 use tessera_config::special::KeyspaceEvents;
 use tessera_memory::Scope;

@@ -1,8 +1,8 @@
 //! How other threads reach an I/O thread.
 
-use super::conn::Conn;
-use super::drain::DrainStage;
 use super::wake::WakeFlag;
+use crate::io::Conn;
+use crate::io::DrainStage;
 use crate::net::accept::{Accepted, Listener, Transport};
 use parking_lot::Mutex;
 use rustix::fd::OwnedFd;
@@ -58,9 +58,9 @@ pub(crate) struct Mailbox {
     woken: WakeFlag,
     waker: Waker,
     /// The load of its thread (`spread.rs`).
-    pub(super) load: AtomicU64,
+    pub(crate) load: AtomicU64,
     /// When its thread's iteration began, by the monotonic clock; the maximum between iterations.
-    pub(super) busy_since: AtomicU64,
+    pub(crate) busy_since: AtomicU64,
 }
 
 impl Mailbox {

@@ -1,4 +1,4 @@
-//! The parts of a client's public state ([`ClientInfo`](super::ClientInfo)), by subject.
+//! The parts of a client's public state ([`ClientInfo`](crate::ClientInfo)), by subject.
 
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -178,21 +178,21 @@ pub(crate) struct ClientSubscriptions {
 }
 
 /// It has tracking, its redirection is broken, it is in BCAST mode.
-pub(super) const TRACKING_LETTERS: [char; 3] = ['t', 'R', 'B'];
+pub(crate) const TRACKING_LETTERS: [char; 3] = ['t', 'R', 'B'];
 const BROKEN: u8 = 2;
 
 /// The client's CLIENT TRACKING, as other clients see it.
 #[derive(Debug)]
 pub struct ClientTracking {
     /// The client to which messages of client-side caching go, 0 for itself; -1: there are none.
-    pub(super) redirect: AtomicI64,
+    pub(crate) redirect: AtomicI64,
     /// The letters that CLIENT LIST shows for client-side caching, as bits.
-    pub(super) letters: AtomicU8,
+    pub(crate) letters: AtomicU8,
 }
 
 impl ClientTracking {
     /// Lets others see what the client has asked for with CLIENT TRACKING.
-    pub(crate) fn note(&self, mode: Option<&crate::push::tracking::Mode>) {
+    pub(crate) fn note(&self, mode: Option<&crate::push::tracking::TrackingMode>) {
         self.redirect.store(mode.map_or(-1, |mode| mode.redirect as i64), Relaxed);
         let letters = mode.map_or(0, |mode| 1 | u8::from(mode.prefixes.is_some()) << 2);
         self.letters.store(letters, Relaxed);
