@@ -2,7 +2,6 @@
 
 use super::{GENERIC, READ, WRITE};
 use std::sync::atomic::Ordering::Relaxed;
-use tessera_collections::table::Item;
 use tessera_collections::{AnyCollection, Stream};
 use tessera_config::Config;
 use tessera_dataset::{
