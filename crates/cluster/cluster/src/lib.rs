@@ -14,6 +14,28 @@
 //! change. They neither send packets nor call each other. Only `core/` has the whole node: it takes
 //! events and commands, asks the handlers, and acts on the outcomes that they give.
 //!
+//! | subject | where |
+//! | --- | --- |
+//! | the Paxos register that decides in-sync sets, voters and shared settings | `register/` |
+//! | a shard's in-sync set and leadership | `in_sync/` |
+//! | whether a shard can be durable, and the switch | `in_sync/mode.rs`, `in_sync/ending.rs` |
+//! | the restart from the best copy; far replicas | `in_sync/salvage.rs`, `distance.rs` |
+//! | whose majority counts; `Nodes::is_quorum` applies the rule in force | `voters/` |
+//! | shared settings, which are an opaque map here | `settings/` |
+//! | autopilot: one voter collects reports, asks `tessera-plan` and sends orders | `core/autopilot/` |
+//! | the versioned entries of slots that have moved | `ownership/` |
+//! | the handover that ends a move, whose steps each shard commits | `core/handover/`, `in_sync/slots.rs` |
+//! | moves to and from Redis and Valkey, by config epoch | `ownership/by_epoch/` |
+//! | slots that move key by key | `ownership/open_slots.rs` |
+//! | keys left in other nodes' slots | `ownership/orphaned_keys.rs` |
+//! | who is believed on the bus; unverified nodes | `admission/`, `unverified.rs` |
+//! | copies of a node, and nodes that a recovery has removed | `core/identity.rs` |
+//! | primaries that restart without data; data that is set aside | `lost_data.rs`, `only_copy.rs` |
+//! | impaired nodes | `fitness.rs` |
+//!
+//! A new packet needs a `Body` and a `MessageType` in `bus/mod.rs`, cases in `encode.rs`,
+//! `decode.rs` and `core/receive.rs`, and an [`Effect`] if the driver must act.
+//!
 //! Deliberately not here: sockets, files, threads, any clock or random source, keys.
 
 mod admission;

@@ -2,7 +2,7 @@
 //!
 //! Measured against Valkey 8.1, which does the same, at pipeline 16: BITCOUNT of 125 KB, PFCOUNT of
 //! several keys and PFMERGE run at 0.2 to 0.6 of its speed without them. Passing over the runs of a
-//! sparse HyperLogLog has no plain loop here: `hll/sparse.rs` does it eight bytes at a time. A
+//! sparse HyperLogLog has no plain loop here: `hyperloglog` does it eight bytes at a time. A
 //! program that is built for any x86-64 processor asks the one it runs on; all others take the
 //! plain loops, which the tests hold the wide ones against.
 //!
@@ -52,7 +52,7 @@ pub fn pack(registers: &[u8], packed: &mut [u8]) {
 /// first register.
 pub(crate) type RunPlace = (usize, usize);
 
-/// Passes over runs (`hll/sparse.rs` has their format), some 32 bytes at a time, as long as all of
+/// Passes over runs (`hyperloglog` has their format), some 32 bytes at a time, as long as all of
 /// them lie before `register`. Gives where that ends, and the place one step before, or the one
 /// where it began. `None`: this processor cannot.
 #[inline]

@@ -2,8 +2,9 @@
 //!
 //! Every node that takes part in a command parses the same arguments into a [`Request`]. If scores
 //! are needed, the shards' [`Statistics`] are added up first. Each [`Shard`] then runs the request
-//! and yields a [`ShardResult`], and the coordinator merges the parts into an [`Answer`]. An answer is
-//! written at once, or in batches through [`Cursors`]. A single server is one shard with all slots.
+//! and yields a [`ShardResult`], and the coordinator merges the parts into an [`Answer`]. An answer
+//! is written at once, or in batches through [`Cursors`]. A single server is one shard with all
+//! slots.
 //!
 //! FT.SEARCH, FT.AGGREGATE and FT.HYBRID share one design: documents become rows with a value for
 //! each column (`load.rs`), and rows pass through a pipeline (`pipeline/`). The result does not

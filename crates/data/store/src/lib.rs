@@ -11,6 +11,15 @@
 //! be taken from it at a time; [`SharedGuard::lock_many_within`] waits in order. A thread that
 //! serves clients waits for a lock only for as long as its [`WaitBudget`] lasts.
 //!
+//! Every change goes through `lookup.rs`, which records it for snapshots, WATCH, blocked clients,
+//! client-side caches and the feed of search (`feed.rs`). A write that may be undone also records
+//! its inverse in a journal (`journal.rs`), by element for large collections. A large string stays
+//! in its input buffer, which the key, the log and replies share until one of them changes it.
+//!
+//! The allocator (`alloc/`) counts data and working memory apart. Large values are freed in the
+//! background (`discard.rs`). Defragmentation (`defrag.rs`) moves allocations out of sparse spans
+//! under their slot's lock, and its thread moves dense spans into huge pages (`alloc/huge.rs`).
+//!
 //! Deliberately not here: commands, file formats, clocks, threads. Values other than strings are
 //! `tessera_collections`'. Everything public is safe to use.
 

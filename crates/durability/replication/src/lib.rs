@@ -14,6 +14,10 @@
 //! and reports back by further events. Effects are plain data. Bytes that were received are passed
 //! on as ranges of the received buffer, so nothing is copied.
 //!
+//! In `commit/`, `backlog.rs`, `patience.rs` and `effort.rs` make writers wait for a busy replica
+//! instead of dropping it, and `disk.rs` notices an impaired node. The commit logic and the cluster
+//! core exchange the messages of `tessera_slot`'s `in_sync.rs`.
+//!
 //! Deliberately not here: sockets, files, clocks, randomness, the replication log itself
 //! (`tessera-log`) and the format of the payload (`tessera-rdb`). Falling back to SYNC (before
 //! Redis 2.8) as a replica is not supported.

@@ -462,7 +462,10 @@ mod tests {
         #[test]
         fn any_rules_are_harmless(rules: Vec<Vec<u8>>) {
             tessera_commands::install();
-            let _ = User::new(false).apply(&rules, true);
+            let mut user = User::new(false);
+            if user.apply(&rules, true).is_ok() {
+                prop_assert!(user.describe().starts_with(b"o"), "it is on or off");
+            }
         }
     }
 }

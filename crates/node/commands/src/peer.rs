@@ -1,7 +1,7 @@
-//! PEER: a node of the cluster turns its connection into a link (`peer/wire.rs`). The requests of a
-//! link do not come here (see `exec/forwarded`). With PEER NODE it only says who it is, so that its
-//! connection for ordinary commands does not count toward `maxclients`. PEER SEARCH has a request
-//! of the coordinator of a search command (`indexes/wire.rs`).
+//! PEER: a node of the cluster turns its connection into a link (`peer/src/wire.rs`). The requests
+//! of a link do not come here (see `exec/forwarded`). With PEER NODE it only says who it is, so
+//! that its connection for ordinary commands does not count toward `maxclients`. PEER SEARCH has a
+//! request of the coordinator of a search command (`peer/src/search.rs`).
 
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_cluster::OUTDATED;

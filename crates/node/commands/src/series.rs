@@ -1,5 +1,5 @@
 //! The label queries of time series. A standalone server runs them here, one slot at a time, and a
-//! cluster through the coordinator of search (`search/series.rs`).
+//! cluster through the coordinator of search (`indexer/src/series.rs`).
 
 use tessera_engine::exec::scratch::Scratch;
 use tessera_engine::{CommandEntry, Cx, Db};

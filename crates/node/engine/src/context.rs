@@ -126,7 +126,7 @@ pub struct Cx<'a> {
     pub scratch: usize,
     /// Replicas are to run the command though it has changed nothing.
     pub(crate) must_propagate: bool,
-    /// What replicas are to run for it.
+    /// The writes that replicas are to run for it.
     pub propagate: Propagate,
     /// The work after the command; nearly always none.
     pub after: Option<Box<After>>,

@@ -138,6 +138,25 @@ fn hash_seed(options: &EngineOptions) -> u64 {
     }
 }
 
+/// An empty keyspace, as the options describe it.
+fn new_keyspace(options: &EngineOptions) -> Keyspace {
+    let cluster = options.config.cluster.enabled;
+    let seed = hash_seed(options);
+    tessera_collections::seed(seed);
+    let databases = match cluster {
+        true => options.config.cluster.databases,
+        false => options.config.general.databases,
+    };
+    let keyspace = Keyspace::new(KeyspaceOptions {
+        databases: databases as usize,
+        placement: if cluster { Placement::Cluster } else { Placement::Local },
+        seed,
+        threads: options.threads,
+    });
+    keyspace.set_lfu(crate::keys::evict::lfu(&options.config));
+    keyspace
+}
+
 impl Engine {
     /// A new engine with an empty keyspace.
     ///
@@ -147,20 +166,7 @@ impl Engine {
     pub fn new(options: EngineOptions) -> Engine {
         let renamed = Renamed::new(&options.config);
         let renamed = renamed.expect("they were checked before");
-        let cluster = options.config.cluster.enabled;
-        let seed = hash_seed(&options);
-        tessera_collections::seed(seed);
-        let databases = match cluster {
-            true => options.config.cluster.databases,
-            false => options.config.general.databases,
-        };
-        let keyspace = Keyspace::new(KeyspaceOptions {
-            databases: databases as usize,
-            placement: if cluster { Placement::Cluster } else { Placement::Local },
-            seed,
-            threads: options.threads,
-        });
-        keyspace.set_lfu(crate::keys::evict::lfu(&options.config));
+        let keyspace = new_keyspace(&options);
         let backlog = options.config.replication.repl_backlog_size.0;
         let log = Log::new(options.replication_id, backlog);
         let mode = mode_of(&options.config);

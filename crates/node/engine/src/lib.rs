@@ -1,15 +1,68 @@
-//! Commands: the table that describes them, their handlers, and what they run on.
+//! Runs commands: sessions, admission, locks, transactions, scripts and everything that waits.
 //!
-//! How it works: [`Engine::prepare`] finds a request's entry in the command table and where its
-//! first key belongs; [`Engine::execute`] checks what must hold (arity, authentication, role, slot
-//! ownership), locks the slots of its keys, runs the handler and appends the write to the log under
-//! the same locks. The `server` crate parses, batches, prefetches between the two steps, and sends
-//! what stands in the reply.
+//! [`Engine::prepare`] finds a request's entry in the command table, and the place of its first
+//! key. One client's commands on keys then run as a [`Pipeline`], which locks their slots, runs the
+//! handlers and logs all writes in one append. GET and SET skip their handlers (`exec/plain.rs`). A
+//! command that must wait, be redirected or be observed, or that has no keys, takes the general
+//! way, [`Engine::execute`].
 //!
-//! Every command is one entry of a `COMMANDS` table beside its handler, in `commands/`.
+//! # Layout
+//! All folders share [`Engine`], which owns the state of each, the client's [`Session`], a call's
+//! [`Cx`] (`context.rs`), and the node's [`Mode`]. `host/` has the traits for reaching the outside
+//! world, and `handlers/` the types by which the crates above pass their [`Handlers`] in.
 //!
-//! Deliberately not here: sockets, threads, files, clocks. The time is an argument; what a command
-//! needs of the outside goes through the trait [`Host`].
+//! The other folders import only from those below them. Each keeps its state in one struct. Code
+//! that spans folders takes `&Engine`, or is in an `impl Engine` block.
+//!
+//! | layer | subject |
+//! | --- | --- |
+//! | `exec/` | admission, redirection, locking, transactions, forwarded requests |
+//! | `script/` | running scripts and functions |
+//! | `wait/` | blocking commands, pauses, backup cuts, commits, deferred work |
+//! | `observe/` | SLOWLOG, MONITOR, latency, hot keys, the load of slots |
+//! | `migration/` | the moves of keys and slots that are under way |
+//! | `push/` | pub/sub, invalidations, maintenance notifications |
+//! | `keys/` | key access, expiry, eviction, tentative writes |
+//! | `indexes/` | the search catalog, and the state of the indexes |
+//! | `client/` | the client registry, accounts, shared settings |
+//! | `notify/` | keyspace events, and messages that are held back |
+//!
+//! # Where to add something
+//! | what | where |
+//! | --- | --- |
+//! | a reply that waits | a [`Park`]; for a commit, `Session::depends` (`wait/durable.rs`) |
+//! | work that may block | a `Task` in `wait/deferred.rs` |
+//! | a push message | `Engine::publish`, or a `Kind` in `push/pubsub/fanout.rs` |
+//! | special routing on the proxy port | a [`Route`], implemented in `tessera-proxy` |
+//! | a LATENCY event | `note_delay` on [`Observed`]; its advice goes in `tessera-commands` |
+//!
+//! The proxy port's commands are admitted in `exec/proxied.rs`, and their parts run in
+//! `exec/forwarded/`. Those may leave tentative writes, so code that saves or drops data outside a
+//! command must use `Engine::enter_exclusive`, which rolls them back. Ordinary commands look at
+//! intents only if their slot may have one.
+//!
+//! A value may *link* to other keys, as a time series does to the destinations of its rules. In a
+//! cluster they share its slot. Callers that cannot give way lock them first (`keys/links.rs`).
+//!
+//! # Locks
+//! ARCHITECTURE.md has the main order. These have rules of their own, and nothing else is locked
+//! while any other is held.
+//!
+//! | lock | rule |
+//! | --- | --- |
+//! | cluster core | EXEC keeps it between subcommands that edit slots, under the exclusive global lock. SETSLOT then inspects migrations, which is safe because no other command is running. |
+//! | copy count | It counts the old parts of a module's value, and comes after the slot and before the log. |
+//! | subscribers | The order is channel shard, patterns, thread queue. Slots may already be locked. |
+//! | slot usage | The order is `carrying`, then a thread's counters. |
+//! | slot migrations | The order is slots being deleted or tasks, jobs, job status, cluster core. |
+//! | search | A part of the feed comes before the global lock, and before an index's own locks. Those are never held together with a slot. |
+//!
+//! Slots are locked out of order only with a bounded wait on one side: for a script's undeclared
+//! keys (`script/reach.rs`), and while a slow script yields. Background threads therefore use
+//! `lock_or_yield`.
+//!
+//! Deliberately not here: what single commands do, and sockets, threads, files and clocks. The time
+//! is an argument, and everything else outside is reached through the trait [`Host`].
 
 pub mod client;
 mod client_info;

@@ -26,6 +26,9 @@
 //! | `recovery.rs` | transactions that have lost their coordinator |
 //! | `upkeep.rs` | periodic work; shards that join |
 //!
+//! `transaction/known.rs` runs commands whose keys are known in advance, and
+//! `transaction/script.rs` runs scripts. docs/internals/protocols.md has the protocols.
+//!
 //! Deliberately not here: sockets and clocks; the participant's side (`tessera-engine`).
 
 mod access;

@@ -9,6 +9,9 @@
 //! [`verify`] checks the history of a cluster's clients. [`voting`] knows whose majority counts,
 //! [`survival`] which losses it outlives, and [`recovery`] what is left without it.
 //!
+//! An operation reports `Event`s to an `Operator`, which the console and the dashboard implement,
+//! and never prints.
+//!
 //! Deliberately not here: terminals, colors, argument parsing and printing.
 
 pub mod accounts;

@@ -8,7 +8,7 @@ use super::Cluster;
 use crate::bus::{Extension, Header, MessageFlags};
 use crate::{LinkId, LogLevel, LogTopic};
 
-/// What logs and errors say about a node of a release that is no longer supported.
+/// The words of logs and errors about a node of a release that is no longer supported.
 pub const OUTDATED: &str = "runs Tessera older than 0.4.0 and must be upgraded through 0.4.0";
 
 impl Cluster {

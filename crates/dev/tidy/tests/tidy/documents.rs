@@ -4,7 +4,7 @@ use std::fs;
 
 use tessera_tidy::{Document, documents};
 
-use crate::{COLUMNS_MAX, files, none, root};
+use crate::{COLUMNS_MAX, crate_of, files, none, root};
 
 /// Names between backticks that look like files and are none.
 const NO_FILES: &[&str] = &[];
@@ -53,6 +53,18 @@ fn guides_are_short() {
         }
     }
     none(complaints);
+}
+
+#[test]
+fn the_architecture_page_is_short_and_draws_every_crate() {
+    let page = read("ARCHITECTURE.md").text;
+    let words = page.split_whitespace().count();
+    assert!(words <= 2000, "it has {words} words; move details to the crates' headers");
+    let picture = page.split("```").nth(1).expect("it begins with a picture");
+    let drawn: Vec<&str> = picture.split_whitespace().collect();
+    let manifests = files().into_iter().filter(|path| path.ends_with("/Cargo.toml"));
+    let missing = manifests.filter(|path| !drawn.contains(&crate_of(path)));
+    none(missing.map(|path| format!("{path} is not in the picture")).collect());
 }
 
 /// The heading of each release in a changelog, and the words of its section, heading included.

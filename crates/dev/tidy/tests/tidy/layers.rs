@@ -67,7 +67,8 @@ fn the_headers_list_the_layers() {
     for Layered { name, layers, .. } in CRATES {
         let (_, below) = root_of(name).text.split_once("//! | layer |").expect("it has the table");
         let rows = below.lines().skip(2).take_while(|line| line.starts_with("//! |"));
-        let listed: Vec<&str> = rows.filter_map(|row| row.split(['`', '/']).nth(3)).collect();
+        let listed: Vec<&str> =
+            rows.filter_map(|row| row.split('`').nth(1)?.strip_suffix('/')).collect();
         assert_eq!(listed, layers.rsplit(' ').collect::<Vec<_>>(), "{name}");
     }
 }

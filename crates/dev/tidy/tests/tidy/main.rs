@@ -53,7 +53,8 @@ const WITH_IO: &[&str] = &[
     "fuzz",
 ];
 
-/// The words that the others may not name, and why. Addresses of `std::net` are plain data and allowed.
+/// The words that the others may not name, and why. Addresses of `std::net` are plain data and
+/// allowed.
 const AMBIENT: &[(&str, &str)] = &[
     ("TcpStream", "no sockets in crates without I/O"),
     ("TcpListener", "no sockets in crates without I/O"),

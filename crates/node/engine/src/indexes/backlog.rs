@@ -13,7 +13,7 @@ pub struct Indexer {
     pub parts: [CachePadded<PartBacklog>; FEED_PARTS],
     /// The background steps.
     pub steps: AtomicUsize,
-    /// Those of them that have looked beyond the feed.
+    /// The background steps that have looked beyond the feed.
     pub rounds: AtomicUsize,
     /// The position of the index whose turn for maintenance it is.
     pub turn: AtomicUsize,

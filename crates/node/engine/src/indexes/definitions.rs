@@ -15,7 +15,7 @@ const FLUSH_WINDOW: u64 = 60_000;
 
 /// The catalog, and what has come with it.
 #[derive(Default)]
-pub struct Definitions {
+pub(crate) struct Definitions {
     pub(crate) catalog: Arc<Catalog>,
     /// When database 0 of this shard was last flushed, and the catalog's highest version then.
     pub(crate) flushed: Option<(Millis, u64)>,

@@ -14,7 +14,7 @@ use tessera_search::{Error, Filter};
 use tessera_slot::{Slot, SlotSet};
 
 /// The chunks of an index's vector graphs, as a snapshot has them.
-pub type Graphs = Arc<Vec<Vec<u8>>>;
+pub(crate) type Graphs = Arc<Vec<Vec<u8>>>;
 
 /// An index that follows the keyspace. It is data, so all changes of `index` are made here.
 pub struct Instance {

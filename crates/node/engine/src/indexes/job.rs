@@ -117,7 +117,7 @@ pub enum Source {
 /// A search command that waits for its reply.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SearchJob {
-    /// What it is to do.
+    /// Its work.
     pub source: Source,
     /// The connection that has sent it.
     pub owner: Owner,
@@ -132,7 +132,7 @@ pub struct SearchJob {
 pub struct Progress {
     /// The end of the feed at that moment.
     pub position: Position,
-    /// That moment, in Unix milliseconds.
+    /// The time then, in Unix milliseconds.
     pub now: u64,
     /// Their clients may have been told that they have committed.
     pub prepared: Vec<TransactionId>,

@@ -1,6 +1,6 @@
 //! The search state of a node: its catalog, its indexes, and how far they have followed the feed.
 //!
-//! Not here: the work on it (`search/`).
+//! Not here: the work on it (`tessera-indexer`).
 
 pub mod backlog;
 mod catalog;
@@ -12,8 +12,10 @@ pub mod memory;
 mod prefixes;
 mod scan;
 
-pub use definitions::{Definitions, SavedGraphs};
-pub use instance::{Graphs, Instance};
+pub(crate) use definitions::Definitions;
+pub use definitions::SavedGraphs;
+pub(crate) use instance::Graphs;
+pub use instance::Instance;
 pub use scan::Scan;
 
 use arc_swap::{ArcSwap, ArcSwapOption};

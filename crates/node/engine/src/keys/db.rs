@@ -176,7 +176,7 @@ pub struct Db<'w, 'k> {
     pub(crate) touch: bool,
     /// Reads touch it as writes do: the policy of eviction is not LRM.
     pub(crate) counts_reads: bool,
-    /// What happens to the expired keys that the command finds.
+    /// The treatment of the expired keys that the command finds.
     pub expired: ExpiredKeys,
     pub(crate) observers: Observers<'w>,
     /// The changed keys that clients may have cached.

@@ -11,7 +11,7 @@ pub struct DefragStats(Mutex<DefragStatus>);
 /// The statistics at one moment.
 #[derive(Clone, Copy, Default)]
 pub struct DefragStatus {
-    /// What has been moved so far.
+    /// The allocations moved so far.
     pub moved: Moved,
     /// The percentage of a core that the present pass takes; 0: there is none.
     pub effort: u32,

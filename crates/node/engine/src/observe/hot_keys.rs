@@ -71,7 +71,7 @@ pub type Ranking = Vec<(Vec<u8>, u64)>;
 /// A search, under way or over.
 #[derive(Debug)]
 pub struct Sampling {
-    /// What the client has asked for.
+    /// The client's options.
     pub wanted: Wanted,
     /// When it started.
     pub started: Millis,

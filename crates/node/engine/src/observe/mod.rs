@@ -11,7 +11,7 @@
 //! tells them which calls to time one by one. Most brief ones are timed together with their
 //! neighbors, since reading even the processor's counter for each would be felt.
 //!
-//! Not here: the commands (`commands/server/`), counters (`stats.rs`).
+//! Not here: the commands (`tessera-commands`), counters (`stats.rs`).
 
 mod audit;
 mod cluster_wide;

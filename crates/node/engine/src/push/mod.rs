@@ -1,5 +1,4 @@
-//! Messages that a client has not asked for: pub/sub, keyspace events, invalidations and
-//! maintenance notifications.
+//! Messages that a client has not asked for: pub/sub, invalidations and maintenance notifications.
 
 pub(crate) mod maintenance;
 pub mod pubsub;

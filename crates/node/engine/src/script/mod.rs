@@ -9,7 +9,7 @@
 //! **Keys that were not declared** are a matter of this server outside of a cluster: a script that
 //! reaches for one must be correct all the same, at its own cost ([`reach`], [`undo`]).
 //!
-//! Deliberately not here: Lua (`tessera-script`), and the commands (`commands/scripting/`).
+//! Deliberately not here: Lua (`tessera-script`), and the commands (`tessera-commands`).
 
 mod cache;
 mod declared;

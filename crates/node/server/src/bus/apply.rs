@@ -11,8 +11,8 @@
 //! all clients ask for the new map of the slots. So the thread does it between its tasks, and only
 //! a task that depends on it waits for its end.
 //!
-//! Not here: what an effect does to the engine (`tessera_transfer::apply_effect`), and links, packets
-//! and nodes.conf, which are the control thread's.
+//! Not here: what an effect does to the engine (`tessera_transfer::apply_effect`), and links,
+//! packets and nodes.conf, which are the control thread's.
 
 use super::ClusterHandle;
 use crate::replication::receiver::Primary;

@@ -4,6 +4,9 @@
 //! mutex, on the I/O thread that they come in on. The core's effects go, in order, to the control
 //! thread (`control/`), which alone writes nodes.conf and owns the links (`link.rs`). A command
 //! whose effects must be carried out before its reply parks its client until then.
+//!
+//! Votes and claims reach the disk before anything is sent. Effects that need the exclusive global
+//! lock, such as a promotion, run on another thread (`apply.rs`), and data commands wait meanwhile.
 
 mod apply;
 mod control;

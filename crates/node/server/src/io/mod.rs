@@ -5,7 +5,13 @@
 //! the peers, which cost most.
 //!
 //! A thread never waits for anything but the poller: a client that has to wait (WAIT, a paused
-//! write) is parked, and what others must tell a thread comes through its [`Mailbox`].
+//! write) is parked, and what others must tell a thread comes through its `Mailbox`.
+//!
+//! `thread.rs` has the loop, `batch.rs` builds batches and `output.rs` writes replies. `deliver.rs`
+//! puts messages between them, and `long.rs` lets other clients run during a slow script.
+//! `spread.rs` moves connections from busy threads to idle ones. `places.rs` admits nodes and
+//! operators beyond `maxclients`, and `buffers.rs` keeps requests and replies within the budget of
+//! working memory. At a shutdown, `drain.rs` delivers the open replies and closes the connections.
 //!
 //! One more thread of the kind serves administrators (`admin.rs`), one imports slots
 //! (`import.rs`), and one serves in-sync replicas (`replicas.rs`).

@@ -5,6 +5,10 @@
 //! All of it is written by threads of its own. The walk through the keyspace is the snapshot
 //! thread's (`snapshots/`), the files' names and their safe replacement are `tessera-persist`'s.
 //!
+//! The log is copied to the append-only file by an I/O thread whose replies wait for that, or else
+//! by the file's own thread. Only a third one waits for the disk. During loading the server
+//! listens, but serves no data.
+//!
 //! Deliberately not here: formats, and what a replica receives.
 
 mod aof;

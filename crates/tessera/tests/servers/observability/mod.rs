@@ -1,4 +1,4 @@
-//! What a node reports about itself: counters, gauges, logs of commands and HTTP probes.
+//! A node's reports about itself: counters, gauges, logs of commands and HTTP probes.
 
 mod counters;
 mod gauges;

@@ -1,15 +1,15 @@
 //! Access control: which client may run which commands, on which databases, keys and channels.
 //!
 //! A connection acts for an [`Account`]: the default one, until it authenticates as another. The
-//! account has a [`User`], who has passwords and [`Selector`]s. A change puts another user in the
+//! account has a [`User`], who has passwords and selectors. A change puts another user in the
 //! place of the old one, so that every command sees one of them whole.
 //!
 //! Commands are checked when they come ([`access`]), again in EXEC, and when a script calls them.
 //! [`Mode::RESTRICTED`] says that some user is or was restricted. Until then a command pays for
 //! none of this. The keys that a command does not name need its [`Pass`].
 //!
-//! Deliberately not here: files (the host reads and writes them; [`lines`] is their text), and the
-//! commands (`commands/server/acl.rs`).
+//! Deliberately not here: users and their rules (`tessera-acl`), files (the host reads and writes
+//! them), and the commands (`tessera-commands`).
 
 pub mod access;
 pub(crate) mod certificate;

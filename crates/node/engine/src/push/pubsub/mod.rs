@@ -9,7 +9,7 @@
 //! Nothing else is locked under these locks. They may be taken with slots locked: keyspace events
 //! and shard channels need that.
 //!
-//! Not here: the commands (`commands/pubsub.rs`), other nodes (the server).
+//! Not here: the commands (`tessera-commands`), other nodes (the server).
 
 mod channels;
 mod clients;

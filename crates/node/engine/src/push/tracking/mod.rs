@@ -9,7 +9,7 @@
 //! A client in BCAST mode names prefixes instead, and hears of every change of a key with one of
 //! them. While there is such a client, all slots note all changes.
 //!
-//! Not here: CLIENT TRACKING and its relatives (`commands/connection/tracking.rs`).
+//! Not here: CLIENT TRACKING and its relatives (`tessera-commands`).
 
 mod invalidate;
 
