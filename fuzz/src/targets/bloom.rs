@@ -1,7 +1,7 @@
 //! The first chunk of BF.LOADCHUNK. `restored_values` has the filters of files.
 
 use crate::Vary;
-use tessera_types::modules::bloom::format::{header, of_header};
+use tessera_bloom::{header, of_header};
 
 /// A filter without items, with one layer of 64 bits.
 fn valid() -> Vec<u8> {

@@ -1,10 +1,28 @@
 //! The view that a handler has of the server.
 
-use crate::{DataType, Done, Error, module_of, value_mut, value_of};
+use crate::{DataType, Done, Error, Found, Held, module_of, value_of};
 use tessera_collections::DoubleText;
 use tessera_collections::module::Module;
 use tessera_config::Config;
 use tessera_resp::{Protocol, Reply};
+
+/// The bytes by which any command may grow a value without asking.
+pub const GROWTH_GRANTED: usize = 1 << 20;
+
+/// The kind of server that has accepted a write. A few commands differ in their effect.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Dialect {
+    /// Tessera, or a server that has not named itself in a partial resync.
+    Tessera,
+    /// Redis 7 or older with its modules.
+    RedisStack,
+    /// Redis 8.0 to 8.10.
+    Redis,
+    /// Redis 8.12 or later.
+    Redis812,
+    /// Valkey with its modules.
+    Valkey,
+}
 
 /// The client and the server's state, without the keys.
 pub trait Context {
@@ -24,16 +42,27 @@ pub trait Context {
     /// owner. Limits that this node has chosen must not refuse it.
     fn is_replayed(&self) -> bool;
 
-    /// Whether the write is replayed, and was accepted by Redis 8.12 or later.
-    fn is_from_redis_8_12(&self) -> bool {
-        false
-    }
+    /// Whether the write is replayed, and comes from a primary or a file.
+    fn is_from_primary(&self) -> bool;
+
+    /// The dialect of a write from a primary or a file, or of one from Valkey with its slot.
+    fn dialect(&self) -> Option<Dialect>;
+
+    /// Whether this node has changed its data by itself, so that it may differ from its primary's.
+    fn has_own_changes(&self) -> bool;
 
     /// Asks for memory that can be far more than the size of the request, before allocating it.
     ///
     /// # Errors
-    /// If `maxmemory` has no room. Up to 1 MiB is always granted, and costs nothing to ask for.
+    /// If `maxmemory` has no room. Asking for up to [`GROWTH_GRANTED`] costs nothing.
     fn check_growth(&mut self, bytes: usize) -> Done;
+
+    /// The most that [`Context::check_growth`] grants. It is slow to compute under `maxmemory`.
+    fn growth_allowed(&self) -> usize;
+
+    /// The bytes that the command may take until it ends. If it needs more, it fails with
+    /// [`Error::NeedsScratch`].
+    fn scratch_allowed(&self) -> usize;
 
     /// Counts changes. A command without any is not propagated.
     fn changed(&mut self, count: u64);
@@ -50,6 +79,12 @@ impl dyn Context + '_ {
     /// Replies with a double, in the shortest form that reads back.
     pub fn reply_double(&mut self, number: f64) {
         self.reply().double_text(DoubleText::default().format(number));
+    }
+
+    /// The bytes of `maxmemory`, if it is set and can refuse the command.
+    #[inline]
+    pub fn memory_limit(&self) -> Option<u64> {
+        Some(self.config().memory.maxmemory.bytes).filter(|&it| it != 0 && !self.is_replayed())
     }
 
     /// Whether the client speaks RESP3.
@@ -83,16 +118,11 @@ pub trait Host {
         see: &mut dyn FnMut(&Module, &mut dyn Context),
     ) -> Done;
 
-    /// Lets `change` have the value of a key, if there is one.
+    /// Lends the value of a key to a write, if there is one.
     ///
     /// # Errors
-    /// [`Error::WrongType`] unless `is_of_type` accepts the value.
-    fn change(
-        &mut self,
-        key: &[u8],
-        is_of_type: fn(&Module) -> bool,
-        change: &mut dyn FnMut(&mut Module, &mut dyn Context),
-    ) -> Done;
+    /// As [`Host::look`].
+    fn find(&mut self, key: &[u8], take: &mut dyn FnMut(&mut dyn Found, &mut dyn Context)) -> Done;
 
     /// Asks whether a value of the named type may be made.
     ///
@@ -103,8 +133,8 @@ pub trait Host {
     /// As [`Call::create`].
     fn create(&mut self, key: &[u8], value: Module);
 
-    /// As [`Call::delete`].
-    fn delete(&mut self, key: &[u8]);
+    /// Deletes a key, and sends the event `del` if asked to.
+    fn delete(&mut self, key: &[u8], sends_event: bool);
 
     /// As [`Call::persist`].
     fn persist(&mut self, key: &[u8]);
@@ -179,12 +209,27 @@ impl<'a> Call<'a> {
         key: &[u8],
         edit: impl FnOnce(&mut T, &mut dyn Context) -> Result<R, Error>,
     ) -> Result<Option<R>, Error> {
-        let mut edit = Some(edit);
+        self.hold(key, |mut held, cx| held.edit(0, |value| edit(value, cx)))
+    }
+
+    /// Looks a key up once, for a write that reads its value and then may change it.
+    #[inline]
+    pub fn hold<T: DataType, R>(
+        &mut self,
+        key: &[u8],
+        write: impl FnOnce(Held<'_, T>, &mut dyn Context) -> Result<R, Error>,
+    ) -> Result<Option<R>, Error> {
+        let mut write = Some(write);
         let mut result = None;
-        self.host.change(key, |module| value_of::<T>(module).is_some(), &mut |module, cx| {
-            result = edit.take().map(|edit| edit(value_mut(module).ok_or(Error::WrongType)?, cx));
+        self.host.find(key, &mut |found, cx| {
+            result = write.take().map(|write| write(Held::of(found)?, cx));
         })?;
         result.transpose()
+    }
+
+    /// Fails if [`Call::create`] would. A command that changes other keys first asks beforehand.
+    pub fn check_type<T: DataType>(&mut self) -> Done {
+        self.host.check_type(T::NAME)
     }
 
     /// Gives a value to a key that has none, and sends the event `new`.
@@ -192,14 +237,19 @@ impl<'a> Call<'a> {
     /// It fails while a replica lacks the type. No key has such a value then, so the command has
     /// changed nothing yet.
     pub fn create<T: DataType>(&mut self, key: &[u8], value: T) -> Done {
-        self.host.check_type(T::NAME)?;
+        self.check_type::<T>()?;
         self.host.create(key, module_of(value));
         Ok(())
     }
 
     /// Deletes a key, and sends the event `del`.
     pub fn delete(&mut self, key: &[u8]) {
-        self.host.delete(key);
+        self.host.delete(key, true);
+    }
+
+    /// Deletes a key without the event `del`.
+    pub fn delete_quietly(&mut self, key: &[u8]) {
+        self.host.delete(key, false);
     }
 
     /// Removes the expiry of a key that the command has changed. It sends no event.

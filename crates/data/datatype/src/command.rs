@@ -1,6 +1,6 @@
 //! The description of a command, from which the engine makes an entry of its table.
 
-use crate::{Call, Done};
+use crate::{Call, Done, Error};
 
 /// Runs a command. The arguments begin with its name, and their number fits its arity.
 pub type Handler = fn(&mut Call<'_>, &[&[u8]]) -> Done;
@@ -8,8 +8,14 @@ pub type Handler = fn(&mut Call<'_>, &[&[u8]]) -> Done;
 /// The positions of the keys among the arguments.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Keys {
+    /// There are none.
+    None,
     /// The first argument.
     First,
+    /// The second argument, which follows the name of a subcommand.
+    Second,
+    /// All arguments but the last.
+    AllButLast,
     /// The first two arguments.
     FirstTwo,
     /// Every third argument, from the first.
@@ -25,6 +31,8 @@ pub enum Keys {
 pub enum KeyUse {
     /// Replies with data, and changes nothing.
     Read,
+    /// Replies with facts about a value, such as its size, and changes nothing.
+    Inspect,
     /// Adds data.
     Insert,
     /// Changes data.
@@ -33,6 +41,8 @@ pub enum KeyUse {
     Delete,
     /// Changes data, and replies with some.
     ReadUpdate,
+    /// Removes data, and replies with it.
+    ReadDelete,
 }
 
 /// A command of a type.
@@ -56,8 +66,12 @@ pub struct Command {
     pub complexity: &'static str,
     /// A sentence about its effect.
     pub summary: &'static str,
-    /// Its arguments, in the notation of the engine's `table/syntax.rs`.
+    /// Its arguments, in the notation of `syntax.rs` in the `table` crate.
     pub syntax: &'static str,
+    /// The version that brought it, unless that is the version of its type.
+    pub since: Option<&'static str>,
+    /// Its subcommands. Their arities count the parent's name too.
+    pub subcommands: &'static [Command],
 }
 
 impl Command {
@@ -68,13 +82,36 @@ impl Command {
             arity,
             handler,
             key_use,
-            needs_memory: !matches!(key_use, KeyUse::Read | KeyUse::Delete),
+            needs_memory: matches!(key_use, KeyUse::Insert | KeyUse::Update | KeyUse::ReadUpdate),
             is_fast: false,
             keys: Keys::First,
             complexity: "O(1)",
             summary: "",
             syntax: "",
+            since: None,
+            subcommands: &[],
         }
+    }
+
+    /// A command whose first argument names one of `subcommands`.
+    pub const fn container(name: &'static str, subcommands: &'static [Command]) -> Command {
+        let parent = Command::new(name, -2, KeyUse::Inspect, |_, _| Err(Error::SYNTAX));
+        Command { keys: Keys::None, subcommands, ..parent }
+    }
+
+    /// The subcommand that the arguments name, or else the command itself.
+    #[inline]
+    pub fn resolve(&self, args: &[&[u8]]) -> &Command {
+        let is_named = |it: &&Command| {
+            args.get(1).is_some_and(|name| name.eq_ignore_ascii_case(it.name.as_bytes()))
+        };
+        self.subcommands.iter().find(is_named).unwrap_or(self)
+    }
+
+    /// Sets the version that brought it.
+    pub const fn since(mut self, version: &'static str) -> Command {
+        self.since = Some(version);
+        self
     }
 
     /// Marks it as fast.

@@ -21,8 +21,8 @@ pub trait DataType: Clone + Debug + Send + Sync + 'static {
     const ID: ModuleId = ModuleId::new(Self::NAME, Self::VERSIONS[0]);
     /// The answer to OBJECT ENCODING.
     const ENCODING: &'static str = "raw";
-    /// Its commands, unless their handlers are part of the engine.
-    const COMMANDS: &'static [Command] = &[];
+    /// Its commands.
+    const COMMANDS: &'static [Command];
     /// Whether it implements [`DataType::save_part`] and the two methods that read parts.
     const HAS_PARTS: bool = false;
     /// Whether [`DataType::load_part`] either reads all its items or changes nothing. Otherwise it

@@ -14,9 +14,18 @@ pub enum Error {
     /// The host has refused a request and knows why. The handler must pass this on, and must have
     /// changed nothing, because the host may run the command again.
     Refused,
+    /// The command needs more than [`Context::scratch_allowed`](crate::Context::scratch_allowed).
+    /// It must have changed nothing, because it runs again with more.
+    NeedsScratch,
 }
 
 impl Error {
+    /// `maxmemory` has no room for what the command would add.
+    pub const OUT_OF_MEMORY: Error =
+        Error::new("OOM command not allowed when used memory > 'maxmemory'.");
+    /// An option is unknown, or contradicts another.
+    pub const SYNTAX: Error = Error::new("ERR syntax error");
+
     /// An error with a constant text.
     pub const fn new(text: &'static str) -> Error {
         Error::Text(Cow::Borrowed(text))

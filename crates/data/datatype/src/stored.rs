@@ -1,6 +1,6 @@
 //! The bridge from a [`DataType`] to the keyspace, which knows values only as a [`Module`].
 
-use crate::{Command, Counts, DataType};
+use crate::{Command, Counts, DataType, undo};
 use tessera_collections::defrag::{Cursor, Defrag};
 use tessera_collections::module::{
     Item, Items, Loader, Module, ModuleId, ModuleValue, Progress, Rebuild,
@@ -70,6 +70,7 @@ fn load_first_part<T: DataType>(packed: &[u8]) -> Result<Module, &'static str> {
 fn load_part<T: DataType>(module: &mut Module, packed: &[u8]) -> Result<(), &'static str> {
     let mut items = Items::of_packed(packed.to_vec());
     let value = value_mut::<T>(module).ok_or("the value has another type")?;
+    undo::record_copy(value);
     if T::HAS_ATOMIC_PARTS {
         return value.load_part(&mut items);
     }
@@ -102,7 +103,7 @@ pub fn value_of<T: DataType>(module: &Module) -> Option<&T> {
 
 /// As [`value_of`], to be changed.
 #[inline]
-pub fn value_mut<T: DataType>(module: &mut Module) -> Option<&mut T> {
+pub(crate) fn value_mut<T: DataType>(module: &mut Module) -> Option<&mut T> {
     module.get_mut::<Stored<T>>().map(|stored| &mut stored.0)
 }
 

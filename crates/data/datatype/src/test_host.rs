@@ -1,9 +1,10 @@
 //! A keyspace for tests and fuzz targets, which checks the rules that every type must keep.
 
-use crate::{Call, Context, Done, Error, Host, Intent, KeyUse, Type};
+use crate::{Call, Context, Dialect, Done, Error, Found, Host, Intent, KeyUse, Type};
 use std::collections::BTreeMap;
 use tessera_collections::defrag::{Cursor, Defrag};
 use tessera_collections::module::{Items, Module};
+use tessera_collections::{AnyCollection, undo};
 use tessera_config::Config;
 use tessera_resp::Reply;
 
@@ -16,8 +17,11 @@ pub struct TestHost {
     pub keys: BTreeMap<Vec<u8>, Module>,
     /// The client and the server's state.
     pub context: TestContext,
+    /// The changes so far that a rollback would take back from a copy, and not with inverses.
+    pub copied_changes: usize,
     /// Runs what is propagated, with the default directives and another time.
     replica: Option<Box<TestHost>>,
+    is_checked: bool,
 }
 
 /// The [`Context`] of a [`TestHost`].
@@ -33,6 +37,8 @@ pub struct TestContext {
     pub growth_limit: Option<usize>,
     /// Whether commands count as replayed.
     pub is_replayed: bool,
+    /// The kind of primary from which they come, if any.
+    pub dialect: Option<Dialect>,
     /// The notifications of the last command, each as its event and its key.
     pub events: Vec<String>,
     /// The commands that the last command has propagated.
@@ -47,13 +53,18 @@ impl TestHost {
         let mut replica = TestHost::unchecked(types);
         replica.context.is_replayed = true;
         replica.context.now = 1;
-        TestHost { replica: Some(Box::new(replica)), ..TestHost::unchecked(types) }
+        TestHost {
+            replica: Some(Box::new(replica)),
+            is_checked: true,
+            ..TestHost::unchecked(types)
+        }
     }
 
     /// A host for large values, which checks nothing.
     pub fn unchecked(types: &[Type]) -> TestHost {
         let context = TestContext { now: 1_700_000_000_000, ..TestContext::default() };
-        TestHost { types: types.to_vec(), keys: BTreeMap::new(), context, replica: None }
+        let (types, keys) = (types.to_vec(), BTreeMap::new());
+        TestHost { types, keys, context, copied_changes: 0, replica: None, is_checked: false }
     }
 
     /// Runs a command whose words are separated by spaces, and returns its reply in RESP.
@@ -88,7 +99,7 @@ impl TestHost {
     fn execute(&mut self, args: &[&[u8]]) -> Vec<u8> {
         let mut commands = self.types.iter().flat_map(|it| it.commands);
         let command = commands.find(|it| it.name.as_bytes().eq_ignore_ascii_case(args[0]));
-        let command = command.expect("one of the types has the command");
+        let command = command.expect("one of the types has the command").resolve(args);
         self.context.changes = 0;
         self.context.events.clear();
         self.context.propagated = vec![args.iter().map(|arg| arg.to_vec()).collect()];
@@ -97,7 +108,8 @@ impl TestHost {
         let done =
             if fits { (command.handler)(&mut Call::new(self), args) } else { Err(Error::Arity) };
         let context = &mut self.context;
-        assert!(context.changes == 0 || command.key_use != KeyUse::Read, "a read has changes");
+        let is_read = matches!(command.key_use, KeyUse::Read | KeyUse::Inspect);
+        assert!(context.changes == 0 || !is_read, "a read has changes");
         if let Err(error) = done {
             assert_eq!(context.changes, 0, "{} has failed after a change", command.name);
             context.reply.buf.clear();
@@ -110,6 +122,7 @@ impl TestHost {
                     format!("ERR wrong number of arguments for '{}' command", command.name)
                 }
                 Error::Refused => "OOM".to_owned(),
+                Error::NeedsScratch => panic!("{} lacks unlimited scratch memory", command.name),
             });
         }
         if context.changes == 0 {
@@ -179,6 +192,34 @@ fn digests(keys: &BTreeMap<Vec<u8>, Module>) -> Vec<(&Vec<u8>, Vec<u8>)> {
     keys.iter().map(|(key, value)| (key, digest(value))).collect()
 }
 
+/// A value that is lent to a write.
+struct Lent<'a> {
+    value: &'a mut Module,
+    /// The count of the changes without inverses. If it is set, each change is also rolled back.
+    copied_changes: Option<&'a mut usize>,
+}
+
+impl Found for Lent<'_> {
+    fn look(&self, see: &mut dyn FnMut(&Module)) {
+        see(self.value);
+    }
+
+    fn change(&mut self, _: usize, change: &mut dyn FnMut(&mut Module)) {
+        let Some(copied_changes) = &mut self.copied_changes else { return change(self.value) };
+        let before = digest(self.value);
+        undo::begin(Vec::new());
+        change(self.value);
+        let recording = undo::end();
+        **copied_changes += usize::from(recording.whole.is_some());
+        let mut restored = match recording.whole {
+            Some(AnyCollection::Module(copy)) => copy,
+            _ => self.value.clone(),
+        };
+        recording.inverses.into_iter().rev().for_each(|inverse| inverse(&mut restored));
+        assert!(digest(&restored) == before, "a rollback does not restore the value");
+    }
+}
+
 impl Host for TestHost {
     fn context(&mut self) -> &mut dyn Context {
         &mut self.context
@@ -196,16 +237,10 @@ impl Host for TestHost {
         Ok(())
     }
 
-    fn change(
-        &mut self,
-        key: &[u8],
-        is_of_type: fn(&Module) -> bool,
-        change: &mut dyn FnMut(&mut Module, &mut dyn Context),
-    ) -> Done {
-        match self.keys.get_mut(key) {
-            Some(value) if is_of_type(value) => change(value, &mut self.context),
-            Some(_) => return Err(Error::WrongType),
-            None => {}
+    fn find(&mut self, key: &[u8], take: &mut dyn FnMut(&mut dyn Found, &mut dyn Context)) -> Done {
+        if let Some(value) = self.keys.get_mut(key) {
+            let copied_changes = self.is_checked.then_some(&mut self.copied_changes);
+            take(&mut Lent { value, copied_changes }, &mut self.context);
         }
         Ok(())
     }
@@ -218,9 +253,11 @@ impl Host for TestHost {
         assert!(self.keys.insert(key.to_vec(), value).is_none(), "the key has a value already");
     }
 
-    fn delete(&mut self, key: &[u8]) {
+    fn delete(&mut self, key: &[u8], sends_event: bool) {
         self.keys.remove(key);
-        self.context.notify("del", key);
+        if sends_event {
+            self.context.notify("del", key);
+        }
     }
 
     fn persist(&mut self, _: &[u8]) {}
@@ -253,11 +290,28 @@ impl Context for TestContext {
         self.is_replayed
     }
 
+    fn is_from_primary(&self) -> bool {
+        self.is_replayed
+    }
+
+    fn dialect(&self) -> Option<Dialect> {
+        self.dialect
+    }
+
+    fn has_own_changes(&self) -> bool {
+        false
+    }
+
     fn check_growth(&mut self, bytes: usize) -> Done {
-        if self.growth_limit.is_some_and(|limit| bytes > limit) {
-            return Err(Error::Refused);
-        }
-        Ok(())
+        if bytes > self.growth_allowed() { Err(Error::Refused) } else { Ok(()) }
+    }
+
+    fn growth_allowed(&self) -> usize {
+        self.growth_limit.unwrap_or(usize::MAX)
+    }
+
+    fn scratch_allowed(&self) -> usize {
+        usize::MAX
     }
 
     fn changed(&mut self, count: u64) {

@@ -45,7 +45,7 @@ pub(crate) enum Step<'a> {
 impl Pending<'_> {
     /// The most memory that is allocated already, and is new to the document.
     #[inline]
-    pub fn linked_memory(&self) -> usize {
+    pub(crate) fn linked_memory(&self) -> usize {
         match &self.0 {
             Step::One(_, change) => change.linked_memory(),
             Step::Whole(copy, linked) => copy.own_memory() + linked,

@@ -1,15 +1,16 @@
 //! Documents as values of keys, in the layout of RedisJSON.
 
-use crate::{Document, Limits};
+use crate::{Document, Limits, commands};
 use tessera_collections::table::prefetch_start;
 use tessera_datatype::{
-    Counts, Cursor, DataType, Defrag, Item, Items, LongText, PIECE, Progress, Text,
+    Command, Counts, Cursor, DataType, Defrag, Item, Items, LongText, PIECE, Progress, Text,
 };
 
 impl DataType for Document {
     const NAME: &'static str = "ReJSON-RL";
     /// Versions 2 and 3 have text, which valkey-json reads too. Version 4 has CBOR.
     const VERSIONS: &'static [u16] = &[3, 4, 2];
+    const COMMANDS: &'static [Command] = commands::COMMANDS;
 
     fn counts() -> &'static Counts {
         static COUNTS: Counts = Counts::zero();

@@ -62,7 +62,7 @@ impl Document {
     }
 
     /// The concatenation of two strings. A long one is allocated only once.
-    pub fn of_strings(first: &[u8], second: &[u8]) -> Document {
+    pub(crate) fn of_strings(first: &[u8], second: &[u8]) -> Document {
         let len = first.len() + second.len();
         if len <= PACKED_MAX {
             return Document::of(Shape::String(&[first, second].concat()));

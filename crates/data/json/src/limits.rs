@@ -7,7 +7,7 @@
 use crate::Document;
 
 /// The bytes of one reply at most.
-pub const REPLY_BYTES_MAX: usize = 1 << 30;
+pub(crate) const REPLY_BYTES_MAX: usize = 1 << 30;
 
 /// The steps that a path may take in any document.
 const STEPS_MIN: usize = 20_000_000;

@@ -99,7 +99,7 @@ impl<'a> Node<'a> {
 
     /// Its entries from a position on.
     #[inline]
-    pub fn entries_from(self, position: usize) -> Entries<'a> {
+    pub(crate) fn entries_from(self, position: usize) -> Entries<'a> {
         match self.0 {
             Form::Large(large) => large.entries_from(position),
             _ => Entries {
@@ -132,7 +132,7 @@ impl<'a> Node<'a> {
     }
 
     /// A copy.
-    pub fn to_document(self) -> Document {
+    pub(crate) fn to_document(self) -> Document {
         Document(match self.0 {
             Form::Packed(bytes) => Owned::Packed(bytes.to_vec()),
             Form::String(text) => Owned::String(text.clone()),

@@ -14,14 +14,14 @@ const FRAME_BYTES: usize = 3;
 
 /// The new value of each match, packed. It is `null` for a match that was left alone.
 #[derive(Debug, Default)]
-pub struct Scalars {
+pub(crate) struct Scalars {
     bytes: SmallVec<u8, 16>,
     len: usize,
 }
 
 impl Scalars {
     /// The values, in the order of the matches.
-    pub fn iter(&self) -> impl ExactSizeIterator<Item = Shape<'_>> {
+    pub(crate) fn iter(&self) -> impl ExactSizeIterator<Item = Shape<'_>> {
         let mut rest = &self.bytes[..];
         (0..self.len).map(move |_| {
             let shape = packed::shape(rest);
@@ -40,7 +40,7 @@ impl Scalars {
 ///
 /// # Errors
 /// If `plan` fails, or a limit is exceeded.
-pub fn replace_scalars<E: From<Error>>(
+pub(crate) fn replace_scalars<E: From<Error>>(
     document: &Document,
     path: &Path<'_>,
     limits: &Limits,

@@ -27,7 +27,7 @@ impl Style<'_> {
     }
 
     /// The bytes of white space within a value that is indented by `level`.
-    pub fn white_space_len(&self, node: Node<'_>, level: usize) -> usize {
+    pub(crate) fn white_space_len(&self, node: Node<'_>, level: usize) -> usize {
         if self.is_compact() || node.is_empty() {
             return 0;
         }

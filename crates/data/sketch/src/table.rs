@@ -4,13 +4,12 @@
 
 use std::sync::Arc;
 use tessera_datatype::{
-    Context, Defrag, Done, Item, Items, LongText, PIECE, STEP_BYTES, SharedRows, Text,
+    Context, Defrag, Done, GROWTH_GRANTED, Item, Items, LongText, PIECE, STEP_BYTES, SharedRows,
+    Text,
 };
 
 /// The bytes that one part looks through for pages that are in use.
 const SCAN_BYTES: usize = 256 * STEP_BYTES;
-/// The bytes that any command may allocate without asking.
-const GROWTH_GRANTED: usize = 1 << 20;
 /// The bytes of a page of such small cells.
 const PAGE_BYTES: usize = 8 << 10;
 /// The pages from which the share of unused ones is estimated.

@@ -1,7 +1,6 @@
 //! The errors of commands. The texts are Redis' own, since programs match on them.
 
 use std::borrow::Cow;
-use tessera_json::Error as JsonError;
 use tessera_memory::Shortage;
 use tessera_store::Busy;
 
@@ -70,15 +69,3 @@ impl From<Shortage> for Fail {
 
 /// The result of a handler: its reply has been written, or an error is to be.
 pub type Done = Result<(), Fail>;
-
-impl From<JsonError> for Fail {
-    fn from(error: JsonError) -> Fail {
-        match error {
-            JsonError::Memory => Fail::AwaitsMemory,
-            JsonError::Growth => {
-                Fail::text("OOM command not allowed when used memory > 'maxmemory'.")
-            }
-            _ => Fail::text(format!("ERR {error}")),
-        }
-    }
-}

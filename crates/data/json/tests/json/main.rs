@@ -1,5 +1,6 @@
-//! Documents and paths, through the crate's interface. One program, with a file for each subject.
+//! Documents, paths and commands, through the interface. One program, with a file for each subject.
 
+mod commands;
 mod formats;
 mod model;
 mod paths;

@@ -4,7 +4,7 @@ use super::{CELL_SIZES, CountMin, DEFAULT_CELL, Shape};
 use crate::arguments::{done, exists, position, positive, reply_info, words};
 use tessera_collections::{canonical_integer, parse_double};
 use tessera_datatype::KeyUse::{Insert, Read, ReadUpdate, Update};
-use tessera_datatype::{Call, Command, Done, Error, Keys};
+use tessera_datatype::{Call, Command, Dialect, Done, Error, Keys};
 
 const NO_KEY: Error = Error::new("CMS: key does not exist");
 const INVALID_ARGUMENTS: Error = Error::new("CMS: invalid init arguments");
@@ -113,7 +113,7 @@ fn incrby(call: &mut Call<'_>, args: &[&[u8]]) -> Done {
     }
     let found = call.edit(args[1], |sketch: &mut CountMin, cx| {
         sketch.counters.check_writes(pairs.len() * sketch.shape.depth as usize, cx)?;
-        let saturates = cx.is_replayed() && !cx.is_from_redis_8_12();
+        let saturates = cx.is_replayed() && cx.dialect() != Some(Dialect::Redis812);
         let mut refused = Vec::new();
         let reply = cx.reply();
         reply.array(pairs.len());

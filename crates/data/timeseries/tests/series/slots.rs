@@ -4,7 +4,7 @@ use crate::directives::config;
 use crate::{check, host_after};
 use tessera_collections::module::Module;
 use tessera_datatype::test_host::TestHost;
-use tessera_datatype::{Call, Context, DataType, Done, Error, Host, Intent};
+use tessera_datatype::{Call, Context, DataType, Done, Error, Found, Host, Intent};
 use tessera_timeseries::Series;
 
 struct Scattered<'a>(&'a mut TestHost);
@@ -24,14 +24,9 @@ impl Host for Scattered<'_> {
         self.0.look(key, intent, see)
     }
 
-    fn change(
-        &mut self,
-        key: &[u8],
-        is_of_type: fn(&Module) -> bool,
-        change: &mut dyn FnMut(&mut Module, &mut dyn Context),
-    ) -> Done {
+    fn find(&mut self, key: &[u8], take: &mut dyn FnMut(&mut dyn Found, &mut dyn Context)) -> Done {
         assert_eq!(key, b"a", "only the named key is in reach");
-        self.0.change(key, is_of_type, change)
+        self.0.find(key, take)
     }
 
     fn check_type(&mut self, name: &'static str) -> Done {
@@ -42,8 +37,8 @@ impl Host for Scattered<'_> {
         self.0.create(key, value);
     }
 
-    fn delete(&mut self, key: &[u8]) {
-        self.0.delete(key);
+    fn delete(&mut self, key: &[u8], sends_event: bool) {
+        self.0.delete(key, sends_event);
     }
 
     fn persist(&mut self, key: &[u8]) {

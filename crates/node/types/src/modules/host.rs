@@ -1,11 +1,13 @@
-//! The engine as the [`Host`] of the types that bring their own commands.
+//! The engine as the [`Host`] of the types' commands.
 
-use super::{ModuleDialect, dialect, keys, memory, reach};
+use super::{keys, memory, reach};
 use std::borrow::Cow;
 use tessera_collections::module::Module;
 use tessera_config::Config;
-use tessera_datatype::{self as datatype, Call, Context, Error, Host, Intent};
-use tessera_engine::{Cx, Db, EventClass, Key};
+use tessera_dataset::ModuleDialect;
+use tessera_datatype::{self as datatype, Call, Context, Dialect, Error, Found, Host, Intent};
+use tessera_engine::{Cx, Db, EventClass, FoundAs, Key};
+use tessera_memory::Scope;
 use tessera_resp::Reply;
 use tessera_table::{Args, Done, Fail};
 
@@ -17,12 +19,14 @@ pub(super) fn run(
     command: &datatype::Command,
     events: EventClass,
 ) -> Done {
-    with_call(db, cx, args, (command.name, events), &mut |call| {
-        args.with_words(|words| (command.handler)(call, words))
+    memory::with_scratch(cx, |cx| {
+        with_call(db, cx, args, (command.name, events), &mut |call| {
+            args.with_words(|words| (command.resolve(words).handler)(call, words))
+        })
     })
 }
 
-/// Lets `work` use the keys of a command, whose first key is its first argument.
+/// Lets `work` use the keys of a command. If its first argument is a key, it is the first key.
 pub(super) fn with_call(
     db: &mut Db<'_, '_>,
     cx: &mut Cx<'_>,
@@ -42,6 +46,7 @@ pub fn fail_of(error: Error, name: impl Into<Cow<'static, str>>) -> Fail {
         Error::WrongType => Fail::WrongType,
         Error::Arity => Fail::Arity(name.into()),
         Error::Refused => memory::OOM,
+        Error::NeedsScratch => Fail::AwaitsMemory,
     }
 }
 
@@ -73,6 +78,18 @@ impl Running<'_, '_, '_, '_> {
     }
 }
 
+struct Lent<'g, 'k>(FoundAs<'g, 'k, Module>);
+
+impl Found for Lent<'_, '_> {
+    fn look(&self, see: &mut dyn FnMut(&Module)) {
+        see(&self.0.get());
+    }
+
+    fn change(&mut self, linked: usize, change: &mut dyn FnMut(&mut Module)) {
+        keys::edit_module(&mut self.0, linked, change);
+    }
+}
+
 impl Host for Running<'_, '_, '_, '_> {
     fn context(&mut self) -> &mut dyn Context {
         &mut self.client
@@ -95,19 +112,15 @@ impl Host for Running<'_, '_, '_, '_> {
         Ok(())
     }
 
-    fn change(
+    fn find(
         &mut self,
         key: &[u8],
-        is_of_type: fn(&Module) -> bool,
-        change: &mut dyn FnMut(&mut Module, &mut dyn Context),
+        take: &mut dyn FnMut(&mut dyn Found, &mut dyn Context),
     ) -> datatype::Done {
         let key = self.place(key);
-        let found = self.db.find_as::<Module>(key).map_err(|_| Error::WrongType)?;
-        let Some(mut found) = found else { return Ok(()) };
-        if !is_of_type(&found.get()) {
-            return Err(Error::WrongType);
+        if let Some(found) = self.db.find_as::<Module>(key).map_err(|_| Error::WrongType)? {
+            take(&mut Lent(found), &mut self.client);
         }
-        keys::edit_module(&mut found, |module| change(module, &mut self.client));
         Ok(())
     }
 
@@ -120,11 +133,13 @@ impl Host for Running<'_, '_, '_, '_> {
         keys::create_module(self.db, self.client.cx, key, value);
     }
 
-    fn delete(&mut self, key: &[u8]) {
+    fn delete(&mut self, key: &[u8], sends_event: bool) {
         let key = self.place(key);
         if let Some(found) = self.db.find(key) {
             found.delete();
-            self.client.cx.notify(EventClass::Generic, "del", key.bytes);
+            if sends_event {
+                self.client.cx.notify(EventClass::Generic, "del", key.bytes);
+            }
         }
     }
 
@@ -164,12 +179,40 @@ impl Context for Client<'_, '_> {
         self.cx.session.follows()
     }
 
-    fn is_from_redis_8_12(&self) -> bool {
-        dialect(self.cx) == Some(ModuleDialect::Redis812)
+    fn is_from_primary(&self) -> bool {
+        self.cx.session.is_primary
+    }
+
+    fn dialect(&self) -> Option<Dialect> {
+        let Cx { session, engine, .. } = &*self.cx;
+        if let Some(import) = &session.import {
+            // Valkey is the only other server that sends whole slots.
+            let is_valkey = engine.host().routing()?.node(import.source)?.is_stock;
+            return is_valkey.then_some(Dialect::Valkey);
+        }
+        session.is_primary.then(|| match *engine.module_dialect.lock() {
+            ModuleDialect::Tessera => Dialect::Tessera,
+            ModuleDialect::RedisStack => Dialect::RedisStack,
+            ModuleDialect::Redis => Dialect::Redis,
+            ModuleDialect::Redis812 => Dialect::Redis812,
+            ModuleDialect::Valkey => Dialect::Valkey,
+        })
+    }
+
+    fn has_own_changes(&self) -> bool {
+        self.cx.engine.keys.replica.has_own_changes()
     }
 
     fn check_growth(&mut self, bytes: usize) -> datatype::Done {
         memory::check_growth(self.cx, bytes).map_err(|fail| self.refuse(fail))
+    }
+
+    fn growth_allowed(&self) -> usize {
+        memory::growth_allowed(self.cx)
+    }
+
+    fn scratch_allowed(&self) -> usize {
+        memory::scratch_allowed(self.cx)
     }
 
     fn changed(&mut self, count: u64) {
@@ -184,6 +227,7 @@ impl Context for Client<'_, '_> {
         if !self.cx.is_recorded() {
             return;
         }
+        let _scope = Scope::working();
         match <[_; 1]>::try_from(commands()) {
             Ok([command]) => self.cx.propagate_instead(|| command),
             Err(commands) => self.cx.propagate_many(|| commands),

@@ -1,9 +1,11 @@
-//! The places in the command table of the types that bring their own commands.
+//! The places in the command table of the types' commands.
 
+use super::SEARCH;
 use super::registered::{Listed, Peer};
-use super::{SEARCH, bloom};
 use tessera_array::Array;
+use tessera_bloom::Filter;
 use tessera_engine::EventClass;
+use tessera_json::Document;
 use tessera_sketch::{CountMin, Cuckoo, TDigest, TopK};
 use tessera_suggest::Suggestions;
 use tessera_table::{Family, Group};
@@ -40,23 +42,47 @@ impl Listed for Series {
     const OLDEST_PEER: Peer = Peer::RedisStack;
 }
 
+impl Listed for Document {
+    const GROUP: Group = Group::Module(&Family {
+        name: "ReJSON",
+        version: 80_800,
+        category: "@json",
+        files: &["rejson", "json", "redisjson"],
+    });
+    const SINCE: &'static str = "1.0.0";
+    const OLDEST_PEER: Peer = Peer::Valkey;
+}
+
+/// Redis has the sketches in the same module as Bloom filters.
+const BLOOM: Family = Family {
+    name: "bf",
+    version: 80_800,
+    category: "@bloom",
+    files: &["redisbloom", "rebloom", "valkey_bloom"],
+};
+
+impl Listed for Filter {
+    const GROUP: Group = Group::Module(&BLOOM);
+    const OLDEST_PEER: Peer = Peer::Valkey;
+}
+
 impl Listed for Cuckoo {
-    const GROUP: Group = Group::Module(&Family { category: "@cuckoo", ..*bloom::FAMILY });
+    const GROUP: Group = Group::Module(&Family { category: "@cuckoo", ..BLOOM });
     const OLDEST_PEER: Peer = Peer::RedisStack;
 }
 
 impl Listed for CountMin {
-    const GROUP: Group = Group::Module(&Family { category: "@cms", ..*bloom::FAMILY });
+    const GROUP: Group = Group::Module(&Family { category: "@cms", ..BLOOM });
     const OLDEST_PEER: Peer = Peer::RedisStack;
 }
 
 impl Listed for TopK {
-    const GROUP: Group = Group::Module(&Family { category: "@topk", ..*bloom::FAMILY });
+    const GROUP: Group = Group::Module(&Family { category: "@topk", ..BLOOM });
     const OLDEST_PEER: Peer = Peer::RedisStack;
 }
 
 impl Listed for TDigest {
-    const GROUP: Group = Group::Module(&Family { category: "@tdigest", ..*bloom::FAMILY });
+    const GROUP: Group = Group::Module(&Family { category: "@tdigest", ..BLOOM });
     const OLDEST_PEER: Peer = Peer::RedisStack;
 }
 

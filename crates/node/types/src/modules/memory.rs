@@ -7,16 +7,15 @@
 //! *Scratch* memory is freed when the command ends, and is reserved in the budget.
 
 use std::borrow::Cow;
+use tessera_datatype::GROWTH_GRANTED;
 use tessera_engine::exec::scratch::{Scratch, UNRESERVED_SCRATCH};
-use tessera_engine::{Cx, Db, Handler, Mode};
+use tessera_engine::{Cx, Mode};
 use tessera_memory::Consumer;
-use tessera_table::{Args, Done, Fail};
+use tessera_table::{Done, Fail};
 
 pub(super) const OOM: Fail =
     Fail::Text(Cow::Borrowed("OOM command not allowed when used memory > 'maxmemory'."));
 
-/// The bytes by which any command that was admitted may grow a value.
-pub(super) const GROWTH_MIN: usize = 1 << 20;
 /// A command that lacks scratch memory runs again with so many times as much. That keeps the number
 /// of runs small.
 const SCRATCH_STEP: usize = 4;
@@ -26,7 +25,7 @@ const MARGIN: usize = 20;
 /// Whether `maxmemory` can refuse the command. Replayed writes and the effects of a run on copies
 /// have been accepted already.
 #[inline]
-pub(super) fn may_refuse(cx: &Cx<'_>) -> bool {
+fn may_refuse(cx: &Cx<'_>) -> bool {
     cx.config.memory.maxmemory.bytes != 0 && !cx.session.follows()
 }
 
@@ -50,12 +49,12 @@ pub(super) fn growth_allowed(cx: &Cx<'_>) -> usize {
         // The keys' owners cannot refuse the effects, and may be full although this node is not.
         data = data.max(limit);
     }
-    room_beside(cx, data).min(limit).max(GROWTH_MIN)
+    room_beside(cx, data).min(limit).max(GROWTH_GRANTED)
 }
 
 /// Fails unless the command may add so many bytes to the data.
 pub fn check_growth(cx: &Cx<'_>, bytes: usize) -> Done {
-    if bytes > GROWTH_MIN && bytes > growth_allowed(cx) {
+    if bytes > GROWTH_GRANTED && bytes > growth_allowed(cx) {
         return Err(OOM);
     }
     Ok(())
@@ -70,25 +69,18 @@ pub(super) fn scratch_allowed(cx: &Cx<'_>) -> usize {
 /// Runs a handler that does not know its need in advance. It changes nothing and fails with
 /// [`Fail::AwaitsMemory`] if [`scratch_allowed`] is too little, and then runs again with more.
 #[inline]
-pub(super) fn with_scratch(
-    handler: Handler,
-    db: &mut Db<'_, '_>,
-    cx: &mut Cx<'_>,
-    args: Args<'_>,
-) -> Done {
+pub(super) fn with_scratch(cx: &mut Cx<'_>, mut handler: impl FnMut(&mut Cx<'_>) -> Done) -> Done {
     let start = cx.reply.buf.len();
-    match handler(db, cx, args) {
-        Err(Fail::AwaitsMemory) => run_with_more(handler, db, cx, args, start),
+    match handler(cx) {
+        Err(Fail::AwaitsMemory) => run_with_more(cx, &mut handler, start),
         done => done,
     }
 }
 
 #[cold]
 fn run_with_more(
-    handler: Handler,
-    db: &mut Db<'_, '_>,
     cx: &mut Cx<'_>,
-    args: Args<'_>,
+    handler: &mut dyn FnMut(&mut Cx<'_>) -> Done,
     start: usize,
 ) -> Done {
     let (mut scratch, budget) = (Scratch::new(Consumer::Commands), &*cx.engine.budget);
@@ -112,7 +104,7 @@ fn run_with_more(
         let free = budget.ceiling().saturating_sub(usage.total()) as usize;
         cx.scratch = wanted.min((free / 2).max(had.saturating_add(had / 4)));
         scratch.reserve(cx, cx.scratch)?;
-        match handler(db, cx, args) {
+        match handler(cx) {
             Err(Fail::AwaitsMemory) => {}
             done => return done,
         }

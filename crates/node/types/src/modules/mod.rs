@@ -2,12 +2,9 @@
 //! [`tessera_datatype::DataType`], and has a line in [`TYPES`].
 //!
 //! Expiry, eviction, files, replication, moves of slots and the proxy port then work for it. A
-//! type's crate brings its commands, which `host.rs` runs. The handlers of JSON and Bloom filters
-//! are here, and reach their keys through `keys.rs`.
+//! type's crate brings its commands, which `host.rs` runs.
 
-pub mod bloom;
 mod host;
-mod json;
 mod keys;
 mod listed;
 mod memory;
@@ -24,8 +21,7 @@ pub use parts::RESTORE_PART;
 use registered::Registered;
 pub use registered::{ModuleType, Peer, TYPE_COUNT};
 pub use tessera_collections::module::{Module, ModuleId};
-pub use tessera_dataset::ModuleDialect;
-use tessera_engine::{CommandEntry, Cx, Engine};
+use tessera_engine::{CommandEntry, Engine};
 use tessera_table::{Family, Group};
 
 use std::sync::LazyLock;
@@ -37,12 +33,12 @@ use tessera_datatype::Type;
 
 /// All such types.
 const TYPES: &[Registered] = &[
-    bloom::TYPE,
+    Registered::of::<tessera_bloom::Filter>(),
     Registered::of::<tessera_sketch::Cuckoo>(),
     Registered::of::<tessera_sketch::CountMin>(),
     Registered::of::<tessera_sketch::TopK>(),
     Registered::of::<tessera_sketch::TDigest>(),
-    json::TYPE,
+    Registered::of::<tessera_json::Document>(),
     Registered::of::<tessera_timeseries::Series>(),
     Registered::of::<tessera_vectorset::VectorSet>(),
     Registered::of::<tessera_array::Array>(),
@@ -104,16 +100,6 @@ pub fn rdb_versions(engine: &Engine, config: &Config) -> Versions {
 fn has_types_of_redis() -> bool {
     let has_values = |census: tessera_datatype::Census| census.made != census.dropped;
     ModuleType::all().any(|it| it.oldest_peer() > Peer::Valkey && has_values(it.census()))
-}
-
-/// The dialect of a command from another server or the append-only file; `None` for a client's.
-fn dialect(cx: &Cx<'_>) -> Option<ModuleDialect> {
-    if let Some(import) = &cx.session.import {
-        // Valkey is the only other server that sends whole slots.
-        let is_valkey = cx.engine.host().routing()?.node(import.source)?.is_stock;
-        return is_valkey.then_some(ModuleDialect::Valkey);
-    }
-    cx.session.is_primary.then(|| *cx.engine.module_dialect.lock())
 }
 
 /// The warning for a `loadmodule` line of a module that is built in.

@@ -36,9 +36,8 @@ fn restore_part(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         cx.notify(EventClass::Generic, "restore", key.bytes);
     } else if args.is(3, "next") {
         let mut found = db.find_as::<Module>(key)?.ok_or(Fail::NoSuchKey)?;
-        let mut loaded = Ok(());
-        keys::edit_module(&mut found, |module| loaded = (data_type.load_part)(module, part));
-        loaded.map_err(bad_format)?;
+        keys::edit_module(&mut found, 0, |module| (data_type.load_part)(module, part))
+            .map_err(bad_format)?;
     } else {
         return Err(Fail::Syntax);
     }

@@ -7,7 +7,7 @@ use tessera_datatype::{Census, DataType, Type};
 use tessera_engine::handlers::entry::require_rights;
 use tessera_engine::{CommandEntry, Cx, Db, EventClass, Handler};
 use tessera_table::values::integer;
-use tessera_table::{Args, Done, Family, Flags, Group, KeyPlace, KeyUse, Keys, Rights};
+use tessera_table::{Args, Done, Flags, Group, KeyPlace, KeyUse, Keys, Rights};
 
 /// The number of these types.
 pub const TYPE_COUNT: usize = TYPES.len();
@@ -33,19 +33,9 @@ pub(crate) struct Registered {
 }
 
 impl Registered {
-    /// A type whose handlers are part of the engine.
-    pub(super) const fn with_commands<T: DataType>(
-        family: &'static Family,
-        commands: &'static [CommandEntry],
-    ) -> Registered {
-        require_rights(commands);
-        let group = Group::Module(family);
-        Registered { data_type: Type::of::<T>(), group, oldest_peer: Peer::Valkey, commands }
-    }
-
-    /// A type that brings its own commands.
     pub(super) const fn of<T: Listed>() -> Registered {
         let commands = Table::<T>::PADDED.split_at(T::COMMANDS.len()).0;
+        require_rights(commands);
         Registered {
             data_type: Type::of::<T>(),
             group: T::GROUP,
@@ -55,17 +45,20 @@ impl Registered {
     }
 }
 
-/// The place of a type's own commands in the command table.
+/// The place of a type's commands in the command table.
 pub(super) trait Listed: DataType {
     const GROUP: Group;
-    /// The version of Redis that brought them.
+    /// The version that brought them, unless a command names another.
     const SINCE: &'static str = "8.0.0";
     const EVENTS: EventClass = EventClass::Module;
     const OLDEST_PEER: Peer;
 }
 
 /// The most commands of a type.
-const COMMANDS_MAX: usize = 20;
+const COMMANDS_MAX: usize = 25;
+/// The most subcommands of all its commands together.
+const SUBCOMMANDS_MAX: usize = 2;
+const UNUSED: CommandEntry = CommandEntry::new("", 0, |_, _, _| Ok(()));
 
 struct Table<T>(PhantomData<T>);
 
@@ -76,16 +69,32 @@ impl<T: Listed> Table<T> {
         run::<T, 0>, run::<T, 1>, run::<T, 2>, run::<T, 3>, run::<T, 4>, run::<T, 5>, run::<T, 6>,
         run::<T, 7>, run::<T, 8>, run::<T, 9>, run::<T, 10>, run::<T, 11>, run::<T, 12>,
         run::<T, 13>, run::<T, 14>, run::<T, 15>, run::<T, 16>, run::<T, 17>, run::<T, 18>,
-        run::<T, 19>,
+        run::<T, 19>, run::<T, 20>, run::<T, 21>, run::<T, 22>, run::<T, 23>, run::<T, 24>,
     ];
 
     /// The entries, followed by unused ones.
     const PADDED: &'static [CommandEntry; COMMANDS_MAX] = &{
-        let mut table = [const { CommandEntry::new("", 0, |_, _, _| Ok(())) }; COMMANDS_MAX];
-        let mut at = 0;
+        let mut table = [UNUSED; COMMANDS_MAX];
+        let (mut at, mut later) = (0, Self::SUBCOMMANDS.as_slice());
         while at < T::COMMANDS.len() {
-            table[at] = entry::<T>(&T::COMMANDS[at], Self::HANDLERS[at]);
-            at += 1;
+            let (own, rest) = later.split_at(T::COMMANDS[at].subcommands.len());
+            table[at] = entry::<T>(&T::COMMANDS[at], Self::HANDLERS[at]).subcommands(own);
+            (at, later) = (at + 1, rest);
+        }
+        table
+    };
+
+    /// The same for all subcommands. They have the handler of their parent, which tells them apart.
+    const SUBCOMMANDS: &'static [CommandEntry; SUBCOMMANDS_MAX] = &{
+        let mut table = [UNUSED; SUBCOMMANDS_MAX];
+        let (mut parent, mut at) = (0, 0);
+        while parent < T::COMMANDS.len() {
+            let mut rest = T::COMMANDS[parent].subcommands;
+            while let [subcommand, later @ ..] = rest {
+                table[at] = entry::<T>(subcommand, Self::HANDLERS[parent]);
+                (at, rest) = (at + 1, later);
+            }
+            parent += 1;
         }
         table
     };
@@ -97,11 +106,14 @@ fn run<T: Listed, const AT: usize>(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: A
 
 const fn entry<T: Listed>(command: &datatype::Command, handler: Handler) -> CommandEntry {
     let (mut flags, uses): (_, &[KeyUse]) = match command.key_use {
+        _ if matches!(command.keys, datatype::Keys::None) => (Flags::empty(), &[]),
         datatype::KeyUse::Read => (Flags::READONLY, &[KeyUse::RO_ACCESS]),
+        datatype::KeyUse::Inspect => (Flags::READONLY, &[KeyUse::RO]),
         datatype::KeyUse::Insert => (Flags::WRITE, &[KeyUse::RW_INSERT]),
         datatype::KeyUse::Update => (Flags::WRITE, &[KeyUse::RW_UPDATE]),
         datatype::KeyUse::Delete => (Flags::WRITE, &[KeyUse::RW_DELETE]),
         datatype::KeyUse::ReadUpdate => (Flags::WRITE, &[KeyUse::RW_ACCESS_UPDATE]),
+        datatype::KeyUse::ReadDelete => (Flags::WRITE, &[KeyUse::RW_ACCESS_DELETE]),
     };
     let mut rights = Rights::NamedOnly;
     if T::HAS_LINKS {
@@ -120,13 +132,17 @@ const fn entry<T: Listed>(command: &datatype::Command, handler: Handler) -> Comm
         .uses(uses)
         .rights(rights);
     let keyed = match command.keys {
+        datatype::Keys::None => plain,
         datatype::Keys::First => plain.keys(1, 1, 1),
+        datatype::Keys::Second => plain.keys(2, 2, 1),
+        datatype::Keys::AllButLast => plain.keys(1, -2, 1),
         datatype::Keys::FirstTwo => plain.keys(1, 2, 1),
         datatype::Keys::Triples => plain.keys(1, -1, 3),
         datatype::Keys::Merge => plain.finds_keys(MERGED_KEYS).uses(MERGED_USES),
         datatype::Keys::Counted => plain.finds_keys(COUNTED_KEYS),
     };
-    keyed.doc(T::GROUP, T::SINCE, command.complexity, command.summary, command.syntax)
+    let since = if let Some(since) = command.since { since } else { T::SINCE };
+    keyed.doc(T::GROUP, since, command.complexity, command.summary, command.syntax)
 }
 
 const MERGED_USES: &[KeyUse] = &[KeyUse::RW_UPDATE, KeyUse::RO_ACCESS];

@@ -3,7 +3,7 @@
 //! Each item changes a bit in several blocks, so a few thousand items would copy a whole filter.
 //! Instead, the filter changes the shared bytes in place, and the snapshot notes the changed bits.
 
-use super::block::BLOCK;
+use crate::block::BLOCK;
 use parking_lot::Mutex;
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ const MOST_FLIPPED: usize = (BLOCK / 2 / size_of::<u32>()).next_power_of_two();
 
 /// The mutex is a leaf.
 #[derive(Debug)]
-pub(super) struct OldBlock(Mutex<Difference>);
+pub(crate) struct OldBlock(Mutex<Difference>);
 
 #[derive(Debug)]
 struct Difference {
@@ -33,16 +33,16 @@ fn flip_all(bytes: &mut Arc<[u8]>, bits: &[u32]) {
 }
 
 impl OldBlock {
-    pub(super) fn of(bytes: &Arc<[u8]>) -> OldBlock {
+    pub(crate) fn of(bytes: &Arc<[u8]>) -> OldBlock {
         OldBlock(Mutex::new(Difference { bytes: Arc::clone(bytes), flipped: Vec::new() }))
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.0.lock().bytes.len()
     }
 
     /// The bytes at the time of the capture.
-    pub(super) fn to_bytes(&self) -> Arc<[u8]> {
+    pub(crate) fn to_bytes(&self) -> Arc<[u8]> {
         let old = self.0.lock();
         let mut bytes = Arc::clone(&old.bytes);
         flip_all(&mut bytes, &old.flipped);
@@ -51,7 +51,7 @@ impl OldBlock {
 
     /// Flips a bit in the filter's bytes, and notes it. Returns false, and leaves `current` as it
     /// is, if the two no longer share their bytes.
-    pub(super) fn flip_current(&self, current: &mut Arc<[u8]>, bit: u32) -> bool {
+    pub(crate) fn flip_current(&self, current: &mut Arc<[u8]>, bit: u32) -> bool {
         let old = &mut *self.0.lock();
         if !Arc::ptr_eq(&old.bytes, current) {
             return false;
@@ -71,8 +71,8 @@ impl OldBlock {
 
 #[cfg(test)]
 mod tests {
-    use super::super::block::{Block, Bounds};
     use super::*;
+    use crate::block::{Block, Bounds};
 
     #[test]
     fn the_block_is_copied_only_after_many_changes() {

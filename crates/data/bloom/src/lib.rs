@@ -1,58 +1,30 @@
-//! Bloom filters: the commands `BF.*` of Redis 8.
+//! Scalable Bloom filters, with the commands `BF.*` of Redis 8.
+//!
+//! Hashes, sizes and saved forms are RedisBloom's, so filters move between Tessera and Redis in
+//! both directions. An item sets bits all over its filter. So a large bitmap is sparse at first
+//! (`block.rs`), a snapshot keeps only the bits that change (`old_block.rs`), and a write that may
+//! be rolled back records the bits that it sets.
 
-mod add;
 mod bitmap;
 mod block;
-mod chunks;
+mod commands;
 mod filter;
-pub mod format;
+mod format;
 mod old_block;
-mod read;
 
 pub use filter::Filter;
 pub use format::{header, of_header};
 
-use super::Registered;
 use bitmap::Bitmap;
 use filter::Layer;
-use tessera_collections::defrag::{Cursor, Defrag};
-use tessera_collections::module::{Item, Rebuild};
+use tessera_collections::module::Rebuild;
 use tessera_collections::table::prefetch;
-use tessera_datatype::{Counts, DataType, Items, Progress};
-use tessera_engine::CommandEntry;
-use tessera_table::{Family, Flags, Group};
-
-pub(super) const FAMILY: &Family = &Family {
-    name: "bf",
-    version: 80_800,
-    category: "@bloom",
-    files: &["redisbloom", "rebloom", "valkey_bloom"],
-};
-const BLOOM: Group = Group::Module(FAMILY);
-const READ: Flags = Flags::READONLY.union(Flags::FAST);
-const WRITE: Flags = Flags::WRITE.union(Flags::DENYOOM);
-
-const NOT_FOUND: &str = "ERR not found";
-
-pub(super) const TYPE: Registered = Registered::with_commands::<Filter>(FAMILY, COMMANDS);
-
-const COMMANDS: &[CommandEntry] = &[
-    add::RESERVE,
-    add::ADD,
-    add::MADD,
-    add::INSERT,
-    read::EXISTS,
-    read::MEXISTS,
-    read::CARD,
-    read::INFO,
-    read::DEBUG,
-    chunks::SCANDUMP,
-    chunks::LOADCHUNK,
-];
+use tessera_datatype::{Command, Counts, Cursor, DataType, Defrag, Item, Items, Progress};
 
 impl DataType for Filter {
     const NAME: &'static str = "MBbloom--";
     const VERSIONS: &'static [u16] = &[4];
+    const COMMANDS: &'static [Command] = commands::COMMANDS;
 
     fn counts() -> &'static Counts {
         static COUNTS: Counts = Counts::zero();
@@ -110,7 +82,7 @@ impl DataType for Filter {
     }
 
     fn rebuild(&self, key: &[u8]) -> Option<Rebuild> {
-        Some(chunks::commands(self, key))
+        Some(commands::rebuild(self, key))
     }
 
     fn load(_: u16, items: &mut Items) -> Result<Filter, &'static str> {

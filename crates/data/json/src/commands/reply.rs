@@ -1,10 +1,9 @@
 //! Values as replies: as text, and as the protocol's own types.
 
-use super::error;
+use crate::{Error, Match, Node, Number, Path, REPLY_BYTES_MAX, Shape, Style, Writer};
 use tessera_collections::DoubleText;
-use tessera_json::{Error, Match, Node, Number, Path, REPLY_BYTES_MAX, Shape, Style, Writer};
+use tessera_datatype::{Done, Error as Fail};
 use tessera_resp::{Protocol, Reply};
-use tessera_table::{Done, Fail};
 
 /// Up to so many bytes, a quick upper bound serves as the length of a text.
 const ROUGH_BYTES: usize = 32 << 10;
@@ -28,14 +27,14 @@ impl Format {
             b"EXPAND1" => Ok(Format::Scalars),
             b"EXPAND" => Ok(Format::Values),
             _ if word == text_word => Ok(Format::Text),
-            _ => Err(error("ERR wrong reply format")),
+            _ => Err(Fail::new("ERR wrong reply format")),
         }
     }
 
     /// The format, if the client's protocol allows the option.
     pub(super) fn checked(self, reply: &Reply) -> Result<Format, Fail> {
         match reply.protocol {
-            Protocol::Resp2 => Err(error("ERR FORMAT argument is not supported on RESP2")),
+            Protocol::Resp2 => Err(Fail::new("ERR FORMAT argument is not supported on RESP2")),
             Protocol::Resp3 => Ok(self),
         }
     }
@@ -207,6 +206,11 @@ pub(super) fn number(reply: &mut Reply, number: Number) {
         Number::Integer(integer) => reply.integer(integer),
         _ => reply.double_text(DoubleText::default().format(number.float())),
     }
+}
+
+pub(super) fn null(reply: &mut Reply) -> Done {
+    reply.null();
+    Ok(())
 }
 
 pub(super) fn count(reply: &mut Reply, count: usize) -> Done {

@@ -1,6 +1,6 @@
 //! The bits of a filter. Those of a large one stand in blocks that its copies share.
 
-use super::block::{BLOCK, Block, Bounds};
+use crate::block::{BLOCK, Block, Bounds};
 use std::borrow::Cow;
 use std::sync::Arc;
 use tessera_collections::defrag::Defrag;
@@ -8,7 +8,7 @@ use tessera_collections::module::{Item, LongText};
 use tessera_collections::table::prefetch;
 
 #[derive(Clone, Debug)]
-pub(super) enum Bitmap {
+pub(crate) enum Bitmap {
     Small(Box<[u8]>),
     /// The blocks, and the bytes in all. Only the last block may be shorter.
     Large(Box<[Block]>, usize),
@@ -23,14 +23,14 @@ fn locate(bit: u64) -> (usize, u32) {
 
 impl Bitmap {
     /// A bitmap of `len` bytes of zeros. A large one takes its memory as bits are set.
-    pub(super) fn zeros(len: usize) -> Bitmap {
+    pub(crate) fn zeros(len: usize) -> Bitmap {
         if len <= BLOCK {
             return Bitmap::Small(vec![0; len].into());
         }
         Bitmap::Large(vec![Block::empty(); len.div_ceil(BLOCK)].into(), len)
     }
 
-    pub(super) fn of(bytes: Vec<u8>) -> Bitmap {
+    pub(crate) fn of(bytes: Vec<u8>) -> Bitmap {
         if bytes.len() <= BLOCK {
             return Bitmap::Small(bytes.into());
         }
@@ -38,7 +38,7 @@ impl Bitmap {
     }
 
     /// The bitmap of a text from a file.
-    pub(super) fn of_pieces(text: LongText) -> Bitmap {
+    pub(crate) fn of_pieces(text: LongText) -> Bitmap {
         Bitmap::large(text.bytes_left(), text)
     }
 
@@ -48,7 +48,7 @@ impl Bitmap {
     }
 
     /// A copy for a snapshot, as [`Block::capture`].
-    pub(super) fn capture(&mut self) -> Bitmap {
+    pub(crate) fn capture(&mut self) -> Bitmap {
         match self {
             Bitmap::Small(_) => self.clone(),
             Bitmap::Large(blocks, len) => {
@@ -57,7 +57,7 @@ impl Bitmap {
         }
     }
 
-    pub(super) fn to_item(&self) -> Item<'_> {
+    pub(crate) fn to_item(&self) -> Item<'_> {
         match self {
             Bitmap::Small(bytes) => Item::Text(Cow::Borrowed(bytes)),
             Bitmap::Large(..) => Item::Long(self.pieces()),
@@ -65,7 +65,7 @@ impl Bitmap {
     }
 
     /// Its content, which later changes do not affect. Sparse blocks are expanded one at a time.
-    pub(super) fn pieces(&self) -> LongText {
+    pub(crate) fn pieces(&self) -> LongText {
         let len = self.len();
         let blocks = match self {
             Bitmap::Small(bytes) => vec![Block::dense(bytes[..].into())],
@@ -76,7 +76,7 @@ impl Bitmap {
     }
 
     /// The bytes of its allocations.
-    pub(super) fn allocated(&self) -> usize {
+    pub(crate) fn allocated(&self) -> usize {
         match self {
             Bitmap::Small(bytes) => bytes.len(),
             Bitmap::Large(blocks, _) => {
@@ -86,14 +86,14 @@ impl Bitmap {
     }
 
     /// Stops sharing blocks with its clones.
-    pub(super) fn unshare(&mut self) {
+    pub(crate) fn unshare(&mut self) {
         if let Bitmap::Large(blocks, _) = self {
             blocks.iter_mut().for_each(Block::unshare);
         }
     }
 
     /// Defragments a block unless it is shared. Returns whether another one follows.
-    pub(super) fn defrag_block(&mut self, at: usize, defrag: &mut Defrag) -> bool {
+    pub(crate) fn defrag_block(&mut self, at: usize, defrag: &mut Defrag) -> bool {
         let blocks = match self {
             Bitmap::Small(bytes) => {
                 defrag.slice(bytes);
@@ -110,7 +110,7 @@ impl Bitmap {
     }
 
     /// Its bytes.
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         match self {
             Bitmap::Small(bytes) => bytes.len(),
             Bitmap::Large(_, len) => *len,
@@ -118,7 +118,7 @@ impl Bitmap {
     }
 
     #[inline]
-    pub(super) fn prefetch(&self, bit: u64) {
+    pub(crate) fn prefetch(&self, bit: u64) {
         match self {
             Bitmap::Small(bytes) => prefetch(&bytes[(bit / 8) as usize]),
             Bitmap::Large(blocks, _) => {
@@ -131,7 +131,7 @@ impl Bitmap {
     }
 
     #[inline]
-    pub(super) fn get(&self, bit: u64) -> bool {
+    pub(crate) fn get(&self, bit: u64) -> bool {
         match self {
             Bitmap::Small(bytes) => bytes[(bit / 8) as usize] >> (bit % 8) & 1 == 1,
             Bitmap::Large(blocks, _) => {
@@ -142,7 +142,7 @@ impl Bitmap {
     }
 
     #[inline]
-    pub(super) fn set(&mut self, bit: u64) {
+    pub(crate) fn set(&mut self, bit: u64) {
         match self {
             Bitmap::Small(bytes) => bytes[(bit / 8) as usize] |= 1 << (bit % 8),
             Bitmap::Large(blocks, len) => {
@@ -152,7 +152,7 @@ impl Bitmap {
         }
     }
 
-    pub(super) fn clear(&mut self, bit: u64) {
+    pub(crate) fn clear(&mut self, bit: u64) {
         match self {
             Bitmap::Small(bytes) => bytes[(bit / 8) as usize] &= !(1 << (bit % 8)),
             Bitmap::Large(blocks, _) => {
@@ -163,7 +163,7 @@ impl Bitmap {
     }
 
     /// The `len` bytes from `at` on.
-    pub(super) fn read(&self, at: usize, len: usize) -> Cow<'_, [u8]> {
+    pub(crate) fn read(&self, at: usize, len: usize) -> Cow<'_, [u8]> {
         let blocks = match self {
             Bitmap::Small(bytes) => return bytes[at..at + len].into(),
             Bitmap::Large(blocks, _) => blocks,
@@ -179,7 +179,7 @@ impl Bitmap {
     }
 
     /// Overwrites bytes that it has.
-    pub(super) fn write(&mut self, mut at: usize, mut bytes: &[u8]) {
+    pub(crate) fn write(&mut self, mut at: usize, mut bytes: &[u8]) {
         let (blocks, total) = match self {
             Bitmap::Small(own) => return own[at..][..bytes.len()].copy_from_slice(bytes),
             Bitmap::Large(blocks, total) => (blocks, *total),

@@ -1,36 +1,27 @@
 //! Commands that reply with values.
 
-use super::reply::{Format, Room, each};
-use super::{BY_SIZE, JSON, NO_PATH, READ, path_at, read, select, wrong_arity};
-use super::{limits_for, memory_limits};
-use crate::modules::keys;
+use super::reply::{Format, Room, each, null};
+use super::{BY_SIZE, NO_PATH, limits_for, memory_limits, path_at, read, select};
+use crate::{Document, Error, Limits, Matches, Path, Style, Writer};
 use smallvec::SmallVec;
 use std::collections::BTreeSet;
-use tessera_engine::{CommandEntry, Cx, Db};
-use tessera_json::{Document, Error, Limits, Matches, Path, Style, Writer};
+use tessera_datatype::KeyUse::Read;
+use tessera_datatype::{Call, Command, Done, Error as Fail, Keys};
 use tessera_resp::Reply;
-use tessera_table::{Args, Done, Fail};
 
-pub(super) const GET: CommandEntry =
-    CommandEntry::new("json.get", -2, get).flags(READ).keys(1, 1, 1).doc(
-        JSON,
-        "1.0.0",
-        BY_SIZE,
-        "Returns the values at the given paths as JSON text.",
-        "key [INDENT indent] [NEWLINE newline] [SPACE space] [NOESCAPE] [FORMAT format] [path ...]",
-    );
-pub(super) const MGET: CommandEntry =
-    CommandEntry::new("json.mget", -3, mget).flags(READ).keys(1, -2, 1).doc(
-        JSON,
-        "1.0.0",
-        BY_SIZE,
-        "Returns the values at a path in several documents.",
-        "key [key ...] path",
-    );
-pub(super) const RESP: CommandEntry = CommandEntry::new("json.resp", -2, resp)
-    .flags(READ)
-    .keys(1, 1, 1)
-    .doc(JSON, "1.0.0", BY_SIZE, "Returns JSON values as nested RESP arrays.", "key [path]");
+pub(super) const GET: Command = Command::new("json.get", -2, Read, get).doc(
+    BY_SIZE,
+    "Returns the values at the given paths as JSON text.",
+    "key [INDENT indent] [NEWLINE newline] [SPACE space] [NOESCAPE] [FORMAT format] [path ...]",
+);
+pub(super) const MGET: Command = Command::new("json.mget", -3, Read, mget)
+    .keys(Keys::AllButLast)
+    .doc(BY_SIZE, "Returns the values at a path in several documents.", "key [key ...] path");
+pub(super) const RESP: Command = Command::new("json.resp", -2, Read, resp).doc(
+    BY_SIZE,
+    "Returns JSON values as nested RESP arrays.",
+    "key [path]",
+);
 
 /// The arguments of JSON.GET.
 struct Request<'a> {
@@ -40,13 +31,13 @@ struct Request<'a> {
 }
 
 impl<'a> Request<'a> {
-    fn parse(args: Args<'a>, reply: &Reply) -> Result<Request<'a>, Fail> {
+    fn parse(args: &[&'a [u8]], reply: &Reply) -> Result<Request<'a>, Fail> {
         let mut request =
             Request { paths: SmallVec::new(), style: Style::default(), format: Format::Text };
-        let mut words = args.from(2);
+        let mut words = args[2..].iter().copied();
         while let Some(word) = words.next() {
             let is = |option: &str| word.eq_ignore_ascii_case(option.as_bytes());
-            let mut value = || words.next().ok_or_else(|| wrong_arity("json.get"));
+            let mut value = || words.next().ok_or(Fail::Arity);
             if is("indent") {
                 request.style.indent = value()?;
             } else if is("newline") {
@@ -70,13 +61,9 @@ impl<'a> Request<'a> {
     }
 }
 
-fn get(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    let request = Request::parse(args, cx.reply)?;
-    let Some(held) = read(db, db.key(args.at(1), 0))? else {
-        cx.reply.null();
-        return Ok(());
-    };
-    held.with(|document| match (&request.paths[..], request.format) {
+fn get(call: &mut Call<'_>, args: &[&[u8]]) -> Done {
+    let request = Request::parse(args, call.cx().reply())?;
+    let found = read(call, args[1], |document, cx| match (&request.paths[..], request.format) {
         ([path], Format::Text) => {
             let path = Path::parse(path)?;
             let limits =
@@ -85,17 +72,18 @@ fn get(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
             if path.is_legacy() && matches.is_empty() {
                 return Err(NO_PATH);
             }
-            let room = Room::of(cx.reply).beside(&matches, limits.memory(document));
-            reply_text(cx.reply, room, &request.style, &path, &matches)
+            let room = Room::of(cx.reply()).beside(&matches, limits.memory(document));
+            reply_text(cx.reply(), room, &request.style, &path, &matches)
         }
         (_, format) => {
             let limits = &memory_limits(cx);
             match format {
-                Format::Text => reply_by_path(cx.reply, &request, document, limits),
-                _ => reply_expanded(cx.reply, &request, document, limits),
+                Format::Text => reply_by_path(cx.reply(), &request, document, limits),
+                _ => reply_expanded(cx.reply(), &request, document, limits),
             }
         }
-    })
+    })?;
+    found.map_or_else(|| null(call.cx().reply()), Ok)
 }
 
 /// Writes the first match for a legacy path, and otherwise an array of all.
@@ -167,46 +155,44 @@ fn reply_expanded(
     Ok(())
 }
 
-fn mget(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
+fn mget(call: &mut Call<'_>, args: &[&[u8]]) -> Done {
     let last = args.len() - 1;
-    let limits = &memory_limits(cx).shared_by(args.len() - 2);
-    let room = Room::of(cx.reply);
+    let limits = &memory_limits(call.cx()).shared_by(args.len() - 2);
+    let room = Room::of(call.cx().reply());
     let mut memory = 0;
     // As in Redis, a malformed path finds nothing, and a key of another type counts as missing.
     let path = path_at(args, last).ok();
-    cx.reply.array(last - 1);
-    for (ordinal, key) in args.range(1, last).enumerate() {
-        let (Some(path), Ok(Some(held))) = (&path, keys::read(db, db.key(key, ordinal))) else {
-            cx.reply.null();
-            continue;
-        };
-        held.with(|document| {
+    call.cx().reply().array(last - 1);
+    for key in &args[1..last] {
+        let found = call.read(key, |document: &Document, cx| {
+            let Some(path) = &path else { return null(cx.reply()) };
             let matches = select(path, document, limits)?;
             if path.is_legacy() && matches.is_empty() {
-                cx.reply.null();
-                return Ok(());
+                return null(cx.reply());
             }
             memory = limits.memory(document).max(memory);
-            reply_text(cx.reply, room.beside(&matches, memory), &Style::default(), path, &matches)
-        })?;
+            reply_text(cx.reply(), room.beside(&matches, memory), &Style::default(), path, &matches)
+        });
+        match found {
+            Ok(Some(())) => {}
+            Ok(None) | Err(Fail::WrongType) => call.cx().reply().null(),
+            Err(fail) => return Err(fail),
+        }
     }
     Ok(())
 }
 
-fn resp(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    let Some(held) = read(db, db.key(args.at(1), 0))? else {
-        cx.reply.null();
-        return Ok(());
-    };
-    let path = path_at(args, 2)?;
-    let limits = &limits_for(cx, &path);
-    held.with(|document| {
+fn resp(call: &mut Call<'_>, args: &[&[u8]]) -> Done {
+    let found = read(call, args[1], |document, cx| {
+        let path = path_at(args, 2)?;
+        let (limits, reply) = (&limits_for(cx, &path), cx.reply());
         let matches = select(&path, document, limits)?;
-        let room = Room::of(cx.reply).beside(&matches, limits.memory(document));
+        let room = Room::of(reply).beside(&matches, limits.memory(document));
         if path.is_legacy() {
-            return room.resp(cx.reply, matches.first().ok_or(NO_PATH)?.node);
+            return room.resp(reply, matches.first().ok_or(NO_PATH)?.node);
         }
-        room.expect(cx.reply, &matches, &Style::default(), 0)?;
-        each(cx.reply, matches.iter().map(Some), |reply, it| room.resp(reply, it.node))
-    })
+        room.expect(reply, &matches, &Style::default(), 0)?;
+        each(reply, matches.iter().map(Some), |reply, it| room.resp(reply, it.node))
+    })?;
+    found.map_or_else(|| null(call.cx().reply()), Ok)
 }

@@ -10,14 +10,14 @@
 //!
 //! The other chunks are the bitmaps. A cursor is 1 more than an offset into all of them.
 
-use super::bitmap::Bitmap;
-use super::filter::{Filter, Layer, MOST_BYTES, MOST_LAYERS, Options, hashes_for};
+use crate::bitmap::Bitmap;
+use crate::filter::{Filter, Layer, MOST_BYTES, MOST_LAYERS, Options, hashes_for};
 use tessera_collections::module::{Item, Items, Text};
 
 const DAMAGED: &str = "a Bloom filter whose numbers do not fit together";
 const TOO_LARGE: &str = "a Bloom filter of more than 3 GiB";
 
-pub(super) fn save(filter: &Filter, put: &mut dyn FnMut(Item<'_>)) {
+pub(crate) fn save(filter: &Filter, put: &mut dyn FnMut(Item<'_>)) {
     let (layers, options) = (filter.layers.len() as u64, filter.options.bits().into());
     for number in [filter.items(), layers, options, filter.expansion.into()] {
         put(Item::Unsigned(number));
@@ -34,7 +34,7 @@ pub(super) fn save(filter: &Filter, put: &mut dyn FnMut(Item<'_>)) {
     }
 }
 
-pub(super) fn load(items: &mut Items) -> Result<Filter, &'static str> {
+pub(crate) fn load(items: &mut Items) -> Result<Filter, &'static str> {
     let (total, count) = (items.unsigned()?, items.unsigned()?);
     let (options, expansion) = (narrow(items.unsigned()?)?, narrow(items.unsigned()?)?);
     let mut filter = begin(count, options, expansion)?;
@@ -131,7 +131,7 @@ pub fn of_header(mut header: &[u8]) -> Result<Filter, &'static str> {
 }
 
 /// The layer that a cursor points into, and the offset there.
-pub(super) fn locate(filter: &Filter, cursor: i64) -> Option<(usize, usize)> {
+pub(crate) fn locate(filter: &Filter, cursor: i64) -> Option<(usize, usize)> {
     let mut offset = usize::try_from(cursor).ok()?.checked_sub(1)?;
     for (index, layer) in filter.layers.iter().enumerate() {
         match offset.checked_sub(layer.bitmap.len()) {

@@ -2,16 +2,15 @@
 //!
 //! Sizes and the places of bits are those of Redis, so each reads the other's filters.
 
-use super::bitmap::Bitmap;
-use super::block::GROWTH_PER_BIT;
-use crate::modules::keys::record_inverse;
+use crate::bitmap::Bitmap;
+use crate::block::GROWTH_PER_BIT;
 use tessera_collections::murmur::{murmur32, murmur64};
-use tessera_collections::undo;
+use tessera_datatype::undo::{self, record_inverse};
 
 /// The most bytes of a filter's bits. The largest capacity takes half of that at an error of 1 %.
-pub(super) const MOST_BYTES: u64 = 3 << 30;
+pub(crate) const MOST_BYTES: u64 = 3 << 30;
 /// The most layers, and the most hashes of one. No error that a double can hold needs more.
-pub(super) const MOST_LAYERS: usize = 1100;
+pub(crate) const MOST_LAYERS: usize = 1100;
 
 /// ln 2 and its square, to the digits that the sizes of Redis' filters depend on.
 #[allow(clippy::approx_constant, reason = "see above")]
@@ -21,7 +20,7 @@ const LN_2_SQUARED: f64 = 0.480_453_013_918_201;
 bitflags::bitflags! {
     /// The options of a filter, as files have them. New filters have the first two.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-    pub(super) struct Options: u32 {
+    pub(crate) struct Options: u32 {
         /// The bits of a layer are not rounded up to a power of two.
         const EXACT_SIZE = 1;
         const WIDE_HASH = 4;
@@ -31,41 +30,41 @@ bitflags::bitflags! {
 
 /// The parameters of a new filter.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Plan {
-    pub(super) error: f64,
-    pub(super) capacity: u64,
+pub(crate) struct Plan {
+    pub(crate) error: f64,
+    pub(crate) capacity: u64,
     /// The factor from the capacity of a layer to that of the next; 0: there is only one layer.
-    pub(super) expansion: u32,
+    pub(crate) expansion: u32,
 }
 
 /// Why an item or a layer cannot be added.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum NoRoom {
+pub(crate) enum NoRoom {
     Full,
     TooLarge,
 }
 
 /// The two hashes of an item. Its bit number `i` is `first + i * step`.
 #[derive(Clone, Copy)]
-pub(super) struct Probe {
+pub(crate) struct Probe {
     first: u64,
     step: u64,
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Layer {
-    pub(super) bitmap: Bitmap,
-    pub(super) hashes: u32,
+pub(crate) struct Layer {
+    pub(crate) bitmap: Bitmap,
+    pub(crate) hashes: u32,
     /// If this is not 0, only 2 to this power of the bits are used.
-    pub(super) power: u8,
-    pub(super) items: u64,
-    pub(super) capacity: u64,
-    pub(super) error: f64,
-    pub(super) bits_per_item: f64,
+    pub(crate) power: u8,
+    pub(crate) items: u64,
+    pub(crate) capacity: u64,
+    pub(crate) error: f64,
+    pub(crate) bits_per_item: f64,
 }
 
 /// The hashes that a layer with so many bits for each item uses.
-pub(super) fn hashes_for(bits_per_item: f64) -> u32 {
+pub(crate) fn hashes_for(bits_per_item: f64) -> u32 {
     (LN_2 * bits_per_item).ceil() as u32
 }
 
@@ -104,7 +103,7 @@ impl Layer {
         Layer { bitmap, hashes, power, items: 0, capacity, error, bits_per_item }
     }
 
-    pub(super) fn bits(&self) -> u64 {
+    pub(crate) fn bits(&self) -> u64 {
         8 * self.bitmap.len() as u64
     }
 
@@ -120,13 +119,13 @@ impl Layer {
 #[derive(Clone, Debug)]
 pub struct Filter {
     /// There is at least one. Items are added to the last.
-    pub(super) layers: Vec<Layer>,
-    pub(super) options: Options,
-    pub(super) expansion: u32,
+    pub(crate) layers: Vec<Layer>,
+    pub(crate) options: Options,
+    pub(crate) expansion: u32,
 }
 
 impl Filter {
-    pub(super) fn new(plan: Plan) -> Result<Filter, NoRoom> {
+    pub(crate) fn new(plan: Plan) -> Result<Filter, NoRoom> {
         let mut options = Options::EXACT_SIZE | Options::WIDE_HASH;
         options.set(Options::NONSCALING, plan.expansion == 0);
         // The errors of the layers are a half, a quarter and so on, so their sum stays within it.
@@ -136,7 +135,7 @@ impl Filter {
     }
 
     #[inline]
-    pub(super) fn probe(&self, item: &[u8]) -> Probe {
+    pub(crate) fn probe(&self, item: &[u8]) -> Probe {
         if self.options.contains(Options::WIDE_HASH) {
             let first = murmur64(item, 0xc6a4_a793_5bd1_e995);
             return Probe { first, step: murmur64(item, first) };
@@ -146,7 +145,7 @@ impl Filter {
     }
 
     #[inline]
-    pub(super) fn contains(&self, probe: Probe) -> bool {
+    pub(crate) fn contains(&self, probe: Probe) -> bool {
         self.layers.iter().rev().any(|layer| layer.places(probe).all(|bit| layer.bitmap.get(bit)))
     }
 
@@ -158,14 +157,14 @@ impl Filter {
 
     /// Asks for all bytes that a new item would change, so that the misses of the cache overlap.
     #[inline]
-    pub(super) fn prefetch_bits(&self, probe: Probe) {
+    pub(crate) fn prefetch_bits(&self, probe: Probe) {
         let last = self.layers.last().expect("there is a layer");
         last.places(probe).for_each(|bit| last.bitmap.prefetch(bit));
     }
 
     /// The layer that a new item needs, if the last one is full.
     #[inline]
-    pub(super) fn next_layer(&self) -> Result<Option<Layer>, NoRoom> {
+    pub(crate) fn next_layer(&self) -> Result<Option<Layer>, NoRoom> {
         let last = self.layers.last().expect("there is a layer");
         if last.items < last.capacity {
             return Ok(None);
@@ -192,7 +191,7 @@ impl Filter {
     }
 
     /// The bytes of the layers that so many new items would add.
-    pub(super) fn growth(&self, items: usize) -> usize {
+    pub(crate) fn growth(&self, items: usize) -> usize {
         let last = self.layers.last().expect("there is a layer");
         let mut left = (items as u64).saturating_sub(last.capacity.saturating_sub(last.items));
         let mut capacity = last.capacity;
@@ -213,14 +212,14 @@ impl Filter {
 
     /// The approximate bytes that so many new items allocate if all blocks are sparse.
     #[inline]
-    pub(super) fn sparse_growth(&self, items: usize) -> usize {
+    pub(crate) fn sparse_growth(&self, items: usize) -> usize {
         let last = self.layers.last().expect("there is a layer");
         items.saturating_mul(last.hashes as usize * GROWTH_PER_BIT)
     }
 
     /// Adds an item that it does not contain. `next` is the result of [`Filter::next_layer`].
     #[inline]
-    pub(super) fn insert(&mut self, probe: Probe, next: Option<Layer>) {
+    pub(crate) fn insert(&mut self, probe: Probe, next: Option<Layer>) {
         if let Some(next) = next {
             self.layers.reserve_exact(1);
             self.layers.push(next);
@@ -242,18 +241,18 @@ impl Filter {
     }
 
     /// Adds an item to a full filter, and does not count it.
-    pub(super) fn overfill(&mut self, item: &[u8]) {
+    pub(crate) fn overfill(&mut self, item: &[u8]) {
         let probe = self.probe(item);
         let last = self.layers.last_mut().expect("there is a layer");
         last.places(probe).for_each(|bit| last.bitmap.set(bit));
     }
 
-    pub(super) fn items(&self) -> u64 {
+    pub(crate) fn items(&self) -> u64 {
         self.layers.iter().fold(0, |sum, layer| sum.saturating_add(layer.items))
     }
 
     /// The bytes of all bits.
-    pub(super) fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.layers.iter().map(|layer| layer.bitmap.len() as u64).sum()
     }
 }

@@ -4,23 +4,23 @@
 //! short BF.MADD would allocate the entire filter, faster than eviction can make room. For the same
 //! reason, the blocks have different limits for their lists, and so become dense one by one.
 
-use super::old_block::OldBlock;
+use crate::old_block::OldBlock;
 use std::sync::{Arc, Weak};
 use tessera_collections::defrag::Defrag;
 use tessera_collections::module::PIECE;
 
 /// The bytes of a block. Loading uses the pieces of a file as blocks, without copying them.
-pub(super) const BLOCK: usize = PIECE;
+pub(crate) const BLOCK: usize = PIECE;
 /// The bound of all lists' limits. A power of two.
 const LISTED_MAX: usize = 4096;
 /// The average bytes that a new bit adds to a bitmap that still has sparse blocks.
-pub(super) const GROWTH_PER_BIT: usize = BLOCK.div_ceil(LISTED_MAX) + size_of::<u32>();
+pub(crate) const GROWTH_PER_BIT: usize = BLOCK.div_ceil(LISTED_MAX) + size_of::<u32>();
 
 /// The limits of a block, which depend on its position in the bitmap.
 #[derive(Clone, Copy)]
-pub(super) struct Bounds {
+pub(crate) struct Bounds {
     /// The block's bytes.
-    pub(super) len: usize,
+    pub(crate) len: usize,
     /// The most bits in its list.
     listed: usize,
 }
@@ -28,7 +28,7 @@ pub(super) struct Bounds {
 impl Bounds {
     /// The bounds of block `index` in a bitmap of `total` bytes.
     #[inline]
-    pub(super) fn of(index: usize, total: usize) -> Bounds {
+    pub(crate) fn of(index: usize, total: usize) -> Bounds {
         let len = BLOCK.min(total - index * BLOCK);
         // Reversed indexes are evenly spread, whatever the number of blocks.
         let listed = index.reverse_bits() >> (usize::BITS - LISTED_MAX.ilog2());
@@ -38,7 +38,7 @@ impl Bounds {
 
 /// A clone shares the memory until either is changed.
 #[derive(Clone, Debug)]
-pub(super) enum Block {
+pub(crate) enum Block {
     /// The numbers of the set bits, in ascending order.
     Sparse(Arc<[u32]>),
     /// The bytes, and the snapshot's view of them if one is to be told of changes.
@@ -48,15 +48,15 @@ pub(super) enum Block {
 }
 
 impl Block {
-    pub(super) fn empty() -> Block {
+    pub(crate) fn empty() -> Block {
         Block::Sparse(Arc::default())
     }
 
-    pub(super) fn dense(bytes: Arc<[u8]>) -> Block {
+    pub(crate) fn dense(bytes: Arc<[u8]>) -> Block {
         Block::Dense(bytes, Weak::new())
     }
 
-    pub(super) fn of(bytes: Arc<[u8]>, bounds: Bounds) -> Block {
+    pub(crate) fn of(bytes: Arc<[u8]>, bounds: Bounds) -> Block {
         const ZEROS: [u8; 128] = [0; 128];
         assert_eq!(bytes.len(), bounds.len, "an uneven piece");
         let mut bits = Vec::new();
@@ -78,14 +78,14 @@ impl Block {
     }
 
     /// A copy for a snapshot. Changing a bit afterward does not copy a dense block.
-    pub(super) fn capture(&mut self) -> Block {
+    pub(crate) fn capture(&mut self) -> Block {
         let Block::Dense(bytes, watcher) = self else { return self.clone() };
         let old = Arc::new(OldBlock::of(bytes));
         *watcher = Arc::downgrade(&old);
         Block::Old(old)
     }
 
-    pub(super) fn to_bytes(&self, bounds: Bounds) -> Arc<[u8]> {
+    pub(crate) fn to_bytes(&self, bounds: Bounds) -> Arc<[u8]> {
         match self {
             Block::Dense(bytes, _) => Arc::clone(bytes),
             Block::Old(old) => old.to_bytes(),
@@ -98,7 +98,7 @@ impl Block {
     }
 
     /// The bytes of its allocation.
-    pub(super) fn allocated(&self) -> usize {
+    pub(crate) fn allocated(&self) -> usize {
         match self {
             Block::Sparse(bits) => size_of_val(&bits[..]),
             Block::Dense(bytes, _) => bytes.len(),
@@ -107,7 +107,7 @@ impl Block {
     }
 
     #[inline]
-    pub(super) fn get(&self, bit: u32) -> bool {
+    pub(crate) fn get(&self, bit: u32) -> bool {
         match self {
             Block::Sparse(bits) => bits.binary_search(&bit).is_ok(),
             Block::Dense(bytes, _) => is_set(bytes, bit),
@@ -116,7 +116,7 @@ impl Block {
     }
 
     #[inline]
-    pub(super) fn set(&mut self, bit: u32, bounds: Bounds) {
+    pub(crate) fn set(&mut self, bit: u32, bounds: Bounds) {
         match self {
             Block::Sparse(bits) => {
                 let Err(at) = bits.binary_search(&bit) else { return };
@@ -129,7 +129,7 @@ impl Block {
         }
     }
 
-    pub(super) fn clear(&mut self, bit: u32) {
+    pub(crate) fn clear(&mut self, bit: u32) {
         match self {
             Block::Sparse(bits) => *bits = bits.iter().copied().filter(|&it| it != bit).collect(),
             _ => self.put_dense(bit, false),
@@ -161,7 +161,7 @@ impl Block {
     }
 
     /// Stops sharing memory with its clones.
-    pub(super) fn unshare(&mut self) {
+    pub(crate) fn unshare(&mut self) {
         match self {
             Block::Sparse(bits) => _ = Arc::make_mut(bits),
             Block::Dense(bytes, _) => _ = Arc::make_mut(bytes),
@@ -170,7 +170,7 @@ impl Block {
     }
 
     /// Defragments it unless it is shared.
-    pub(super) fn defrag(&mut self, defrag: &mut Defrag) {
+    pub(crate) fn defrag(&mut self, defrag: &mut Defrag) {
         match self {
             Block::Sparse(bits) => defrag_slice(bits, defrag),
             Block::Dense(bytes, _) => defrag_slice(bytes, defrag),
