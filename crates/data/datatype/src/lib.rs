@@ -22,7 +22,7 @@
 //!    much, record its inverse instead, in [`Held::edit_with_inverse`].
 //! 2. List its commands there. A handler reaches keys through a [`Call`]. Before it allocates far
 //!    more than its request, it asks [`Context::check_growth`] or [`Context::scratch_allowed`].
-//!    Test it with `TestHost`, from the feature `test-host`.
+//!    It reads options with [`words`]. Test it with `TestHost`, from the feature `test-host`.
 //! 3. In `crates/node/types/src/modules`, add it to `listed.rs` and to `TYPES` in `mod.rs`. Add a
 //!    row to `crates/tessera/tests/common/modules.rs`, a call of each command to
 //!    `crates/dev/testkit/src/calls.rs`, and a target to `fuzz/src/targets/data_types.rs`.
@@ -41,6 +41,7 @@ mod stored;
 #[cfg(feature = "test-host")]
 pub mod test_host;
 pub mod undo;
+pub mod words;
 
 pub use call::{Call, Context, Dialect, GROWTH_GRANTED, Host, Intent};
 pub use census::{Census, Counts};

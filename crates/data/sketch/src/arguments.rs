@@ -9,11 +9,6 @@ pub(crate) fn positive(text: &[u8]) -> Option<u64> {
     canonical_integer(text).filter(|number| *number > 0).map(i64::cast_unsigned)
 }
 
-/// The position of the first argument that is the keyword.
-pub(crate) fn position(args: &[&[u8]], keyword: &str) -> Option<usize> {
-    args.iter().position(|arg| arg.eq_ignore_ascii_case(keyword.as_bytes()))
-}
-
 /// Whether the key holds a `T`. It fails if the key holds something else.
 pub(crate) fn exists<T: DataType>(call: &mut Call<'_>, key: &[u8]) -> Result<bool, Error> {
     Ok(call.peek(key, |_: &T, _| Ok(()))?.is_some())

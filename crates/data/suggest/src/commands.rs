@@ -6,6 +6,7 @@ use crate::ranking::{Completion, Ranking};
 use crate::text::{BYTES_MAX, CHARS_MAX, chars, storable};
 use tessera_collections::parse_double;
 use tessera_datatype::KeyUse::{Delete, Read, Update};
+use tessera_datatype::words::{MALFORMED, MISSING, OUT_OF_BOUNDS, Words};
 use tessera_datatype::{Call, Command, Context, Done, Error};
 
 const PREFIX_BYTES_MAX: usize = 200;
@@ -13,7 +14,6 @@ const PREFIX_CHARS_MAX: usize = 100;
 const DEFAULT_MAX: usize = 5;
 /// TRIM leaves out the matches whose score is more than so many times below the best.
 const TRIM_RATIO: f64 = 10.0;
-const NO_ARGUMENT: &str = "Expected an argument, but none provided";
 const BY_LENGTH: &str = "O(L) for a string of L bytes";
 
 pub(crate) const COMMANDS: &[Command] = &[
@@ -43,7 +43,7 @@ fn add(call: &mut Call<'_>, args: &[&[u8]]) -> Done {
     if args.len() > 7 {
         return Err(Error::Arity);
     }
-    let AddOptions { is_increment, payload } = AddOptions::parse(&args[4..])?;
+    let AddOptions { is_increment, payload } = AddOptions::parse(Words::new(&args[4..]))?;
     let score = parse_double(args[3]).ok_or(Error::new("ERR invalid score"))? as f32;
     let text = storable(args[2]);
     // Redis accepts such a string, and then drops it or its end.
@@ -75,14 +75,14 @@ struct AddOptions<'a> {
 }
 
 impl<'a> AddOptions<'a> {
-    fn parse(mut args: &[&'a [u8]]) -> Result<AddOptions<'a>, Error> {
+    fn parse(mut args: Words<'a>) -> Result<AddOptions<'a>, Error> {
         let mut options = AddOptions::default();
-        while let Some(word) = args.split_off_first() {
+        while let Some(word) = args.next() {
             match &word.to_ascii_lowercase()[..] {
                 b"incr" => options.is_increment = true,
                 b"payload" => {
-                    let missing = || format!("Invalid payload: {NO_ARGUMENT}");
-                    options.payload = args.split_off_first().ok_or_else(missing)?;
+                    let missing = || format!("Invalid payload: {MISSING}");
+                    options.payload = args.next().ok_or_else(missing)?;
                 }
                 _ => return Err(format!("Unknown argument `{}`", shown(word)).into()),
             }
@@ -124,7 +124,7 @@ fn get(call: &mut Call<'_>, args: &[&[u8]]) -> Done {
     if args[2].len() > PREFIX_BYTES_MAX {
         return Err(Error::new("Invalid query length"));
     }
-    let options = GetOptions::parse(&args[3..])?;
+    let options = GetOptions::parse(Words::new(&args[3..]))?;
     let found = call.read(args[1], |suggestions: &Suggestions, cx| {
         if chars(args[2]).count() > PREFIX_CHARS_MAX {
             return Err(Error::new("Invalid query"));
@@ -153,9 +153,9 @@ struct GetOptions {
 }
 
 impl GetOptions {
-    fn parse(mut args: &[&[u8]]) -> Result<GetOptions, Error> {
+    fn parse(mut args: Words<'_>) -> Result<GetOptions, Error> {
         let mut options = GetOptions { max: DEFAULT_MAX, ..GetOptions::default() };
-        while let Some(word) = args.split_off_first() {
+        while let Some(word) = args.next() {
             match &word.to_ascii_lowercase()[..] {
                 b"fuzzy" => options.is_fuzzy = true,
                 b"withscores" => options.with_scores = true,
@@ -164,7 +164,7 @@ impl GetOptions {
                 // It has no effect in Redis either.
                 b"optimize" => {}
                 b"max" => {
-                    let max = parse_max(args.split_off_first().copied());
+                    let max = parse_max(args.next());
                     options.max = max.map_err(|why| format!("MAX: {why}"))?;
                 }
                 _ => return Err(format!("Unrecognized argument: {}", shown(word)).into()),
@@ -192,9 +192,9 @@ impl GetOptions {
 
 /// A fraction is rounded down.
 fn parse_max(text: Option<&[u8]>) -> Result<usize, &'static str> {
-    let max = parse_double(text.ok_or(NO_ARGUMENT)?);
-    let max = max.ok_or("Could not convert argument to expected type")?;
-    if max >= 1.0 { Ok(max as usize) } else { Err("Value is outside acceptable bounds") }
+    let max = parse_double(text.ok_or(MISSING)?);
+    let max = max.ok_or(MALFORMED)?;
+    if max >= 1.0 { Ok(max as usize) } else { Err(OUT_OF_BOUNDS) }
 }
 
 /// The beginning of a client's word, for an error.

@@ -7,10 +7,11 @@
 //! A [`Query`] selects series by their labels. It names candidates from an index of the whole
 //! process, and merges the [`FoundSeries`]s that the shards collect.
 //!
+//! Options may stand in any order. As in Redis, unknown words are ignored.
+//!
 //! Deliberately not here: visiting slots and shards for a query, which the engine does.
 
 mod aggregate;
-mod args;
 mod chunks;
 mod commands;
 mod index;

@@ -10,10 +10,11 @@ use crate::value::Value;
 use crate::{Array, INDEX_MAX};
 use tessera_collections::canonical_integer;
 use tessera_datatype::KeyUse::{Delete, Read, Update};
+use tessera_datatype::words::is;
 use tessera_datatype::{Call, Command, Context, Done, Error};
 use tessera_resp::{Protocol, Reply};
 
-const SYNTAX: Error = Error::new("ERR syntax error");
+const SYNTAX: Error = Error::SYNTAX;
 const INVALID_INDEX: Error = Error::new("ERR invalid array index");
 
 pub(crate) const COMMANDS: &[Command] = &[
@@ -109,10 +110,6 @@ pub(crate) const COMMANDS: &[Command] = &[
         "key index value [value ...]",
     ),
 ];
-
-fn is(arg: &[u8], word: &str) -> bool {
-    arg.eq_ignore_ascii_case(word.as_bytes())
-}
 
 /// Reads an unsigned number as leniently as Redis does, since a primary passes on what it accepts.
 fn unsigned(arg: &[u8]) -> Result<u64, Error> {

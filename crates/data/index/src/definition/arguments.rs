@@ -1,46 +1,25 @@
-//! A reader of a command's arguments, with Redis' errors.
+//! The numbers that definitions accept.
 
 use crate::Error;
-use crate::bytes::{parse_count, parse_float};
-use crate::error::{Result, invalid};
+use crate::bytes::{parse_count, parse_float, parse_integer};
+use tessera_datatype::words::{Grammar, MALFORMED, Words};
 
-pub(super) struct Arguments<'a>(pub(super) &'a [&'a [u8]]);
+pub(super) type Arguments<'a> = Words<'a, Error>;
 
-pub(super) fn bad_arguments(option: &str, reason: &str) -> Error {
-    invalid!("Bad arguments for {option}: {reason}")
-}
-
-pub(super) const MISSING: &str = "Expected an argument, but none provided";
-pub(super) const WRONG_TYPE: &str = "Could not convert argument to expected type";
-pub(super) const OUT_OF_BOUNDS: &str = "Value is outside acceptable bounds";
-
-impl<'a> Arguments<'a> {
-    pub(super) fn next(&mut self) -> Option<&'a [u8]> {
-        self.0.split_off_first().copied()
+impl Grammar for Error {
+    fn error(text: String) -> Error {
+        Error::Invalid(text)
     }
 
-    /// Takes the next argument if it is this keyword.
-    pub(super) fn take(&mut self, keyword: &str) -> bool {
-        let is_next = self.0.first().is_some_and(|it| it.eq_ignore_ascii_case(keyword.as_bytes()));
-        is_next && self.next().is_some()
+    fn integer(word: &[u8]) -> Option<i64> {
+        parse_integer(word)
     }
 
-    pub(super) fn value(&mut self, option: &str) -> Result<&'a [u8]> {
-        self.next().ok_or_else(|| bad_arguments(option, MISSING))
+    fn number(word: &[u8]) -> Option<f64> {
+        parse_float(word).filter(|number| number.is_finite())
     }
 
-    pub(super) fn float(&mut self, option: &str) -> Result<f64> {
-        let number = parse_float(self.value(option)?).filter(|number| number.is_finite());
-        number.ok_or_else(|| bad_arguments(option, WRONG_TYPE))
-    }
-
-    pub(super) fn count(&mut self, option: &str) -> Result<usize> {
-        parse_count(self.value(option)?).ok_or_else(|| bad_arguments(option, WRONG_TYPE))
-    }
-
-    /// A count, and that many arguments.
-    pub(super) fn list(&mut self, option: &str) -> Result<&'a [&'a [u8]]> {
-        let count = self.count(option)?;
-        self.0.split_off(..count).ok_or_else(|| bad_arguments(option, MISSING))
+    fn count(word: &[u8]) -> Result<usize, &'static str> {
+        parse_count(word).ok_or(MALFORMED)
     }
 }

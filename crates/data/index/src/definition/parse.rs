@@ -1,10 +1,11 @@
 //! The arguments of FT.CREATE and FT.ALTER.
 
-use super::arguments::{Arguments, OUT_OF_BOUNDS, bad_arguments};
+use super::arguments::Arguments;
 use super::{Definition, Field, KeyType, Kind, TextFields, vectors};
-use crate::error::{Result, invalid, shown, unsupported};
+use crate::error::{Error, Result, invalid, shown, unsupported};
 use crate::text::{STEMMED_BYTES_MIN, fold};
 use crate::{Language, json_path};
+use tessera_datatype::words::{Grammar, OUT_OF_BOUNDS};
 use tessera_json::Path;
 
 const FIELDS_MAX: usize = 1024;
@@ -17,7 +18,7 @@ impl Definition {
     /// If they are malformed or ask for something that is not supported.
     pub fn parse(args: &[impl AsRef<[u8]>]) -> Result<Definition> {
         let args: Vec<&[u8]> = args.iter().map(AsRef::as_ref).collect();
-        storable(create(&mut Arguments(&args))?)
+        storable(create(&mut Arguments::new(&args))?)
     }
 
     /// The definition after FT.ALTER, from the arguments that follow the name.
@@ -26,7 +27,7 @@ impl Definition {
     /// As for [`Definition::parse`].
     pub fn altered(&self, args: &[impl AsRef<[u8]>]) -> Result<Definition> {
         let args: Vec<&[u8]> = args.iter().map(AsRef::as_ref).collect();
-        storable(alter(self.clone(), &mut Arguments(&args))?)
+        storable(alter(self.clone(), &mut Arguments::new(&args))?)
     }
 }
 
@@ -37,7 +38,7 @@ fn storable(definition: Definition) -> Result<Definition> {
         return Err(invalid!("An index definition is limited to {BYTES_MAX} bytes"));
     }
     let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
-    match create(&mut Arguments(&args)) {
+    match create(&mut Arguments::new(&args)) {
         Ok(again) if again == definition => Ok(definition),
         _ => Err(invalid!("The schema is ambiguous, because fields are named like keywords")),
     }
@@ -45,7 +46,7 @@ fn storable(definition: Definition) -> Result<Definition> {
 
 fn create(args: &mut Arguments<'_>) -> Result<Definition> {
     let mut definition = Definition { score: 1.0, ..Definition::default() };
-    while !args.take("SCHEMA") {
+    while !args.eat("SCHEMA") {
         let option = args.next().ok_or_else(|| invalid!("No schema found"))?;
         index_option(&mut definition, option, args)?;
     }
@@ -58,23 +59,23 @@ fn create(args: &mut Arguments<'_>) -> Result<Definition> {
             check_path(path, path)?;
         }
     }
-    if args.0.is_empty() {
+    if args.rest().is_empty() {
         return Err(invalid!("Fields arguments are missing"));
     }
     with_fields(definition, args)
 }
 
 fn alter(definition: Definition, args: &mut Arguments<'_>) -> Result<Definition> {
-    if args.take("SKIPINITIALSCAN") {
+    if args.eat("SKIPINITIALSCAN") {
         return Err(unsupported("SKIPINITIALSCAN"));
     }
-    if !args.take("SCHEMA") {
+    if !args.eat("SCHEMA") {
         return Err(invalid!("ALTER must be followed by SCHEMA"));
     }
-    if !args.take("ADD") {
+    if !args.eat("ADD") {
         return Err(invalid!("Unknown action passed to ALTER SCHEMA"));
     }
-    if args.0.is_empty() {
+    if args.rest().is_empty() {
         return Err(invalid!("No fields provided"));
     }
     with_fields(definition, args)
@@ -84,21 +85,24 @@ fn index_option(definition: &mut Definition, name: &[u8], args: &mut Arguments<'
     let option = shown(name).to_ascii_uppercase();
     let option = option.as_str();
     match option {
-        "ON" if args.take("HASH") => definition.key_type = KeyType::Hash,
-        "ON" if args.take("JSON") => definition.key_type = KeyType::Json,
+        "ON" if args.eat("HASH") => definition.key_type = KeyType::Hash,
+        "ON" if args.eat("JSON") => definition.key_type = KeyType::Json,
         "ON" => return Err(invalid!("Invalid rule type")),
-        "PREFIX" => definition.prefixes = args.list(option)?.iter().map(|it| it.to_vec()).collect(),
-        "FILTER" => definition.filter = Some(args.value(option)?.to_vec()),
-        "LANGUAGE" => definition.language = Language::parse(args.value(option)?)?,
-        "LANGUAGE_FIELD" => definition.language_field = Some(args.value(option)?.to_vec()),
-        "SCORE" => match args.float(option) {
+        "PREFIX" => {
+            definition.prefixes = args.list(option)?.rest().iter().map(|it| it.to_vec()).collect()
+        }
+        "FILTER" => definition.filter = Some(args.text(option)?.to_vec()),
+        "LANGUAGE" => definition.language = Language::parse(args.text(option)?)?,
+        "LANGUAGE_FIELD" => definition.language_field = Some(args.text(option)?.to_vec()),
+        "SCORE" => match args.number(option) {
             Ok(score) if (0.0..=1.0).contains(&score) => definition.score = score,
             _ => return Err(invalid!("Invalid score")),
         },
-        "SCORE_FIELD" => definition.score_field = Some(args.value(option)?.to_vec()),
-        "PAYLOAD_FIELD" => definition.payload_field = Some(args.value(option)?.to_vec()),
+        "SCORE_FIELD" => definition.score_field = Some(args.text(option)?.to_vec()),
+        "PAYLOAD_FIELD" => definition.payload_field = Some(args.text(option)?.to_vec()),
         "STOPWORDS" => {
-            let mut words: Vec<Vec<u8>> = args.list(option)?.iter().map(|it| fold(it)).collect();
+            let mut words: Vec<Vec<u8>> =
+                args.list(option)?.rest().iter().map(|it| fold(it)).collect();
             words.sort();
             words.dedup();
             definition.stop_words = Some(words);
@@ -111,7 +115,7 @@ fn index_option(definition: &mut Definition, name: &[u8], args: &mut Arguments<'
         "WITHOFFSETS" => definition.no_offsets = false,
         "DIALECT" => match args.count(option)? {
             dialect @ 1..=4 => definition.dialect = Some(dialect),
-            _ => return Err(bad_arguments(option, OUT_OF_BOUNDS)),
+            _ => return Err(Error::bad_argument(option, OUT_OF_BOUNDS)),
         },
         "NOOFFSETS" => definition.no_offsets = true,
         "NOHL" => definition.no_highlight = true,
@@ -119,7 +123,7 @@ fn index_option(definition: &mut Definition, name: &[u8], args: &mut Arguments<'
         "NOFREQS" => definition.no_frequencies = true,
         "MAXTEXTFIELDS" => definition.max_text_fields = true,
         // This chooses how Redis works, not what it finds.
-        "INDEXALL" if args.take("ENABLE") || args.take("DISABLE") => {}
+        "INDEXALL" if args.eat("ENABLE") || args.eat("DISABLE") => {}
         "INDEXALL" => return Err(invalid!("Invalid argument for `INDEXALL`, use ENABLE/DISABLE")),
         "TEMPORARY" | "SKIPINITIALSCAN" | "ASYNC" | "PUNCTUATION" => {
             return Err(unsupported(option));
@@ -156,7 +160,7 @@ fn check_path(path: &[u8], name: &[u8]) -> Result<()> {
 }
 
 fn field(identifier: &[u8], key_type: KeyType, args: &mut Arguments<'_>) -> Result<Field> {
-    let name = if args.take("AS") { args.value("AS")? } else { identifier };
+    let name = if args.eat("AS") { args.text("AS")? } else { identifier };
     if key_type == KeyType::Json {
         check_path(identifier, name)?;
     }
@@ -194,33 +198,33 @@ fn kind(name: &[u8], key_type: KeyType, args: &mut Arguments<'_>) -> Result<Kind
 fn field_option(field: &mut Field, args: &mut Arguments<'_>) -> Result<bool> {
     let has_terms = matches!(field.kind, Kind::Text { .. } | Kind::Tag { .. });
     let is_vector = matches!(field.kind, Kind::Vector(_));
-    if begins_field(args.0) {
+    if begins_field(args.rest()) {
         return Ok(false);
     }
     match &mut field.kind {
-        Kind::Text { no_stem, .. } if args.take("NOSTEM") => *no_stem = true,
-        Kind::Text { weight, .. } if args.take("WEIGHT") => {
-            *weight = args.float("weight")?;
+        Kind::Text { no_stem, .. } if args.eat("NOSTEM") => *no_stem = true,
+        Kind::Text { weight, .. } if args.eat("WEIGHT") => {
+            *weight = args.number("weight")?;
             if *weight < 0.0 {
-                return Err(bad_arguments("weight", OUT_OF_BOUNDS));
+                return Err(Error::bad_argument("weight", OUT_OF_BOUNDS));
             }
         }
-        Kind::Text { .. } if args.take("PHONETIC") => return Err(unsupported("PHONETIC")),
-        Kind::Tag { case_sensitive, .. } if args.take("CASESENSITIVE") => *case_sensitive = true,
-        Kind::Tag { separator, .. } if args.take("SEPARATOR") => match args.value("SEPARATOR")? {
+        Kind::Text { .. } if args.eat("PHONETIC") => return Err(unsupported("PHONETIC")),
+        Kind::Tag { case_sensitive, .. } if args.eat("CASESENSITIVE") => *case_sensitive = true,
+        Kind::Tag { separator, .. } if args.eat("SEPARATOR") => match args.text("SEPARATOR")? {
             [byte] => *separator = Some(*byte),
             other => {
                 let other = shown(other);
                 return Err(invalid!("Tag separator must be a single character. Got `{other}`"));
             }
         },
-        _ if has_terms && args.take("WITHSUFFIXTRIE") => field.suffix_trie = true,
-        _ if has_terms && args.take("NOSUFFIXTRIE") => field.suffix_trie = false,
-        _ if has_terms && args.take("INDEXEMPTY") => field.index_empty = true,
-        _ if args.take("INDEXMISSING") => field.index_missing = true,
-        _ if !is_vector && args.take("SORTABLE") => field.sortable = true,
-        _ if field.sortable && args.take("UNF") => field.unnormalized = true,
-        _ if !is_vector && args.take("NOINDEX") => field.no_index = true,
+        _ if has_terms && args.eat("WITHSUFFIXTRIE") => field.suffix_trie = true,
+        _ if has_terms && args.eat("NOSUFFIXTRIE") => field.suffix_trie = false,
+        _ if has_terms && args.eat("INDEXEMPTY") => field.index_empty = true,
+        _ if args.eat("INDEXMISSING") => field.index_missing = true,
+        _ if !is_vector && args.eat("SORTABLE") => field.sortable = true,
+        _ if field.sortable && args.eat("UNF") => field.unnormalized = true,
+        _ if !is_vector && args.eat("NOINDEX") => field.no_index = true,
         _ => return Ok(false),
     }
     Ok(true)

@@ -1,9 +1,10 @@
 //! The options of a VECTOR field.
 
-use super::arguments::{Arguments, OUT_OF_BOUNDS, bad_arguments};
+use super::arguments::Arguments;
 use crate::bytes::named;
-use crate::error::{Result, invalid, shown, unsupported};
+use crate::error::{Error, Result, invalid, shown, unsupported};
 use std::ops::RangeInclusive;
+use tessera_datatype::words::{Grammar, OUT_OF_BOUNDS};
 use tessera_vector::{Algorithm, Element, MAX_DIMENSION, Metric, Options};
 
 const ELEMENTS: [(&str, Element); 6] = [
@@ -40,23 +41,23 @@ pub(crate) fn hnsw(m: usize, ef_construction: usize, ef_runtime: usize, epsilon:
 
 /// Parses what follows `VECTOR`.
 pub(super) fn parse(args: &mut Arguments<'_>) -> Result<Options> {
-    let (name, algorithm) = if args.take("FLAT") {
+    let (name, algorithm) = if args.eat("FLAT") {
         ("FLAT", Algorithm::Flat)
-    } else if args.take("HNSW") {
+    } else if args.eat("HNSW") {
         ("HNSW", hnsw(0, 0, 0, 0.0))
-    } else if args.take("SVS-VAMANA") {
+    } else if args.eat("SVS-VAMANA") {
         return Err(unsupported("SVS-VAMANA"));
     } else {
-        return Err(bad_arguments("vector similarity algorithm", "Unknown argument"));
+        return Err(Error::bad_argument("vector similarity algorithm", "Unknown argument"));
     };
-    let pairs = args.list("vector similarity number of parameters")?;
+    let pairs = args.list("vector similarity number of parameters")?.rest();
     if pairs.len() % 2 == 1 {
         return Err(invalid!(
             "Bad number of arguments for vector similarity index: got {} but expected even number",
             pairs.len()
         ));
     }
-    attributes(name, algorithm, &mut Arguments(pairs))
+    attributes(name, algorithm, &mut Arguments::new(pairs))
 }
 
 fn attributes(name: &str, mut algorithm: Algorithm, args: &mut Arguments<'_>) -> Result<Options> {
@@ -66,14 +67,14 @@ fn attributes(name: &str, mut algorithm: Algorithm, args: &mut Arguments<'_>) ->
     while let Some(word) = args.next() {
         let attribute = shown(word).to_ascii_uppercase();
         let option = &format!("vector similarity {name} index `{attribute}`");
-        let unknown = || bad_arguments(option, "Unknown argument");
+        let unknown = || Error::bad_argument(option, "Unknown argument");
         let positive = 1..=u32::MAX as usize;
         match (attribute.as_str(), &mut algorithm) {
             ("TYPE", _) => {
-                element = Some(named(&ELEMENTS, args.value(option)?).ok_or_else(unknown)?)
+                element = Some(named(&ELEMENTS, args.text(option)?).ok_or_else(unknown)?)
             }
             ("DISTANCE_METRIC", _) => {
-                metric = Some(named(&METRICS, args.value(option)?).ok_or_else(unknown)?);
+                metric = Some(named(&METRICS, args.text(option)?).ok_or_else(unknown)?);
             }
             ("DIM", _) => dimension = Some(count_in(1..=MAX_DIMENSION, option, args)?),
             // These only tell Redis how to allocate.
@@ -86,9 +87,9 @@ fn attributes(name: &str, mut algorithm: Algorithm, args: &mut Arguments<'_>) ->
                 *ef_runtime = count_in(positive, option, args)?;
             }
             ("EPSILON", Algorithm::Hnsw { epsilon, .. }) => {
-                *epsilon = args.float(option)?;
+                *epsilon = args.number(option)?;
                 if *epsilon < 0.0 {
-                    return Err(bad_arguments(option, OUT_OF_BOUNDS));
+                    return Err(Error::bad_argument(option, OUT_OF_BOUNDS));
                 }
             }
             _ => return Err(invalid!("Bad arguments for algorithm {name}: {}", shown(word))),
@@ -110,7 +111,7 @@ fn attributes(name: &str, mut algorithm: Algorithm, args: &mut Arguments<'_>) ->
 
 fn count_in(range: RangeInclusive<usize>, option: &str, args: &mut Arguments<'_>) -> Result<usize> {
     let count = args.count(option)?;
-    if range.contains(&count) { Ok(count) } else { Err(bad_arguments(option, OUT_OF_BOUNDS)) }
+    if range.contains(&count) { Ok(count) } else { Err(Error::bad_argument(option, OUT_OF_BOUNDS)) }
 }
 
 /// The arguments after `VECTOR`, separated by spaces.

@@ -1,9 +1,10 @@
 //! The CMS commands.
 
 use super::{CELL_SIZES, CountMin, DEFAULT_CELL, Shape};
-use crate::arguments::{done, exists, position, positive, reply_info, words};
+use crate::arguments::{done, exists, positive, reply_info, words};
 use tessera_collections::{canonical_integer, parse_double};
 use tessera_datatype::KeyUse::{Insert, Read, ReadUpdate, Update};
+use tessera_datatype::words::position;
 use tessera_datatype::{Call, Command, Dialect, Done, Error, Keys};
 
 const NO_KEY: Error = Error::new("CMS: key does not exist");

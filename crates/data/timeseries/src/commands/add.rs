@@ -3,13 +3,13 @@
 use super::create::{create_with_rules, creation_commands, parse_policy};
 use super::links::{apply, reach_destinations};
 use super::{WRONG_TYPE, Words, announce, exists, required, words};
-use crate::args::after;
 use crate::number::{parse_time, parse_value};
 use crate::range::parse_bounds;
 use crate::series::Changes;
 use crate::{Name, Sample, Series};
 use tessera_collections::{canonical_integer, parse_double};
 use tessera_config::series::DuplicatePolicy;
+use tessera_datatype::words::after;
 use tessera_datatype::{Call, Context, Done, Error};
 
 const NOT_A_SERIES: Error = Error::new("ERR TSDB: the key is not a TSDB key");

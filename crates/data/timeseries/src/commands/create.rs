@@ -5,7 +5,6 @@
 
 use super::{Words, announce, exists, required, words};
 use crate::aggregate::Grid;
-use crate::args::{after, has};
 use crate::labels::Identity;
 use crate::rule::Rule;
 use crate::series::Settings;
@@ -13,6 +12,7 @@ use crate::{Series, packed};
 use tessera_collections::{DoubleText, canonical_integer, parse_double};
 use tessera_config::Config;
 use tessera_config::series::{CHUNK_SIZES, ChunkEncoding, Compaction, DuplicatePolicy};
+use tessera_datatype::words::{after, has};
 use tessera_datatype::{Call, Done, Error};
 
 type Parsed<T> = Result<T, Error>;

@@ -3,10 +3,10 @@
 use super::read::latest;
 use super::required;
 use crate::Series;
-use crate::args::position;
 use crate::number::reply_value;
 use crate::range::{EMPTY_MAX, Range, TOO_MANY_EMPTY};
 use tessera_collections::canonical_integer;
+use tessera_datatype::words::position;
 use tessera_datatype::{Call, Done, Error};
 use tessera_resp::Reply;
 

@@ -2,12 +2,12 @@
 
 use super::{announce, required};
 use crate::aggregate::Grid;
-use crate::args::after;
 use crate::number::parse_time;
 use crate::range::parse_aggregators;
 use crate::rule::{Change, Rule};
 use crate::series::Changes;
 use crate::{Name, Series};
+use tessera_datatype::words::after;
 use tessera_datatype::{Call, Context, Done, Error, Intent};
 
 /// The other ends of the links of a series.

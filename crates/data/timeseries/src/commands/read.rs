@@ -2,13 +2,13 @@
 
 use super::links::Links;
 use super::required;
-use crate::args::has;
 use crate::chunks::Chunk;
 use crate::number::{parse_time, reply_row, reply_sample};
 use crate::query::{reply_label, reply_pairs};
 use crate::range::{EMPTY_MAX, Range, TOO_MANY_EMPTY};
 use crate::{Sample, Series};
 use tessera_collections::canonical_integer;
+use tessera_datatype::words::has;
 use tessera_datatype::{Call, Context, DataType, Done, Error, Intent};
 use tessera_resp::{Protocol, Reply};
 

@@ -9,7 +9,6 @@ mod part;
 mod reply;
 
 use crate::aggregate::Aggregator;
-use crate::args::{after, has, position};
 use crate::range::Range;
 use crate::{Series, packed};
 use filter::Filter;
@@ -17,6 +16,7 @@ pub use part::FoundSeries;
 use part::{Entry, put_row, row_bytes};
 pub(crate) use reply::{reply_label, reply_pairs};
 use tessera_datatype::Error;
+use tessera_datatype::words::{after, has, position};
 
 const SELECTED_MAX: usize = 50;
 /// The words that end the list of SELECTED_LABELS.

@@ -2,10 +2,10 @@
 
 use super::{Aggregation, Range};
 use crate::aggregate::{Aggregator, Grid};
-use crate::args::{after, has, position};
 use crate::number::parse_time;
 use tessera_collections::{canonical_integer, parse_double};
 use tessera_datatype::Error;
+use tessera_datatype::words::{after, has, position};
 
 const AGGREGATORS_MAX: usize = 16;
 const UNKNOWN_AGGREGATOR: Error = Error::new("ERR TSDB: Unknown aggregation type");

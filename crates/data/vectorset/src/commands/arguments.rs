@@ -3,14 +3,10 @@
 use std::ops::RangeInclusive;
 use tessera_collections::{canonical_integer, parse_double};
 use tessera_datatype::Error;
+use tessera_datatype::words::{Words, is};
 use tessera_vector::SharedIndex;
 
 pub(super) const INVALID_VECTOR: Error = Error::new("ERR invalid vector specification");
-
-/// Whether an argument is this keyword, in any case.
-pub(super) fn is(argument: &[u8], keyword: &str) -> bool {
-    argument.eq_ignore_ascii_case(keyword.as_bytes())
-}
 
 /// An integer within `range`.
 pub(super) fn number(argument: &[u8], range: RangeInclusive<usize>) -> Option<usize> {
@@ -23,9 +19,9 @@ pub(super) fn ef(argument: &[u8]) -> Result<usize, Error> {
 }
 
 /// Takes `FP32 blob` or `VALUES count value ...` from the start of `rest`.
-pub(super) fn take_vector(rest: &mut &[&[u8]]) -> Option<Vec<f32>> {
+pub(super) fn take_vector(rest: &mut Words<'_>) -> Option<Vec<f32>> {
     let dimensions = 1..=SharedIndex::MAX_DIMENSION;
-    let &[format, first] = rest.split_off(..2)? else { return None };
+    let &[format, first] = rest.next_many(2)? else { return None };
     if is(format, "FP32") {
         let (components, []) = first.as_chunks() else { return None };
         let components = Some(components).filter(|it| dimensions.contains(&it.len()))?;
@@ -34,7 +30,7 @@ pub(super) fn take_vector(rest: &mut &[&[u8]]) -> Option<Vec<f32>> {
     if !is(format, "VALUES") {
         return None;
     }
-    let values = rest.split_off(..number(first, dimensions)?)?;
+    let values = rest.next_many(number(first, dimensions)?)?;
     let mut components = Vec::with_capacity(values.len());
     for value in values {
         components.push(parse_double(value)? as f32);

@@ -1,9 +1,9 @@
 //! The commands that describe a set or one of its elements.
 
-use super::arguments::is;
 use super::similar::score;
 use crate::projection::Projection;
 use crate::set::VectorSet;
+use tessera_datatype::words::is;
 use tessera_datatype::{Call, Context, Done, Error};
 use tessera_vector::Quantization;
 

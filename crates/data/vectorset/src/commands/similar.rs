@@ -1,9 +1,10 @@
 //! VSIM.
 
-use super::arguments::{self, INVALID_VECTOR, is, number, take_vector};
+use super::arguments::{self, INVALID_VECTOR, number, take_vector};
 use crate::filter::{self, Expression};
 use crate::set::VectorSet;
 use tessera_collections::parse_double;
+use tessera_datatype::words::{Words, is};
 use tessera_datatype::{Call, Context, Done, Error};
 use tessera_vector::Query;
 
@@ -27,12 +28,12 @@ struct Options<'a> {
 }
 
 impl<'a> Options<'a> {
-    fn parse(mut rest: &[&'a [u8]]) -> Result<Options<'a>, Error> {
+    fn parse(mut rest: Words<'a>) -> Result<Options<'a>, Error> {
         const INVALID: Error = Error::new("ERR syntax error in VSIM command");
         let positive = |text, error| number(text, 1..=usize::MAX).ok_or(Error::new(error));
         let mut options = Options::default();
-        while let Some(option) = rest.split_off_first() {
-            let mut value = || rest.split_off_first().copied().ok_or(INVALID);
+        while let Some(option) = rest.next() {
+            let mut value = || rest.next().ok_or(INVALID);
             if is(option, "WITHSCORES") {
                 options.with_scores = true;
             } else if is(option, "WITHATTRIBS") {
@@ -109,10 +110,10 @@ pub(super) fn score(distance: f32) -> f64 {
 }
 
 /// Takes the vector to search for, in the dimension of the set.
-fn take_query(set: &VectorSet, rest: &mut &[&[u8]]) -> Result<Vec<f32>, Error> {
-    if is(rest[0], "ELE") {
-        let node = set.find(rest[1]).ok_or(Error::new("ERR element not found in set"))?;
-        *rest = &rest[2..];
+fn take_query(set: &VectorSet, rest: &mut Words<'_>) -> Result<Vec<f32>, Error> {
+    if rest.eat("ELE") {
+        let node = rest.next().and_then(|name| set.find(name));
+        let node = node.ok_or(Error::new("ERR element not found in set"))?;
         return Ok(set.index().components(node));
     }
     let components = take_vector(rest).ok_or(INVALID_VECTOR)?;
@@ -129,7 +130,7 @@ fn take_query(set: &VectorSet, rest: &mut &[&[u8]]) -> Result<Vec<f32>, Error> {
 
 pub(super) fn vsim(call: &mut Call<'_>, args: &[&[u8]]) -> Done {
     let found = call.read(args[1], |set, cx| {
-        let mut rest = &args[2..];
+        let mut rest = Words::new(&args[2..]);
         let components = take_query(set, &mut rest)?;
         let options = Options::parse(rest)?;
         options.reply(set, &options.search(set, &components), cx);

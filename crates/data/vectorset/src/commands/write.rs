@@ -1,9 +1,10 @@
 //! VADD, VREM and VSETATTR.
 
-use super::arguments::{self, INVALID_VECTOR, is, number, take_vector};
+use super::arguments::{self, INVALID_VECTOR, number, take_vector};
 use crate::element::Element;
 use crate::projection::Projection;
 use crate::set::{DEFAULT_M, M_RANGE, VectorSet};
+use tessera_datatype::words::{Words, is};
 use tessera_datatype::{Call, Context, Done, Error};
 use tessera_vector::{Quantization, SharedIndex};
 
@@ -25,11 +26,11 @@ struct Addition<'a> {
 }
 
 impl<'a> Addition<'a> {
-    fn parse(mut rest: &[&'a [u8]]) -> Result<Addition<'a>, Error> {
+    fn parse(mut rest: Words<'a>) -> Result<Addition<'a>, Error> {
         let mut reduced = None;
-        if is(rest[0], "REDUCE") {
-            reduced = Some(number(rest[1], 1..=usize::MAX).ok_or(INVALID_VECTOR)?);
-            rest = &rest[2..];
+        if rest.eat("REDUCE") {
+            let dimension = rest.next().and_then(|word| number(word, 1..=usize::MAX));
+            reduced = Some(dimension.ok_or(INVALID_VECTOR)?);
         }
         let components = take_vector(&mut rest).ok_or(INVALID_VECTOR)?;
         if reduced.is_some_and(|reduced| reduced > components.len()) {
@@ -38,7 +39,7 @@ impl<'a> Addition<'a> {
         let mut addition = Addition {
             reduced,
             components,
-            name: rest.split_off_first().ok_or(Error::Arity)?,
+            name: rest.next().ok_or(Error::Arity)?,
             quantization: Quantization::Byte,
             m: DEFAULT_M,
             ef: DEFAULT_EF,
@@ -47,15 +48,15 @@ impl<'a> Addition<'a> {
         if addition.name.len() > Element::MAX_NAME {
             return Err(Error::new("ERR element name is too long"));
         }
-        while let Some(option) = rest.split_off_first() {
+        while let Some(option) = rest.next() {
             addition.parse_option(option, &mut rest)?;
         }
         Ok(addition)
     }
 
-    fn parse_option(&mut self, option: &[u8], rest: &mut &[&'a [u8]]) -> Done {
+    fn parse_option(&mut self, option: &[u8], rest: &mut Words<'a>) -> Done {
         const INVALID: Error = Error::new("ERR invalid option after element");
-        let mut value = || rest.split_off_first().copied().ok_or(INVALID);
+        let mut value = || rest.next().ok_or(INVALID);
         if is(option, "EF") {
             self.ef = arguments::ef(value()?)?;
         } else if is(option, "M") {
@@ -122,7 +123,7 @@ impl<'a> Addition<'a> {
 
 pub(super) fn vadd(call: &mut Call<'_>, args: &[&[u8]]) -> Done {
     let key = args[1];
-    let addition = Addition::parse(&args[2..])?;
+    let addition = Addition::parse(Words::new(&args[2..]))?;
     let is_new = if call.peek(key, |set, _| addition.check(set))?.is_some() {
         call.edit(key, |set, _| Ok(addition.apply(set)))? == Some(true)
     } else {

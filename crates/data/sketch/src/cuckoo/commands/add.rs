@@ -4,9 +4,10 @@
 //! filter, and only the items for which this node had room.
 
 use super::{EXISTS, NOT_FOUND};
-use crate::arguments::{done, exists, position, words};
+use crate::arguments::{done, exists, words};
 use crate::cuckoo::{BUCKET_SIZE_MAX, Cuckoo, EXPANSION_MAX, Entry, ITERATIONS_MAX, Shape};
 use tessera_collections::canonical_integer;
+use tessera_datatype::words::{Words, position};
 use tessera_datatype::{Call, Context, Done, Error};
 
 const CAPACITY_MIN: i64 = 4;
@@ -131,22 +132,22 @@ pub(super) fn addnx(call: &mut Call<'_>, args: &[&[u8]]) -> Done {
 }
 
 pub(super) fn insert(call: &mut Call<'_>, args: &[&[u8]]) -> Done {
-    Addition::batch(&args[2..], false)?.run(call, args[1])
+    Addition::batch(Words::new(&args[2..]), false)?.run(call, args[1])
 }
 
 pub(super) fn insertnx(call: &mut Call<'_>, args: &[&[u8]]) -> Done {
-    Addition::batch(&args[2..], true)?.run(call, args[1])
+    Addition::batch(Words::new(&args[2..]), true)?.run(call, args[1])
 }
 
 impl<'a> Addition<'a> {
     /// Reads the arguments of CF.INSERT. As in Redis, an option is known by its first letter.
-    fn batch(mut args: &'a [&'a [u8]], is_unique: bool) -> Result<Addition<'a>, Error> {
+    fn batch(mut args: Words<'a>, is_unique: bool) -> Result<Addition<'a>, Error> {
         let mut addition = Addition { is_unique, is_batch: true, ..Addition::default() };
         loop {
-            let option = args.split_off_first().ok_or(Error::Arity)?;
+            let option = args.next().ok_or(Error::Arity)?;
             match option.first().map(u8::to_ascii_uppercase) {
                 Some(b'C') => {
-                    let text = args.split_off_first().ok_or(Error::Arity)?;
+                    let text = args.next().ok_or(Error::Arity)?;
                     let capacity = canonical_integer(text).ok_or(BAD_CAPACITY)?;
                     if !(CAPACITY_MIN..=CAPACITY_MAX).contains(&capacity) {
                         return Err(Error::new(
@@ -156,8 +157,8 @@ impl<'a> Addition<'a> {
                     addition.capacity = Some(capacity.cast_unsigned());
                 }
                 Some(b'N') => addition.must_exist = true,
-                Some(b'I') if args.is_empty() => return Err(Error::Arity),
-                Some(b'I') => return Ok(Addition { items: args, ..addition }),
+                Some(b'I') if args.peek().is_none() => return Err(Error::Arity),
+                Some(b'I') => return Ok(Addition { items: args.rest(), ..addition }),
                 _ => return Err(Error::new("Unknown argument received")),
             }
         }

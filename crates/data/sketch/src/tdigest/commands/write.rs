@@ -1,10 +1,11 @@
 //! The commands that change a t-digest.
 
 use super::NO_KEY;
-use crate::arguments::{done, exists, position};
+use crate::arguments::{done, exists};
 use crate::tdigest::centroids::Centroid;
 use crate::tdigest::{Overflow, TDigest};
 use tessera_collections::{canonical_integer, parse_double};
+use tessera_datatype::words::position;
 use tessera_datatype::{Call, Done, Error};
 
 const DEFAULT_COMPRESSION: u64 = 100;
