@@ -4,6 +4,7 @@ use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_bytes::Bytes;
 use smallvec::SmallVec;
+use tessera_memory::Scope;
 use tessera_resp::Span;
 use tessera_store::{NewValue, SharedBytes, Value};
 
@@ -114,7 +115,13 @@ impl<'a> Args<'a> {
                 few.iter_mut().zip(self.from(0)).for_each(|(place, arg)| *place = arg);
                 take(few)
             }
-            None => take(&self.to_vec()),
+            None => {
+                // The list is not data, even if the handler of a write asks for it.
+                let scope = Scope::working();
+                let all = self.to_vec();
+                drop(scope);
+                take(&all)
+            }
         }
     }
 
