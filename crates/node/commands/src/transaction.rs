@@ -60,7 +60,7 @@ pub(super) const COMMANDS: &[CommandEntry] = &[
 ];
 
 fn multi(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
-    cx.session.set_transaction(Some(Box::new(Transaction::new())));
+    cx.session.set_transaction(Some(Box::<Transaction>::default()));
     cx.reply.ok();
     Ok(())
 }

@@ -336,7 +336,7 @@ fn migrations(engine: &Engine, out: &mut Exposition) {
 /// SLOWLOG and LATENCY.
 fn delays(engine: &Engine, out: &mut Exposition) {
     let log = engine.observed.log(About::Slow);
-    out.single("redis_slowlog_length", Gauge, "SLOWLOG entries.", log.len());
+    out.single("redis_slowlog_length", Gauge, "SLOWLOG entries.", log.count());
     if let Some(last) = log.newest(1).first() {
         out.single("redis_slowlog_last_id", Gauge, "The last SLOWLOG entry's ID.", last.id);
         let seconds = last.value as f64 / 1e6;

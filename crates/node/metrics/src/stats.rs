@@ -185,7 +185,7 @@ pub const STATS: Metrics = &[
     Metric::gauge(
         "slave_expires_tracked_keys",
         "Expiring keys written directly to this replica.",
-        |source| Whole(source.engine.keys.replica.len() as u64),
+        |source| Whole(source.engine.keys.replica.count() as u64),
     ),
     Metric::gauge("tracking_total_keys", "Keys tracked for client caches.", |source| {
         Whole(source.engine.push.tracking.keys() as u64)

@@ -203,7 +203,7 @@ fn write(reply: &mut Reply, entry: &Entry) {
 }
 
 fn count(cx: &mut Cx<'_>, about: About) -> Done {
-    let len = log(cx, about).len();
+    let len = log(cx, about).count();
     cx.reply.integer(len as i64);
     Ok(())
 }

@@ -24,7 +24,7 @@ pub struct ReplicaKeys {
 
 impl ReplicaKeys {
     /// How many there are.
-    pub fn len(&self) -> usize {
+    pub fn count(&self) -> usize {
         self.mortal.lock().len()
     }
 

@@ -99,7 +99,7 @@ impl CommandLog {
     }
 
     /// The number of entries.
-    pub fn len(&self) -> usize {
+    pub fn count(&self) -> usize {
         self.0.lock().list.len()
     }
 
@@ -143,7 +143,7 @@ mod tests {
             (CommandLog::default(), Observe { slowlog_max_len: 3, ..Observe::default() });
         (0..5).for_each(|value| log.add(About::Slow, &config, entry(value)));
         let ids = |log: &CommandLog| log.newest(9).iter().map(|entry| entry.id).collect::<Vec<_>>();
-        assert_eq!((ids(&log), log.len()), (vec![4, 3, 2], 3));
+        assert_eq!((ids(&log), log.count()), (vec![4, 3, 2], 3));
         log.clear();
         log.add(About::Slow, &config, entry(9));
         assert_eq!(ids(&log), [5]);

@@ -151,7 +151,7 @@ impl Serving<'_, '_, '_> {
 
     /// Runs calls as one, at this time. Gives the array of their replies.
     fn run_as_one(&mut self, calls: &[Call], now: Millis) -> Result<ByteBuf, Detour> {
-        let mut transaction = Transaction::new();
+        let mut transaction = Transaction::default();
         for call in calls {
             let entry = self.entry_of(call)?;
             transaction.push_forwarded(entry, call, self.engine.flags_of(entry.0, call.args()));

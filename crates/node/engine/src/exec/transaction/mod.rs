@@ -98,9 +98,8 @@ pub struct Transaction {
     all: Flags,
 }
 
-impl Transaction {
-    /// An empty transaction.
-    pub fn new() -> Transaction {
+impl Default for Transaction {
+    fn default() -> Transaction {
         Transaction {
             queue: Vec::with_capacity(USUAL_LENGTH),
             conditions: None,
@@ -113,7 +112,9 @@ impl Transaction {
             all: Flags::LOADING.union(Flags::STALE),
         }
     }
+}
 
+impl Transaction {
     /// The calls whose keys EXEC locks: its conditions, and then the queue.
     fn calls(&self) -> impl Iterator<Item = &Queued> {
         self.conditions.as_deref().into_iter().chain(&self.queue)
