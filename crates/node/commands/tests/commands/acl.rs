@@ -270,6 +270,7 @@ fn no_command_carries_data_out_of_the_allowed_databases_or_into_them() {
 
 #[test]
 fn a_user_may_have_very_many_rules() {
+    tessera_commands::install();
     // With a search of all earlier rules for each, this would take minutes.
     let rules = (0..30_000).map(|n| format!(" >{n} ~{n} &{n} +select|{n}")).collect::<String>();
     let users = Users::of_file("x", format!("user a{rules}{rules}").as_bytes(), &Config::default());
@@ -381,6 +382,7 @@ fn users_are_read_from_lines_and_written_back() {
 
 #[test]
 fn a_bad_file_of_users_names_all_its_faults() {
+    tessera_commands::install();
     let text = b"user a on\nuser a off\nmore\nuser b +nosuch\n";
     let faults = Users::of_file("x.acl", text, &Config::default()).expect_err("bad lines");
     let faults = faults.to_string();

@@ -99,6 +99,7 @@ fn a_primary_s_commands_are_found_whatever_they_are_called_here() {
 
 #[test]
 fn names_that_cannot_be_given_are_refused_with_their_line() {
+    tessera_commands::install();
     for (text, line, reason) in [
         ("port 1\nrename-command nosuch x", 2, "No such command in rename-command"),
         ("rename-command get SET", 1, "Target command name already exists"),

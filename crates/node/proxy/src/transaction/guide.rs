@@ -192,6 +192,7 @@ mod tests {
     use super::*;
 
     fn call(line: &str) -> Call {
+        tessera_commands::install();
         Call::new(0, Origin::Client, line.split(' ').map(str::as_bytes))
     }
 

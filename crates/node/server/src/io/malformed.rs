@@ -37,6 +37,7 @@ mod tests {
 
     #[test]
     fn a_request_is_shown_up_to_its_fault_unless_it_may_have_a_password() {
+        tessera_commands::install();
         for (request, expected) in [
             ("*3|$3|SET|$1|x|$blabla|more|", Some("*3|$3|SET|$1|x|$blabla")),
             ("*3|$3|SET|$1|x|$1AUTH secret|", Some("*3|$3|SET|$1|x|$1AUTH")),
