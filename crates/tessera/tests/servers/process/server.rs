@@ -516,10 +516,9 @@ fn scan_finds_everything_while_the_tables_grow() {
         let reply = wire.say(&format!("SCAN {cursor} COUNT 50"));
         let [next, keys] = reply.array() else { panic!("{reply:?}") };
         found.extend(keys.array().iter().map(Reply::text));
-        for _ in 0..300 {
-            other.send(&command(&["SET", &format!("new:{added}"), "x"])).expect("sent");
-            added += 1;
-        }
+        let sets = (added..added + 300).map(|number| format!("SET new:{number} x\r\n"));
+        other.send(sets.collect::<String>().as_bytes()).expect("sent");
+        added += 300;
         (0..300).for_each(|_| assert_eq!(other.read_reply().expect("a reply").text(), "OK"));
         cursor = next.text();
         if cursor == "0" {

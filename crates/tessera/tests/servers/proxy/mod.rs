@@ -126,7 +126,7 @@ fn show(reply: &Reply) -> String {
 
 /// Sends commands, between semicolons, as one pipeline.
 fn send(wire: &mut Wire, lines: &str) {
-    let bytes: Vec<u8> = lines.split(';').flat_map(|line| command(&words(line))).collect();
+    let bytes = Vec::from_iter(lines.split(';').map(|line| command(&words(line)))).concat();
     wire.send(&bytes).unwrap();
 }
 

@@ -33,7 +33,7 @@ fn assert_succeeded(reply: &Reply) {
 }
 
 fn pipeline(wire: &mut Wire, commands: &[Words]) {
-    let bytes: Vec<u8> = commands.iter().flat_map(|words| command(words)).collect();
+    let bytes = Vec::from_iter(commands.iter().map(|words| command(words))).concat();
     wire.send(&bytes).expect("it is connected");
     for _ in commands {
         assert_succeeded(&wire.read_reply().expect("a reply comes"));
