@@ -129,6 +129,18 @@ fn a_cluster_through_its_life() {
 }
 
 #[test]
+fn a_node_that_is_no_member_cannot_be_replaced() {
+    let cluster = Cluster::shards(1).start();
+    let [stranger, new] = [(); 2].map(|()| tessera_testkit::start(&NODE));
+    let [entry, old, new] = [&cluster.nodes[0], &stranger.1, &new.1].map(place);
+    let words = ["cluster", "apply", "replace", &entry, &old, &new, "--cluster-yes"];
+    let output = Command::new(TESSERA).args(words).output().expect("it runs");
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert!(text.contains(&format!("The cluster has no node {old}")), "{text}");
+    assert!(!output.status.success());
+}
+
+#[test]
 fn slots_move_key_by_key_where_a_node_knows_no_other_way() {
     let redis = installed("redis-server");
     let temp = tempfile::tempdir().expect("a directory");

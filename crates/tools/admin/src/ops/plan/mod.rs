@@ -13,6 +13,7 @@ mod summary;
 
 use std::time::Duration;
 
+use tessera_client::without_login;
 use tessera_slot::SlotSet;
 
 use super::downgrade::Downgrades;
@@ -94,6 +95,7 @@ impl Change {
         cx: &Context<'_>,
         cluster: &LiveCluster,
         members: &[Member],
+        newcomers: &[String],
     ) -> Result<Option<Goal>, Error> {
         let named = |names: &[String]| look::named(cx, cluster, members, names);
         Ok(match self {
@@ -113,6 +115,11 @@ impl Change {
             }
             Change::Replace(_, pair) => {
                 let old = named(&pair[..1])?;
+                // The old node leaves last. So if the new one has not joined, it never was there.
+                if old.is_empty() && !newcomers.is_empty() {
+                    let name = without_login(&pair[0]).to_owned();
+                    return Err(Obstacle::NoSuchNode { name }.into());
+                }
                 old.first()
                     .zip(named(&pair[1..])?.first())
                     .map(|(old, new)| Goal::Replace(*old, *new))
@@ -163,7 +170,7 @@ impl Plan {
         if matches!(cx.options.share, Share::Bytes) {
             measure::memory(&mut cluster, &mut members)?;
         }
-        let goal = change.goal(cx, &cluster, &members)?;
+        let goal = change.goal(cx, &cluster, &members, &new)?;
         let sizes = measure::sizes(&mut cluster, &SlotSet::FULL)?;
         let load = match cx.options.share {
             Share::Load if exists => Some(measure::load(&mut cluster)?),
