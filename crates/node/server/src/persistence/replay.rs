@@ -281,7 +281,8 @@ impl<'a> Replay<'a> {
 /// Why a file cannot be loaded in full, and the ways out.
 pub(super) fn explain(at: u64, failure: &NotApplied) -> String {
     // Tools look for Redis' words.
-    let what = match failure.error.starts_with("ERR unknown command") {
+    let is_unknown = failure.error.starts_with("ERR unknown command");
+    let what = match is_unknown {
         true => format!("Unknown command '{}' reading the append only file", failure.command),
         false => format!("Error reading the append only file: {failure}"),
     };
@@ -290,9 +291,13 @@ pub(super) fn explain(at: u64, failure: &NotApplied) -> String {
             "{what}, at byte {at}. Raise 'databases', or 'cluster-databases' in a cluster"
         );
     }
+    let renamed = match is_unknown {
+        true => " If the file was written with rename-command, a server needs the same lines.",
+        false => "",
+    };
     format!(
-        "{what}, at byte {at}. You can: 1) Start the server that has written the file, delete \
-         keys of types that Tessera lacks, and run BGREWRITEAOF. 2) Make a backup of the \
+        "{what}, at byte {at}.{renamed} You can: 1) Start the server that has written the file, \
+         delete keys of types that Tessera lacks, and run BGREWRITEAOF. 2) Make a backup of the \
          directory, and start with 'propagation-error-behavior ignore', which skips such commands \
          and loses their writes. Then run BGREWRITEAOF"
     )
