@@ -218,7 +218,7 @@ fn setuser(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     if cx.session.is_proxied() {
         return cx.defer(Task::ChangeShared(Change::SetUser { name, rules }));
     }
-    cx.defer(Task::SetUser { name, rules })
+    cx.defer(Task::SetUser { name, rules, client: cx.session.info.id })
 }
 
 /// The name in ACL SETUSER.

@@ -364,20 +364,28 @@ fn users_are_read_from_lines_and_written_back() {
     let mut client = Client::with(loaded.expect("good lines").config);
     let users = Users::of_config(&client.engine.config()).expect("good rules");
     assert_eq!(users.disabled().collect::<Vec<_>>(), ["app", "default"]);
-    assert!(client.engine.put_users(0, users).is_empty());
+    let put = |client: &Client, users| {
+        let mut expelled = Vec::new();
+        client.engine.put_users(0, users).disconnect(&client.engine, |id| {
+            expelled.push(id);
+            true
+        });
+        expelled
+    };
+    assert!(put(&client, users).is_empty());
     client.expect(&[("auth boss p", "+OK"), ("acl users", "*3|$3|app|$4|boss|$7|default")]);
 
     // Reading the written lines gives the same users.
     let lines = client.engine.acl.user_lines();
     let file = lines.join(&b'\n');
     let again = Users::of_file("users.acl", &file, &client.engine.config()).expect("good rules");
-    assert!(client.engine.put_users(0, again).is_empty());
+    assert!(put(&client, again).is_empty());
     assert_eq!(client.engine.acl.user_lines(), lines);
 
     // A user that is no longer in the file is removed.
     let fewer = Users::of_file("users.acl", b"\n user boss on >p +@all\r\n", &Config::default());
-    let gone = client.engine.put_users(0, fewer.expect("good rules"));
-    assert_eq!(gone.iter().map(|name| &**name).collect::<Vec<_>>(), [b"app"]);
+    assert!(put(&client, fewer.expect("good rules")).is_empty());
+    client.expect(&[("acl users", "*2|$4|boss|$7|default")]);
 }
 
 #[test]

@@ -1,9 +1,11 @@
 //! Applies reduced permissions to connected clients. A client that is subscribed to a forbidden
 //! channel is disconnected. A client that is blocked on a forbidden key gets an error.
 
+use crate::client::acl::Expelled;
 use crate::push::pubsub::Subscribers;
 use crate::wait::blocking::Ending;
 use crate::{Engine, Waiter};
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_acl::{Denied, User};
 use tessera_peer::wire::Space;
@@ -11,9 +13,9 @@ use tessera_table::{Fail, KeyUse};
 
 impl Engine {
     /// Takes from the clients of a user what the user, as it is now, does not allow.
-    pub(crate) fn revoke(&self, thread: usize, name: &[u8], user: &User) {
+    pub(crate) fn revoke(&self, thread: usize, name: &[u8], user: &User) -> Expelled {
         if user.is_unrestricted() {
-            return;
+            return Expelled::default();
         }
         if self.waits.blocking.has_clients() {
             self.end_where(thread, |_, waiter| {
@@ -27,16 +29,16 @@ impl Engine {
                 Some(Ending::Denied(Fail::text(text)))
             });
         }
-        revoke_monitors(self, name, user);
+        let mut expelled = denied_monitors(self, name, user);
         let pubsub = &self.push.pubsub;
         if pubsub.is_idle() && pubsub.shard_channels.is_empty() {
-            return;
+            return expelled;
         }
         let clients = self.clients.of_users(&[name]);
-        let mut denied = Vec::new();
         let mut note = |subscribers: &Subscribers| {
             let all = subscribers.iter().flat_map(|(_, clients)| clients.iter());
-            denied.extend(all.filter_map(|subscriber| clients.get(&subscriber.client)).cloned());
+            let denied = all.filter_map(|subscriber| clients.get(&subscriber.client));
+            expelled.0.extend(denied.map(|client| (client.id, Arc::clone(client))));
         };
         pubsub.patterns.each(|text, subscribers| {
             if !user.allows_channel(text, true) {
@@ -49,27 +51,20 @@ impl Engine {
                 channels.with(&channel, |subscribers| subscribers.into_iter().for_each(&mut note));
             }
         }
-        for client in denied {
-            if self.clients.kill(&client) {
-                self.host().disconnect(&client);
-            }
-        }
+        expelled
     }
 }
 
-/// Disconnects clients in MONITOR whose user may not call that any more.
-fn revoke_monitors(engine: &Engine, name: &[u8], user: &User) {
-    let Some((index, _)) = tessera_table::index::entry_named("monitor") else { return };
+/// The clients in MONITOR whose user may not call that any more.
+fn denied_monitors(engine: &Engine, name: &[u8], user: &User) -> Expelled {
     let no_args = tessera_table::Args::new(&[], &[]);
-    if user.selectors.iter().any(|selector| selector.commands.allow(index, no_args)) {
-        return;
+    let is_allowed = |index| user.selectors.iter().any(|one| one.commands.allow(index, no_args));
+    if tessera_table::index::entry_named("monitor").is_none_or(|(index, _)| is_allowed(index)) {
+        return Expelled::default();
     }
-    let clients = engine.clients.of_users(&[name]);
-    for client in clients.values().filter(|client| client.options.monitors.load(Relaxed)) {
-        if engine.clients.kill(client) {
-            engine.host().disconnect(client);
-        }
-    }
+    let mut clients = engine.clients.of_users(&[name]);
+    clients.retain(|_, client| client.options.monitors.load(Relaxed));
+    Expelled(clients)
 }
 
 /// Why a user may not wait as this one does.

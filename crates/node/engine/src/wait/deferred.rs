@@ -9,6 +9,7 @@
 //!
 //! [`Host::defer`]: crate::Host::defer
 
+use crate::client::acl::Expelled;
 use crate::client::acl::own::file_lines;
 use crate::client::directives;
 use crate::client::shared::change::{Change, not_shared};
@@ -55,8 +56,8 @@ pub enum Task {
     Migrate(Migration),
     /// INFO keysizes, behind the text of the other sections.
     KeySizes { other_sections: String, append: AppendSection },
-    /// ACL SETUSER.
-    SetUser { name: Vec<u8>, rules: Vec<Vec<u8>> },
+    /// ACL SETUSER, for this client.
+    SetUser { name: Vec<u8>, rules: Vec<Vec<u8>>, client: u64 },
     /// ACL DELUSER, for this client.
     DeleteUsers { names: Vec<Vec<u8>>, client: u64 },
     /// ACL LOAD, for this client.
@@ -276,20 +277,22 @@ impl Task {
                 append(engine, thread, &mut text)?;
                 reply.verbatim("txt", text.as_bytes());
             }
-            Task::SetUser { name, rules } => {
-                engine.set_user(thread, name, rules).map_err(|fault| fault.in_setuser())?;
+            Task::SetUser { name, rules, client } => {
+                let expelled =
+                    engine.set_user(thread, name, rules).map_err(|it| it.in_setuser())?;
                 reply.ok();
+                return Ok(disconnect(engine, expelled, *client));
             }
             Task::DeleteUsers { names, client } => {
                 reply.integer(engine.acl.delete_users(names) as i64);
-                return Ok(disconnect_users(engine, names, *client));
+                return Ok(disconnect(engine, Expelled::of_users(engine, names), *client));
             }
             Task::LoadUsers { client } => {
                 let users = engine.host().load_users();
                 let users = users.map_err(|reason| Fail::text(format!("ERR {reason}")))?;
-                let gone = engine.put_users(thread, users);
+                let expelled = engine.put_users(thread, users);
                 reply.ok();
-                return Ok(disconnect_users(engine, &gone, *client));
+                return Ok(disconnect(engine, expelled, *client));
             }
             Task::QueryUsers(query, call, db) => query(engine, call.args(), *db, reply)?,
             Task::ChangeShared(_) => return Err(not_shared()),
@@ -314,18 +317,15 @@ impl Task {
     }
 }
 
-/// Disconnects the clients of users that were deleted. The one that has asked for it gets its reply
-/// first.
-fn disconnect_users<N: AsRef<[u8]>>(engine: &Engine, names: &[N], asking: u64) -> Outcome {
-    let names: Vec<&[u8]> = names.iter().map(AsRef::as_ref).collect();
+/// Disconnects clients after a change of users. The one that has asked for it gets its reply first.
+fn disconnect(engine: &Engine, expelled: Expelled, asking: u64) -> Outcome {
     let mut outcome = Outcome::Next;
-    for (id, client) in engine.clients.of_users(&names) {
+    expelled.disconnect(engine, |id| {
         if id == asking {
             outcome = Outcome::Close;
-        } else if engine.clients.kill(&client) {
-            engine.host().disconnect(&client);
         }
-    }
+        id == asking
+    });
     outcome
 }
 

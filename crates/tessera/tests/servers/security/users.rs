@@ -147,6 +147,24 @@ fn whoever_may_no_longer_listen_is_disconnected() {
 }
 
 #[test]
+fn a_client_that_revokes_its_own_subscription_gets_the_reply_first() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let path = temp.path().join("users.acl");
+    write(&path, "user default on nopass ~* &* +@all\nuser app on nopass resetchannels +@all\n");
+    let server = Server::tessera(temp.path(), &["--aclfile", path.to_str().expect("text")]);
+    let mut admin = server.wire();
+    // A disconnection that races with the reply wins about one time in ten.
+    for change in ["ACL SETUSER app resetchannels", "ACL LOAD"].repeat(100) {
+        ok(&mut admin, "ACL SETUSER app &news");
+        let mut user = server.wire();
+        user.say("HELLO 3 AUTH app x");
+        user.say("SUBSCRIBE news");
+        ok(&mut user, change);
+        assert!(user.is_closed_by_peer());
+    }
+}
+
+#[test]
 fn a_replica_logs_in_as_a_user() {
     let (_first, primary) = start(&[]);
     let mut admin = primary.wire();

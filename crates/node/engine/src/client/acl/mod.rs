@@ -13,11 +13,13 @@
 
 pub mod access;
 pub(crate) mod certificate;
+mod expelled;
 mod log;
 pub(crate) mod own;
 mod pass;
 
 pub(crate) use access::DeniedCall;
+pub use expelled::Expelled;
 pub(crate) use log::{Context, Log};
 pub use pass::Pass;
 
@@ -309,34 +311,34 @@ impl Engine {
         thread: usize,
         name: &[u8],
         rules: &[Vec<u8>],
-    ) -> Result<(), RuleFault> {
+    ) -> Result<Expelled, RuleFault> {
         let all_channels = has_all_channels(&self.config());
         let mut user = match self.acl.get(name) {
             Some(account) => User::clone(&account.user()),
             None => User::new(all_channels),
         };
         user.apply(rules, all_channels)?;
-        self.replace_user(thread, name, user);
-        Ok(())
+        Ok(self.replace_user(thread, name, user))
     }
 
     /// Creates or replaces a user. Its clients continue as far as they still may.
-    pub(crate) fn replace_user(&self, thread: usize, name: &[u8], user: User) {
+    pub(crate) fn replace_user(&self, thread: usize, name: &[u8], user: User) -> Expelled {
         self.note_restrictions(&user);
         let mut accounts = self.acl.accounts.lock();
         let Some(account) = accounts.get(name).cloned() else {
             accounts.insert(name.into(), Arc::new(Account::new(name, user)));
-            return self.acl.note_change();
+            self.acl.note_change();
+            return Expelled::default();
         };
         account.set(user);
         self.acl.note_change();
         drop(accounts);
-        self.revoke(thread, name, &account.user());
+        self.revoke(thread, name, &account.user())
     }
 
-    /// Puts these users in the place of all that there are, and gives the names of those that are
-    /// gone. Clients of the others go on as far as they still may. Shared users outrank them.
-    pub fn put_users(&self, thread: usize, users: Users) -> Vec<Box<[u8]>> {
+    /// Puts these users in the place of all that there are. Clients of those that remain go on as
+    /// far as they still may. Shared users outrank them.
+    pub fn put_users(&self, thread: usize, users: Users) -> Expelled {
         let mut users = users.into_map(&self.shared.own_config(&self.config()));
         self.shared.override_users(&mut users);
         let mut accounts = self.acl.accounts.lock();
@@ -358,11 +360,12 @@ impl Engine {
         }
         self.acl.note_change();
         drop(accounts);
+        let mut expelled = Expelled::of_users(self, &gone);
         let connected = self.clients.connected_users();
         for account in kept.iter().filter(|account| connected.contains(&*account.name)) {
-            self.revoke(thread, &account.name, &account.user());
+            expelled.add(self.revoke(thread, &account.name, &account.user()));
         }
-        gone
+        expelled
     }
 
     /// The mode is never taken back: a client of a deleted user may still run a script or a batch.

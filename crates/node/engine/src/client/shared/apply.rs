@@ -4,6 +4,7 @@
 //! disabled, since the change may have been meant to revoke something.
 
 use super::entry::{self, Key};
+use crate::client::acl::Expelled;
 use crate::{Engine, Mode};
 use std::sync::Arc;
 use tessera_acl::{DEFAULT, User};
@@ -11,7 +12,8 @@ use tessera_config::{Directive, SetContext, SetError};
 
 /// Applies committed changes. Called with nothing locked, by the thread with this number.
 ///
-/// The clients of deleted users are disconnected, unless `closes_later` takes care of their ids.
+/// Clients that lose their user or their right to listen are disconnected, unless `closes_later`
+/// takes care of their ids.
 pub fn apply_shared(
     engine: &Engine,
     thread: usize,
@@ -28,18 +30,15 @@ pub fn apply_shared(
         match &key {
             Key::Directive(_) => directives.push(key),
             Key::User(name) => match wanted_user(engine, name, stored.as_deref()) {
-                Some(user) => engine.replace_user(thread, name, user),
+                Some(user) => {
+                    engine.replace_user(thread, name, user).disconnect(engine, &mut closes_later);
+                }
                 None => deleted.push(name.clone()),
             },
         }
     }
     if engine.acl.delete_users(&deleted) > 0 {
-        let names: Vec<&[u8]> = deleted.iter().map(Vec::as_slice).collect();
-        for (id, client) in engine.clients.of_users(&names) {
-            if !closes_later(id) && engine.clients.kill(&client) {
-                engine.host().disconnect(&client);
-            }
-        }
+        Expelled::of_users(engine, &deleted).disconnect(engine, closes_later);
     }
     directives.iter().for_each(|key| hide_own_directive(engine, key));
     // Some belong together, such as `primaryuser` and `primaryauth`.

@@ -48,7 +48,7 @@ impl SavedSettings {
         let directives = self.0.keys().filter_map(|key| Key::decode(key)?.shareable());
         engine.shared.state.lock().own_directives =
             directives.map(|directive| (directive.name, directive.text(own))).collect();
-        engine.put_users(0, users);
+        engine.put_users(0, users).disconnect(engine, |_| false);
         let changes = self.0.into_iter().map(|(key, stored)| (key, Some(stored))).collect();
         apply_shared(engine, 0, changes, |_| false);
     }
