@@ -501,7 +501,7 @@ impl<'k> SlotGuard<'k> {
     }
 
     /// Looks a key up, for reading or writing.
-    #[inline]
+    #[inline(always)]
     pub fn lookup<'g, 'key>(
         &'g mut self,
         db: usize,
