@@ -1,7 +1,7 @@
 //! Finds out whether a port is taken, and which command to type if it is.
 
 use std::io::{self, ErrorKind};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
 use socket2::{Domain, Socket, Type};
@@ -43,11 +43,11 @@ pub(super) fn check_port(port: u16, bus: bool) -> Result<(), UpError> {
 }
 
 fn check_port_on(system: System, port: u16, bus: bool) -> Result<(), UpError> {
-    let mut bound = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map(drop);
+    let mut bound = bind(Ipv4Addr::LOCALHOST, port);
     // Beside AirPlay a node would start, but AirPlay would answer whenever the node is down. On
     // Linux this bind would also fail for a harmless listener on another address.
     if system == System::Mac {
-        bound = bound.and_then(|()| bind_wildcard(port));
+        bound = bound.and_then(|()| bind(Ipv4Addr::UNSPECIFIED, port));
     }
     bound.map_err(|source| match source.kind() {
         ErrorKind::AddrInUse => in_use(system, port, bus),
@@ -60,12 +60,13 @@ fn in_use(system: System, port: u16, bus: bool) -> UpError {
     UpError::PortInUse { port, bus, airplay }
 }
 
-/// Binds without listening, so that no other host can connect.
-fn bind_wildcard(port: u16) -> io::Result<()> {
+/// Binds without listening, so that no other host can connect. Besides, a process that another
+/// thread is starting holds the socket until its `exec`, and a listener would keep the port in use.
+fn bind(address: Ipv4Addr, port: u16) -> io::Result<()> {
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
     // The closed connections of an earlier run would otherwise count as a use.
     socket.set_reuse_address(true)?;
-    socket.bind(&SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)).into())
+    socket.bind(&SocketAddr::from((address, port)).into())
 }
 
 /// The advice for a user whose command line `typed` has failed at a node's port. It ends with a
@@ -134,7 +135,24 @@ fn command_line(typed: &[String], changes: &[(&str, String)]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::net::TcpListener;
+
     use super::*;
+
+    #[test]
+    fn a_check_leaves_the_port_free_while_another_thread_starts_processes() {
+        let port = tessera_testkit::free_ports(1);
+        let starter = std::thread::spawn(|| {
+            for _ in 0..50 {
+                std::process::Command::new("true").status().expect("it runs");
+            }
+        });
+        // On macOS, a socket that is only bound keeps its address too.
+        while THIS_SYSTEM == System::Linux && !starter.is_finished() {
+            check_port(port, false).expect("nobody listens");
+        }
+        starter.join().expect("it has started them");
+    }
 
     /// On Linux, a listener on 127.0.0.2 behaves as one on the wildcard address does on macOS: a
     /// bind to 127.0.0.1 succeeds, and a bind to the wildcard address fails.
