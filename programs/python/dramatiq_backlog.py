@@ -19,6 +19,7 @@ IDS = "dramatiq:default"
 BODIES = "dramatiq:default.msgs"
 
 broker = RedisBroker(url=URL)  # type: ignore[no-untyped-call]
+FETCHED = f"dramatiq:__acks__.{broker.broker_id}.default"
 processed: queue.Queue[int] = queue.Queue()
 
 
@@ -56,8 +57,11 @@ def main() -> None:
     finally:
         worker.stop()
     assert numbers == list(range(MESSAGES))
-    # Each message was either acknowledged or is still waiting.
-    assert client.llen(IDS) == client.hlen(BODIES) == waiting - processed.qsize()
+    # Each message was acknowledged, is waiting, or is fetched: a worker that stops does not give
+    # back the messages that its consumer has yet to decode.
+    counts = (client.llen(IDS), client.scard(FETCHED), client.hlen(BODIES), processed.qsize())
+    queued, fetched, stored, further = counts
+    assert queued + fetched == stored == waiting - further, counts
     broker.flush_all()
     print(f"dramatiq: {MESSAGES} messages enqueued and processed with {waiting} waiting")
 
