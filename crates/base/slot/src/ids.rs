@@ -1,13 +1,30 @@
 //! Newtypes for numbers and names that must not be mixed up.
 
+use std::cmp::Ordering;
 use std::fmt;
 use std::str::FromStr;
 
 /// A node's name: 160 bits, written as 40 lower-case hexadecimal digits.
-#[derive(
-    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, serde::Serialize, serde::Deserialize,
-)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Default, serde::Serialize, serde::Deserialize)]
 pub struct NodeId(pub [u8; 20]);
+
+/// The order of the bytes. A derived one would call `memcmp` at each step of every search.
+impl Ord for NodeId {
+    #[inline]
+    fn cmp(&self, other: &NodeId) -> Ordering {
+        let numbers = |&NodeId([high @ .., a, b, c, d]): &NodeId| {
+            (u128::from_be_bytes(high), u32::from_be_bytes([a, b, c, d]))
+        };
+        numbers(self).cmp(&numbers(other))
+    }
+}
+
+impl PartialOrd for NodeId {
+    #[inline]
+    fn partial_cmp(&self, other: &NodeId) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
 
 /// The text is not 40 lower-case hexadecimal digits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -139,6 +156,17 @@ impl Offset {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn node_ids_have_the_order_of_their_bytes() {
+        let with = |at, byte| NodeId(std::array::from_fn(|it| if it == at { byte } else { 7 }));
+        let ids: Vec<_> = (0..20).flat_map(|at| [0, 7, 255].map(|byte| with(at, byte))).collect();
+        for one in &ids {
+            for other in &ids {
+                assert_eq!(one.cmp(other), one.0.cmp(&other.0), "{one} {other}");
+            }
+        }
+    }
 
     #[test]
     fn node_id_round_trip_and_rejects() {
